@@ -16,7 +16,7 @@ use proto::{
 };
 use storage::{Cf, CompareAndSwap, Modify};
 
-use crate::{command::Write, epoch::EpochRule, membership};
+use crate::{command::Write, epoch::EpochRule, membership, region::INITIAL_INDEX};
 
 /// A command as it travels through the log.
 pub struct Command {
@@ -86,6 +86,9 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
 /// Which one cannot, and why.
 pub fn check_all(message: &Message) -> Result<u64, String> {
     message.entries.iter().try_fold(0, |largest, entry| {
+        if (1..=INITIAL_INDEX).contains(&entry.index) {
+            return Err(format!("entry {}: every log begins after {INITIAL_INDEX}", entry.index));
+        }
         let id = largest_id_of(entry).map_err(|what| format!("entry {} of term {}: {what}", entry.index, entry.term));
         Ok(largest.max(id?))
     })

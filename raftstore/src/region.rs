@@ -17,6 +17,11 @@ pub fn largest_id(region: &Region) -> u64 {
     region.peers.iter().flat_map(|peer| [peer.id, peer.store_id]).fold(region.id, u64::max)
 }
 
+/// Can there be keys in `[start_key, end_key)`? An empty end is unbounded.
+pub(crate) fn has_keys(start_key: &Bytes, end_key: &Bytes) -> bool {
+    end_key.is_empty() || start_key < end_key
+}
+
 /// Is `key` in `[start_key, end_key)`? An empty end is unbounded. Invariant S-KEY-APPLY.
 pub fn contains_key(region: &Region, key: &[u8]) -> bool {
     key >= &region.start_key[..] && (region.end_key.is_empty() || key < &region.end_key[..])

@@ -50,6 +50,9 @@ pub struct Store {
     /// Own extension: as people have set it.
     #[prost(enumeration = "Leadership", tag = "101")]
     pub leadership: i32,
+    /// Own extension: milliseconds between two reports of the store; 0 = not told.
+    #[prost(uint64, tag = "102")]
+    pub report_every_ms: u64,
 }
 /// Grows with every change of the region: `conf_ver` with its peers, `version` with its range.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -54,13 +54,16 @@ impl<E: Engine> ApplyWorker<E> {
                 compact_log(region, entry, &compact);
                 response.compact_log = Some(CompactLogResponse {});
             }
-            (AdminCmdType::BatchSplit, _, Some(split)) => match self.split(region, entry, split)? {
-                Ok(parts) => {
-                    let regions = parts.iter().map(|part| (**part).clone()).collect();
-                    response.splits = Some(BatchSplitResponse { regions });
+            (AdminCmdType::BatchSplit, _, Some(split)) => {
+                self.check_new_ids(&region.region, split)?;
+                match self.split(region, entry, split)? {
+                    Ok(parts) => {
+                        let regions = parts.iter().map(|part| (**part).clone()).collect();
+                        response.splits = Some(BatchSplitResponse { regions });
+                    }
+                    Err(refused) => return Ok(Err(refused)),
                 }
-                Err(refused) => return Ok(Err(refused)),
-            },
+            }
             (AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback, ..) => {
                 self.close_or_open(region, entry, &request);
                 response.prepare_flashback = request.prepare_flashback.map(|_| PrepareFlashbackResponse {});

@@ -54,37 +54,39 @@ impl<E: Engine> ApplyWorker<E> {
         // lab:end
     }
 
-    /// Has this store a newer peer of a part's region, or a record of one, than the split would make? A region is younger than the split
-    /// that makes it; so whatever is known of it was learned from others that have applied the split long ago.
+    /// May the new regions of a split have these ids?
     ///
     /// # Errors
-    /// [`Error::Corrupted`] if the record is that of another region, which has nothing to do with this split. Their messages could not be
-    /// told apart, and a replica cannot refuse the split alone: the store stops before it mixes two regions up.
+    /// [`Error::Damaged`] if this store has another region with one of them, which has nothing to do with the split. Their messages could not be told
+    /// apart, and a replica cannot refuse the split alone: it stops before it, until it is replaced.
+    pub(super) fn check_new_ids(&self, region: &Region, request: &BatchSplitRequest) -> Result<()> {
+        for new in &request.requests {
+            let known = region_state(&self.kv, new.new_region_id)?.and_then(|known| known.region);
+            if let Some(other) = known.filter(|known| !comes_from(region, known)) {
+                let reason = format!("a split gives away an id that region {other:?} has");
+                return Err(Error::Damaged { region_id: region.id, reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Has this store a newer peer of a part's region, or a record of one, than the split would make? A region is younger than the split
+    /// that makes it; so whatever is known of it was learned from others that have applied the split long ago.
     fn is_here_already(&self, part: &Region) -> Result<bool> {
-        if let Some(known) = region_state(&self.kv, part.id)? {
-            return match known.region.filter(|region| !comes_from(part, region)) {
-                Some(region) => Err(Error::Corrupted(twice(part, &region))),
-                None => Ok(true),
-            };
+        if region_state(&self.kv, part.id)?.is_some() {
+            return Ok(true);
         }
         let by_message = self.router.meta().lock().uninitialized(part.id);
         Ok(by_message.is_some_and(|id| !part.peers.iter().any(|peer| peer.id == id)))
     }
 }
 
-/// Can this be what has become of a part? Ranges only shrink and versions only grow. A region that was never initialised has neither.
-fn comes_from(part: &Region, region: &Region) -> bool {
+/// Can `region` have been split off `parent`? Ranges only shrink and versions only grow. A region that was never initialised has neither.
+fn comes_from(parent: &Region, region: &Region) -> bool {
     let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
-    let ends_inside = part.end_key.is_empty() || (!region.end_key.is_empty() && region.end_key <= part.end_key);
-    region.peers.is_empty() || (part.start_key <= region.start_key && ends_inside && version(part) <= version(region))
-}
-
-fn twice(part: &Region, region: &Region) -> String {
-    format!(
-        "the scheduler has given out the id {} twice: this store has region {region:?}, and a split makes {part:?}. Nothing was changed; \
-         keep the data folder, and replace this store by one with an empty folder",
-        part.id
-    )
+    let ends_inside = parent.end_key.is_empty() || (!region.end_key.is_empty() && region.end_key <= parent.end_key);
+    let is_inside = parent.start_key <= region.start_key && ends_inside;
+    region.peers.is_empty() || (is_inside && version(parent) < version(region))
 }
 
 #[cfg(test)]
@@ -100,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_told_from_another_region_with_its_id() {
-        let part = region("c", "m", 5);
-        for later in [region("c", "m", 5), region("c", "f", 6), region("f", "m", 7), Region::default()] {
-            assert!(comes_from(&part, &later), "{later:?}");
+    fn a_region_that_was_split_off_is_told_from_another_one_with_its_id() {
+        let parent = region("c", "m", 5);
+        for part in [region("c", "k", 6), region("c", "f", 7), region("f", "m", 8), Region::default()] {
+            assert!(comes_from(&parent, &part), "{part:?}");
         }
-        for other in [region("m", "x", 5), region("a", "c", 9), region("c", "m", 4), region("d", "", 6)] {
-            assert!(!comes_from(&part, &other), "{other:?}");
+        for other in [region("m", "x", 6), region("a", "c", 9), region("c", "m", 5), region("d", "", 6)] {
+            assert!(!comes_from(&parent, &other), "{other:?}");
         }
         assert!(comes_from(&region("c", "", 5), &region("d", "", 6)));
     }

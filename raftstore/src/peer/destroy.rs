@@ -236,6 +236,11 @@ impl<E: Engine> Peer<E> {
         }
     }
 
+    /// Has it been without a leader for so long that it asks around?
+    pub(super) fn misses_leader(&self) -> bool {
+        self.membership.leader_missing >= self.context.config.max_leader_missing_ticks
+    }
+
     /// One tick without a leader more. After many of them the peer may have been removed while it was away: it asks around.
     pub(super) fn ask_if_wanted(&mut self, effects: &mut Effects<E>) {
         self.membership.leader_missing += 1;

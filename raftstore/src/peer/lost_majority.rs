@@ -57,8 +57,11 @@ impl Losses {
 }
 
 impl<E: Engine> Peer<E> {
-    /// Asks all stores, if some that had a replica were removed.
+    /// Asks all stores, if some that had a replica were removed and nobody leads.
     pub(super) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
+        if !self.misses_leader() {
+            return;
+        }
         let versions = [&known.region, &self.region].map(|region| region.region_epoch.unwrap_or_default().version);
         let mut members = known.region.peers.iter().chain(&self.region.peers).map(|member| member.store_id);
         let is_lost = |id: &u64| known.removed_stores.contains(id);
@@ -103,6 +106,11 @@ impl<E: Engine> Peer<E> {
 
     fn go_on_if_all_have_answered(&mut self) {
         if !self.losses.silent.is_empty() {
+            return;
+        }
+        // Who hears a leader has lost nothing, whatever others say of their replicas.
+        if !self.misses_leader() {
+            self.losses.told = None;
             return;
         }
         let (now, lost) = (self.ticks.now(), self.losses.members(&self.region));

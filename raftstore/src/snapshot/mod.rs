@@ -59,7 +59,10 @@ pub use store::SnapshotStore;
 pub use ticket::Ticket;
 pub use write::{SnapshotBuilder, SnapshotSink};
 
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    region::has_keys,
+};
 
 /// Which snapshot: the state of a region with everything up to an entry applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,11 +92,14 @@ impl SnapshotId {
 /// What a snapshot says about itself: its region and its files.
 ///
 /// # Errors
-/// [`Error::Snapshot`] if it does not decode or names no region or files.
+/// [`Error::Snapshot`] if it does not decode, names no region or files, or its region can have no keys.
 pub fn decode_data(snapshot: &Snapshot) -> Result<(Region, SnapshotMeta)> {
     let data = <RaftSnapshotData as prost::Message>::decode(snapshot.data.clone())
         .map_err(|e| Error::Snapshot(format!("its data does not decode: {e}")))?;
     let meta = data.meta.ok_or_else(|| Error::Snapshot("it names no files".to_owned()))?;
     let region = data.region.ok_or_else(|| Error::Snapshot("it names no region".to_owned()))?;
+    if !has_keys(&region.start_key, &region.end_key) {
+        return Err(Error::Snapshot("its region ends before it begins".to_owned()));
+    }
     Ok((region, meta))
 }

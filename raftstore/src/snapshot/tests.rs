@@ -10,7 +10,7 @@ use proto::{
 };
 use storage::{Cf, Cursor, Engine, MemEngine, Reader, TableWriter};
 
-use super::{MemDir, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotSink, SnapshotStore};
+use super::{MemDir, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotSink, SnapshotStore, decode_data};
 use crate::error::Error;
 
 const ID: SnapshotId = SnapshotId { region_id: 7, term: 3, index: 42 };
@@ -138,6 +138,14 @@ fn pairs_that_are_not_of_the_region_or_not_in_order_make_no_snapshot() {
         assert!(matches!(send(&from, &to.store(), |_, _| ()), Err(Error::Snapshot(_))), "{keys:?}");
         assert!(to.is_empty(), "{keys:?}: nothing is left behind");
     }
+}
+
+#[test]
+fn a_region_that_ends_before_it_begins_has_no_snapshot() {
+    let region = Region { start_key: "x".into(), end_key: "k".into(), ..Default::default() };
+    let data = RaftSnapshotData { region: Some(region), meta: Some(SnapshotMeta::default()), ..Default::default() };
+    let snapshot = Snapshot { data: data.encode_to_vec().into(), ..Default::default() };
+    assert!(matches!(decode_data(&snapshot), Err(Error::Snapshot(_))));
 }
 
 #[test]

@@ -24,6 +24,7 @@ use crate::{
     error::Result,
     peer::{Peer, PeerContext, is_initial},
     records::region_state,
+    region::has_keys,
 };
 
 /// Handles a message that found no peer.
@@ -89,7 +90,7 @@ fn may_create(message: &RaftMessage, record: Option<&RegionLocalState>, store_id
     let first = message.message.as_ref().is_some_and(is_initial);
     let for_us = message.to_peer.is_some_and(|to| to.store_id == store_id && to.id != 0);
     let allowed = record.is_none_or(|record| record.state() == PeerState::Tombstone);
-    first && for_us && allowed && is_for_younger(message, record)
+    first && for_us && allowed && has_keys(&message.start_key, &message.end_key) && is_for_younger(message, record)
 }
 
 /// Is a message for a younger peer than the one that was destroyed here, if there was one? Ids of peers only grow: one that is not larger is that

@@ -6,16 +6,20 @@
 
 use std::{cell::RefCell, rc::Rc};
 
+use bytes::Bytes;
 use fuzz::{Edits, proptest::prelude::*};
+use prost::Message as _;
 use proto::{
     eraftpb::{self, Entry, MessageType},
-    metapb::Peer,
-    raft_serverpb::RaftMessage,
+    metapb::{Peer, RegionEpoch},
+    raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, RaftCmdRequest, RaftRequestHeader, SplitRequest},
+    raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
 };
-use raftstore::{Config, store::Layout};
+use raftstore::{Config, peer::PeerStatus, store::Layout};
 
 use crate::{
     common::{Cluster, put},
+    damage::reported,
     split::split_at,
 };
 
@@ -102,42 +106,147 @@ proptest! {
     }
 }
 
+/// The first region as a store has it.
+fn status(cluster: &Cluster, store: u64) -> PeerStatus {
+    let statuses = cluster.stores[store as usize - 1].parts.as_ref().expect("the store runs").router.statuses();
+    statuses.into_iter().find(|status| status.region.id == cluster.regions[0].id).expect("a peer")
+}
+
+/// An entry that a follower takes for committed. `liar` speaks for a leader of the next term.
+fn committed(victim: &PeerStatus, liar: Peer, data: Bytes) -> RaftMessage {
+    let entry = Entry { index: victim.last + 1, term: victim.term + 1, data, ..Default::default() };
+    let append = eraftpb::Message {
+        msg_type: MessageType::MsgAppend as i32,
+        from: liar.id,
+        to: victim.peer.id,
+        term: victim.term + 1,
+        index: victim.last,
+        log_term: victim.term,
+        entries: vec![entry],
+        commit: victim.last + 1,
+        ..Default::default()
+    };
+    RaftMessage {
+        region_id: victim.region.id,
+        from_peer: Some(liar),
+        to_peer: Some(victim.peer),
+        region_epoch: victim.region.region_epoch,
+        message: Some(append),
+        ..Default::default()
+    }
+}
+
 /// Committed, such an entry would end the store; and the next one, when this store leads.
 #[test]
 fn an_entry_that_nobody_can_apply_is_not_taken_in() {
     let (mut cluster, _) = at_work();
     let leader = cluster.elect(None);
     cluster.tick(5);
-    let status = |store: u64| {
-        let statuses = cluster.stores[store as usize - 1].parts.as_ref().expect("the store runs").router.statuses();
-        statuses.into_iter().find(|status| status.region.id == cluster.regions[0].id).expect("a peer")
-    };
-    let victim = status(leader % 3 + 1);
-    let liar = status((leader + 1) % 3 + 1).peer;
+    let (victim, liar) = (status(&cluster, leader % 3 + 1), status(&cluster, (leader + 1) % 3 + 1).peer);
     for data in ["\u{1}no command", "\u{12}\u{0}"] {
-        let entry = Entry { index: victim.last + 1, term: victim.term + 1, data: data.into(), ..Default::default() };
-        let append = eraftpb::Message {
-            msg_type: MessageType::MsgAppend as i32,
-            from: liar.id,
-            to: victim.peer.id,
-            term: victim.term + 1,
-            index: victim.last,
-            log_term: victim.term,
-            entries: vec![entry],
-            commit: victim.last + 1,
-            ..Default::default()
-        };
-        let message = RaftMessage {
-            region_id: victim.region.id,
-            from_peer: Some(liar),
-            to_peer: Some(victim.peer),
-            region_epoch: victim.region.region_epoch,
-            message: Some(append),
-            ..Default::default()
-        };
-        tell(&mut cluster, message);
+        tell(&mut cluster, committed(&victim, liar, data.into()));
     }
     assert!(serves(&mut cluster));
+}
+
+/// The replica stops before it, and the store goes on: also when it is started again.
+#[test]
+fn a_split_that_gives_an_id_away_twice_ends_no_store() {
+    let (mut cluster, _) = at_work();
+    let leader = cluster.elect(None);
+    cluster.tick(5);
+    let (victim, liar) = (status(&cluster, leader % 3 + 1), status(&cluster, (leader + 1) % 3 + 1).peer);
+    let store = victim.peer.store_id;
+    let other = cluster.store(store).parts.as_ref().expect("the store runs").router.statuses().into_iter();
+    let other = other.map(|status| status.region.id).find(|id| *id != victim.region.id).expect("another region");
+    let split = SplitRequest {
+        split_key: "c".into(),
+        new_region_id: other,
+        new_peer_ids: vec![91, 92, 93],
+        ..Default::default()
+    };
+    let command = RaftCmdRequest {
+        header: Some(RaftRequestHeader { region_epoch: victim.region.region_epoch, ..Default::default() }),
+        admin_request: Some(AdminRequest {
+            cmd_type: AdminCmdType::BatchSplit as i32,
+            splits: Some(BatchSplitRequest { requests: vec![split], ..Default::default() }),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    tell(&mut cluster, committed(&victim, liar, command.encode_to_vec().into()));
+    cluster.tick(20);
+    assert_eq!(reported(&cluster, store), [victim.region.id]);
+    cluster.crash(store, usize::MAX);
+    cluster.start(store);
+    assert!(serves(&mut cluster));
+}
+
+/// No region of the store has keys in a range that ends before it begins. A log that a peer took in without a region would be that of the next region
+/// with its id.
+#[test]
+fn a_peer_without_a_region_takes_no_entries() {
+    let (mut cluster, _) = at_work();
+    let (from, to) =
+        (Peer { id: 901, store_id: 2, ..Default::default() }, Peer { id: 900, store_id: 1, ..Default::default() });
+    let message = |msg_type: MessageType, entries: Vec<Entry>| RaftMessage {
+        region_id: 800,
+        from_peer: Some(from),
+        to_peer: Some(to),
+        region_epoch: Some(RegionEpoch { conf_ver: 1, version: 1 }),
+        start_key: "y".into(),
+        end_key: "a".into(),
+        message: Some(eraftpb::Message {
+            msg_type: msg_type as i32,
+            from: from.id,
+            to: to.id,
+            term: 6,
+            commit: entries.len() as u64,
+            entries,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    tell(&mut cluster, message(MessageType::MsgHeartbeat, Vec::new()));
+    tell(&mut cluster, message(MessageType::MsgAppend, vec![Entry { index: 1, term: 6, ..Default::default() }]));
+    assert!(serves(&mut cluster));
+}
+
+/// One store was lost and taken out, as it should be. Somebody makes a member ask around, and answers for the leader's store that it has no replica.
+#[test]
+fn who_hears_a_leader_does_not_take_the_others_for_lost() {
+    let (mut cluster, _) = at_work();
+    let leader = cluster.elect(None);
+    cluster.tick(5);
+    let (member, lost) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.isolated.insert(lost);
+    let known = (*status(&cluster, leader).region).clone();
+    cluster.reports.known.lock().unwrap().insert(known.id, known.clone());
+    *cluster.reports.removed.lock().unwrap() = vec![lost];
+    cluster.lost = Box::new(|message| {
+        message.extra_msg.as_ref().is_some_and(|extra| extra.r#type() == ExtraMessageType::MsgReplicaResponse)
+    });
+    let before = status(&cluster, member);
+    let epoch = known.region_epoch.unwrap_or_default();
+    let to_member = RaftMessage { region_id: known.id, to_peer: Some(before.peer), ..Default::default() };
+    let not_wanted = RaftMessage {
+        from_peer: Some(Peer { id: 900, store_id: 900, ..Default::default() }),
+        region_epoch: Some(RegionEpoch { conf_ver: epoch.conf_ver + 1, ..epoch }),
+        is_tombstone: true,
+        ..to_member.clone()
+    };
+    let has_none = RaftMessage {
+        from_peer: Some(Peer { store_id: leader, ..Default::default() }),
+        extra_msg: Some(ExtraMessage { r#type: ExtraMessageType::MsgReplicaResponse as i32, ..Default::default() }),
+        ..to_member
+    };
+    for _ in 0..20 {
+        tell(&mut cluster, not_wanted.clone());
+        tell(&mut cluster, has_none.clone());
+        cluster.tick(12);
+    }
+    let after = status(&cluster, member);
+    assert_eq!((after.leader, after.term), (before.leader, before.term));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::error::{Error, Result};
 use super::limits::check_store;
 use super::records::{self, key_of, put_message};
 use super::region::RegionInfo;
-use super::stores::StoreInfo;
+use super::stores::{SILENCE_MS, StoreInfo};
 
 impl<E: Engine> Cluster<E> {
     /// Registers a store, or updates it; durable when it returns.
@@ -63,9 +63,14 @@ impl<E: Engine> Cluster<E> {
     /// acknowledged. Returns how many regions had a peer on it.
     ///
     /// # Errors
-    /// A store that runs, or is gone.
+    /// A store that runs, or is gone, or is the only one.
     pub fn give_up_store(&mut self, store_id: u64, now_ms: u64) -> Result<usize> {
         let store = self.leaving_store(store_id, now_ms)?;
+        if !self.stores.iter().any(|other| other.meta.id != store_id && !other.is_tombstone()) {
+            return Err(Error::invalid(format!(
+                "store {store_id} is the last one: no replica would be left that could go on. Start it, or begin a new cluster"
+            )));
+        }
         self.check_is_silent(&store, now_ms)?;
         self.check_had_time(store_id, now_ms)?;
         self.bury_store(store.meta)
@@ -84,9 +89,10 @@ impl<E: Engine> Cluster<E> {
 
     fn check_had_time(&mut self, store_id: u64, now_ms: u64) -> Result<()> {
         if self.stores.may_run_unheard(store_id, now_ms) {
-            let reason =
-                "the scheduler has just started, and the store may run and report yet: try again in half a minute";
-            return Err(Error::invalid(format!("store {store_id} cannot be given up yet: {reason}")));
+            let patience = self.stores.get(store_id).map_or(SILENCE_MS, StoreInfo::longest_silence_ms) / 1000;
+            return Err(Error::invalid(format!(
+                "store {store_id} cannot be given up yet: the scheduler has just started, and the store may run and report yet: try again in {patience} s"
+            )));
         }
         Ok(())
     }
@@ -96,8 +102,10 @@ impl<E: Engine> Cluster<E> {
         // The scheduler's data may be older than what the store has.
         let says_more = store.stats.as_ref().is_some_and(|stats| stats.region_count > 0);
         if (says_more || self.regions.load_of(id).region_count > 0) && store.is_heard(now_ms) {
-            let reason = "has peers of regions, and was heard of a moment ago: stop it and wait half a minute, or move its peers";
-            return Err(Error::invalid(format!("store {id} {reason}")));
+            let patience = store.longest_silence_ms() / 1000;
+            return Err(Error::invalid(format!(
+                "store {id} has peers of regions, and was heard of a moment ago: stop it, and if it has crashed wait {patience} s, or move its peers"
+            )));
         }
         Ok(())
     }

@@ -17,10 +17,12 @@ use super::limits::check_store;
 
 /// Damaged regions that are remembered of a store's report. It repeats those that are still damaged then.
 const MAX_DAMAGED: usize = 1024;
-/// A store that has not been heard of for this long does not run any more.
+/// A store that has not been heard of for this long does not run any more, unless it reports rarely.
 pub(super) const SILENCE_MS: u64 = 30_000;
 /// So many reports have to be missing before anything is made of a store's silence.
 const PAUSES: u64 = 3;
+/// No store reports more rarely, whatever it says.
+const LONGEST_PAUSE_MS: u64 = 60 * 60 * 1000;
 
 /// A store, as registered and as last heard of.
 #[derive(Debug, Clone, PartialEq)]
@@ -71,9 +73,25 @@ impl StoreInfo {
         self.stats.as_ref().map(|stats| &stats.damaged_regions_id[..]).unwrap_or_default()
     }
 
-    /// Has it been heard of a moment ago? The clock may have been set back since.
+    /// How long it may be silent while it runs: so many pauses as it has said that it makes, or as were seen.
+    fn pauses_ms(&self) -> u64 {
+        PAUSES * self.pause_ms.max(self.meta.report_every_ms.min(LONGEST_PAUSE_MS))
+    }
+
+    /// A store that has not been heard of for this long does not run any more. One that reports rarely gets more time.
+    pub(crate) fn longest_silence_ms(&self) -> u64 {
+        SILENCE_MS.max(self.pauses_ms())
+    }
+
+    /// Has it been heard of since it last had to report? The clock may have been set back since.
     pub(crate) fn is_heard(&self, now_ms: u64) -> bool {
-        !self.has_stopped && self.last_heartbeat_ms.is_some_and(|last| now_ms.abs_diff(last) < SILENCE_MS)
+        !self.has_stopped
+            && self.last_heartbeat_ms.is_some_and(|last| now_ms.abs_diff(last) < self.longest_silence_ms())
+    }
+
+    /// Has it not had to report yet to a scheduler that is so old?
+    fn may_report_yet(&self, age_ms: u64) -> bool {
+        self.last_heartbeat_ms.is_none() && age_ms < self.longest_silence_ms()
     }
 
     /// How long nothing was heard of it while others were, in milliseconds.
@@ -83,7 +101,7 @@ impl StoreInfo {
 
     /// Has it been silent for longer than usual, or said that it stops?
     pub(crate) fn is_silent(&self) -> bool {
-        self.has_stopped || self.silent_ms >= SILENCE_MS.max(PAUSES * self.pause_ms)
+        self.has_stopped || self.silent_ms >= self.longest_silence_ms()
     }
 
     /// Can it be trusted to take a leadership?
@@ -93,7 +111,7 @@ impl StoreInfo {
 
     /// How long it may be silent before it is taken for lost. One that reports rarely gets more time.
     pub(crate) fn patience_ms(&self, max_down_ms: u64) -> u64 {
-        max_down_ms.max(PAUSES * self.pause_ms)
+        max_down_ms.max(self.pauses_ms())
     }
 
     /// Has it been silent for so long that it will not come back?
@@ -172,10 +190,10 @@ impl StoreRegistry {
 
     /// May a process register as this store, or does another one run as it?
     pub(crate) fn admit_start(&mut self, store: &Store, now_ms: u64) -> Result<()> {
-        let has_just_begun = self.has_just_begun(now_ms);
+        let age_ms = self.age_ms(now_ms);
         let Some(known) = self.stores.get(&store.id) else { return Ok(()) };
-        let may_report_yet = |store: &StoreInfo| !store.has_stopped && store.last_heartbeat_ms.is_none();
-        let may_run = |store: &StoreInfo| store.is_heard(now_ms) || (has_just_begun && may_report_yet(store));
+        let may_run =
+            |store: &StoreInfo| store.is_heard(now_ms) || (!store.has_stopped && store.may_report_yet(age_ms));
         let is_elsewhere = known.is_other_start(store.incarnation) && known.meta.address != store.address;
         if is_elsewhere && may_run(known) {
             return Err(known.runs());
@@ -190,12 +208,13 @@ impl StoreRegistry {
     /// May a store run although it is silent, because this scheduler has just begun? It may know that the store has stopped, and not that it has started
     /// again, or not know it at all.
     pub(crate) fn may_run_unheard(&mut self, store_id: u64, now_ms: u64) -> bool {
-        self.has_just_begun(now_ms) && self.stores.get(&store_id).is_none_or(|store| store.last_heartbeat_ms.is_none())
+        let age_ms = self.age_ms(now_ms);
+        self.stores.get(&store_id).map_or(age_ms < SILENCE_MS, |store| store.may_report_yet(age_ms))
     }
 
-    /// Have stores not had the time to report since this scheduler was asked first?
-    fn has_just_begun(&mut self, now_ms: u64) -> bool {
-        now_ms.abs_diff(*self.since_ms.get_or_insert(now_ms)) < SILENCE_MS
+    /// For how long stores have been able to report to this scheduler.
+    fn age_ms(&mut self, now_ms: u64) -> u64 {
+        now_ms.abs_diff(*self.since_ms.get_or_insert(now_ms))
     }
 
     /// Counts the silence of all stores up to now. To be called when one of them is heard, before its own silence ends: stores may report all together, and

@@ -22,13 +22,13 @@ pub enum SplitAt {
     Middle(u64),
 }
 
-/// What the scheduler takes a store for. One that runs reports every few seconds.
+/// What the scheduler takes a store for. One that runs reports every few seconds, or as often as it says.
 fn state_of(store: &Store) -> &'static str {
-    const SILENCE: Duration = Duration::from_secs(30);
+    let silence = Duration::from_secs(30).max(3 * Duration::from_millis(store.report_every_ms));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let last = Duration::from_nanos(u64::try_from(store.last_heartbeat).unwrap_or(0));
     match StoreState::try_from(store.state) {
-        Ok(StoreState::Up) if !last.is_zero() && now > last + SILENCE => "Disconnected",
+        Ok(StoreState::Up) if !last.is_zero() && now > last + silence => "Disconnected",
         Ok(state) => state.as_str_name(),
         Err(_) => "?",
     }

@@ -81,6 +81,7 @@ impl Registration {
             start_timestamp: i64::try_from(SystemClock.unix_seconds()).unwrap_or(0),
             deploy_path: config.storage.data_dir.display().to_string(),
             incarnation,
+            report_every_ms: config.raftstore.store_heartbeat.0,
             ..Default::default()
         };
         let starts = Starts::of(&config.storage.data_dir);

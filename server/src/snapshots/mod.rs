@@ -38,7 +38,7 @@ pub use throttle::Throttle;
 const PIECE: usize = 64 << 10;
 /// Pieces that wait between the disk and the network.
 const PIECES_AHEAD: usize = 16;
-/// A stream on which nothing moves for so long is given up.
+/// A stream that needs so long for a piece is given up: it has a place that others wait for.
 const STALLED: Duration = Duration::from_secs(30);
 /// A snapshot waits so long for its turn to be sent; raft asks again later.
 const TURN: Duration = Duration::from_secs(60);

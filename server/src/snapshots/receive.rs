@@ -1,7 +1,7 @@
 //! From a stream to tables, verified.
 
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proto::raft_serverpb::{RaftMessage, SnapshotChunk};
@@ -11,7 +11,7 @@ use tokio::sync::mpsc::{self, Receiver};
 use tonic::Status;
 
 use super::aside::run_aside;
-use super::{PIECES_AHEAD, STALLED, SnapshotTraffic};
+use super::{PIECE, PIECES_AHEAD, STALLED, SnapshotTraffic};
 use crate::service::incoming::Incoming;
 use crate::service::requests::Taken;
 
@@ -21,6 +21,29 @@ enum Piece {
     Data(Bytes, Option<Taken>),
     /// That was all. A channel that closes without it belongs to a stream that broke.
     End,
+}
+
+/// How long the sender may take for what is missing of a piece. A stream on which hardly anything comes has a place that others wait for.
+struct Patience {
+    left: Duration,
+    of_piece: usize,
+}
+
+impl Default for Patience {
+    fn default() -> Self {
+        Self { left: STALLED, of_piece: 0 }
+    }
+}
+
+impl Patience {
+    /// So many bytes have come, after the store has waited for them. What it takes for itself does not count.
+    fn came(&mut self, bytes: usize, waited: Duration) {
+        self.of_piece += bytes;
+        self.left = self.left.saturating_sub(waited);
+        if self.of_piece >= PIECE {
+            *self = Self::default();
+        }
+    }
 }
 
 impl SnapshotTraffic {
@@ -67,9 +90,10 @@ impl SnapshotTraffic {
             written
         };
         let writer = run_aside("snapshot-receive", work).map_err(Status::resource_exhausted)?;
-        let mut bytes = 0;
+        let (mut bytes, mut patience) = (0, Patience::default());
         let broke = loop {
-            let (chunk, taken) = match tokio::time::timeout(STALLED, chunks.next()).await {
+            let asked = Instant::now();
+            let (chunk, taken) = match tokio::time::timeout(patience.left, chunks.next()).await {
                 Ok(Ok(Some(chunk))) => chunk,
                 Ok(Ok(None)) => {
                     // If the writer is gone, its result says why.
@@ -77,9 +101,13 @@ impl SnapshotTraffic {
                     break None;
                 }
                 Ok(Err(status)) => break Some(status),
-                Err(_) => break Some(Status::deadline_exceeded(format!("nothing came for {} s", STALLED.as_secs()))),
+                Err(_) => {
+                    let seconds = STALLED.as_secs();
+                    break Some(Status::deadline_exceeded(format!("less than {PIECE} bytes came in {seconds} s")));
+                }
             };
             bytes += chunk.data.len() as u64;
+            patience.came(chunk.data.len(), asked.elapsed());
             self.shared.receiving.pass(chunk.data.len()).await;
             if pieces.send(Piece::Data(chunk.data, taken)).await.is_err() {
                 break None;
@@ -105,5 +133,23 @@ fn write(mut sink: SnapshotSink, mut pieces: Receiver<Piece>) -> raftstore::Resu
             Some(Piece::End) => return sink.finish(),
             None => return Err(raftstore::Error::Snapshot("the stream broke".to_owned())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_that_crawls_is_given_up_and_a_slow_one_is_not() {
+        let mut patience = Patience::default();
+        for _ in 0..100 {
+            patience.came(PIECE / 4, STALLED / 5);
+        }
+        assert!(patience.left > Duration::ZERO);
+        for _ in 0..6 {
+            patience.came(1, STALLED / 6);
+        }
+        assert!(patience.left < STALLED / 5);
     }
 }

@@ -148,7 +148,7 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
             self.addresses.doubt(self.store_id);
             let _elapsed = tokio::time::timeout(backoff, self.heard_from.notified()).await;
             backoff = (backoff * 2).min(longest);
-            self.queue.open();
+            self.queue.open().await;
         }
     }
 

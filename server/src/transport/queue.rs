@@ -15,6 +15,7 @@ use std::task::{Context, Poll, Waker};
 use prost::Message as _;
 use proto::raft_serverpb::RaftMessage;
 use proto::tikvpb::BatchRaftMessage;
+use tokio::sync::Notify;
 use tokio_stream::Stream;
 
 /// Most messages in a frame.
@@ -32,6 +33,8 @@ pub struct SendQueue {
     capacity: usize,
     /// Largest message that a frame can carry.
     max_message: usize,
+    /// Rung for messages that no stream waits for.
+    unread: Notify,
 }
 
 struct State {
@@ -48,7 +51,7 @@ impl SendQueue {
     /// An empty queue for at most `capacity` messages, and frames of at most `max_frame` bytes.
     pub fn new(capacity: usize, max_frame: usize) -> Arc<Self> {
         let state = State { messages: VecDeque::new(), bytes: 0, down: false, generation: 0, waker: None };
-        Arc::new(Self { state: Mutex::new(state), capacity, max_message: max_frame - FRAMING })
+        Arc::new(Self { state: Mutex::new(state), capacity, max_message: max_frame - FRAMING, unread: Notify::new() })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -81,8 +84,9 @@ impl SendQueue {
         let waker = state.waker.take();
         drop(state);
         messages.drain(..taken);
-        if let Some(waker) = waker {
-            waker.wake();
+        match waker {
+            Some(waker) => waker.wake(),
+            None => self.unread.notify_one(),
         }
         too_large
     }
@@ -116,9 +120,12 @@ impl SendQueue {
         waiting.len()
     }
 
-    /// Takes messages again, because a connection is being tried.
-    pub fn open(&self) {
+    /// Takes messages again. Returns when there is one: before that nobody needs a connection.
+    pub async fn open(&self) {
         self.lock().down = false;
+        while self.lock().messages.is_empty() {
+            self.unread.notified().await;
+        }
     }
 }
 

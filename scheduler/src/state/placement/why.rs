@@ -128,7 +128,7 @@ fn explain(view: &View<'_>, region: &RegionInfo, obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::Operator => "something is under way for it".to_owned(),
         Obstacle::NoLeader => {
-            "nobody has reported to lead it, so nothing can be ordered: most of its stores must be there".to_owned()
+            "nobody has reported to lead it, so nothing can be ordered: most of its stores must be there. tinykv-ctl status names those that are missing".to_owned()
         }
         Obstacle::Joint => "its members are changing".to_owned(),
         Obstacle::Limit(store_id) => format!(

@@ -79,6 +79,33 @@ fn the_majority_of_a_region_is_not_taken_out() {
     assert!(cluster.stores().get_live(2).is_ok());
 }
 
+#[test]
+fn a_store_that_reports_rarely_is_not_given_up_between_two_reports() {
+    let engine = MemEngine::new();
+    let mut cluster = bootstrapped(&engine);
+    let rare = Store { report_every_ms: 60 * SECOND, ..start(1, 11, "a:1") };
+    cluster.start_store(&rare, 0).unwrap();
+    let refused = cluster.give_up_store(1, 179 * SECOND).unwrap_err().to_string();
+    assert!(refused.contains("wait 180 s"), "{refused}");
+    // The next scheduler gives it as much time to report.
+    let mut next = open(&engine);
+    assert!(matches!(next.give_up_store(1, 0), Err(Error::InvalidRequest { .. })));
+    let refused = next.give_up_store(1, 179 * SECOND).unwrap_err().to_string();
+    assert!(refused.contains("try again in 180 s"), "{refused}");
+    next.give_up_store(1, 180 * SECOND).unwrap();
+}
+
+#[test]
+fn the_last_store_is_not_given_up() {
+    let mut cluster = bootstrapped(&MemEngine::new());
+    for store_id in [1, 2] {
+        cluster.give_up_store(store_id, 31 * SECOND).unwrap_err();
+        cluster.give_up_store(store_id, 62 * SECOND).unwrap();
+    }
+    let refused = cluster.give_up_store(3, 62 * SECOND).unwrap_err().to_string();
+    assert!(refused.contains("store 3 is the last one"), "{refused}");
+}
+
 /// Of the members that the lost ones had added, the one that is left does not know.
 #[test]
 fn a_region_that_has_lost_its_majority_may_go_back() {
