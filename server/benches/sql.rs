@@ -27,6 +27,8 @@ use storage::{Cf, RocksEngine, RocksOptions, Standalone};
 const BATCH: i64 = 1000;
 const ROUNDS: usize = 3;
 const LOOKUPS: i64 = 20_000;
+/// Rows of one request, when an index has named many.
+const TOGETHER: usize = 100;
 /// MySQL's numbers of types and of `<` for integers.
 const INT: i32 = 8;
 const TEXT: i32 = 253;
@@ -62,7 +64,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             let mut best = Duration::MAX;
             for _ in 0..=ROUNDS {
                 let begin = processor_time()?;
-                ask(&store, &executors, range(b"_r", &[], &[0xff])).await;
+                ask(&store, &executors, vec![range(b"_r", &[], &[0xff])]).await;
                 best = best.min(processor_time()? - begin);
             }
             table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / best.as_secs_f64() / 1e6)]);
@@ -88,6 +90,10 @@ fn table_key(kind: &[u8], rest: &[u8]) -> Vec<u8> {
 
 fn range(kind: &[u8], start: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { start: table_key(kind, start).into(), end: table_key(kind, end).into() }
+}
+
+fn row_range(handle: i64) -> KeyRange {
+    range(b"_r", &int_to_ordered(handle), &int_to_ordered(handle + 1))
 }
 
 fn row_key(handle: i64) -> Bytes {
@@ -172,10 +178,10 @@ fn queries() -> [(&'static str, Vec<Executor>); 3] {
     ]
 }
 
-async fn ask(store: &Store, executors: &[Executor], range: KeyRange) -> SelectResponse {
+async fn ask(store: &Store, executors: &[Executor], ranges: Vec<KeyRange>) -> SelectResponse {
     let plan = DagRequest { executors: executors.to_vec(), output_offsets: vec![0], ..Default::default() };
     let data = plan.encode_to_vec().into();
-    let request = Request { tp: 103, data, ranges: vec![range], start_ts: NOW, ..Default::default() };
+    let request = Request { tp: 103, data, ranges, start_ts: NOW, ..Default::default() };
     let answer = store.run(&Context::default(), Dag(request), &Unlimited).await;
     assert_eq!((answer.locked, &answer.other_error[..]), (None, ""));
     let answer = SelectResponse::decode(answer.data).expect("an answer to a plan");
@@ -189,15 +195,13 @@ async fn compare_lookups(store: &Store, rows: i64) -> Result<(), Box<dyn std::er
         IndexScan { table_id: 1, index_id: 1, columns: vec![column(2, INT), column(-1, INT)], ..Default::default() };
     let by_index = [Executor { tp: ExecType::TypeIndexScan as i32, idx_scan: Some(idx_scan), ..Default::default() }];
     let by_handle = [table_scan()];
-    let (mut lookups, mut gets) = (Duration::MAX, Duration::MAX);
+    let [mut lookups, mut gets, mut together] = [Duration::MAX; 3];
     for _ in 0..ROUNDS {
         let begin = processor_time()?;
         for number in 0..LOOKUPS {
             let value = number * 7919 % rows + 1;
-            ask(store, &by_index, range(b"_i", &entry(value), &entry(value + 1))).await;
-            let handle = rows - value;
-            let (start, end) = (int_to_ordered(handle), int_to_ordered(handle + 1));
-            ask(store, &by_handle, range(b"_r", &start, &end)).await;
+            ask(store, &by_index, vec![range(b"_i", &entry(value), &entry(value + 1))]).await;
+            ask(store, &by_handle, vec![row_range(rows - value)]).await;
         }
         let between = processor_time()?;
         for number in 0..LOOKUPS {
@@ -207,14 +211,21 @@ async fn compare_lookups(store: &Store, rows: i64) -> Result<(), Box<dyn std::er
                 assert!(!store.run(&Context::default(), get, &Unlimited).await.not_found);
             }
         }
-        (lookups, gets) = (lookups.min(between - begin), gets.min(processor_time()? - between));
+        let after = processor_time()?;
+        for first in (0..LOOKUPS).step_by(TOGETHER) {
+            let handles = (first..first + TOGETHER as i64).map(|number| number * 7919 % rows);
+            ask(store, &by_handle, handles.map(row_range).collect()).await;
+        }
+        (lookups, gets) = (lookups.min(between - begin), gets.min(after - between));
+        together = together.min(processor_time()? - after);
     }
     let micros = |time: Duration| time.as_secs_f64() * 1e6 / LOOKUPS as f64;
     println!(
-        "\nA row by an index: {:.1} µs, two gets: {:.1} µs, {:.2} times.",
+        "\nA row by an index: {:.1} µs, two gets: {:.1} µs, {:.2} times. {TOGETHER} rows that an index has named: {:.1} µs each.",
         micros(lookups),
         micros(gets),
-        micros(lookups) / micros(gets)
+        micros(lookups) / micros(gets),
+        micros(together)
     );
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod memory;
 mod plans;
 mod project5;
+mod single_rows;
 mod statistics;
 mod support;
 mod types;

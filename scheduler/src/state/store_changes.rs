@@ -8,7 +8,7 @@ use super::error::{Error, Result};
 use super::limits::check_store;
 use super::records::{self, key_of, put_message};
 use super::region::RegionInfo;
-use super::stores::{SILENCE_MS, StoreInfo};
+use super::stores::StoreInfo;
 
 impl<E: Engine> Cluster<E> {
     /// Registers a store, or updates it; durable when it returns.
@@ -89,10 +89,9 @@ impl<E: Engine> Cluster<E> {
 
     fn check_had_time(&mut self, store_id: u64, now_ms: u64) -> Result<()> {
         if self.stores.may_run_unheard(store_id, now_ms) {
-            let patience = self.stores.get(store_id).map_or(SILENCE_MS, StoreInfo::longest_silence_ms) / 1000;
-            return Err(Error::invalid(format!(
-                "store {store_id} cannot be given up yet: the scheduler has just started, and the store may run and report yet: try again in {patience} s"
-            )));
+            let reason =
+                "the scheduler has just started, and the store may run and report yet: try again in half a minute";
+            return Err(Error::invalid(format!("store {store_id} cannot be given up yet: {reason}")));
         }
         Ok(())
     }
@@ -101,7 +100,7 @@ impl<E: Engine> Cluster<E> {
         let id = store.meta.id;
         // The scheduler's data may be older than what the store has.
         let says_more = store.stats.as_ref().is_some_and(|stats| stats.region_count > 0);
-        if (says_more || self.regions.load_of(id).region_count > 0) && store.is_heard(now_ms) {
+        if (says_more || self.regions.load_of(id).region_count > 0) && store.may_run(now_ms) {
             let patience = store.longest_silence_ms() / 1000;
             return Err(Error::invalid(format!(
                 "store {id} has peers of regions, and was heard of a moment ago: stop it, and if it has crashed wait {patience} s, or move its peers"

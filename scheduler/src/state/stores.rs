@@ -41,8 +41,6 @@ pub struct StoreInfo {
     silent_ms: u64,
     /// That, as far as it is on disk; see [`super::silence`].
     kept_silence_ms: u64,
-    /// How long it was silent before its last report: its rhythm.
-    pause_ms: u64,
     /// It has not taken a leadership that it was to have, and has not reported since.
     is_doubted: bool,
 }
@@ -58,7 +56,6 @@ impl StoreInfo {
             has_moved: false,
             silent_ms: 0,
             kept_silence_ms: 0,
-            pause_ms: 0,
             is_doubted: false,
         }
     }
@@ -73,25 +70,29 @@ impl StoreInfo {
         self.stats.as_ref().map(|stats| &stats.damaged_regions_id[..]).unwrap_or_default()
     }
 
-    /// How long it may be silent while it runs: so many pauses as it has said that it makes, or as were seen.
-    fn pauses_ms(&self) -> u64 {
-        PAUSES * self.pause_ms.max(self.meta.report_every_ms.min(LONGEST_PAUSE_MS))
+    /// What lies between two of its reports, as it has said.
+    fn pause_ms(&self) -> u64 {
+        self.meta.report_every_ms.min(LONGEST_PAUSE_MS)
     }
 
-    /// A store that has not been heard of for this long does not run any more. One that reports rarely gets more time.
+    /// How long it may be silent while it runs.
     pub(crate) fn longest_silence_ms(&self) -> u64 {
-        SILENCE_MS.max(self.pauses_ms())
+        SILENCE_MS.max(PAUSES * self.pause_ms())
     }
 
-    /// Has it been heard of since it last had to report? The clock may have been set back since.
+    fn was_heard_within(&self, limit_ms: u64, now_ms: u64) -> bool {
+        // The clock may have been set back since.
+        !self.has_stopped && self.last_heartbeat_ms.is_some_and(|last| now_ms.abs_diff(last) < limit_ms)
+    }
+
+    /// Has it been heard of a moment ago?
     pub(crate) fn is_heard(&self, now_ms: u64) -> bool {
-        !self.has_stopped
-            && self.last_heartbeat_ms.is_some_and(|last| now_ms.abs_diff(last) < self.longest_silence_ms())
+        self.was_heard_within(SILENCE_MS, now_ms)
     }
 
-    /// Has it not had to report yet to a scheduler that is so old?
-    fn may_report_yet(&self, age_ms: u64) -> bool {
-        self.last_heartbeat_ms.is_none() && age_ms < self.longest_silence_ms()
+    /// Is it still to be expected to report?
+    pub(crate) fn may_run(&self, now_ms: u64) -> bool {
+        self.was_heard_within(self.longest_silence_ms(), now_ms)
     }
 
     /// How long nothing was heard of it while others were, in milliseconds.
@@ -111,7 +112,7 @@ impl StoreInfo {
 
     /// How long it may be silent before it is taken for lost. One that reports rarely gets more time.
     pub(crate) fn patience_ms(&self, max_down_ms: u64) -> u64 {
-        max_down_ms.max(self.pauses_ms())
+        max_down_ms.max(PAUSES * self.pause_ms())
     }
 
     /// Has it been silent for so long that it will not come back?
@@ -190,10 +191,10 @@ impl StoreRegistry {
 
     /// May a process register as this store, or does another one run as it?
     pub(crate) fn admit_start(&mut self, store: &Store, now_ms: u64) -> Result<()> {
-        let age_ms = self.age_ms(now_ms);
+        let has_just_begun = self.has_just_begun(now_ms);
         let Some(known) = self.stores.get(&store.id) else { return Ok(()) };
-        let may_run =
-            |store: &StoreInfo| store.is_heard(now_ms) || (!store.has_stopped && store.may_report_yet(age_ms));
+        let may_report_yet = |store: &StoreInfo| !store.has_stopped && store.last_heartbeat_ms.is_none();
+        let may_run = |store: &StoreInfo| store.is_heard(now_ms) || (has_just_begun && may_report_yet(store));
         let is_elsewhere = known.is_other_start(store.incarnation) && known.meta.address != store.address;
         if is_elsewhere && may_run(known) {
             return Err(known.runs());
@@ -208,20 +209,19 @@ impl StoreRegistry {
     /// May a store run although it is silent, because this scheduler has just begun? It may know that the store has stopped, and not that it has started
     /// again, or not know it at all.
     pub(crate) fn may_run_unheard(&mut self, store_id: u64, now_ms: u64) -> bool {
-        let age_ms = self.age_ms(now_ms);
-        self.stores.get(&store_id).map_or(age_ms < SILENCE_MS, |store| store.may_report_yet(age_ms))
+        self.has_just_begun(now_ms) && self.stores.get(&store_id).is_none_or(|store| store.last_heartbeat_ms.is_none())
     }
 
-    /// For how long stores have been able to report to this scheduler.
-    fn age_ms(&mut self, now_ms: u64) -> u64 {
-        now_ms.abs_diff(*self.since_ms.get_or_insert(now_ms))
+    /// Have stores not had the time to report since this scheduler was asked first? However rarely they do, they report when they find a scheduler.
+    fn has_just_begun(&mut self, now_ms: u64) -> bool {
+        now_ms.abs_diff(*self.since_ms.get_or_insert(now_ms)) < SILENCE_MS
     }
 
     /// Counts the silence of all stores up to now. To be called when one of them is heard, before its own silence ends: stores may report all together, and
     /// the time before that is not one of silence afterwards. No more is counted at a time than two of the longest usual pauses, or a quarter of the silence
     /// that ends a store. So a clock that jumps, or a scheduler that was cut off from everybody, makes no store a dead one.
     pub(crate) fn pass_time(&mut self, now_ms: u64, max_down_ms: u64) {
-        let pause_ms = self.stores.values().map(|store| store.pause_ms).max().unwrap_or_default().min(max_down_ms);
+        let pause_ms = self.stores.values().map(StoreInfo::pause_ms).max().unwrap_or_default().min(max_down_ms);
         let longest_ms = (2 * pause_ms).max(max_down_ms / 4);
         let passed = now_ms.saturating_sub(self.counted_ms.unwrap_or(now_ms)).min(longest_ms);
         self.counted_ms = Some(now_ms);
@@ -311,7 +311,7 @@ impl StoreRegistry {
         if let Some(store) = self.stores.get_mut(&stats.store_id) {
             // One that says that it stops may come back at another address at once.
             (store.last_heartbeat_ms, store.has_stopped) = (Some(now_ms), stats.is_stopping);
-            (store.pause_ms, store.silent_ms, store.is_doubted) = (store.silent_ms, 0, false);
+            (store.silent_ms, store.is_doubted) = (0, false);
             store.stats = Some(without_lists(stats));
         }
         Ok(())

@@ -43,9 +43,14 @@ const STALLED: Duration = Duration::from_secs(30);
 /// A snapshot waits so long for its turn to be sent; raft asks again later.
 const TURN: Duration = Duration::from_secs(60);
 
+/// However slow the other side is, a snapshot moves at so many bytes a second, or it is given up.
+const SLOWEST: u64 = 1 << 20;
+
 /// One direction of a store's snapshot traffic.
 struct Lane {
     name: &'static str,
+    /// [`SLOWEST`], or half of what each gets of a low rate when all places are taken.
+    slowest: u64,
     slots: Arc<Semaphore>,
     throttle: Throttle,
     metrics: Arc<Metrics>,
@@ -53,8 +58,10 @@ struct Lane {
 
 impl Lane {
     fn new(name: &'static str, config: &RaftstoreConfig, metrics: &Arc<Metrics>) -> Self {
-        let slots = Arc::new(Semaphore::new(config.snapshot_concurrency));
-        Self { name, slots, throttle: Throttle::new(config.snapshot_rate.0), metrics: metrics.clone() }
+        let (places, rate) = (config.snapshot_concurrency, config.snapshot_rate.0);
+        let share = if rate == 0 { SLOWEST } else { rate / places as u64 / 2 };
+        let (slots, throttle) = (Arc::new(Semaphore::new(places)), Throttle::new(rate));
+        Self { name, slowest: share.clamp(1, SLOWEST), slots, throttle, metrics: metrics.clone() }
     }
 
     /// Counts a transfer that has ended.

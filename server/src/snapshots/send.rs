@@ -15,9 +15,6 @@ use super::aside::run_aside;
 use super::{PIECE, PIECES_AHEAD, SnapshotTraffic, TURN};
 use crate::transport::{Dialer, connect};
 
-/// However slow the other side is, a snapshot moves at this rate, or it is given up.
-const SLOWEST: u64 = 1 << 20;
-
 impl SnapshotTraffic {
     /// Sends a snapshot from this store, `dialer`, to the one at `address`. Returns whether it has arrived there, whole.
     pub async fn send(&self, dialer: impl Into<Dialer>, address: &str, message: RaftMessage) -> bool {
@@ -58,7 +55,7 @@ impl SnapshotTraffic {
             }
             Ok::<_, raftstore::Error>(source)
         })?;
-        let limit = Duration::from_secs(60 + size / SLOWEST);
+        let limit = Duration::from_secs(60 + size / self.shared.sending.slowest);
         let mut client = client.max_encoding_message_size(self.shared.max_message_size);
         let answer = tokio::time::timeout(limit, client.snapshot(self.chunks(message, read))).await;
         let answer = answer.map_err(|_| format!("it took longer than {} s", limit.as_secs()));

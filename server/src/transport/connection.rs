@@ -23,6 +23,8 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
 /// A store that does not want this one is asked again, as its address may be given back; but not often.
 const LONGEST_AFTER_REFUSALS: Duration = Duration::from_secs(30);
+/// A store that cannot be reached is tried again for so long after the last message for it.
+const UNUSED: Duration = Duration::from_secs(30);
 /// HTTP/2 windows: several full frames may be on their way.
 const WINDOW: u32 = 8 << 20;
 /// A peer that answers no ping is gone, even if its machine says nothing.
@@ -107,7 +109,7 @@ enum Ended {
 }
 
 impl<A: Addresses, U: Unreachable> Connection<A, U> {
-    /// Runs until the future is dropped.
+    /// Runs until the future is dropped, or until nobody has anything for a store that cannot be reached. It may not even exist.
     pub(super) async fn run(self) {
         let mut backoff = FIRST_BACKOFF;
         let (mut failures, mut has_left) = (0_u64, false);
@@ -148,7 +150,10 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
             self.addresses.doubt(self.store_id);
             let _elapsed = tokio::time::timeout(backoff, self.heard_from.notified()).await;
             backoff = (backoff * 2).min(longest);
-            self.queue.open().await;
+            if tokio::time::timeout(UNUSED, self.queue.open()).await.is_err() {
+                self.queue.close();
+                return;
+            }
         }
     }
 

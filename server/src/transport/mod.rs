@@ -4,7 +4,7 @@
 //! round) hands each store's buffer to that store's queue and wakes its stream. A queue is bounded; what does not fit is
 //! dropped, counted and reported to raft as unreachable, and raft sends it again when it is due. Nothing here blocks.
 //!
-//! One connection and one client stream a store, to at most [`MOST_STORES`] of them; gRPC pulls frames from the queue when the connection can take them. Snapshots have
+//! One connection and one client stream a store; gRPC pulls frames from the queue when the connection can take them. Snapshots have
 //! connections of their own ([`crate::snapshots`]). Every stream says which cluster it belongs to ([`Identity`](crate::identity::Identity)).
 
 mod connection;
@@ -13,7 +13,7 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -30,9 +30,6 @@ pub use connection::Dialer;
 pub(crate) use connection::{channel, connect};
 pub(crate) use queue::QUEUE_BYTES;
 use queue::SendQueue;
-
-/// So many stores are written to. Whoever makes up others, to be answered there, is not.
-const MOST_STORES: usize = 1024;
 
 /// What is known about where a store is.
 pub enum Lookup {
@@ -150,13 +147,10 @@ impl<A: Addresses, U: Unreachable> RaftTransport<A, U> {
         if message.message.as_ref().is_some_and(|inner| inner.snapshot.is_some()) {
             return shared.send_snapshot(store_id, message);
         }
-        let outbox = match self.outboxes.entry(store_id) {
-            Entry::Occupied(outbox) => outbox.into_mut(),
-            Entry::Vacant(place) => match shared.link(store_id) {
-                Some(link) => place.insert(Outbox { link, messages: Vec::new() }),
-                None => return shared.metrics.raft_dropped.with_label_values(&["too many stores"]).inc(),
-            },
-        };
+        let outbox = self
+            .outboxes
+            .entry(store_id)
+            .or_insert_with(|| Outbox { link: shared.link(store_id), messages: Vec::new() });
         outbox.messages.push(message);
     }
 
@@ -179,6 +173,7 @@ impl<A: Addresses, U: Unreachable> RaftTransport<A, U> {
                 self.shared.unreachable.report(store_id);
             }
         }
+        self.outboxes.retain(|_, outbox| !outbox.link.task.is_finished());
     }
 
     /// `store_id` has just connected to this store: if a connection to it is waiting out a backoff, try now.
@@ -245,14 +240,11 @@ impl<A: Addresses, U: Unreachable> Shared<A, U> {
         });
     }
 
-    /// The connection to a store; `None` if there are too many.
-    fn link(&self, store_id: u64) -> Option<Arc<Link>> {
+    fn link(&self, store_id: u64) -> Arc<Link> {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        links.retain(|_, link| !link.task.is_finished());
         if let Some(link) = links.get(&store_id) {
-            return Some(link.clone());
-        }
-        if links.len() >= MOST_STORES {
-            return None;
+            return link.clone();
         }
         let queue = SendQueue::new(self.queue_capacity, self.max_message_size);
         let heard_from = Arc::new(Notify::new());
@@ -270,6 +262,6 @@ impl<A: Addresses, U: Unreachable> Shared<A, U> {
         let task = self.runtime.spawn(connection.run());
         let link = Arc::new(Link { queue, heard_from, task });
         links.insert(store_id, link.clone());
-        Some(link)
+        link
     }
 }

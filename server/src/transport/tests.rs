@@ -234,16 +234,19 @@ async fn a_store_that_is_unknown_or_gone_costs_its_messages_only() {
 
 /// Anybody may ask for an answer in the name of a store that does not exist.
 #[tokio::test(start_paused = true)]
-async fn invented_stores_cost_nothing_once_nobody_writes_to_them() {
+async fn an_invented_store_costs_nothing_once_nobody_writes_to_it() {
     let (directory, reports) = (Directory::default(), Reports::default());
     let mut transport = transport(&directory, &reports);
-    for store_id in 0..MOST_STORES as u64 + 10 {
-        transport.send(message(1, 100 + store_id));
+    for store_id in 100..200 {
+        transport.send(message(1, store_id));
     }
     transport.flush();
-    assert_eq!(transport.shared.links.lock().unwrap().len(), MOST_STORES);
     tokio::time::sleep(Duration::from_secs(3600)).await;
-    assert_eq!(reports.0.load(Ordering::SeqCst), MOST_STORES as u64, "each was looked for once");
+    assert_eq!(reports.0.load(Ordering::SeqCst), 100, "each was looked for once");
+    transport.send(message(1, STORE));
+    transport.flush();
+    assert_eq!(transport.outboxes.keys().collect::<Vec<_>>(), [&STORE]);
+    assert_eq!(transport.shared.links.lock().unwrap().len(), 1);
     transport.stop();
 }
 

@@ -9,7 +9,7 @@ use storage::Engine;
 
 use super::super::cluster::Cluster;
 use super::super::region::RegionInfo;
-use super::super::stores::{SILENCE_MS, StoreInfo};
+use super::super::stores::StoreInfo;
 use super::repair::{Obstacle, Verdict, check};
 use super::view::{Health, View};
 
@@ -141,11 +141,12 @@ impl<E: Engine> Cluster<E> {
     /// Whether no store reports any more. How long each of them is silent counts only while others report, as the scheduler may be the one that is cut off.
     /// It listens since `since_ms`.
     pub fn silence(&self, since_ms: u64, now_ms: u64) -> Option<Problem> {
-        let there = self.stores.iter().filter(|store| !store.is_tombstone());
-        let last_ms = there.map(|store| store.last_heartbeat_ms.unwrap_or_default().max(since_ms)).max()?;
+        let there = || self.stores.iter().filter(|store| !store.is_tombstone());
+        let last_ms = there().map(|store| store.last_heartbeat_ms.unwrap_or_default().max(since_ms)).max()?;
+        let patience_ms = 2 * there().map(StoreInfo::longest_silence_ms).min()?;
         let silent_ms = now_ms.saturating_sub(last_ms);
         let what = format!("No store has reported for {} s: nobody knows which of them run.", silent_ms / 1000);
-        (silent_ms >= 2 * SILENCE_MS)
+        (silent_ms >= patience_ms)
             .then(|| wrong(what, "Start them, or see what keeps them from reaching this scheduler."))
     }
 
