@@ -74,7 +74,7 @@ pub struct Config {
     pub max_leader_missing_ticks: u64,
     /// Bytes of log that the log writer puts into one batch at the most.
     pub max_write_batch_bytes: usize,
-    /// Seed of the election timeouts. Each peer derives its own from it.
+    /// Seed of the election timeouts, and of numbers that others must not guess. Each peer derives its own from it.
     pub seed: u64,
 }
 

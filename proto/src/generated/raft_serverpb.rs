@@ -184,6 +184,9 @@ pub struct ExtraMessage {
     pub snap_gen_precheck_passed: bool,
     #[prost(message, optional, tag = "100")]
     pub region_epoch: ::core::option::Option<super::metapb::RegionEpoch>,
+    /// Own extension: the number of a question about replicas, which its answers repeat.
+    #[prost(uint64, tag = "101")]
+    pub question: u64,
 }
 /// Where a peer stands in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

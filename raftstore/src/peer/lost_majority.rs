@@ -19,11 +19,14 @@
 //! A peer that has missed a split does not go on: others may serve a part of its keys, and who has such a part says so. When a snapshot takes that part
 //! from it, its store sets the pairs aside, as they may be the last ones.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hash, Hasher},
+};
 
 use proto::{
     eraftpb::ConfChangeType,
-    metapb::{Peer as Member, PeerRole, Region, RegionEpoch},
+    metapb::{Peer as Member, PeerRole, Region},
     raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerRequest},
     raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
 };
@@ -43,6 +46,8 @@ pub(super) struct Losses {
     gone: Vec<u64>,
     /// Stores that have not told yet which replica they have.
     silent: BTreeSet<u64>,
+    /// The number of the last question. Nobody can guess it, and only who repeats it has been asked.
+    question: u64,
     /// When all had told, and most voters were lost: that tick, and the lost members. Nothing has changed since.
     ///
     /// A store that hangs may answer before it reads the snapshot that the lost ones had sent it. An election timeout later it has.
@@ -69,7 +74,10 @@ impl<E: Engine> Peer<E> {
         let silent = known.stores.iter().copied().chain(members.clone()).filter(is_there).collect();
         // Who was silent may have hung since all had told.
         let told = self.losses.told.take().filter(|_| self.losses.silent.is_empty());
-        let losses = Losses { stores: known.removed_stores.clone(), gone: Vec::new(), silent, told };
+        let mut number = DefaultHasher::new();
+        (self.context.config.seed, self.region.id, self.ticks.now()).hash(&mut number);
+        let (question, stores) = (number.finish(), known.removed_stores.clone());
+        let losses = Losses { stores, gone: Vec::new(), silent, question, told };
         if versions[0] > versions[1] || !members.any(|store_id| is_lost(&store_id)) {
             return;
         }
@@ -83,6 +91,7 @@ impl<E: Engine> Peer<E> {
             extra_msg: Some(ExtraMessage {
                 r#type: ExtraMessageType::MsgReplicaRequest as i32,
                 index: self.region.id,
+                question,
                 ..Default::default()
             }),
             ..Default::default()
@@ -92,8 +101,11 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A store has said which state of the region it has, if any.
-    pub(super) fn on_replica_told(&mut self, store_id: u64, theirs: Option<RegionEpoch>) {
-        let own = self.region.region_epoch.unwrap_or_default();
+    pub(super) fn on_replica_told(&mut self, store_id: u64, answer: &ExtraMessage) {
+        if answer.question != self.losses.question {
+            return;
+        }
+        let (own, theirs) = (self.region.region_epoch.unwrap_or_default(), answer.region_epoch);
         if theirs.is_some_and(|theirs| theirs.conf_ver > own.conf_ver || theirs.version > own.version) {
             return info!(self.logger, "waits for a newer replica"; "store" => store_id, "epoch" => ?theirs);
         }

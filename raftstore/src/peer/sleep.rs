@@ -228,7 +228,7 @@ impl<E: Engine> Peer<E> {
             }
             ExtraMessageType::MsgCheckStalePeerResponse => self.wake(),
             ExtraMessageType::MsgReplicaResponse => {
-                self.on_replica_told(from.store_id, message.region_epoch);
+                self.on_replica_told(from.store_id, message);
             }
             _ => {}
         }

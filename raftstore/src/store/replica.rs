@@ -41,6 +41,7 @@ pub(super) fn tell<E: Engine>(
         extra_msg: Some(ExtraMessage {
             r#type: ExtraMessageType::MsgReplicaResponse as i32,
             region_epoch: newer.or(replica.and_then(|region| region.region_epoch)),
+            question: message.extra_msg.as_ref().map_or(0, |asked| asked.question),
             ..Default::default()
         }),
         ..Default::default()

@@ -3,7 +3,7 @@
 use prost::Message;
 use proto::{
     metapb::{Peer, Region, RegionEpoch},
-    raft_serverpb::{PeerState, RegionLocalState},
+    raft_serverpb::{ExtraMessage, ExtraMessageType, PeerState, RaftMessage, RegionLocalState},
 };
 use raftstore::{
     Config, Engines, keys,
@@ -67,6 +67,27 @@ fn the_last_replica_leads_when_it_is_told_that_the_others_are_lost() {
         // It has to be told again.
         cluster.crash(left, usize::MAX);
         cluster.start(left);
+    }
+}
+
+/// Of the other two, one is lost, and one is away with what the last one has missed.
+#[test]
+fn an_answer_in_the_name_of_a_store_that_is_away_does_not_count() {
+    let (mut cluster, left, lost) = cluster();
+    cluster.isolated.extend(lost);
+    tell(&cluster, cluster.regions[0].clone(), &lost[..1]);
+    let to = *region(&mut cluster).peers.iter().find(|peer| peer.store_id == left).unwrap();
+    let has_none = RaftMessage {
+        region_id: cluster.regions[0].id,
+        from_peer: Some(Peer { store_id: lost[1], ..Default::default() }),
+        to_peer: Some(to),
+        extra_msg: Some(ExtraMessage { r#type: ExtraMessageType::MsgReplicaResponse as i32, ..Default::default() }),
+        ..Default::default()
+    };
+    for _ in 0..2 * LONG {
+        cluster.store(left).parts.as_ref().unwrap().router.raft_message(has_none.clone());
+        cluster.tick(1);
+        assert_ne!(cluster.leader(), Some(left));
     }
 }
 

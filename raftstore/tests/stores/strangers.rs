@@ -4,7 +4,10 @@
 //! was written before. That much cannot be asked of a cluster that believes several lies: who can tell them has all of its data in any case, and is
 //! kept out by certificates.
 
-use std::{cell::RefCell, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
+};
 
 use bytes::Bytes;
 use fuzz::{Edits, proptest::prelude::*};
@@ -223,8 +226,14 @@ fn who_hears_a_leader_does_not_take_the_others_for_lost() {
     let known = (*status(&cluster, leader).region).clone();
     cluster.reports.known.lock().unwrap().insert(known.id, known.clone());
     *cluster.reports.removed.lock().unwrap() = vec![lost];
-    cluster.lost = Box::new(|message| {
-        message.extra_msg.as_ref().is_some_and(|extra| extra.r#type() == ExtraMessageType::MsgReplicaResponse)
+    let asked = Rc::new(Cell::new(0));
+    let question = asked.clone();
+    cluster.lost = Box::new(move |message| {
+        let Some(extra) = &message.extra_msg else { return false };
+        if extra.r#type() == ExtraMessageType::MsgReplicaRequest {
+            question.set(extra.question);
+        }
+        extra.r#type() == ExtraMessageType::MsgReplicaResponse
     });
     let before = status(&cluster, member);
     let epoch = known.region_epoch.unwrap_or_default();
@@ -235,14 +244,15 @@ fn who_hears_a_leader_does_not_take_the_others_for_lost() {
         is_tombstone: true,
         ..to_member.clone()
     };
-    let has_none = RaftMessage {
-        from_peer: Some(Peer { store_id: leader, ..Default::default() }),
-        extra_msg: Some(ExtraMessage { r#type: ExtraMessageType::MsgReplicaResponse as i32, ..Default::default() }),
-        ..to_member
-    };
     for _ in 0..20 {
         tell(&mut cluster, not_wanted.clone());
-        tell(&mut cluster, has_none.clone());
+        let (r#type, question) = (ExtraMessageType::MsgReplicaResponse as i32, asked.get());
+        let has_none = RaftMessage {
+            from_peer: Some(Peer { store_id: leader, ..Default::default() }),
+            extra_msg: Some(ExtraMessage { r#type, question, ..Default::default() }),
+            ..to_member.clone()
+        };
+        tell(&mut cluster, has_none);
         cluster.tick(12);
     }
     let after = status(&cluster, member);

@@ -49,6 +49,9 @@ impl<E: Engine> Cluster<E> {
             self.check_says_empty(&store)?;
         }
         self.check_is_silent(&store, now_ms)?;
+        if regions > 0 {
+            self.check_had_time(store_id, now_ms)?;
+        }
         if let Some(region_id) = self.region_that_needs(store_id) {
             return Err(Error::invalid(format!(
                 "region {region_id} would have no majority without store {store_id}, as others were removed or do not answer: first start those, or the \

@@ -16,7 +16,7 @@ use super::addresses::StoreAddresses;
 use super::bootstrap::raftstore_error;
 use super::inbox::LostMessages;
 use super::load::Load;
-use super::registration::Registration;
+use super::registration::{Registration, random};
 use super::scheduler_link::{Link, LinkTask};
 use super::starts::Starts;
 use crate::Result;
@@ -56,7 +56,7 @@ impl<E: Engine> Regions<E> {
     ) -> Result<Self> {
         let (data_dir, raft) = (&config.storage.data_dir, &config.raftstore);
         let tick = raft.raft_tick.duration();
-        let settings = raft_settings(raft, election_seed(dialer.identity.store_id));
+        let settings = raft_settings(raft, random());
         let lease = settings.lease(tick);
         let snapshots = Arc::new(SnapshotFolder::open(data_dir.join("snap"))?);
         let snapshots = SnapshotStore::new(snapshots, engines.kv.clone());
@@ -91,12 +91,6 @@ impl<E: Engine> Regions<E> {
         let running = threads::start(parts, tick, log).map_err(raftstore_error)?;
         Ok(Self { running, router, transport, traffic, link_task })
     }
-}
-
-/// Different for each store and each start, so that two stores do not campaign at the same moments again and again.
-fn election_seed(store_id: u64) -> u64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    (since.as_nanos() as u64).rotate_left(17) ^ store_id.wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
 fn raft_settings(config: &RaftstoreConfig, seed: u64) -> raftstore::Config {

@@ -54,6 +54,12 @@ pub(super) struct Registration {
     log: Logger,
 }
 
+/// A number that nobody can guess.
+pub(super) fn random() -> u64 {
+    // Its keys are random, so what it makes of nothing is, too.
+    RandomState::new().build_hasher().finish()
+}
+
 fn label((key, value): (&String, &String)) -> StoreLabel {
     StoreLabel { key: key.clone(), value: value.clone() }
 }
@@ -70,8 +76,7 @@ impl Registration {
         scheduler: &SchedulerClient,
         log: &Logger,
     ) -> Result<Self, Error> {
-        // Its keys are random, so what it makes of nothing is, too.
-        let incarnation = first_step(RandomState::new().build_hasher().finish());
+        let incarnation = first_step(random());
         let store = Store {
             id: ident.store_id,
             address: config.server.public_addr().to_owned(),

@@ -55,8 +55,9 @@ fn after_a_start_the_stores_speak_first() {
 
     // A store that is lost for good does not hold the others up.
     let mut restored = open(&backup);
-    restored.remove_store(2, true, 1).unwrap();
-    restored.store_heartbeat(report(1, 5), 1).unwrap();
+    assert!(matches!(restored.remove_store(2, true, 1), Err(Error::InvalidRequest { .. })), "it may report yet");
+    restored.remove_store(2, true, 30_001).unwrap();
+    restored.store_heartbeat(report(1, 5), 30_001).unwrap();
     restored.alloc_ids(1).unwrap();
 }
 

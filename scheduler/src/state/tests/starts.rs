@@ -73,8 +73,10 @@ fn stores_may_exchange_their_places() {
 #[test]
 fn the_majority_of_a_region_is_not_taken_out() {
     let mut cluster = bootstrapped(&MemEngine::new());
-    assert_eq!(cluster.remove_store(1, true, 0).unwrap(), 2);
-    let refused = cluster.remove_store(2, true, 0).unwrap_err().to_string();
+    let refused = cluster.remove_store(1, true, 0).unwrap_err().to_string();
+    assert!(refused.contains("the scheduler has just started"), "{refused}");
+    assert_eq!(cluster.remove_store(1, true, 30 * SECOND).unwrap(), 2);
+    let refused = cluster.remove_store(2, true, 30 * SECOND).unwrap_err().to_string();
     assert!(refused.contains("no majority without store 2") && refused.contains("move-peer"), "{refused}");
     assert!(cluster.stores().get_live(2).is_ok());
 }
