@@ -138,7 +138,8 @@ impl Column {
     /// Adds a value. Integers become other numbers where those are expected.
     ///
     /// # Errors
-    /// [`Error::Malformed`] for any other that does not fit.
+    /// [`Error::Malformed`] for any other that does not fit, and for a NaN: SQL has none, and it has no place in an order.
+    #[inline(always)] // where it is called the kind of the value is known, and the value stays in registers
     pub fn push(&mut self, value: Datum) -> Result<()> {
         match (self, value) {
             (Self::Int(values), Datum::Null) => values.push(None),
@@ -147,6 +148,7 @@ impl Column {
             (Self::Text(values), Datum::Null) => values.push(None),
             (Self::Int(values), Datum::Int(value)) => values.push(Some(value)),
             (Self::Int(values), Datum::Uint(value)) => values.push(Some(value as i64)),
+            (_, Datum::Real(value)) if value.is_nan() => return Err(Error::malformed("a value is not a number")),
             (Self::Real(values), Datum::Real(value)) => values.push(Some(value)),
             (Self::Real(values), Datum::Int(value)) => values.push(Some(value as f64)),
             (Self::Real(values), Datum::Uint(value)) => values.push(Some(value as f64)),
@@ -160,6 +162,7 @@ impl Column {
     }
 
     /// The value of a row.
+    #[inline]
     pub fn get(&self, row: usize, of: Type) -> Datum {
         match self {
             Self::Int(values) => values[row].map_or(Datum::Null, |value| match of.is_unsigned {

@@ -3,14 +3,16 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::coprocessor::{KeyRange, Request, Response};
-use proto::kvrpcpb::Context;
+use proto::kvrpcpb::{Context, KeyError};
 use storage::Reader;
 use storage::mvcc::{Key, Row, Scanner, View};
+use storage::raw::Room;
+use storage::txn::commands::read_key;
 use storage::txn::{Command, Executed, Input};
 
 use crate::error::{Error, Result};
 use crate::plan;
-use crate::scan::{Pairs, Source};
+use crate::scan::{Pair, Pairs, Source};
 use crate::statistics::analyze;
 
 /// What a request carries if it is a plan.
@@ -90,21 +92,42 @@ impl<'r, R: Reader> Source for Rows<'r, R> {
         Self: 'a;
 
     fn pairs(&self, range: &KeyRange, reverse: bool) -> Result<Visible<'_, R>> {
+        self.input.room.check_wanted()?;
         let (start, end) = (Key::bound(&range.start), Key::bound(&range.end));
         let scanner = match self.input.region.clamp(&start, &end) {
             Some(range) => Some(Scanner::new(&self.input.region.reader, &self.view, range, reverse, false)?),
             None => None,
         };
-        Ok(Visible(scanner))
+        Ok(Visible { scanner, room: self.input.room })
+    }
+
+    fn get(&self, key: &Bytes) -> Result<Option<Bytes>> {
+        self.input.room.check_wanted()?;
+        if !self.input.region.contains(Key::new(key).encoded()) {
+            return Ok(None);
+        }
+        match read_key(&self.input.region.reader, &self.view, key) {
+            Ok(found) => Ok(found.map(|(_, value)| value)),
+            Err(storage::Error::Key(refusal)) => match *refusal {
+                KeyError { locked: Some(lock), .. } => Err(Error::Locked(Box::new(lock))),
+                other => Err(storage::Error::Key(Box::new(other)).into()),
+            },
+            Err(error) => Err(error.into()),
+        }
     }
 }
 
-/// Nothing, if the region has no part of the range.
-struct Visible<'a, R: Reader + 'a>(Option<Scanner<'a, R>>);
+/// The pairs of a range that the reader sees.
+struct Visible<'a, R: Reader + 'a> {
+    /// None, if the region has no part of the range.
+    scanner: Option<Scanner<'a, R>>,
+    room: &'a dyn Room,
+}
 
 impl<R: Reader> Pairs for Visible<'_, R> {
-    fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>> {
-        let Some(scanner) = &mut self.0 else { return Ok(None) };
+    fn next_pair(&mut self) -> Result<Option<Pair<'_>>> {
+        let Some(scanner) = &mut self.scanner else { return Ok(None) };
+        self.room.check_wanted()?;
         match scanner.next_row()? {
             Some(Row { key, found: Ok((_, value)) }) => Ok(Some((key, value))),
             Some(Row { found: Err(lock), .. }) => Err(Error::Locked(lock)),

@@ -40,4 +40,4 @@ pub mod zone;
 pub use command::Dag;
 pub use error::{Error, Result};
 pub use plan::run;
-pub use scan::{Pairs, Source};
+pub use scan::{Pair, Pairs, Source};

@@ -15,6 +15,8 @@ use crate::zone::Zone;
 const CHUNK: usize = 64;
 /// Bytes of them for which no room is taken yet, and one value.
 const PIECE: usize = 64 << 10;
+/// Steps of a plan, at the most. Each calls the one before it, on the same stack; SQL layers send a handful.
+const STEPS: usize = 64;
 
 /// What comes next in a plan, with the types of its columns.
 type Chain<'a> = (Box<dyn Operator + 'a>, Vec<Type>);
@@ -89,6 +91,9 @@ fn summary(produced: &Produced) -> ExecutorExecutionSummary {
 
 fn chain<'a, S: Source>(plan: &DagRequest, ranges: Vec<KeyRange>, source: &'a S) -> Result<(Chain<'a>, Vec<Produced>)> {
     let (first, others) = plan.executors.split_first().ok_or_else(|| Error::malformed("a plan without a scan"))?;
+    if plan.executors.len() > STEPS {
+        return Err(Error::Unsupported(format!("plans of more than {STEPS} steps are not supported")));
+    }
     let missing = || Error::malformed("a part of the plan is missing");
     let scan = match ExecType::try_from(first.tp) {
         Ok(ExecType::TypeTableScan) => Scan::table(source, ranges, first.tbl_scan.as_ref().ok_or_else(missing)?)?,

@@ -48,8 +48,15 @@ pub struct Table<'a> {
     values: &'a [u8],
 }
 
+/// An integer of 1, 2, 4 or 8 bytes. Each width is one load of the processor, which a loop over the bytes is not.
+#[inline]
 fn little_endian(bytes: &[u8]) -> u64 {
-    bytes.iter().rev().fold(0, |value, byte| value << 8 | u64::from(*byte))
+    match *bytes {
+        [a] => a.into(),
+        [a, b] => u16::from_le_bytes([a, b]).into(),
+        [a, b, c, d] => u32::from_le_bytes([a, b, c, d]).into(),
+        _ => u64::from_le_bytes(bytes.try_into().expect("invariant: the caller has checked the width")),
+    }
 }
 
 impl<'a> Row<'a> {
@@ -57,6 +64,7 @@ impl<'a> Row<'a> {
     ///
     /// # Errors
     /// [`Error::Malformed`].
+    #[inline]
     pub fn parse(value: &'a [u8]) -> Result<Self> {
         let too_short = || Error::malformed("a row ends too early");
         let [VERSION, flags, counts @ ..] = value else { return Self::parse_list(value) };
@@ -82,6 +90,7 @@ impl<'a> Row<'a> {
     ///
     /// # Errors
     /// [`Error::Malformed`].
+    #[inline]
     pub fn get(&self, id: i64, of: Type) -> Result<Found> {
         match self {
             Self::Table(table) => table.get(id, of),
@@ -94,6 +103,7 @@ impl<'a> Row<'a> {
 }
 
 impl Table<'_> {
+    #[inline]
     fn get(&self, id: i64, of: Type) -> Result<Found> {
         // lab:begin 5 row::get  hint="self.find() looks for an id among those with a value, which come first, and among the nulls; a value begins where the one before it ends"
         let Ok(id) = u64::try_from(id) else { return Ok(Found::Absent) };
@@ -109,19 +119,17 @@ impl Table<'_> {
     }
 
     /// The place of an id among those from `low` to before `high`.
-    fn find(&self, id: u64, mut low: usize, mut high: usize) -> Option<usize> {
-        while low < high {
-            let middle = (low + high) / 2;
-            match little_endian(&self.ids[middle * self.widths.0..][..self.widths.0]).cmp(&id) {
-                std::cmp::Ordering::Equal => return Some(middle),
-                std::cmp::Ordering::Less => low = middle + 1,
-                std::cmp::Ordering::Greater => high = middle,
-            }
-        }
-        None
+    #[inline]
+    fn find(&self, id: u64, low: usize, high: usize) -> Option<usize> {
+        let found = match self.widths.0 {
+            1 => self.ids[low..high].binary_search(&u8::try_from(id).ok()?),
+            _ => self.ids.as_chunks::<4>().0[low..high].binary_search_by_key(&id, |id| little_endian(id)),
+        };
+        found.ok().map(|place| low + place)
     }
 }
 
+#[inline]
 fn read(value: &[u8], of: Type) -> Result<Datum> {
     let wrong = || Error::malformed(format!("{} bytes are no {:?}", value.len(), of.kind));
     Ok(match of.kind {

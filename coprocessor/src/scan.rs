@@ -8,6 +8,7 @@
 //!
 //! The numbers in braces are eight bytes each, the columns are datums, all of them ordered.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
@@ -36,6 +37,13 @@ pub(crate) fn index_columns(key: &[u8]) -> Result<&[u8]> {
     }
 }
 
+/// Whether a range ends with the next key of the same length, which is how SQL layers ask for the keys that begin with its first one.
+fn is_of_one_prefix(KeyRange { start, end }: &KeyRange) -> bool {
+    let Some(last) = start.iter().rposition(|byte| *byte != u8::MAX) else { return false };
+    let is_next = |rest: &[u8]| rest[0] == start[last] + 1 && rest[1..].iter().all(|byte| *byte == 0);
+    start.len() == end.len() && start[..last] == end[..last] && is_next(&end[last..])
+}
+
 /// Everything as of one timestamp.
 pub trait Source {
     /// The pairs of a range.
@@ -48,7 +56,16 @@ pub trait Source {
     /// # Errors
     /// The store's own trouble.
     fn pairs(&self, range: &KeyRange, reverse: bool) -> Result<Self::Pairs<'_>>;
+
+    /// The value of one key, which is found sooner than a range is opened.
+    ///
+    /// # Errors
+    /// As [`Pairs::next_pair`].
+    fn get(&self, key: &Bytes) -> Result<Option<Bytes>>;
 }
+
+/// A key and its value.
+pub type Pair<'a> = (&'a [u8], Cow<'a, [u8]>);
 
 /// Pairs in order.
 pub trait Pairs {
@@ -56,7 +73,7 @@ pub trait Pairs {
     ///
     /// # Errors
     /// [`Error::Locked`], and the store's own trouble.
-    fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>>;
+    fn next_pair(&mut self) -> Result<Option<Pair<'_>>>;
 }
 
 /// Where a column of a scan comes from.
@@ -75,6 +92,8 @@ pub struct Scan<'a, S: Source> {
     reverse: bool,
     open: Option<S::Pairs<'a>>,
     columns: Vec<(From, Type)>,
+    /// Whether its keys are those of a unique index.
+    is_unique: bool,
     /// Rows of a batch.
     rows: usize,
 }
@@ -112,7 +131,8 @@ impl<'a, S: Source> Scan<'a, S> {
             let of = Type::of_column(column)?.bytewise(column.collation)?;
             Ok((if is_handle { From::Handle } else { From::Key }, of))
         };
-        Ok(Self::new(source, ranges, scan.desc, scan.columns.iter().map(column).collect::<Result<_>>()?))
+        let columns = scan.columns.iter().map(column).collect::<Result<_>>()?;
+        Ok(Self { is_unique: scan.unique, ..Self::new(source, ranges, scan.desc, columns) })
     }
 
     fn new(source: &'a S, ranges: Vec<KeyRange>, reverse: bool, columns: Vec<(From, Type)>) -> Self {
@@ -120,7 +140,7 @@ impl<'a, S: Source> Scan<'a, S> {
         if reverse {
             ranges.make_contiguous().reverse();
         }
-        Self { source, ranges, reverse, open: None, columns, rows: ROWS }
+        Self { source, ranges, reverse, open: None, columns, is_unique: false, rows: ROWS }
     }
 
     /// The same with smaller batches.
@@ -133,64 +153,69 @@ impl<'a, S: Source> Scan<'a, S> {
         self.columns.iter().map(|(_, of)| *of).collect()
     }
 
-    fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>> {
-        loop {
-            if let Some(pairs) = &mut self.open
-                && let Some(pair) = pairs.next_pair()?
-            {
-                return Ok(Some(pair));
-            }
-            self.open = match self.ranges.pop_front() {
-                Some(range) => Some(self.source.pairs(&range, self.reverse)?),
-                None => None,
-            };
-            if self.open.is_none() {
-                return Ok(None);
-            }
+    /// Whether no other key begins with this one: it has a handle, or all columns of a unique index. Any number of rows may have a null there.
+    fn is_whole(&self, key: &[u8]) -> bool {
+        match key.get(PREFIX - 1..) {
+            Some([b'r', handle @ ..]) => handle.len() == 8,
+            _ if self.is_unique => index_columns(key).is_ok_and(|mut rest| {
+                let mut columns = self.columns.iter().filter(|(from, _)| matches!(from, From::Key));
+                columns.all(|_| datum::decode(&mut rest).is_ok_and(|value| value != Datum::Null)) && rest.is_empty()
+            }),
+            _ => false,
         }
     }
+}
 
-    /// Adds what a pair says to the columns.
-    fn read(&self, (key, value): &(Bytes, Bytes), batch: &mut Batch) -> Result<()> {
-        let (row, mut rest) = match key.get(PREFIX - 1..) {
-            Some([b'r', handle @ ..]) => (Some(Row::parse(value)?), handle),
-            _ => (None, index_columns(key)?),
+/// Adds what a pair says to the columns of a batch.
+fn read(columns: &[(From, Type)], key: &[u8], value: &[u8], batch: &mut Batch) -> Result<()> {
+    let (row, mut rest) = match key.get(PREFIX - 1..) {
+        Some([b'r', handle @ ..]) => (Some(Row::parse(value)?), handle),
+        _ => (None, index_columns(key)?),
+    };
+    for ((from, of), column) in columns.iter().zip(&mut batch.columns) {
+        let value = match (from, &row) {
+            (From::Row(id, default), Some(row)) => match row.get(*id, *of)? {
+                Found::Value(value) => value,
+                Found::Absent => default.clone(),
+            },
+            (From::Handle, Some(_)) => Datum::Int(ordered_int(datum::eight(&mut rest)?)),
+            // Behind the columns; in a unique index it is the value.
+            (From::Handle, None) if rest.is_empty() => {
+                Datum::Int(u64::from_be_bytes(datum::eight(&mut &*value)?) as i64)
+            }
+            (From::Handle | From::Key, None) => datum::decode(&mut rest)?,
+            (From::Key, Some(_)) | (From::Row(..), None) => {
+                return Err(Error::malformed("the range of an index scan has rows, or that of a table scan an index"));
+            }
         };
-        for ((from, of), column) in self.columns.iter().zip(&mut batch.columns) {
-            let value = match (from, &row) {
-                (From::Row(id, default), Some(row)) => match row.get(*id, *of)? {
-                    Found::Value(value) => value,
-                    Found::Absent => default.clone(),
-                },
-                (From::Handle, Some(_)) => Datum::Int(ordered_int(datum::eight(&mut rest)?)),
-                // Behind the columns; in a unique index it is the value.
-                (From::Handle, None) if rest.is_empty() => {
-                    Datum::Int(u64::from_be_bytes(datum::eight(&mut &value[..])?) as i64)
-                }
-                (From::Handle | From::Key, None) => datum::decode(&mut rest)?,
-                (From::Key, Some(_)) | (From::Row(..), None) => {
-                    return Err(Error::malformed(
-                        "the range of an index scan has rows, or that of a table scan an index",
-                    ));
-                }
-            };
-            column.push(value)?;
-        }
-        batch.rows += 1;
-        Ok(())
+        column.push(value)?;
     }
+    batch.rows += 1;
+    Ok(())
 }
 
 impl<S: Source> Operator for Scan<'_, S> {
     fn next_batch(&mut self) -> Result<Option<Batch>> {
         let mut batch = Batch { columns: self.columns.iter().map(|(_, of)| Column::new(of.kind)).collect(), rows: 0 };
         let mut bytes = 0;
-        while batch.rows < self.rows
-            && bytes < MEMORY
-            && let Some(pair) = self.next_pair()?
-        {
-            bytes += pair.0.len() + pair.1.len();
-            self.read(&pair, &mut batch)?;
+        while batch.rows < self.rows && bytes < MEMORY {
+            let Some(pairs) = &mut self.open else {
+                let Some(range) = self.ranges.pop_front() else { break };
+                if !(is_of_one_prefix(&range) && self.is_whole(&range.start)) {
+                    self.open = Some(self.source.pairs(&range, self.reverse)?);
+                } else if let Some(value) = self.source.get(&range.start)? {
+                    bytes += range.start.len() + value.len();
+                    read(&self.columns, &range.start, &value, &mut batch)?;
+                }
+                continue;
+            };
+            match pairs.next_pair()? {
+                Some((key, value)) => {
+                    bytes += key.len() + value.len();
+                    read(&self.columns, key, &value, &mut batch)?;
+                }
+                None => self.open = None,
+            }
         }
         Ok((batch.rows > 0).then_some(batch))
     }

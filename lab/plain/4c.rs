@@ -27,9 +27,9 @@ let mut scanner = Scanner::new(&input.region.reader, &view, range, self.reverse,
 let mut pairs = Vec::new();
 while pairs.len() < self.limit as usize {
     let Some(Row { key, found }) = scanner.next_row()? else { break };
-    let mut pair = KvPair { key, ..Default::default() };
+    let mut pair = KvPair { key: Bytes::copy_from_slice(key), ..Default::default() };
     match found {
-        Ok((_, value)) => pair.value = value,
+        Ok((_, value)) => pair.value = Bytes::copy_from_slice(&value),
         Err(lock) => pair.error = Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() })),
     }
     pairs.push(pair);

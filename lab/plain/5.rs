@@ -19,7 +19,7 @@ Ok(None)
 
 // lab:begin 5 top_n::compare  hint="the first difference ends it"
 for (at, (_, is_descending)) in self.order.iter().enumerate() {
-    let order = one.0[at].partial_cmp(&other.0[at]).unwrap_or(Ordering::Equal);
+    let order = one[at].partial_cmp(&other[at]).unwrap_or(Ordering::Equal);
     if order != Ordering::Equal {
         return if *is_descending { order.reverse() } else { order };
     }

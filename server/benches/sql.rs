@@ -19,9 +19,10 @@ use proto::tipb::{
     Aggregation, ByItem, ColumnInfo, DagRequest, ExecType, Executor, Expr, ExprType, FieldType, IndexScan,
     SelectResponse, Selection, TableScan, TopN,
 };
+use storage::mvcc::Key;
 use storage::raw::{Limits, Unlimited};
 use storage::txn::TxnStore;
-use storage::{Cf, RocksEngine, RocksOptions, Standalone};
+use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions, Standalone};
 
 /// Rows of a transaction while the table is filled.
 const BATCH: i64 = 1000;
@@ -57,17 +58,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         fill(&store, rows).await;
         engine.flush()?;
         Cf::ALL.into_iter().try_for_each(|cf| engine.compact(cf))?;
+        let plans = queries().map(|(name, rest)| (name, plan([vec![table_scan()], rest].concat())));
+        let (mut walk, mut best) = (Duration::MAX, plans.each_ref().map(|_| Duration::MAX));
+        for _ in 0..=ROUNDS {
+            walk = walk.min(walk_over_rows(&engine)?);
+            for ((_, plan), best) in plans.iter().zip(&mut best) {
+                let begin = processor_time()?;
+                ask(&store, plan, vec![range(b"_r", &[], &[0xff])]).await;
+                *best = (processor_time()? - begin).min(*best);
+            }
+        }
         let mut table = Table::new();
         table.load_style(presets::NOTHING).set_header(["QUERY", "ROWS/S AND CORE"]);
-        for (name, rest) in queries() {
-            let executors = [vec![table_scan()], rest].concat();
-            let mut best = Duration::MAX;
-            for _ in 0..=ROUNDS {
-                let begin = processor_time()?;
-                ask(&store, &executors, vec![range(b"_r", &[], &[0xff])]).await;
-                best = best.min(processor_time()? - begin);
-            }
-            table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / best.as_secs_f64() / 1e6)]);
+        let times = plans.iter().map(|(name, _)| *name).zip(best);
+        for (name, time) in [("none: RocksDB steps over the rows", walk)].into_iter().chain(times) {
+            table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / time.as_secs_f64() / 1e6)]);
         }
         table.column_mut(1).into_iter().for_each(|column| {
             column.set_cell_alignment(CellAlignment::Right);
@@ -75,6 +80,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{table}");
         compare_lookups(&store, rows).await
     })
+}
+
+/// What no query can do without.
+fn walk_over_rows(engine: &RocksEngine) -> Result<Duration, Box<dyn std::error::Error>> {
+    let begin = processor_time()?;
+    let mut cursor = engine.cursor(Cf::Write, Some(&Key::bound(&table_key(b"_r", &[]))), None)?;
+    cursor.seek_to_first();
+    while cursor.valid() {
+        std::hint::black_box((cursor.key(), cursor.value()));
+        cursor.next();
+    }
+    cursor.status()?;
+    Ok(processor_time()? - begin)
 }
 
 /// Processor time of this thread so far.
@@ -178,9 +196,13 @@ fn queries() -> [(&'static str, Vec<Executor>); 3] {
     ]
 }
 
-async fn ask(store: &Store, executors: &[Executor], ranges: Vec<KeyRange>) -> SelectResponse {
-    let plan = DagRequest { executors: executors.to_vec(), output_offsets: vec![0], ..Default::default() };
-    let data = plan.encode_to_vec().into();
+/// A plan as it comes over the wire.
+fn plan(executors: Vec<Executor>) -> Bytes {
+    DagRequest { executors, output_offsets: vec![0], ..Default::default() }.encode_to_vec().into()
+}
+
+async fn ask(store: &Store, plan: &Bytes, ranges: Vec<KeyRange>) -> SelectResponse {
+    let data = plan.clone();
     let request = Request { tp: 103, data, ranges, start_ts: NOW, ..Default::default() };
     let answer = store.run(&Context::default(), Dag(request), &Unlimited).await;
     assert_eq!((answer.locked, &answer.other_error[..]), (None, ""));
@@ -191,10 +213,10 @@ async fn ask(store: &Store, executors: &[Executor], ranges: Vec<KeyRange>) -> Se
 
 /// A row by an index takes two requests. So do two gets, which find the same.
 async fn compare_lookups(store: &Store, rows: i64) -> Result<(), Box<dyn std::error::Error>> {
-    let idx_scan =
-        IndexScan { table_id: 1, index_id: 1, columns: vec![column(2, INT), column(-1, INT)], ..Default::default() };
-    let by_index = [Executor { tp: ExecType::TypeIndexScan as i32, idx_scan: Some(idx_scan), ..Default::default() }];
-    let by_handle = [table_scan()];
+    let columns = vec![column(2, INT), column(-1, INT)];
+    let idx_scan = Some(IndexScan { table_id: 1, index_id: 1, columns, unique: true, desc: false });
+    let by_index = plan(vec![Executor { tp: ExecType::TypeIndexScan as i32, idx_scan, ..Default::default() }]);
+    let by_handle = plan(vec![table_scan()]);
     let [mut lookups, mut gets, mut together] = [Duration::MAX; 3];
     for _ in 0..ROUNDS {
         let begin = processor_time()?;

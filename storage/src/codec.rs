@@ -4,8 +4,6 @@
 //! The bytes are cut into groups of eight, the last one padded with zeros; each group is followed by the marker `0xFF - padding`. A
 //! length that is a multiple of eight gets one more group of padding alone, so `E("")` is eight zeros and `0xF7`.
 
-use bytes::BufMut;
-
 use crate::{Error, Result};
 
 const GROUP: usize = 8;
@@ -40,39 +38,47 @@ pub fn encode_bytes_into(key: &[u8], out: &mut Vec<u8>) {
 /// The `x` whose encoding `encoded` begins with, and what follows it. Anything that [`encode_bytes`] cannot have made is
 /// [`Error::Corrupted`].
 pub fn decode_bytes(encoded: &[u8]) -> Result<(Vec<u8>, &[u8])> {
-    let mut key = Vec::with_capacity(encoded.len() / ENCODED_GROUP * GROUP);
-    let rest = decode_bytes_into(encoded, &mut key)?;
+    let mut key = Vec::new();
+    let rest = decode_bytes_in(encoded, &mut key)?;
     Ok((key, rest))
 }
 
-/// Appends that `x` to `out`, or part of it if there is an error, and returns what follows the encoding.
-pub fn decode_bytes_into<'a>(encoded: &'a [u8], out: &mut impl BufMut) -> Result<&'a [u8]> {
+/// Makes `key` that `x`, or a part of it if there is an error, and returns what follows the encoding.
+fn decode_bytes_in<'a>(encoded: &'a [u8], key: &mut Vec<u8>) -> Result<&'a [u8]> {
+    key.clear();
+    key.reserve(encoded.len() / ENCODED_GROUP * GROUP);
     let mut rest = encoded;
     loop {
-        let Some((chunk, tail)) = rest.split_first_chunk::<ENCODED_GROUP>() else {
+        let Some(([group @ .., marker], tail)) = rest.split_first_chunk::<ENCODED_GROUP>() else {
             return Err(corrupted(encoded, "it ends in the middle of a group"));
         };
         rest = tail;
-        let (group, marker) = (&chunk[..GROUP], chunk[GROUP]);
-        let padding = usize::from(MARKER - marker);
-        if padding > GROUP {
-            return Err(corrupted(encoded, "a group's marker is out of range"));
-        }
-        let (bytes, pad) = group.split_at(GROUP - padding);
-        if pad.iter().any(|byte| *byte != 0) {
-            return Err(corrupted(encoded, "padding is not zero"));
-        }
-        out.put_slice(bytes);
-        if padding > 0 {
-            return Ok(rest);
+        // All eight bytes at once are one move of the processor; fewer are a call.
+        key.extend_from_slice(group);
+        match usize::from(MARKER - marker) {
+            0 => {}
+            padding if padding > GROUP => return Err(corrupted(encoded, "a group's marker is out of range")),
+            padding if u64::from_le_bytes(*group) >> (8 * (GROUP - padding)) != 0 => {
+                return Err(corrupted(encoded, "padding is not zero"));
+            }
+            padding => {
+                key.truncate(key.len() - padding);
+                return Ok(rest);
+            }
         }
     }
 }
 
 /// The inverse of [`encode_bytes`]: nothing may follow the encoding.
 pub fn decode_bytes_exact(encoded: &[u8]) -> Result<Vec<u8>> {
-    match decode_bytes(encoded)? {
-        (key, []) => Ok(key),
+    let mut key = Vec::new();
+    decode_bytes_exact_in(encoded, &mut key).map(|()| key)
+}
+
+/// The same in the memory of `key`, for who decodes many.
+pub(crate) fn decode_bytes_exact_in(encoded: &[u8], key: &mut Vec<u8>) -> Result<()> {
+    match decode_bytes_in(encoded, key)? {
+        [] => Ok(()),
         _ => Err(corrupted(encoded, "more bytes follow it")),
     }
 }

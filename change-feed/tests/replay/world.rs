@@ -343,8 +343,11 @@ impl World {
     fn visible_at(&self, ts: u64) -> BTreeMap<Bytes, Bytes> {
         let view = View::of(&Context { isolation_level: IsolationLevel::Rc as i32, ..Default::default() }, ts);
         let mut scanner = Scanner::new(&self.engine, &view, (b"", b""), false, false).unwrap();
-        let rows = std::iter::from_fn(|| scanner.next_row().unwrap());
-        rows.map(|row| (row.key, row.found.expect("no lock is in the way").1)).collect()
+        let next_pair = || {
+            let row = scanner.next_row().unwrap()?;
+            Some((Bytes::copy_from_slice(row.key), row.found.expect("no lock is in the way").1.into_owned().into()))
+        };
+        std::iter::from_fn(next_pair).collect()
     }
 
     /// Everything is decided and told.

@@ -5,9 +5,8 @@
 //! Where there are more groups than fit into [`MEMORY`], they are handed on, and the next rows begin new ones. The SQL layer puts these together as it does
 //! those of two regions.
 
-use std::collections::BTreeMap;
-
 use proto::tipb::{self, Expr, ExprType};
+use rustc_hash::FxHashMap;
 
 use super::Operator;
 use crate::batch::{Batch, Column, Kind, MEMORY, Type, is_number};
@@ -168,7 +167,7 @@ impl State {
 impl Operator for Aggregation<'_> {
     fn next_batch(&mut self) -> Result<Option<Batch>> {
         // By what they have in common, as it is written: the place in the list, which is in the order of their first rows.
-        let mut places: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
+        let mut places: FxHashMap<Vec<u8>, usize> = FxHashMap::default();
         let mut groups: Vec<(Vec<Datum>, Vec<State>)> = Vec::new();
         let (mut name, mut bytes) = (Vec::new(), 0);
         while bytes < MEMORY
@@ -178,10 +177,10 @@ impl Operator for Aggregation<'_> {
             let by = self.group_by.iter().map(compute).collect::<Result<Vec<_>>>()?;
             let values = self.functions.iter().map(|function| compute(&function.of)).collect::<Result<Vec<_>>>()?;
             for row in 0..batch.rows {
-                let common: Vec<Datum> = by.iter().map(|(column, of)| column.get(row, *of)).collect();
+                let common = || by.iter().map(|(column, of)| column.get(row, *of));
                 name.clear();
-                for value in &common {
-                    datum::encode(value, &mut name);
+                for value in common() {
+                    datum::encode(&value, &mut name);
                     if bytes + name.len() > TOO_MUCH {
                         return Err(Error::Unsupported(format!("rows are grouped by more than {TOO_MUCH} bytes")));
                     }
@@ -189,6 +188,7 @@ impl Operator for Aggregation<'_> {
                 let place = match places.get(&name) {
                     Some(place) => *place,
                     None => {
+                        let common: Vec<Datum> = common().collect();
                         bytes += name.len() + common.iter().map(Datum::size).sum::<usize>();
                         bytes += self.functions.len() * size_of::<State>();
                         places.insert(name.clone(), groups.len());

@@ -30,9 +30,9 @@ pub struct TopN<'a> {
 type Ranked = (Vec<Datum>, Vec<Datum>);
 
 impl TopN<'_> {
-    fn compare(&self, one: &Ranked, other: &Ranked) -> Ordering {
+    fn compare(&self, one: &[Datum], other: &[Datum]) -> Ordering {
         // lab:begin 5 top_n::compare  hint="self.order has a direction for each of the values that count; the first that differ decide"
-        let orders = one.0.iter().zip(&other.0).zip(&self.order);
+        let orders = one.iter().zip(other).zip(&self.order);
         let order = orders.map(|((one, other), (_, is_descending))| {
             // Nulls are the smallest, which is their place among the kinds of datums.
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
@@ -44,8 +44,28 @@ impl TopN<'_> {
 
     /// Orders rows and drops those that are too many. Equal ones stay in the order in which they came.
     fn cut(&self, rows: &mut Vec<Ranked>) {
-        rows.sort_by(|one, other| self.compare(one, other));
+        rows.sort_by(|(one, _), (other, _)| self.compare(one, other));
         rows.truncate(self.limit);
+    }
+
+    /// The rows of a batch that can be among the first, in the order in which they came. Only these are worth taking out of their columns.
+    fn first_of(&self, batch: &Batch) -> Result<Vec<Ranked>> {
+        let by = self.order.iter().map(|(by, _)| Ok((by.compute(batch)?, by.of))).collect::<Result<Vec<_>>>()?;
+        let mut ranks = Vec::with_capacity(batch.rows * by.len());
+        for row in 0..batch.rows {
+            ranks.extend(by.iter().map(|(column, of)| column.get(row, *of)));
+        }
+        let rank = |row: usize| &ranks[row * by.len()..][..by.len()];
+        let mut first: Vec<usize> = (0..batch.rows).collect();
+        if first.len() > self.limit {
+            first.select_nth_unstable_by(self.limit, |one, other| {
+                self.compare(rank(*one), rank(*other)).then(one.cmp(other))
+            });
+            first.truncate(self.limit);
+            first.sort_unstable();
+        }
+        let values = |row| batch.columns.iter().zip(&self.types).map(|(column, of)| column.get(row, *of)).collect();
+        Ok(first.into_iter().map(|row| (rank(row).to_vec(), values(row))).collect())
     }
 }
 
@@ -57,14 +77,9 @@ impl Operator for TopN<'_> {
             && bytes < MEMORY
             && let Some(batch) = self.from.next_batch()?
         {
-            let ranks =
-                self.order.iter().map(|(by, _)| Ok((by.compute(&batch)?, by.of))).collect::<Result<Vec<_>>>()?;
-            for row in 0..batch.rows {
-                let rank = ranks.iter().map(|(column, of)| column.get(row, *of)).collect();
-                let row = batch.columns.iter().zip(&self.types).map(|(column, of)| column.get(row, *of)).collect();
-                rows.push((rank, row));
-                bytes += rows.last().map_or(0, size);
-            }
+            let first = self.first_of(&batch)?;
+            bytes += first.iter().map(size).sum::<usize>();
+            rows.extend(first);
             if rows.len() > self.limit.saturating_mul(SLACK) || bytes >= MEMORY {
                 self.cut(&mut rows);
                 bytes = rows.iter().map(size).sum();

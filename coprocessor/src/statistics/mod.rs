@@ -52,7 +52,7 @@ fn of_index<S: Source>(request: &AnalyzeIndexReq, ranges: &[KeyRange], source: &
     for range in ranges {
         let mut pairs = source.pairs(range, false)?;
         while let Some((key, _)) = pairs.next_pair()? {
-            let columns = index_columns(&key)?;
+            let columns = index_columns(key)?;
             let mut rest = columns;
             for _ in 0..request.num_columns {
                 datum::decode(&mut rest)?;

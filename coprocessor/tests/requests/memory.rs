@@ -7,7 +7,7 @@ use super::support::*;
 use coprocessor::batch::MEMORY;
 use coprocessor::datum::Datum;
 use coprocessor::{Error, run};
-use proto::tipb::{ByItem, ExecType, Executor, ExprType, TopN};
+use proto::tipb::{ByItem, ExecType, Executor, ExprType, Limit, TopN};
 
 const TEXT: usize = 200 << 10;
 const ROWS: i64 = 120;
@@ -75,4 +75,12 @@ fn first_rows_that_do_not_fit_are_handed_on_in_parts() {
     let all = first(u64::MAX);
     assert_eq!(all.len(), ROWS as usize);
     assert_ne!(all[0], Datum::Int(ROWS - 1), "the last rows came after the first part");
+}
+
+#[test]
+fn a_plan_is_no_longer_than_there_is_stack_for() {
+    let limit = Executor { tp: ExecType::TypeLimit as i32, limit: Some(Limit { limit: 1 }), ..Default::default() };
+    let steps = [vec![table_scan(false)], vec![limit; 50_000]].concat();
+    let refused = run(&plan(steps, &[0]), ranges(&[]), &Table::of(&[]), |_| Ok(())).unwrap_err();
+    assert!(refused.to_string().contains("more than 64 steps"), "{refused}");
 }

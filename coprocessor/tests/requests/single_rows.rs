@@ -1,15 +1,16 @@
 //! Rows that are asked for one by one, as after a look into an index, over a store with transactions.
 
-use coprocessor::Dag;
-use coprocessor::datum::{Datum, int_to_ordered};
-use coprocessor::row;
+use coprocessor::datum::{Datum, encode_ordered, int_to_ordered};
+use coprocessor::{Dag, row, run};
 use prost::Message;
 use proto::coprocessor::{KeyRange, Request, Response};
 use proto::kvrpcpb::{CommitRequest, Context, Mutation, Op, PrewriteRequest};
-use proto::tipb::{ColumnInfo, DagRequest, ExecType, Executor, SelectResponse, TableScan};
+use proto::tipb::{ColumnInfo, DagRequest, ExecType, Executor, IndexScan, SelectResponse, TableScan};
 use storage::raw::{Limits, Unlimited};
 use storage::txn::TxnStore;
 use storage::{MemEngine, Standalone};
+
+use super::support::{Table, plan, rows};
 
 type Store = TxnStore<Standalone<MemEngine>>;
 
@@ -69,4 +70,36 @@ fn rows_that_are_asked_for_one_by_one_are_those_of_the_whole_range() {
     let lock = |ranges| ask(&store, ranges, false).expect_err("it is locked").locked;
     assert_eq!(lock(&[(5, 6)]), lock(&[(0, 100)]));
     assert_eq!(ask(&store, &[(4, 5)], false), Ok(Vec::new()));
+}
+
+#[test]
+fn only_a_whole_key_of_a_unique_index_names_a_single_row() {
+    let key = |values: &[Datum]| {
+        let mut key = [b"t", &int_to_ordered(1)[..], b"_i", &int_to_ordered(1)].concat();
+        values.iter().for_each(|value| encode_ordered(value, &mut key));
+        key
+    };
+    let (one, null) = (Datum::Int(1), Datum::Null);
+    // With a null the handle is part of the key.
+    let entries = [
+        (key(&[one.clone(), null.clone(), Datum::Int(8)]), b"0".to_vec()),
+        (key(&[one.clone(), null.clone(), Datum::Int(9)]), b"0".to_vec()),
+        (key(&[one.clone(), one.clone()]), 7_u64.to_be_bytes().to_vec()),
+    ];
+    let table = Table::of_pairs(entries);
+    let column = |column_id| ColumnInfo { column_id, tp: INT, ..Default::default() };
+    let idx_scan = Some(IndexScan { columns: [1, 2, -1].map(column).into(), unique: true, ..Default::default() });
+    let by_index = plan(vec![Executor { tp: ExecType::TypeIndexScan as i32, idx_scan, ..Default::default() }], &[2]);
+    for (values, handles) in
+        [(vec![one.clone(); 2], &[7][..]), (vec![one.clone(), null], &[8, 9]), (vec![one], &[8, 9, 7])]
+    {
+        let (start, mut end) = (key(&values).into(), key(&values));
+        *end.last_mut().unwrap() += 1;
+        let answer = run(&by_index, vec![KeyRange { start, end: end.into() }], &table, |_| Ok(())).unwrap();
+        assert_eq!(
+            rows(&answer, 1).concat(),
+            handles.iter().copied().map(Datum::Int).collect::<Vec<_>>(),
+            "{values:?}"
+        );
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use coprocessor::datum::{self, Datum, encode_ordered, int_to_ordered};
 use coprocessor::decimal::Decimal;
-use coprocessor::{Pairs, Result, Source, row, run};
+use coprocessor::{Pair, Pairs, Result, Source, row, run};
 use proto::coprocessor::KeyRange;
 pub use proto::tipb::Expr;
 use proto::tipb::{
@@ -51,31 +51,37 @@ impl Table {
         Self(entries.iter().map(pair).collect())
     }
 
+    pub fn of_pairs(pairs: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Self {
+        Self(pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
+    }
+
     pub fn index_range() -> KeyRange {
         KeyRange { start: prefix(b"_i").into(), end: prefix(b"_j").into() }
     }
 }
 
 impl Source for Table {
-    type Pairs<'a> = Found;
+    type Pairs<'a> = Found<'a>;
 
-    fn pairs(&self, range: &KeyRange, reverse: bool) -> Result<Found> {
-        let found =
-            self.0.range(range.start.clone()..range.end.clone()).map(|(key, value)| (key.clone(), value.clone()));
-        let mut found: Vec<_> = found.collect();
+    fn pairs(&self, range: &KeyRange, reverse: bool) -> Result<Found<'_>> {
+        let mut found: Vec<_> = self.0.range(range.start.clone()..range.end.clone()).collect();
         // The next one is taken from the end.
         if !reverse {
             found.reverse();
         }
         Ok(Found(found))
     }
+
+    fn get(&self, key: &Bytes) -> Result<Option<Bytes>> {
+        Ok(self.0.get(key).cloned())
+    }
 }
 
-pub struct Found(Vec<(Bytes, Bytes)>);
+pub struct Found<'a>(Vec<(&'a Bytes, &'a Bytes)>);
 
-impl Pairs for Found {
-    fn next_pair(&mut self) -> Result<Option<(Bytes, Bytes)>> {
-        Ok(self.0.pop())
+impl Pairs for Found<'_> {
+    fn next_pair(&mut self) -> Result<Option<Pair<'_>>> {
+        Ok(self.0.pop().map(|(key, value)| (&key[..], value[..].into())))
     }
 }
 

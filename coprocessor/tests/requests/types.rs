@@ -205,3 +205,12 @@ fn documents_are_handed_on() {
         assert_eq!(answer.chunks[0].rows_data, b"\x0a\x04\x01".as_slice());
     }
 }
+
+#[test]
+fn what_is_not_a_number_is_refused_before_anything_is_ordered() {
+    let row =
+        |handle| vec![Datum::Int(handle), Datum::Null, Datum::Real(if handle % 3 == 0 { -f64::NAN } else { 1.0 })];
+    let table = Table::of(&(0..50).map(row).collect::<Vec<_>>());
+    let refused = run(&plan(vec![table_scan(false)], &[0]), ranges(&[]), &table, |_| Ok(())).unwrap_err();
+    assert!(refused.to_string().contains("not a number"), "{refused}");
+}

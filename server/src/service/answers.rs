@@ -11,7 +11,7 @@
 //!
 //! Small answers are not counted: a running command takes more than they do, and the number of those is bounded.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -46,7 +46,7 @@ impl AnswerMemory {
 
     /// An empty room for one answer to `client`.
     pub fn room(self: &Arc<Self>, client: Client) -> Arc<AnswerRoom> {
-        Arc::new(AnswerRoom { memory: self.clone(), client, bytes: AtomicUsize::new(0) })
+        Arc::new(AnswerRoom { memory: self.clone(), client, bytes: AtomicUsize::new(0), is_abandoned: false.into() })
     }
 
     /// Why an answer of `bytes` gets no room. One that never will must not be asked for again.
@@ -56,10 +56,15 @@ impl AnswerMemory {
         if bytes > largest {
             return storage::Error::ResponseTooLarge { max: largest };
         }
-        let reason = "too many bytes of answers are under way; read them, or ask for less at a time".to_owned();
-        let server_is_busy = Some(errorpb::ServerIsBusy { reason: reason.clone(), ..Default::default() });
-        storage::Error::Region(Box::new(errorpb::Error { message: reason, server_is_busy, ..Default::default() }))
+        busy("too many bytes of answers are under way; read them, or ask for less at a time")
     }
+}
+
+/// The error after which a client waits, and asks again.
+pub(super) fn busy(reason: &str) -> storage::Error {
+    let server_is_busy = Some(errorpb::ServerIsBusy { reason: reason.to_owned(), ..Default::default() });
+    let error = errorpb::Error { message: reason.to_owned(), server_is_busy, ..Default::default() };
+    storage::Error::Region(Box::new(error))
 }
 
 /// What one answer takes; free again when the last owner is dropped.
@@ -68,6 +73,16 @@ pub struct AnswerRoom {
     client: Client,
     /// Written by the one thread that puts the answer together.
     bytes: AtomicUsize,
+    is_abandoned: AtomicBool,
+}
+
+/// Somebody waits for an answer that another thread puts together. When this is dropped, that thread stops.
+pub(super) struct Awaited<'a>(pub(super) &'a AnswerRoom);
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        self.0.is_abandoned.store(true, Ordering::Relaxed);
+    }
 }
 
 impl AnswerRoom {
@@ -102,6 +117,10 @@ impl Room for AnswerRoom {
         }
         self.bytes.store(after, Ordering::Relaxed);
         Ok(())
+    }
+
+    fn check_wanted(&self) -> storage::Result<()> {
+        if self.is_abandoned.load(Ordering::Relaxed) { Err(storage::Error::Stopped) } else { Ok(()) }
     }
 }
 

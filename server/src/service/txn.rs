@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use coprocessor::Dag;
 use futures_util::future::BoxFuture;
@@ -17,7 +17,7 @@ use storage::raw::Limits;
 use storage::txn::lock_waits::LockWaits;
 use storage::txn::{Answer, Chore, Command, Timestamps, TxnStore};
 
-use super::answers::AnswerRoom;
+use super::answers::{AnswerRoom, Awaited, busy};
 use super::context;
 use super::walks::Walks;
 use crate::clock::SystemClock;
@@ -27,6 +27,8 @@ use crate::metrics::{self, Metrics};
 const INLINE_KEYS: usize = 256;
 /// Records that are passed there at a time: about a millisecond's work.
 const INLINE_RECORDS: usize = 4096;
+/// How long a walk may take, unless its client allows less.
+const LONGEST_WALK: Duration = Duration::from_secs(60);
 
 /// A command of the service.
 pub trait Rpc: Command {
@@ -170,18 +172,28 @@ impl<S: Storage> TxnCommands<S> {
         let walked = async {
             let turn = self.walks.turn(room.client()).await?;
             let prepared = self.store.prepare(ctx, request).await?;
+            let (_awaited, room) = (Awaited(&room), room.clone());
             turn.walk(move || prepared.execute(&*room)).await?
         };
-        self.store.answer(ctx, walked.await)
+        let limit = match ctx.max_execution_duration_ms {
+            0 => LONGEST_WALK,
+            millis => LONGEST_WALK.min(Duration::from_millis(millis)),
+        };
+        // The official Go client knows these words.
+        let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(|_| Err(busy("deadline is exceeded")));
+        self.store.answer(ctx, walked)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::{Mutex, mpsc};
-    use std::time::Duration;
 
+    use bytes::Bytes;
+    use futures_util::future::join_all;
     use prost::Message as _;
+    use proto::coprocessor::{KeyRange, Request};
+    use proto::tipb;
     use storage::mvcc::{Key, Write, WriteKind};
     use storage::{
         CasOutcome, Cf, CompareAndSwap, Durability, Engine as _, Held, MemEngine, Modify, RegionReader, Standalone,
@@ -189,6 +201,7 @@ mod tests {
     };
 
     use super::super::answers::AnswerMemory;
+    use super::super::walks::AT_A_TIME;
     use super::*;
 
     /// A storage in which a reader of region 7 holds its thread up until it may go on.
@@ -245,6 +258,31 @@ mod tests {
         assert!(!hot.is_finished());
         go_on.send(()).unwrap();
         assert_eq!(hot.await.unwrap(), GetResponse { not_found: true, ..Default::default() });
+    }
+
+    #[tokio::test]
+    async fn a_query_ends_when_nobody_waits_for_it_any_more() {
+        let (engine, mut records) = (MemEngine::new(), WriteBatch::new());
+        for handle in 0..10_000_u64 {
+            let row = Write { short_value: Some(Bytes::new()), ..Write::new(WriteKind::Put, 1) };
+            let key = Key::new(&[&b"t00000001_r"[..], &handle.to_be_bytes()].concat());
+            records.put(Cf::Write, key.at(2), row.encode_to_vec());
+        }
+        engine.write(records, Durability::Sync).unwrap();
+        let (commands, _go_on, memory) = slow(engine);
+        let scan = tipb::Executor { tbl_scan: Some(Default::default()), ..Default::default() };
+        let query = Dag(Request {
+            context: Some(Context { max_execution_duration_ms: 100, ..Default::default() }),
+            tp: 103,
+            data: tipb::DagRequest { executors: vec![scan], ..Default::default() }.encode_to_vec().into(),
+            // A thousand million rows.
+            ranges: vec![KeyRange::default(); 100_000],
+            start_ts: 9,
+        });
+        let answer = commands.run(query, &memory.room(None)).await;
+        assert_eq!(answer.region_error.expect("its time is over").message, "deadline is exceeded");
+        let all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None)));
+        assert!(tokio::time::timeout(Duration::from_secs(30), all_turns).await.is_ok(), "it still walks");
     }
 
     #[tokio::test]

@@ -15,7 +15,7 @@ use super::shares::Client;
 use crate::blocking::in_pool;
 
 /// Walks of one connection that run at a time.
-const AT_A_TIME: usize = 8;
+pub(super) const AT_A_TIME: usize = 8;
 
 /// See the module. Clones share everything.
 #[derive(Clone, Default)]

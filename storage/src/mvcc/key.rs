@@ -1,6 +1,6 @@
 //! Keys of transactional data.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::{Error, Result, codec};
 
@@ -49,29 +49,23 @@ impl Key {
     /// # Errors
     /// [`Error::TxnRecord`] if this is no encoding.
     pub fn to_user(&self) -> Result<Bytes> {
-        let user_key = codec::decode_bytes_exact(&self.0);
-        user_key.map(Bytes::from).map_err(|error| Error::TxnRecord { message: error.to_string() })
+        let mut user_key = Vec::new();
+        to_user_in(&self.0, &mut user_key)?;
+        Ok(user_key.into())
     }
+}
 
-    /// The same as a part of `page`, which is empty before and after. For many keys that live equally long this takes one allocation for all.
-    ///
-    /// # Errors
-    /// [`Error::TxnRecord`] if this is no encoding.
-    pub fn to_user_on(&self, page: &mut BytesMut) -> Result<Bytes> {
-        match codec::decode_bytes_into(&self.0, page) {
-            Ok([]) => Ok(page.split().freeze()),
-            _ => {
-                page.clear();
-                self.to_user()
-            }
-        }
-    }
+/// Makes `user_key` the key whose encoding is `encoded`.
+#[inline]
+pub(super) fn to_user_in(encoded: &[u8], user_key: &mut Vec<u8>) -> Result<()> {
+    codec::decode_bytes_exact_in(encoded, user_key).map_err(|error| Error::TxnRecord { message: error.to_string() })
 }
 
 /// Splits the key of a version into E(key) and its timestamp.
 ///
 /// # Errors
 /// [`Error::TxnRecord`] if it is too short to be one.
+#[inline]
 pub fn split_versioned(stored: &[u8]) -> Result<(&[u8], u64)> {
     match stored.split_last_chunk::<TIMESTAMP>() {
         Some((encoded, ts)) if !encoded.is_empty() => Ok((encoded, !u64::from_be_bytes(*ts))),
@@ -93,8 +87,6 @@ mod tests {
         assert_eq!(split_versioned(&a.at(9)).unwrap(), (&a.encoded()[..], 9));
         assert!(split_versioned(b"12345678").is_err());
         assert_eq!(a.to_user().unwrap(), "a");
-        let page = &mut BytesMut::new();
-        assert_eq!((ab.to_user_on(page).unwrap(), a.to_user_on(page).unwrap()), ("ab".into(), "a".into()));
-        assert!(Key::from_encoded(&a.at(9)).to_user_on(page).is_err() && page.is_empty());
+        assert!(Key::from_encoded(&a.at(9)).to_user().is_err());
     }
 }

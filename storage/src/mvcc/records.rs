@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use proto::kvrpcpb::{LockInfo, Op};
 
 use super::physical;
@@ -155,21 +156,44 @@ impl Write {
     /// # Errors
     /// [`Error::TxnRecord`] if it is none.
     pub fn parse(stored: &[u8]) -> Result<Self> {
-        Self::read(stored, stored)
+        let StoredWrite { kind, start_ts, short_value, overlapped_rollback } = StoredWrite::parse(stored)?;
+        let short_value = short_value.map(Bytes::copy_from_slice);
+        Ok(Self { kind: kind as i32, start_ts, short_value, overlapped_rollback })
+    }
+}
+
+/// A [`Write`] whose value stays where it is stored. Scans read millions of them, and prost decodes only into types that own their bytes.
+pub(super) struct StoredWrite<'a> {
+    pub(super) kind: WriteKind,
+    pub(super) start_ts: u64,
+    pub(super) short_value: Option<&'a [u8]>,
+    pub(super) overlapped_rollback: bool,
+}
+
+impl<'a> StoredWrite<'a> {
+    #[inline]
+    pub(super) fn parse(stored: &'a [u8]) -> Result<Self> {
+        Self::decode(stored).ok_or_else(|| no_record("write", stored, "a field is cut short, or of an unknown kind"))
     }
 
-    /// The same without a copy: the value stays a part of `stored`.
-    ///
-    /// # Errors
-    /// [`Error::TxnRecord`] if it is none.
-    pub fn parse_shared(stored: &Bytes) -> Result<Self> {
-        Self::read(stored.clone(), stored)
-    }
-
-    fn read(encoded: impl Buf, stored: &[u8]) -> Result<Self> {
-        let write = Write::decode(encoded).map_err(|e| no_record("write", stored, &e.to_string()))?;
-        WriteKind::try_from(write.kind).map_err(|e| no_record("write", stored, &e.to_string()))?;
-        Ok(write)
+    #[inline]
+    fn decode(mut rest: &'a [u8]) -> Option<Self> {
+        let (mut kind, mut start_ts, mut short_value, mut overlapped_rollback) = Default::default();
+        let number = |rest: &mut &[u8]| decode_varint(rest).ok();
+        while !rest.is_empty() {
+            match decode_key(&mut rest).ok()? {
+                (1, WireType::Varint) => kind = number(&mut rest)? as i32,
+                (2, WireType::SixtyFourBit) => start_ts = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?),
+                (3, WireType::LengthDelimited) => {
+                    let length = usize::try_from(number(&mut rest)?).ok()?;
+                    short_value = Some(rest.split_off(..length)?);
+                }
+                (4, WireType::Varint) => overlapped_rollback = number(&mut rest)? != 0,
+                (1..=4, _) => return None,
+                (tag, wire_type) => skip_field(wire_type, tag, &mut rest, DecodeContext::default()).ok()?,
+            }
+        }
+        Some(Self { kind: WriteKind::try_from(kind).ok()?, start_ts, short_value, overlapped_rollback })
     }
 }
 
@@ -199,6 +223,20 @@ mod tests {
             };
             prop_assert_eq!(Lock::parse(&lock.encode_to_vec()), Ok(lock));
         }
+
+        #[test]
+        fn a_write_is_read_as_prost_reads_it(
+            (kind, start_ts, overlapped_rollback) in (0..6i32, any::<u64>(), any::<bool>()),
+            value in prop::option::of(prop::collection::vec(any::<u8>(), 0..300)),
+            (cut, noise) in (0..4usize, prop::collection::vec(0..48u8, 0..5)),
+        ) {
+            let write = Write { kind, start_ts, short_value: value.map(Bytes::from), overlapped_rollback };
+            let whole = write.encode_to_vec();
+            for stored in [&whole[..], &whole[..whole.len().saturating_sub(cut)], &[&whole[..], &noise].concat()] {
+                let expected = Write::decode(stored).ok().filter(|write| WriteKind::try_from(write.kind).is_ok());
+                prop_assert_eq!(Write::parse(stored).ok(), expected);
+            }
+        }
     }
 
     #[test]
@@ -208,7 +246,6 @@ mod tests {
         assert_eq!(Lock::parse(&lock.encode_to_vec()).unwrap(), lock);
         let write = Write { short_value: Some("".into()), ..Write::new(WriteKind::Put, 7) };
         assert_eq!(Write::parse(&write.encode_to_vec()).unwrap(), write, "an empty value is a value");
-        assert_eq!(Write::parse_shared(&write.encode_to_vec().into()).unwrap(), write);
         // What a later version may write must not be taken for something else.
         assert!(Lock::parse(&Lock { kind: 9, ..lock }.encode_to_vec()).is_err());
         assert!(Write::parse(&Write { kind: 9, ..write }.encode_to_vec()).is_err());

@@ -5,15 +5,19 @@
 //! as long as some steps, so where most keys need one the steps are left out; now and then a key is tried with all of them, to see if that has
 //! changed.
 //!
-//! What rows consist of lies close together on *pages* of memory, because to allocate and free it piece by piece takes as long as reading it.
+//! A row is lent until the next one is asked for. Most readers look at it and keep little, and to allocate it would take as long as reading it.
 //!
 //! A locked key does not end a scan: it comes out as the lock that is in the way.
 
-use bytes::{Bytes, BytesMut};
+use std::borrow::Cow;
+
+use bytes::Bytes;
 use proto::kvrpcpb::LockInfo;
 
+use super::key::to_user_in;
+use super::records::StoredWrite;
 use super::transaction::value_of;
-use super::{Key, Lock, LockKind, Sight, View, Write, WriteKind, split_versioned};
+use super::{Key, Lock, LockKind, Sight, View, WriteKind, split_versioned};
 use crate::{Cf, Cursor, Reader, Result};
 
 /// Steps before a seek is cheaper.
@@ -22,16 +26,22 @@ const STEPS: usize = 8;
 /// Every so many keys it is found out anew whether they have more versions than that.
 const TRIED: usize = 16;
 
-/// Bytes of rows that are allocated at a time.
-const PAGE: usize = 8 << 10;
-
 /// What a scan finds at a key.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Row {
+pub struct Row<'a> {
     /// The user's key.
-    pub key: Bytes,
+    pub key: &'a [u8],
     /// The value with its commit timestamp (0 if it was read from the lock of a committed transaction), or what is in the way.
-    pub found: std::result::Result<(u64, Bytes), Box<LockInfo>>,
+    pub found: std::result::Result<(u64, Cow<'a, [u8]>), Box<LockInfo>>,
+}
+
+/// A value that was committed.
+#[derive(Clone, Copy)]
+struct Version {
+    commit_ts: u64,
+    start_ts: u64,
+    /// It stood in the record, and the scanner has a copy.
+    is_short: bool,
 }
 
 /// See the module.
@@ -47,7 +57,12 @@ pub struct Scanner<'a, R: Reader + 'a> {
     keys: usize,
     /// Steps that are worth while at the present key.
     steps: usize,
-    page: BytesMut,
+    /// The present key, encoded and as the user has it.
+    key: Vec<u8>,
+    user_key: Vec<u8>,
+    /// The timestamp of the record at which `writes` stands, if that is one of the present key.
+    at: Option<u64>,
+    short_value: Vec<u8>,
 }
 
 impl<'a, R: Reader> Scanner<'a, R> {
@@ -72,63 +87,77 @@ impl<'a, R: Reader> Scanner<'a, R> {
                 cursor.seek_to_first();
             }
         }
-        let (keys, steps, page) = (0, STEPS, BytesMut::with_capacity(PAGE));
-        Ok(Self { reader, view, locks, writes, reverse, key_only, keys, steps, page })
+        let (keys, steps, (key, user_key, short_value)) = (0, STEPS, Default::default());
+        Ok(Self { reader, view, locks, writes, reverse, key_only, keys, steps, key, user_key, at: None, short_value })
     }
 
     /// The next key at which the reader sees a value, or is stopped by a lock; `None` at the end.
     ///
     /// # Errors
     /// The engine's errors, [`Error::TxnRecord`](crate::Error::TxnRecord).
-    pub fn next_row(&mut self) -> Result<Option<Row>> {
-        // lab:begin 4C scanner::next_row  hint="next_key gives the next key that has anything; take_lock and take_version move past it, and must both be called"
-        while let Some(key) = self.next_key()? {
-            let lock = self.take_lock(&key)?;
-            let version = self.take_version(&key)?;
-            let user_key = key.to_user_on(&mut self.page)?;
-            let sight = lock.as_ref().map_or(Sight::Clear, |lock| self.view.look(&user_key, lock));
-            let found = match (sight, lock) {
-                (Sight::Blocked, Some(lock)) => Err(Box::new(lock.info(user_key.clone()))),
+    pub fn next_row(&mut self) -> Result<Option<Row<'_>>> {
+        // lab:begin 4C scanner::next_row  hint="next_key goes to the next key that has anything, which is self.user_key then; take_lock and take_version move past it, and must both be called"
+        while self.next_key()? {
+            let lock = self.take_lock()?;
+            let version = self.take_version()?;
+            let sight = lock.as_ref().map_or(Sight::Clear, |lock| self.view.look(&self.user_key, lock));
+            let found = match (sight, &lock) {
+                (Sight::Blocked, Some(lock)) => Err(Box::new(lock.info(Bytes::copy_from_slice(&self.user_key)))),
                 (Sight::Committed, Some(lock)) if lock.kind() == LockKind::Delete => continue,
-                (Sight::Committed, Some(lock)) => Ok((0, self.value(&key, lock.start_ts, lock.short_value)?)),
+                (Sight::Committed, Some(lock)) => Ok((0, self.value_of_lock(lock)?)),
                 _ => match version {
-                    Some((commit_ts, write)) => Ok((commit_ts, self.value(&key, write.start_ts, write.short_value)?)),
+                    Some(version) => Ok((version.commit_ts, self.value_of_version(version)?)),
                     None => continue,
                 },
             };
-            return Ok(Some(Row { key: user_key, found }));
+            return Ok(Some(Row { key: &self.user_key, found }));
         }
         Ok(None)
         // lab:end
     }
 
-    fn value(&self, key: &Key, start_ts: u64, short: Option<Bytes>) -> Result<Bytes> {
-        if self.key_only { Ok(Bytes::new()) } else { value_of(self.reader, key, start_ts, short) }
+    fn value_of_lock(&self, lock: &Lock) -> Result<Cow<'_, [u8]>> {
+        self.fetch(lock.start_ts, lock.short_value.clone())
     }
 
-    /// The next key that has a lock or versions.
-    fn next_key(&self) -> Result<Option<Key>> {
+    fn value_of_version(&self, version: Version) -> Result<Cow<'_, [u8]>> {
+        if version.is_short { Ok(Cow::Borrowed(&self.short_value)) } else { self.fetch(version.start_ts, None) }
+    }
+
+    fn fetch(&self, start_ts: u64, short: Option<Bytes>) -> Result<Cow<'_, [u8]>> {
+        match self.key_only {
+            true => Ok(Cow::Borrowed(&[])),
+            false => Ok(Cow::Owned(value_of(self.reader, &Key::from_encoded(&self.key), start_ts, short)?.into())),
+        }
+    }
+
+    /// Goes to the next key that has a lock or versions. False if there is none.
+    fn next_key(&mut self) -> Result<bool> {
         let lock = self.locks.valid().then(|| self.locks.key());
         let write = match self.writes.valid() {
-            true => Some(split_versioned(self.writes.key())?.0),
+            true => Some(split_versioned(self.writes.key())?),
             false => None,
         };
-        let next = match (lock, write) {
-            (Some(lock), Some(write)) if self.reverse => lock.max(write),
-            (Some(lock), Some(write)) => lock.min(write),
-            (Some(key), None) | (None, Some(key)) => key,
+        let comes_first = |lock: &[u8], write: &[u8]| if self.reverse { lock > write } else { lock < write };
+        let (key, at) = match (lock, write) {
+            (Some(lock), Some((write, _))) if comes_first(lock, write) => (lock, None),
+            (_, Some((write, ts))) => (write, Some(ts)),
+            (Some(lock), None) => (lock, None),
             (None, None) => {
                 self.locks.status()?;
                 self.writes.status()?;
-                return Ok(None);
+                return Ok(false);
             }
         };
-        Ok(Some(Key::from_encoded(next)))
+        self.at = at;
+        key.clone_into(&mut self.key);
+        to_user_in(key, &mut self.user_key)?;
+        Ok(true)
     }
 
-    /// The lock on `key`, and moves past it.
-    fn take_lock(&mut self, key: &Key) -> Result<Option<Lock>> {
-        if !self.locks.valid() || self.locks.key() != &key.encoded()[..] {
+    /// The lock on the present key, and moves past it.
+    fn take_lock(&mut self) -> Result<Option<Lock>> {
+        if !self.locks.valid() || self.locks.key() != self.key {
             return Ok(None);
         }
         let lock = Lock::parse(self.locks.value())?;
@@ -140,96 +169,98 @@ impl<'a, R: Reader> Scanner<'a, R> {
         Ok(Some(lock))
     }
 
-    /// The version of `key` that the reader sees, and moves past all versions.
-    fn take_version(&mut self, key: &Key) -> Result<Option<(u64, Write)>> {
+    /// The version of the present key that the reader sees, and moves past all versions.
+    fn take_version(&mut self) -> Result<Option<Version>> {
         self.keys += 1;
         if self.keys.is_multiple_of(TRIED) {
             self.steps = STEPS;
         }
-        if self.reverse { self.take_version_backward(key) } else { self.take_version_forward(key) }
+        if self.reverse { self.take_version_backward() } else { self.take_version_forward() }
     }
 
-    /// The timestamp of the version of `key` at which the cursor stands; `None` if it stands elsewhere.
-    fn at(&self, key: &Key) -> Result<Option<u64>> {
-        if !self.writes.valid() {
-            return Ok(None);
+    /// Moves the cursor over the records of writes.
+    fn go(&mut self, go: impl FnOnce(&mut R::Cursor<'a>)) -> Result<()> {
+        go(&mut self.writes);
+        self.at = None;
+        if self.writes.valid() {
+            let (key, ts) = split_versioned(self.writes.key())?;
+            self.at = (key == self.key).then_some(ts);
         }
-        let (encoded, ts) = split_versioned(self.writes.key())?;
-        Ok((encoded == &key.encoded()[..]).then_some(ts))
+        Ok(())
     }
 
-    /// The record at which the cursor stands.
-    fn write(&mut self) -> Result<Write> {
-        if self.key_only {
-            return Write::parse(self.writes.value());
+    /// Moves to the newest record of the present key that is not too new.
+    fn seek_to_view(&mut self) -> Result<()> {
+        let newest = Key::from_encoded(&self.key).at(self.view.ts);
+        self.go(|writes| writes.seek(&newest))
+    }
+
+    /// Reads the record at which the cursor stands. If it is one that readers see, `found` becomes what they find, and the answer is true.
+    fn read_record(&mut self, commit_ts: u64, found: &mut Option<Version>) -> Result<bool> {
+        let StoredWrite { kind, start_ts, short_value, .. } = StoredWrite::parse(self.writes.value())?;
+        match kind {
+            WriteKind::Put => *found = Some(Version { commit_ts, start_ts, is_short: short_value.is_some() }),
+            WriteKind::Delete => *found = None,
+            WriteKind::Lock | WriteKind::Rollback => return Ok(false),
         }
-        self.page.extend_from_slice(self.writes.value());
-        Write::parse_shared(&self.page.split().freeze())
+        if let Some(value) = short_value.filter(|_| !self.key_only) {
+            value.clone_into(&mut self.short_value);
+        }
+        Ok(true)
     }
 
     /// The newest version comes first.
-    fn take_version_forward(&mut self, key: &Key) -> Result<Option<(u64, Write)>> {
-        let (mut passed, mut at) = (0, self.at(key)?);
-        while at.is_some_and(|ts| ts > self.view.ts) {
+    fn take_version_forward(&mut self) -> Result<Option<Version>> {
+        let mut passed = 0;
+        while self.at.is_some_and(|ts| ts > self.view.ts) {
             passed += 1;
             if passed > self.steps {
-                self.writes.seek(&key.at(self.view.ts));
+                self.seek_to_view()?;
             } else {
-                self.writes.next();
+                self.go(Cursor::next)?;
             }
-            at = self.at(key)?;
         }
-        let (found, mut is_there) = self.find_version(key, at)?;
+        let found = self.find_version()?;
         for _ in 0..self.steps {
-            if !is_there {
+            if self.at.is_none() {
                 return Ok(found);
             }
-            self.writes.next();
-            is_there = self.at(key)?.is_some();
+            self.go(Cursor::next)?;
         }
-        if is_there {
+        if self.at.is_some() {
             self.steps = 1;
-            self.writes.seek(&key.end());
+            self.writes.seek(&Key::from_encoded(&self.key).end());
         }
         Ok(found)
     }
 
-    /// The newest version from the cursor on, which stands `at` one. Leaves the cursor there, and says whether that is still at the key.
-    fn find_version(&mut self, key: &Key, mut at: Option<u64>) -> Result<(Option<(u64, Write)>, bool)> {
-        while let Some(commit_ts) = at {
-            let write = self.write()?;
-            match write.kind() {
-                WriteKind::Put => return Ok((Some((commit_ts, write)), true)),
-                WriteKind::Delete => return Ok((None, true)),
-                WriteKind::Lock | WriteKind::Rollback => self.writes.next(),
-            }
-            at = self.at(key)?;
+    /// The newest version from the cursor on. Leaves the cursor at the record that says so.
+    fn find_version(&mut self) -> Result<Option<Version>> {
+        let mut found = None;
+        while let Some(commit_ts) = self.at
+            && !self.read_record(commit_ts, &mut found)?
+        {
+            self.go(Cursor::next)?;
         }
-        Ok((None, false))
+        Ok(found)
     }
 
     /// The oldest version comes first, so the last one that is not too new counts.
-    fn take_version_backward(&mut self, key: &Key) -> Result<Option<(u64, Write)>> {
+    fn take_version_backward(&mut self) -> Result<Option<Version>> {
         let mut found = None;
         for _ in 0..self.steps {
-            let Some(commit_ts) = self.at(key)? else { return Ok(found) };
+            let Some(commit_ts) = self.at else { return Ok(found) };
             if commit_ts <= self.view.ts {
-                // Not on the page: most of them are replaced at once.
-                let write = Write::parse(self.writes.value())?;
-                match write.kind() {
-                    WriteKind::Put => found = Some((commit_ts, write)),
-                    WriteKind::Delete => found = None,
-                    WriteKind::Lock | WriteKind::Rollback => {}
-                }
+                self.read_record(commit_ts, &mut found)?;
             }
-            self.writes.prev();
+            self.go(Cursor::prev)?;
         }
-        if self.at(key)?.is_some() {
+        if self.at.is_some() {
             self.steps = 1;
-            self.writes.seek(&key.at(self.view.ts));
-            (found, _) = self.find_version(key, self.at(key)?)?;
+            self.seek_to_view()?;
+            found = self.find_version()?;
             // E(key) itself is no key of a version: this is the last version of the key before.
-            self.writes.seek_for_prev(key.encoded());
+            self.writes.seek_for_prev(&self.key);
         }
         Ok(found)
     }

@@ -12,6 +12,14 @@ pub trait Room: Send + Sync + 'static {
     /// # Errors
     /// There is no room. The command ends with this error.
     fn take(&self, bytes: usize) -> Result<()>;
+
+    /// For a command that may work for long without adding to its answer: does anybody still wait for it?
+    ///
+    /// # Errors
+    /// Nobody does. The command ends with this error.
+    fn check_wanted(&self) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Room for everything.

@@ -296,7 +296,7 @@ impl<S: Storage> TxnStore<S> {
     /// # Errors
     /// For [`answer`](Self::answer), here and from [`Prepared::execute`].
     pub async fn prepare<C: Command>(&self, ctx: &Context, command: C) -> Result<Prepared<C, S::Reader>> {
-        debug_assert!(!C::WRITES, "a command that writes needs its latches");
+        assert!(!C::WRITES, "a command that writes needs its latches");
         let needs = self.needs(&command)?;
         self.settle(ctx, &needs, &|key| command.covers(key)).await?;
         let (region, locks) = self.look(ctx, &needs).await?;

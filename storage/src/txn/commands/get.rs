@@ -34,7 +34,7 @@ impl Command for GetRequest {
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<GetResponse> {
-        let found = read(&input.region.reader, &View::of(input.ctx, self.version), &self.key)?;
+        let found = read_key(&input.region.reader, &View::of(input.ctx, self.version), &self.key)?;
         let answer = match found {
             Some((commit_ts, value)) => {
                 input.room.take(value.len())?;
@@ -75,7 +75,7 @@ impl Command for BatchGetRequest {
         let view = View::of(input.ctx, self.version);
         let mut pairs = Vec::with_capacity(self.keys.len());
         for key in self.keys {
-            let pair = match read(&input.region.reader, &view, &key) {
+            let pair = match read_key(&input.region.reader, &view, &key) {
                 Ok(None) => continue,
                 Ok(Some((commit_ts, value))) => {
                     let commit_ts = if self.need_commit_ts { commit_ts } else { 0 };
@@ -95,7 +95,10 @@ impl Command for BatchGetRequest {
 }
 
 /// The value of a key as `view` sees it, with its commit timestamp.
-fn read<R: Reader>(reader: &R, view: &View, user_key: &Bytes) -> Result<Option<(u64, Bytes)>> {
+///
+/// # Errors
+/// [`Error::Key`] with the lock that is in the way; those of the engine.
+pub fn read_key<R: Reader>(reader: &R, view: &View, user_key: &Bytes) -> Result<Option<(u64, Bytes)>> {
     // lab:begin 4B get::read  hint="a lock first: whose value could still appear in front of yours? then the newest version that is not too new"
     let (key, txn) = (Key::new(user_key), MvccTxn::new(reader, view.ts));
     if let Some(lock) = txn.lock(&key)? {

@@ -32,4 +32,5 @@ mod rollback;
 mod scan;
 mod scan_lock;
 
+pub use get::read_key;
 pub(super) use scan_lock::visit_locks;

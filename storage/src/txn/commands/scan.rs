@@ -72,8 +72,9 @@ impl Pairs for ScanRequest {
         while pairs.len() < self.limit as usize
             && let Some(Row { key, found }) = scanner.next_row()?
         {
+            let key = Bytes::copy_from_slice(key);
             let pair = match found {
-                Ok((_, value)) => KvPair { key, value, ..Default::default() },
+                Ok((_, value)) => KvPair { key, value: value.into_owned().into(), ..Default::default() },
                 Err(lock) => {
                     let error = KeyError { locked: Some(*lock), ..Default::default() };
                     input.room.take(size_of_error(&error))?;
