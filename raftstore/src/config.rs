@@ -72,6 +72,8 @@ pub struct Config {
     pub read_wait_ticks: u64,
     /// After this many ticks without a leader a peer asks whether it is still a member, and again after as many more.
     pub max_leader_missing_ticks: u64,
+    /// Peers that may wait for their first snapshot at a time. Any message can make one; the next ones come when these have their data.
+    pub max_uninitialized_peers: usize,
     /// Bytes of log that the log writer puts into one batch at the most.
     pub max_write_batch_bytes: usize,
     /// Seed of the election timeouts, and of numbers that others must not guess. Each peer derives its own from it.
@@ -112,6 +114,7 @@ impl Default for Config {
             snapshot_gc_patience: 30,
             read_wait_ticks: 40,
             max_leader_missing_ticks: 1200,
+            max_uninitialized_peers: 2048,
             max_write_batch_bytes: 4 << 20,
             seed: 0,
         }

@@ -233,6 +233,11 @@ impl StoreMeta {
         self.uninitialized.get(&region_id).copied()
     }
 
+    /// How many uninitialised peers the store has.
+    pub fn uninitialized_count(&self) -> usize {
+        self.uninitialized.len()
+    }
+
     /// The store has an uninitialised peer of a region from now on.
     pub fn put_uninitialized(&mut self, region_id: u64, peer_id: u64) {
         self.uninitialized.insert(region_id, peer_id);

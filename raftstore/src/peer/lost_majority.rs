@@ -46,8 +46,8 @@ pub(super) struct Losses {
     gone: Vec<u64>,
     /// Stores that have not told yet which replica they have.
     silent: BTreeSet<u64>,
-    /// The number of the last question. Nobody can guess it, and only who repeats it has been asked.
-    question: u64,
+    /// The tick at which they were asked.
+    asked: u64,
     /// When all had told, and most voters were lost: that tick, and the lost members. Nothing has changed since.
     ///
     /// A store that hangs may answer before it reads the snapshot that the lost ones had sent it. An election timeout later it has.
@@ -74,10 +74,8 @@ impl<E: Engine> Peer<E> {
         let silent = known.stores.iter().copied().chain(members.clone()).filter(is_there).collect();
         // Who was silent may have hung since all had told.
         let told = self.losses.told.take().filter(|_| self.losses.silent.is_empty());
-        let mut number = DefaultHasher::new();
-        (self.context.config.seed, self.region.id, self.ticks.now()).hash(&mut number);
-        let (question, stores) = (number.finish(), known.removed_stores.clone());
-        let losses = Losses { stores, gone: Vec::new(), silent, question, told };
+        let (stores, asked) = (known.removed_stores.clone(), self.ticks.now());
+        let losses = Losses { stores, gone: Vec::new(), silent, asked, told };
         if versions[0] > versions[1] || !members.any(|store_id| is_lost(&store_id)) {
             return;
         }
@@ -91,7 +89,7 @@ impl<E: Engine> Peer<E> {
             extra_msg: Some(ExtraMessage {
                 r#type: ExtraMessageType::MsgReplicaRequest as i32,
                 index: self.region.id,
-                question,
+                question: self.question(*store_id, asked),
                 ..Default::default()
             }),
             ..Default::default()
@@ -100,9 +98,16 @@ impl<E: Engine> Peer<E> {
         self.go_on_if_all_have_answered();
     }
 
+    /// The number that a store has to repeat in its answer. Nobody can guess it, not even a store that was asked at the same tick.
+    fn question(&self, store_id: u64, tick: u64) -> u64 {
+        let mut number = DefaultHasher::new();
+        (self.context.config.seed, self.region.id, store_id, tick).hash(&mut number);
+        number.finish()
+    }
+
     /// A store has said which state of the region it has, if any.
     pub(super) fn on_replica_told(&mut self, store_id: u64, answer: &ExtraMessage) {
-        if answer.question != self.losses.question {
+        if answer.question != self.question(store_id, self.losses.asked) {
             return;
         }
         let (own, theirs) = (self.region.region_epoch.unwrap_or_default(), answer.region_epoch);

@@ -7,6 +7,7 @@
 //! | a split has made the region, its peer is about to come | a vote is kept, everything else is sent again |
 //! | another region of this store has some of the keys | the same: this store has not applied a split yet, or has to be told of it by a snapshot of that region |
 //! | the region's replica here is out of order | it is dropped, unless it is for a younger peer: then the replica ends first ([`out_of_order`]) |
+//! | nothing, and too many peers wait for a snapshot | it is dropped, and sent again |
 //! | nothing | an uninitialised peer is made |
 //!
 //! Only a message that may be the first one makes a peer, and only the first ones carry the range of the region. Everything is decided
@@ -48,6 +49,11 @@ pub(super) fn on_raft_message<E: Engine>(
             return Ok(None);
         }
         record = out_of_order::end(old, context, &mut meta)?;
+    }
+    let is_full = meta.uninitialized_count() >= context.config.max_uninitialized_peers;
+    if is_full && record.is_none() && meta.overlapping(&message.start_key, &message.end_key).next().is_none() {
+        router.metrics().messages_dropped.inc();
+        return Ok(None);
     }
     // lab:begin 3B store::on_raft_message  hint="row by row of the table above: is a peer about to come, may this message make one, has a tombstone an answer?"
     // Whoever asks for the vote of a destroyed peer may have missed a split, whose parts are still here. No peer comes because of it.

@@ -1,5 +1,7 @@
 //! Two of three replicas are lost for good. What is left goes on, if it has missed nothing and people have said that the others never come back.
 
+use std::{cell::Cell, rc::Rc};
+
 use prost::Message;
 use proto::{
     metapb::{Peer, Region, RegionEpoch},
@@ -70,24 +72,51 @@ fn the_last_replica_leads_when_it_is_told_that_the_others_are_lost() {
     }
 }
 
-/// Of the other two, one is lost, and one is away with what the last one has missed.
+/// Of the other two, one is lost, and one is away with what the last one has missed. The liar has a store of its own, which is asked as well.
 #[test]
 fn an_answer_in_the_name_of_a_store_that_is_away_does_not_count() {
     let (mut cluster, left, lost) = cluster();
+    let liar = cluster.add_store();
     cluster.isolated.extend(lost);
     tell(&cluster, cluster.regions[0].clone(), &lost[..1]);
     let to = *region(&mut cluster).peers.iter().find(|peer| peer.store_id == left).unwrap();
-    let has_none = RaftMessage {
-        region_id: cluster.regions[0].id,
-        from_peer: Some(Peer { store_id: lost[1], ..Default::default() }),
-        to_peer: Some(to),
-        extra_msg: Some(ExtraMessage { r#type: ExtraMessageType::MsgReplicaResponse as i32, ..Default::default() }),
-        ..Default::default()
-    };
+    let question = overhear_questions(&mut cluster, liar, |_| false);
     for _ in 0..2 * LONG {
-        cluster.store(left).parts.as_ref().unwrap().router.raft_message(has_none.clone());
+        let has_none = RaftMessage { region_id: cluster.regions[0].id, ..has_none(lost[1], to, question.get()) };
+        cluster.store(left).parts.as_ref().unwrap().router.raft_message(has_none);
         cluster.tick(1);
         assert_ne!(cluster.leader(), Some(left));
+    }
+    assert_ne!(question.get(), 0, "the liar was asked");
+}
+
+/// The number of the last question to a store. Messages of the kinds that `is_lost` names do not arrive.
+pub fn overhear_questions(
+    cluster: &mut Cluster,
+    store_id: u64,
+    is_lost: fn(ExtraMessageType) -> bool,
+) -> Rc<Cell<u64>> {
+    let question = Rc::new(Cell::new(0));
+    let heard = question.clone();
+    cluster.lost = Box::new(move |message| {
+        let Some(extra) = &message.extra_msg else { return false };
+        let is_for_it = message.to_peer.is_some_and(|to| to.store_id == store_id);
+        if is_for_it && extra.r#type() == ExtraMessageType::MsgReplicaRequest {
+            heard.set(extra.question);
+        }
+        is_lost(extra.r#type())
+    });
+    question
+}
+
+/// The answer of a store without a replica, but for the region's id.
+pub fn has_none(store_id: u64, to: Peer, question: u64) -> RaftMessage {
+    let r#type = ExtraMessageType::MsgReplicaResponse as i32;
+    RaftMessage {
+        from_peer: Some(Peer { store_id, ..Default::default() }),
+        to_peer: Some(to),
+        extra_msg: Some(ExtraMessage { r#type, question, ..Default::default() }),
+        ..Default::default()
     }
 }
 

@@ -4,10 +4,7 @@
 //! was written before. That much cannot be asked of a cluster that believes several lies: who can tell them has all of its data in any case, and is
 //! kept out by certificates.
 
-use std::{
-    cell::{Cell, RefCell},
-    rc::Rc,
-};
+use std::{cell::RefCell, rc::Rc};
 
 use bytes::Bytes;
 use fuzz::{Edits, proptest::prelude::*};
@@ -16,13 +13,14 @@ use proto::{
     eraftpb::{self, Entry, MessageType},
     metapb::{Peer, RegionEpoch},
     raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, RaftCmdRequest, RaftRequestHeader, SplitRequest},
-    raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
+    raft_serverpb::{ExtraMessageType, RaftMessage},
 };
 use raftstore::{Config, peer::PeerStatus, store::Layout};
 
 use crate::{
     common::{Cluster, put},
     damage::reported,
+    lost_majority::{has_none, overhear_questions},
     split::split_at,
 };
 
@@ -226,15 +224,7 @@ fn who_hears_a_leader_does_not_take_the_others_for_lost() {
     let known = (*status(&cluster, leader).region).clone();
     cluster.reports.known.lock().unwrap().insert(known.id, known.clone());
     *cluster.reports.removed.lock().unwrap() = vec![lost];
-    let asked = Rc::new(Cell::new(0));
-    let question = asked.clone();
-    cluster.lost = Box::new(move |message| {
-        let Some(extra) = &message.extra_msg else { return false };
-        if extra.r#type() == ExtraMessageType::MsgReplicaRequest {
-            question.set(extra.question);
-        }
-        extra.r#type() == ExtraMessageType::MsgReplicaResponse
-    });
+    let asked = overhear_questions(&mut cluster, leader, |kind| kind == ExtraMessageType::MsgReplicaResponse);
     let before = status(&cluster, member);
     let epoch = known.region_epoch.unwrap_or_default();
     let to_member = RaftMessage { region_id: known.id, to_peer: Some(before.peer), ..Default::default() };
@@ -246,13 +236,10 @@ fn who_hears_a_leader_does_not_take_the_others_for_lost() {
     };
     for _ in 0..20 {
         tell(&mut cluster, not_wanted.clone());
-        let (r#type, question) = (ExtraMessageType::MsgReplicaResponse as i32, asked.get());
-        let has_none = RaftMessage {
-            from_peer: Some(Peer { store_id: leader, ..Default::default() }),
-            extra_msg: Some(ExtraMessage { r#type, question, ..Default::default() }),
-            ..to_member.clone()
-        };
-        tell(&mut cluster, has_none);
+        tell(
+            &mut cluster,
+            RaftMessage { region_id: known.id, ..has_none(leader, to_member.to_peer.unwrap(), asked.get()) },
+        );
         cluster.tick(12);
     }
     let after = status(&cluster, member);
@@ -265,4 +252,24 @@ fn the_messages_are_of_every_kind() {
     let kinds: std::collections::BTreeSet<i32> =
         messages.iter().filter_map(|message| message.message.as_ref()).map(|inner| inner.msg_type).collect();
     assert!(kinds.len() >= 8, "{kinds:?}");
+}
+
+#[test]
+fn regions_that_somebody_makes_up_do_not_fill_a_store() {
+    let mut cluster =
+        Cluster::with_config(Layout::default(), Config { max_uninitialized_peers: 5, ..Config::default() });
+    cluster.lost = Box::new(|message| message.to_peer.is_some_and(|to| to.store_id == 99));
+    let store_id = cluster.add_store();
+    let router = cluster.store(store_id).parts.as_ref().expect("the store runs").router.clone();
+    for region_id in 1000..1020 {
+        router.raft_message(RaftMessage {
+            region_id,
+            from_peer: Some(Peer { id: 99, store_id: 99, ..Default::default() }),
+            to_peer: Some(Peer { id: 70, store_id, ..Default::default() }),
+            message: Some(eraftpb::Message { msg_type: MessageType::MsgHeartbeat as i32, ..Default::default() }),
+            ..Default::default()
+        });
+    }
+    cluster.settle();
+    assert_eq!((1000..1020).filter(|region_id| router.has_peer(*region_id)).count(), 5);
 }

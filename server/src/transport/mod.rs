@@ -14,6 +14,7 @@ mod queue;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -30,6 +31,9 @@ pub use connection::Dialer;
 pub(crate) use connection::{channel, connect};
 pub(crate) use queue::QUEUE_BYTES;
 use queue::SendQueue;
+
+/// Stores that are written to at a time. Messages are answered whichever store they claim to come from, and each of those takes a queue and a task.
+const LINKS: usize = 1024;
 
 /// What is known about where a store is.
 pub enum Lookup {
@@ -147,10 +151,13 @@ impl<A: Addresses, U: Unreachable> RaftTransport<A, U> {
         if message.message.as_ref().is_some_and(|inner| inner.snapshot.is_some()) {
             return shared.send_snapshot(store_id, message);
         }
-        let outbox = self
-            .outboxes
-            .entry(store_id)
-            .or_insert_with(|| Outbox { link: shared.link(store_id), messages: Vec::new() });
+        let outbox = match self.outboxes.entry(store_id) {
+            Entry::Occupied(outbox) => outbox.into_mut(),
+            Entry::Vacant(place) => match shared.link(store_id) {
+                Some(link) => place.insert(Outbox { link, messages: Vec::new() }),
+                None => return shared.metrics.raft_dropped.with_label_values(&["too many stores"]).inc(),
+            },
+        };
         outbox.messages.push(message);
     }
 
@@ -240,11 +247,15 @@ impl<A: Addresses, U: Unreachable> Shared<A, U> {
         });
     }
 
-    fn link(&self, store_id: u64) -> Arc<Link> {
+    /// `None` if there are too many.
+    fn link(&self, store_id: u64) -> Option<Arc<Link>> {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links.retain(|_, link| !link.task.is_finished());
         if let Some(link) = links.get(&store_id) {
-            return link.clone();
+            return Some(link.clone());
+        }
+        if links.len() >= LINKS {
+            return None;
         }
         let queue = SendQueue::new(self.queue_capacity, self.max_message_size);
         let heard_from = Arc::new(Notify::new());
@@ -262,6 +273,6 @@ impl<A: Addresses, U: Unreachable> Shared<A, U> {
         let task = self.runtime.spawn(connection.run());
         let link = Arc::new(Link { queue, heard_from, task });
         links.insert(store_id, link.clone());
-        link
+        Some(link)
     }
 }

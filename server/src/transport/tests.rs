@@ -285,3 +285,11 @@ async fn a_stream_of_another_cluster_is_refused_before_it_says_anything() {
     member.raft(tokio_stream::once(message(5, STORE))).await.unwrap();
     assert_eq!(inbox.recv().await, Some(5), "nothing of what was refused has arrived");
 }
+
+#[tokio::test]
+async fn stores_that_somebody_makes_up_get_no_queues_without_end() {
+    let mut transport = transport(&Directory::default(), &Reports::default());
+    (1..=2 * LINKS as u64).for_each(|store_id| transport.send(message(1, store_id)));
+    assert_eq!(transport.shared.links.lock().unwrap().len(), LINKS);
+    assert_eq!(transport.shared.metrics.raft_dropped.with_label_values(&["too many stores"]).get(), LINKS as u64);
+}
