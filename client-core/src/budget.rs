@@ -69,6 +69,8 @@ pub struct Budget {
     pub(crate) is_retry: bool,
     /// An earlier try may have been carried out.
     pub(crate) is_in_doubt: bool,
+    /// Another replica was tried in vain.
+    pub(crate) needs_leader: bool,
     /// How often the next try came without a pause.
     hurried: u32,
 }
@@ -79,7 +81,8 @@ const HURRIES: u32 = 3;
 impl Budget {
     /// Begins now.
     pub fn new(cluster: &impl Cluster, time: Duration) -> Self {
-        Self { ends: cluster.now() + time, spent: Default::default(), is_retry: false, is_in_doubt: false, hurried: 0 }
+        let (spent, is_retry, is_in_doubt, needs_leader, hurried) = Default::default();
+        Self { ends: cluster.now() + time, spent, is_retry, is_in_doubt, needs_leader, hurried }
     }
 
     /// Waits before the next try; `last` is what the last one came to.
@@ -120,10 +123,11 @@ impl Budget {
     }
 
     /// Goes on with what parts of the call have left.
-    pub(crate) fn join(&mut self, parts: impl IntoIterator<Item = Budget>) {
+    pub(crate) fn join(&mut self, parts: Vec<Budget>) {
         let waited = |budget: &Budget| budget.spent.iter().map(|spent| spent.time).sum::<Duration>();
-        if let Some(longest) = parts.into_iter().max_by_key(waited) {
-            *self = longest;
+        let needs_leader = parts.iter().any(|part| part.needs_leader);
+        if let Some(longest) = parts.into_iter().max_by_key(|part| (waited(part), part.hurried)) {
+            *self = Self { needs_leader, ..longest };
         }
     }
 

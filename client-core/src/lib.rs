@@ -9,6 +9,7 @@
 //! | `regions/` | where a key is, as far as is known, and what a store's refusal says about that |
 //! | `budget.rs` | how long to wait before the next try, and when to give up |
 //! | `sender.rs` | which region gets which part of a command |
+//! | `replica.rs` | which replica a read goes to |
 //! | `scan.rs` | which region has the next page of a range |
 //! | `raw.rs` | the raw API |
 //! | `txn/` | transactions as TiKV has them, and what to do about the locks of others |
@@ -21,6 +22,7 @@ mod error;
 pub mod feed;
 mod raw;
 pub mod regions;
+mod replica;
 mod scan;
 mod sender;
 pub mod txn;
@@ -34,6 +36,7 @@ use proto::metapb;
 pub use call::{Answer, Call};
 pub use error::{Error, Result, Unreachable};
 pub use raw::{RawClient, Swapped};
+pub use replica::Replica;
 pub use sender::Sender;
 pub use txn::{Snapshot, Transaction, TxnClient};
 
@@ -48,14 +51,8 @@ pub trait Cluster: Send + Sync + 'static {
     /// Its id, so that no store of another cluster takes a command for its own.
     fn cluster_id(&self) -> u64;
 
-    /// The regions with keys from `start` to before `end`, in order, at most `limit` of them, as the scheduler knows them. Both bounds are encoded like
-    /// those of regions; an empty `end` is unbounded.
-    fn regions(
-        &self,
-        start: Bytes,
-        end: Bytes,
-        limit: u32,
-    ) -> impl Future<Output = Result<Vec<Located>, Unreachable>> + Send;
+    /// The regions with keys from `start` on, in order, at most `limit` of them, as the scheduler knows them. The key is encoded like the bounds of regions.
+    fn regions(&self, start: Bytes, limit: u32) -> impl Future<Output = Result<Vec<Located>, Unreachable>> + Send;
 
     /// A timestamp of the scheduler, behind all that anybody was given before.
     fn timestamp(&self) -> impl Future<Output = Result<u64, Unreachable>> + Send;
@@ -65,6 +62,9 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Another store has answered in this one's place.
     fn is_elsewhere(&self, store: u64);
+
+    /// Whether a store is where the client is, as far as the program has said where that is.
+    fn is_near(&self, store: u64) -> bool;
 
     /// The time since some moment; it never goes back.
     fn now(&self) -> Duration;

@@ -13,15 +13,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use proto::kvrpcpb::Context;
+use proto::metapb::Peer;
 
 use crate::budget::{Budget, Reason};
 use crate::call::{Answer, Call};
 use crate::error::{Error, Result};
 use crate::regions::{Advice, Region, RegionCache};
-use crate::{Cluster, Located};
+use crate::{Cluster, Located, Replica};
 
 /// Regions that the scheduler is asked for at a time: those behind the first one are often wanted next.
 const AHEAD: u32 = 16;
+/// The same when all of them are wanted.
+const ALL_AHEAD: u32 = 1024;
 /// The bytes of keys and values of one request, and how many.
 const REQUEST_BYTES: usize = 512 << 10;
 const REQUEST_ITEMS: usize = 4096;
@@ -51,18 +55,24 @@ pub struct Sender<C> {
     regions: Arc<RegionCache>,
     /// The time for one call.
     patience: Duration,
+    replica: Replica,
 }
 
 impl<C> Clone for Sender<C> {
     fn clone(&self) -> Self {
-        Self { cluster: self.cluster.clone(), regions: self.regions.clone(), patience: self.patience }
+        Self { cluster: self.cluster.clone(), regions: self.regions.clone(), ..*self }
     }
 }
 
 impl<C: Cluster> Sender<C> {
     /// A sender that knows nothing yet, and gives each call so much time.
     pub fn new(cluster: Arc<C>, patience: Duration) -> Self {
-        Self { cluster, regions: Arc::default(), patience }
+        Self { cluster, regions: Arc::default(), patience, replica: Replica::Leader }
+    }
+
+    /// The same with another choice for commands that any replica can answer. They say so themselves, by `replica_read` in their context.
+    pub(crate) fn reading_from(self, replica: Replica) -> Self {
+        Self { replica, ..self }
     }
 
     /// The world outside.
@@ -98,7 +108,7 @@ impl<C: Cluster> Sender<C> {
     /// # Errors
     /// [`Error::TimedOut`] while nobody knows it.
     pub async fn region_of(&self, key: &[u8], budget: &mut Budget) -> Result<Arc<Region>> {
-        self.find(budget, Bytes::copy_from_slice(key), |regions, now| regions.locate(key, now)).await
+        self.find(budget, (key, AHEAD), |regions, now| regions.locate(key, now)).await
     }
 
     /// The region of the keys in front of `end`; an empty `end` is behind all keys.
@@ -113,36 +123,52 @@ impl<C: Cluster> Sender<C> {
             Some((0, rest)) => Bytes::copy_from_slice(rest),
             Some((last, rest)) => [rest, &[last - 1], &[0xff; 64]].concat().into(),
         };
-        self.find(budget, near, |regions, now| regions.locate_end(end, now)).await
+        self.find(budget, (&near, AHEAD), |regions, now| regions.locate_end(end, now)).await
     }
 
+    /// Loads all regions, so that no call has to wait for the scheduler. Where that knows none yet, it is asked again. Returns how many there are.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] while nobody knows the region of some keys.
+    pub async fn warm_up(&self) -> Result<usize> {
+        let (mut from, mut count) = (Bytes::new(), 0);
+        loop {
+            let locate = |regions: &RegionCache, now| regions.locate(&from, now);
+            from = self.find(&mut self.budget(), (&from, ALL_AHEAD), locate).await?.end().clone();
+            count += 1;
+            if from.is_empty() {
+                return Ok(count);
+            }
+        }
+    }
+
+    /// What is `known`, after the scheduler was asked for so many regions from a key on if need be.
     async fn find(
         &self,
         budget: &mut Budget,
-        from: Bytes,
+        (from, count): (&[u8], u32),
         known: impl Fn(&RegionCache, Duration) -> Option<Arc<Region>>,
     ) -> Result<Arc<Region>> {
         loop {
             if let Some(region) = known(&self.regions, self.cluster.now()) {
                 return Ok(region);
             }
-            let last = match self.load(from.clone(), Bytes::new(), AHEAD).await {
-                Ok(_) if known(&self.regions, self.cluster.now()).is_some() => continue,
-                Ok(_) => "the scheduler knows no region there yet".to_owned(),
+            let last = match self.load(Bytes::copy_from_slice(from), count).await {
+                Ok(()) if known(&self.regions, self.cluster.now()).is_some() => continue,
+                Ok(()) => "the scheduler knows no region there yet".to_owned(),
                 Err(reason) => reason,
             };
             budget.wait(&*self.cluster, Reason::Scheduler, &last).await?;
         }
     }
 
-    /// Takes in what the scheduler knows of some regions. Returns how many there were.
-    async fn load(&self, start: Bytes, end: Bytes, limit: u32) -> Result<usize, String> {
-        let located = self.cluster.regions(start, end, limit).await;
+    /// Takes in what the scheduler knows of some regions.
+    async fn load(&self, start: Bytes, limit: u32) -> Result<(), String> {
+        let located = self.cluster.regions(start, limit).await;
         self.regions.scheduler_answers(located.is_ok(), self.cluster.now());
         let located: Vec<Located> = located.map_err(|unreachable| unreachable.reason)?;
-        let count = located.len();
         self.regions.learn(located, self.cluster.now(), self.cluster.random());
-        Ok(count)
+        Ok(())
     }
 
     /// Sends a command to the region of one key until it is answered.
@@ -173,9 +199,17 @@ impl<C: Cluster> Sender<C> {
             budget.wait(&*self.cluster, Reason::Moved, "the region has no peers").await?;
             return Ok(None);
         };
-        let mut context = region.context(peer, call.take_context());
+        let mut context = call.take_context();
         (context.is_retry_request, context.cluster_id) = (budget.is_retry, self.cluster.cluster_id());
-        call.set_context(context);
+        if std::mem::take(&mut context.replica_read)
+            && !budget.needs_leader
+            && let Some(replica) = self.replica.choose(region, &*self.cluster)
+        {
+            let answer = self.attempt_at(replica, region, (call, context)).await;
+            budget.needs_leader = answer.is_none();
+            return Ok(answer);
+        }
+        call.set_context(region.context(peer, context));
         let (reason, last) = match self.cluster.send(peer.store_id, call).await {
             Ok(mut answer) => {
                 let Some(error) = answer.take_region_error() else {
@@ -196,13 +230,29 @@ impl<C: Cluster> Sender<C> {
             }
             Err(unreachable) if unreachable.is_final => return Err(Error::Refused(unreachable.reason)),
             Err(unreachable) => {
-                self.regions.store_failed(region, peer.store_id);
+                self.regions.store_failed(region, peer.store_id, self.cluster.now());
                 budget.is_in_doubt |= !unreachable.is_unsent;
                 (Reason::Connection, format!("store {}: {}", peer.store_id, unreachable.reason))
             }
         };
         budget.wait(&*self.cluster, reason, &last).await?;
         Ok(None)
+    }
+
+    /// The same for a read that need not go to the leader. What is wrong there says nothing about who leads, and is not waited for.
+    async fn attempt_at<R: Call>(
+        &self,
+        replica: Peer,
+        region: &Arc<Region>,
+        (mut call, mut context): (R, Context),
+    ) -> Option<R::Answer> {
+        self.replica.allow(&mut context);
+        call.set_context(region.context(replica, context));
+        let Ok(mut answer) = self.cluster.send(replica.store_id, call).await else {
+            self.regions.store_failed(region, replica.store_id, self.cluster.now());
+            return None;
+        };
+        answer.take_region_error().is_none().then_some(answer)
     }
 
     /// Sends a command to each region that has some of the items, all at a time, until every item has been answered for.

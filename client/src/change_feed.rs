@@ -170,7 +170,7 @@ impl Driver {
                 }
                 self.streams.remove(&store);
                 for Lost { start, region, .. } in self.feed.store_lost(store) {
-                    self.sender.regions().store_failed(&region, store);
+                    self.sender.regions().store_failed(&region, store, self.sender.cluster().now());
                     self.pauses.insert(start, PAUSE);
                 }
             }

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
 use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
 use proto::kvrpcpb::{RawCasRequest, RawCasResponse};
+use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use slog::Logger;
@@ -60,8 +61,8 @@ impl Client {
         let endpoints = endpoints.into();
         let security = endpoints.security().clone();
         let scheduler = SchedulerClient::connect(endpoints, logger).await?;
-        let (streams, addresses) = Default::default();
-        let stores = Stores { scheduler, security, streams, addresses, began: Instant::now() };
+        let (streams, directory, place) = Default::default();
+        let stores = Stores { scheduler, security, streams, directory, place, began: Instant::now() };
         Ok(Self { sender: Sender::new(Arc::new(stores), patience) })
     }
 
@@ -73,6 +74,26 @@ impl Client {
     /// Transactions.
     pub fn transactions(&self) -> TxnClient {
         TxnClient::new(self.sender.clone())
+    }
+
+    /// Says where the program is, in the labels of stores, such as `[("zone", "a")]`. Stores that have all of them are near: see [`Replica`](crate::Replica).
+    ///
+    /// # Errors
+    /// The scheduler does not answer.
+    pub async fn set_place(&self, labels: &[(&str, &str)]) -> Result<()> {
+        let stores = self.sender.cluster();
+        let labels =
+            labels.iter().map(|(key, value)| StoreLabel { key: (*key).to_owned(), value: (*value).to_owned() });
+        *stores.place.write().unwrap_or_else(PoisonError::into_inner) = labels.collect();
+        stores.load_directory().await
+    }
+
+    /// Loads all regions, so that no call has to wait for the scheduler. Returns how many there are.
+    ///
+    /// # Errors
+    /// [`CallError::TimedOut`](crate::CallError::TimedOut) while nobody knows the region of some keys.
+    pub async fn warm_up(&self) -> client_core::Result<usize> {
+        self.sender.warm_up().await
     }
 
     pub(crate) fn sender(&self) -> &Sender<Stores> {
@@ -99,25 +120,29 @@ pub struct Stores {
     scheduler: SchedulerClient,
     security: Security,
     streams: RwLock<BTreeMap<u64, Known>>,
-    /// Of all stores, as the scheduler has last named them.
-    addresses: Mutex<BTreeMap<u64, String>>,
+    /// All stores, as the scheduler has last named them.
+    directory: RwLock<BTreeMap<u64, Store>>,
+    /// Where the program is.
+    place: RwLock<Vec<StoreLabel>>,
     began: Instant,
 }
 
 impl Stores {
     /// Where a store is now. Without the scheduler, where it was: most do not move, and the leader of a region may have died together with it.
     async fn address(&self, id: u64) -> Result<String, Unreachable> {
-        let asked = self.scheduler.get_all_stores().await;
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
-        let reason = match asked {
-            Ok(stores) => {
-                *addresses = stores.into_iter().map(|store| (store.id, store.address)).collect();
-                format!("the cluster has no store {id}")
-            }
+        let reason = match self.load_directory().await {
+            Ok(()) => format!("the cluster has no store {id}"),
             Err(error) if error.is_retryable() => error.to_string(),
             Err(error) => return Err(Unreachable::unsent(error)),
         };
-        addresses.get(&id).cloned().ok_or_else(|| Unreachable::unsent(reason))
+        let directory = self.directory.read().unwrap_or_else(PoisonError::into_inner);
+        directory.get(&id).map(|store| store.address.clone()).ok_or_else(|| Unreachable::unsent(reason))
+    }
+
+    async fn load_directory(&self) -> Result<()> {
+        let stores = self.scheduler.get_all_stores().await?.into_iter().map(|store| (store.id, store));
+        *self.directory.write().unwrap_or_else(PoisonError::into_inner) = stores.collect();
+        Ok(())
     }
 
     async fn store(&self, id: u64) -> Result<Known, Unreachable> {
@@ -175,8 +200,8 @@ impl Cluster for Stores {
         self.scheduler.cluster_id()
     }
 
-    async fn regions(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        let found = self.scheduler.scan_regions(&start, &end, limit).await.map_err(Unreachable::unsent)?;
+    async fn regions(&self, start: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
+        let found = self.scheduler.scan_regions(&start, b"", limit).await.map_err(Unreachable::unsent)?;
         let located =
             |known: proto::pdpb::Region| Some((known.region?, known.leader.filter(|peer| peer.store_id != 0)));
         Ok(found.into_iter().filter_map(located).collect())
@@ -199,6 +224,13 @@ impl Cluster for Stores {
 
     fn is_elsewhere(&self, store: u64) {
         self.streams.write().unwrap_or_else(PoisonError::into_inner).remove(&store);
+    }
+
+    fn is_near(&self, store: u64) -> bool {
+        let place = self.place.read().unwrap_or_else(PoisonError::into_inner);
+        let is_there = |store: &Store| place.iter().all(|label| store.labels.contains(label));
+        !place.is_empty()
+            && self.directory.read().unwrap_or_else(PoisonError::into_inner).get(&store).is_some_and(is_there)
     }
 
     fn now(&self) -> Duration {

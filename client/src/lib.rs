@@ -24,6 +24,11 @@
 //!         })
 //!     })
 //!     .await?;
+//!
+//! // A report reads from the replicas in its own zone, and sees the same as at the leaders.
+//! client.set_place(&[("zone", "a")]).await?;
+//! let snapshot = client.transactions().reading_from(client::Replica::Nearest).snapshot().await?;
+//! let money = snapshot.batch_get(["alice", "bob"]).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -46,7 +51,7 @@ mod timestamps;
 pub use change_feed::ChangeFeed;
 pub use client_core::feed::{Change, Changes};
 pub use client_core::txn::Mode;
-pub use client_core::{Error as CallError, Pair, Swapped};
+pub use client_core::{Error as CallError, Pair, Replica, Swapped};
 pub use cluster::{Client, RawClient, Snapshot, Stores, Transaction, TxnClient};
 pub use connection::Endpoints;
 pub use error::{Error, Result};

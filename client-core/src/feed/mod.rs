@@ -186,9 +186,9 @@ impl Feed {
             subscription.matcher.take(row, &mut changes)?;
         }
         for change in changes {
-            debug_assert!(
+            assert!(
                 change.commit_ts > self.resolved,
-                "a change comes later than its resolved timestamp: {change:?}"
+                "invariant: no change comes later than its resolved timestamp: {change:?}"
             );
             self.changes.insert((change.commit_ts, change.key.clone()), change);
         }

@@ -29,7 +29,7 @@ use crate::Located;
 /// A region that nobody uses is forgotten after so long, and up to a tenth more, so that not all are loaded at once again.
 const LIFE: Duration = Duration::from_secs(600);
 
-/// So long after the scheduler was asked in vain nobody asks it for what is known in some way.
+/// So long after the scheduler or a store was asked in vain nobody asks it for what can be had in another way.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// See the module. Shared by all tasks of a client.
@@ -41,7 +41,7 @@ pub struct RegionCache {
     /// The client's clock in milliseconds up to which the scheduler is taken for dead.
     silent_until: AtomicU64,
     /// How often each has. Whoever changes the index holds this.
-    stores: Mutex<BTreeMap<u64, Failures>>,
+    stores: Mutex<BTreeMap<u64, Arc<Failures>>>,
 }
 
 impl RegionCache {
@@ -104,9 +104,10 @@ impl RegionCache {
     }
 
     /// A store does not answer. All regions that it leads as far as is known are looked up again when they are needed next; this one is tried elsewhere.
-    pub fn store_failed(&self, region: &Region, store: u64) {
+    pub fn store_failed(&self, region: &Region, store: u64, now: Duration) {
         if let Some(failures) = self.stores().get(&store) {
-            failures.fetch_add(1, Ordering::Relaxed);
+            failures.avoided_until.store((now + SILENCE).as_millis() as u64, Ordering::Relaxed);
+            failures.count.fetch_add(1, Ordering::Relaxed);
             self.failures.fetch_add(1, Ordering::Relaxed);
         }
         // When all peers have had their turn, the region may have other ones by now.
@@ -125,7 +126,7 @@ impl RegionCache {
         self.len() == 0
     }
 
-    fn stores(&self) -> MutexGuard<'_, BTreeMap<u64, Failures>> {
+    fn stores(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Failures>>> {
         // Nothing in here panics half way through a change.
         self.stores.lock().unwrap_or_else(PoisonError::into_inner)
     }

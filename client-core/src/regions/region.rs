@@ -8,15 +8,21 @@ use bytes::Bytes;
 use proto::kvrpcpb::Context;
 use proto::metapb::{self, Peer, RegionEpoch};
 
-/// How often a store has not answered so far.
-pub(super) type Failures = Arc<AtomicU64>;
+/// What has gone wrong with a store. All regions that have a peer there share it.
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    /// How often it has not answered so far.
+    pub(super) count: AtomicU64,
+    /// The client's clock in milliseconds up to which it gets no reads that others can answer.
+    pub(super) avoided_until: AtomicU64,
+}
 
 /// Range, epoch and peers never change; a region that has moved is another one.
 #[derive(Debug)]
 pub struct Region {
     meta: metapb::Region,
     /// The failures of each peer's store.
-    failures: Vec<Failures>,
+    failures: Vec<Arc<Failures>>,
     /// The place among the peers of the one that leads, as far as is known.
     leader: AtomicUsize,
     /// The failures of its store when it was taken for the leader. If there are more, the region is looked up again.
@@ -35,9 +41,9 @@ impl Region {
         meta: metapb::Region,
         leader: Option<Peer>,
         ends: Duration,
-        failures: impl FnMut(u64) -> Failures,
+        failures: impl FnMut(u64) -> Arc<Failures>,
     ) -> Self {
-        let failures: Vec<Failures> = meta.peers.iter().map(|peer| peer.store_id).map(failures).collect();
+        let failures = meta.peers.iter().map(|peer| peer.store_id).map(failures).collect();
         let leader = leader.and_then(|leader| meta.peers.iter().position(|peer| peer.store_id == leader.store_id));
         let region = Self {
             meta,
@@ -77,13 +83,20 @@ impl Region {
         self.meta.peers.get(self.leader.load(Ordering::Relaxed)).copied()
     }
 
+    /// The peers whose stores have not failed lately.
+    pub(crate) fn answering(&self, now: Duration) -> impl Iterator<Item = Peer> {
+        let now = now.as_millis() as u64;
+        let peers = self.meta.peers.iter().zip(&self.failures);
+        peers.filter(move |(_, failures)| failures.avoided_until.load(Ordering::Relaxed) <= now).map(|(peer, _)| *peer)
+    }
+
     /// For whom a request is.
     pub(crate) fn context(&self, peer: Peer, rest: Context) -> Context {
         Context { region_id: self.meta.id, region_epoch: self.meta.region_epoch, peer: Some(peer), ..rest }
     }
 
     fn set_leader(&self, place: usize) {
-        let failures = self.failures.get(place).map_or(0, |failures| failures.load(Ordering::Relaxed));
+        let failures = self.failures.get(place).map_or(0, |failures| failures.count.load(Ordering::Relaxed));
         self.failures_then.store(failures, Ordering::Relaxed);
         self.leader.store(place, Ordering::Relaxed);
     }
@@ -159,7 +172,8 @@ impl Region {
 
     fn has_failed(&self) -> bool {
         let failures = self.failures.get(self.leader.load(Ordering::Relaxed));
-        failures.map_or(0, |failures| failures.load(Ordering::Relaxed)) != self.failures_then.load(Ordering::Relaxed)
+        failures.map_or(0, |failures| failures.count.load(Ordering::Relaxed))
+            != self.failures_then.load(Ordering::Relaxed)
     }
 
     fn epoch(&self) -> RegionEpoch {

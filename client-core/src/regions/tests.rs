@@ -58,7 +58,7 @@ fn what_is_older_does_not_replace_what_is_newer() {
 fn a_store_that_fails_makes_all_its_regions_be_looked_up_again() {
     let cache = cache([region(1, ("", "g"), 1), region(2, ("g", ""), 1)]);
     let first = cache.locate(b"a", NOW).unwrap();
-    cache.store_failed(&first, 1);
+    cache.store_failed(&first, 1, NOW);
     assert_eq!(cache.locate(b"a", NOW).unwrap().leader().unwrap().store_id, 2, "this one is tried elsewhere");
     assert_eq!(id(cache.locate(b"h", NOW)), None);
 }
@@ -69,7 +69,7 @@ fn a_region_that_no_peer_serves_is_looked_up_again() {
     for store in 1..=3 {
         let region = cache.locate(b"a", NOW).unwrap();
         assert_eq!(region.leader().unwrap().store_id, store);
-        cache.store_failed(&region, store);
+        cache.store_failed(&region, store, NOW);
     }
     assert_eq!(id(cache.locate(b"a", NOW)), None);
 }
@@ -78,7 +78,7 @@ fn a_region_that_no_peer_serves_is_looked_up_again() {
 fn while_the_scheduler_is_silent_an_old_guess_counts() {
     let cache = cache([region(1, ("", "g"), 1), region(2, ("g", ""), 1)]);
     let (region, led_by_the_same) = (cache.locate(b"a", NOW).unwrap(), cache.locate(b"h", NOW).unwrap());
-    cache.store_failed(&region, 1);
+    cache.store_failed(&region, 1, NOW);
     cache.forget(&region);
     assert_eq!((id(cache.locate(b"a", NOW)), id(cache.locate(b"h", NOW))), (None, None));
     cache.scheduler_answers(false, NOW);

@@ -25,10 +25,10 @@ use bytes::Bytes;
 use proto::kvrpcpb::KeyError;
 use storage::mvcc::Key;
 
-use crate::Cluster;
 use crate::budget::Reason;
 use crate::error::{Error, Result};
 use crate::sender::{Item, Sender};
+use crate::{Cluster, Replica};
 
 pub use snapshot::Snapshot;
 pub use transaction::Transaction;
@@ -67,6 +67,11 @@ impl<C: Cluster> TxnClient<C> {
     /// A client that sends with `sender`.
     pub fn new(sender: Sender<C>) -> Self {
         Self { sender }
+    }
+
+    /// The same client, whose snapshots and transactions read from other replicas. Locks and writes are the leader's business.
+    pub fn reading_from(self, replica: Replica) -> Self {
+        Self { sender: self.sender.reading_from(replica) }
     }
 
     /// Begins a transaction.

@@ -65,7 +65,7 @@ impl<C: Cluster> Snapshot<C> {
 
     fn context(&self) -> Option<Context> {
         let Passed { past, through } = self.passed().clone();
-        Some(Context { resolved_locks: past, committed_locks: through, ..Default::default() })
+        Some(Context { resolved_locks: past, committed_locks: through, replica_read: true, ..Default::default() })
     }
 
     /// The value of a key.

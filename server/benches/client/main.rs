@@ -9,6 +9,7 @@
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
+mod lookups;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -142,6 +143,7 @@ async fn main() {
         println!("a benchmark: make bench-client");
         return;
     }
+    lookups::measure();
     let time = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
     let repeats: usize = settings::variable("REPEATS", 3).max(1);
     let data = settings::data_folder(settings::out_folder().as_deref());

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Client, Mode};
+use client::{Client, Mode, Replica};
 use proto::kvrpcpb::{Context, GetRequest, RawGetRequest, RawGetResponse, StoreSafeTsRequest};
 use rustix::process::{Pid, Signal, kill_process};
 use slog::{Discard, Logger, o};
@@ -11,6 +11,7 @@ use storage::mvcc::Key;
 use crate::cluster::status::http_get;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, rpc};
+use crate::splits::run;
 
 const BOUND: Duration = Duration::from_secs(20);
 const KEY: &[u8] = b"reads/key";
@@ -23,7 +24,7 @@ async fn get(client: &mut rpc::StoreClient, context: Context) -> RawGetResponse 
 
 async fn counter(cluster: &Cluster, store: usize, name: &str) -> u64 {
     let metrics = http_get(cluster.status_addr(store), "/metrics").await.expect("the store's metrics");
-    let line = metrics.lines().find_map(|line| line.strip_prefix(&format!("tinykv_raftstore_{name}_total ")));
+    let line = metrics.lines().find_map(|line| line.strip_prefix(&format!("tinykv_{name}_total ")));
     line.and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("no counter {name} in {metrics}"))
 }
 
@@ -36,11 +37,11 @@ async fn a_leader_that_was_stopped_gives_no_old_answer() {
         let old = cluster.locate(KEY).await;
         let store = cluster.number_of(&old.address);
         let mut client = rpc::store_client(&old.address).await.expect("connect");
-        let before = counter(&cluster, store, "reads_under_lease").await;
+        let before = counter(&cluster, store, "raftstore_reads_under_lease").await;
         for _ in 0..100 {
             assert_eq!(get(&mut client, old.context()).await.value, round.to_be_bytes().to_vec());
         }
-        let under_lease = counter(&cluster, store, "reads_under_lease").await - before;
+        let under_lease = counter(&cluster, store, "raftstore_reads_under_lease").await - before;
         assert!(under_lease >= 50, "{under_lease} of 100 reads asked nobody");
 
         let pid = cluster.store_pid(store).and_then(|pid| Pid::from_raw(pid as i32)).expect("the leader runs");
@@ -98,5 +99,28 @@ async fn any_replica_answers() {
                 assert!(known.into_inner().safe_ts >= version, "it has just been read there");
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_reads_in_its_own_zone() {
+    let cluster = Cluster::start().await;
+    let client = Client::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.expect("a scheduler");
+    assert_eq!(client.warm_up().await.expect("all regions"), 2);
+    let near = client.transactions().reading_from(Replica::Nearest);
+    for store in client.scheduler().get_all_stores().await.expect("the stores") {
+        let (zone, number) = (store.id.to_string(), cluster.number_of(&store.address));
+        run(&cluster, &["store", "label", &zone, &format!("zone={zone}")]);
+        client.set_place(&[("zone", &zone)]).await.expect("the stores' labels");
+        let mut txn = near.begin(Mode::OPTIMISTIC).await.expect("begin");
+        txn.put(KEY, zone.clone()).await.expect("put");
+        txn.commit().await.expect("commit");
+        let commands = || counter(&cluster, number, "batch_commands");
+        let before = commands().await;
+        for _ in 0..20 {
+            let found = near.snapshot().await.expect("a timestamp").get(KEY).await.expect("get");
+            assert_eq!(found, Some(zone.clone().into()));
+        }
+        assert!(commands().await >= before + 20, "store {zone} was asked");
     }
 }

@@ -37,7 +37,7 @@ struct Zoo {
     promises: Option<(&'static str, &'static str)>,
 }
 
-const ZOOS: [Zoo; 5] = [
+const ZOOS: [Zoo; 6] = [
     Zoo {
         package: "test-raft",
         judge: "test-raft",
@@ -70,6 +70,16 @@ const ZOOS: [Zoo; 5] = [
     },
     Zoo {
         package: "change-feed",
+        judge: "test-raftstore",
+        campaign: "sim",
+        flags: &["--transactions"],
+        seeds: "0..500",
+        tests_suffice: true,
+        graded: None,
+        promises: None,
+    },
+    Zoo {
+        package: "client-core",
         judge: "test-raftstore",
         campaign: "sim",
         flags: &["--transactions"],

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
 use client_core::txn::Mode;
-use client_core::{Answer, Call, Cluster, Error, Located, Sender, Transaction, TxnClient, Unreachable};
+use client_core::{Answer, Call, Cluster, Error, Located, Replica, Sender, Transaction, TxnClient, Unreachable};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
@@ -93,10 +93,14 @@ impl Cluster for World {
     /// Stores do not move.
     fn is_elsewhere(&self, _: u64) {}
 
-    async fn regions(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        let wanted = self.scheduler.regions().into_iter().filter(|region| {
-            (region.end_key.is_empty() || region.end_key > start) && (end.is_empty() || region.start_key < end)
-        });
+    /// Each client has a store beside it.
+    fn is_near(&self, store: u64) -> bool {
+        store % 3 == self.client % 3
+    }
+
+    async fn regions(&self, start: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
+        let all = self.scheduler.regions().into_iter();
+        let wanted = all.filter(|region| region.end_key.is_empty() || region.end_key > start);
         let located = |region: proto::metapb::Region| (self.scheduler.leader(region.id), region);
         Ok(wanted.take(limit as usize).map(located).map(|(leader, region)| (region, leader)).collect())
     }
@@ -156,7 +160,8 @@ impl OwnClient {
         while !self.desk.is_closed() {
             let random = self.rng.within(0..=u64::MAX - 1);
             let world = World::new(self.client, &self.desk, &self.scheduler, &self.clock, random);
-            let client = TxnClient::new(Sender::new(Arc::new(world), PATIENCE));
+            let replica = [Replica::Leader, Replica::Follower, Replica::Nearest, Replica::Stale][random as usize % 4];
+            let client = TxnClient::new(Sender::new(Arc::new(world), PATIENCE)).reading_from(replica);
             while !self.desk.is_closed() && self.work(&client, &workload).await {}
         }
     }

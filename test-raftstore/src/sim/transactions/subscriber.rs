@@ -130,7 +130,7 @@ impl Subscriber {
         let Some(messages) = messages else {
             streams.remove(&store);
             for lost in feed.store_lost(store) {
-                sender.regions().store_failed(&lost.region, store);
+                sender.regions().store_failed(&lost.region, store, sender.cluster().now());
             }
             return;
         };
