@@ -4,7 +4,7 @@
 //! Either way can be interrupted at any time. What is done stands beside the file, and the next call goes on behind it.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{BufRead, BufReader, BufWriter, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -73,25 +73,6 @@ impl Format {
         if self == Self::Csv { "key,value\n" } else { "" }
     }
 
-    fn read(self, line: &str) -> Result<Pair, String> {
-        let row: Row = match self {
-            Self::JsonLines => serde_json::from_str(line).map_err(|error| error.to_string())?,
-            Self::Csv => {
-                let mut reader = csv::ReaderBuilder::new().has_headers(false).from_reader(line.as_bytes());
-                let mut fields = csv::StringRecord::new();
-                reader.read_record(&mut fields).map_err(|error| error.to_string())?;
-                match (fields.get(0), fields.get(1), fields.len()) {
-                    (Some(key), Some(value), 2) => Row { key: key.to_owned(), value: value.to_owned() },
-                    _ => return Err(format!("{} fields instead of a key and a value", fields.len())),
-                }
-            }
-        };
-        let bytes = |text: &str| {
-            unescape(text).ok_or_else(|| format!("`{text}`: a backslash must be followed by xNN or another one"))
-        };
-        Ok((bytes(&row.key)?, bytes(&row.value)?))
-    }
-
     fn write(self, (key, value): &Pair) -> Vec<u8> {
         let row = Row { key: escape(key), value: escape(value) };
         let written = match self {
@@ -102,6 +83,54 @@ impl Format {
             }
         };
         written.expect("invariant: two texts can be written into memory")
+    }
+}
+
+/// Makes pairs of lines.
+struct Parser {
+    format: Format,
+    /// One for all lines: to build it takes a hundred times as long as to read one.
+    csv: csv::Reader<Cursor<Vec<u8>>>,
+}
+
+impl Parser {
+    fn new(format: Format) -> Self {
+        Self { format, csv: csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(Cursor::default()) }
+    }
+
+    fn read(&mut self, line: &str) -> Result<Pair, String> {
+        let row = match self.format {
+            Format::JsonLines => serde_json::from_str(line).map_err(|error| error.to_string())?,
+            Format::Csv => match &self.fields(line).map_err(|error| error.to_string())? {
+                fields if fields.len() == 2 => Row { key: fields[0].to_owned(), value: fields[1].to_owned() },
+                fields => return Err(format!("{} fields instead of a key and a value", fields.len())),
+            },
+        };
+        let bytes = |text: &str| {
+            unescape(text).ok_or_else(|| format!("`{text}`: a backslash must be followed by xNN or another one"))
+        };
+        Ok((bytes(&row.key)?, bytes(&row.value)?))
+    }
+
+    fn fields(&mut self, line: &str) -> csv::Result<csv::StringRecord> {
+        *self.csv.get_mut() = Cursor::new(line.into());
+        self.csv.seek_raw(SeekFrom::Start(0), csv::Position::new())?;
+        let mut fields = csv::StringRecord::new();
+        self.csv.read_record(&mut fields).map(|_| fields)
+    }
+
+    /// The pair in the line of this number, as it is in the file. `None` for the names of the columns, and for an empty line.
+    fn read_line(&mut self, number: u64, line: &str) -> Result<Option<Pair>, String> {
+        // Spreadsheets begin a file with a byte order mark.
+        let line = if number == 1 { line.trim_start_matches('\u{feff}') } else { line };
+        let line = line.trim_end_matches(['\n', '\r']);
+        if line.is_empty() {
+            return Ok(None);
+        }
+        let (key, value) = self.read(line)?;
+        let is_head =
+            self.format == Format::Csv && key.eq_ignore_ascii_case(b"key") && value.eq_ignore_ascii_case(b"value");
+        Ok((number > 1 || !is_head).then_some((key, value)))
     }
 }
 
@@ -125,7 +154,7 @@ fn progress(bytes: u64) -> ProgressBar {
 impl Import {
     /// Writes all pairs.
     pub async fn run(&self, client: &Client) -> Result<()> {
-        let (path, format) = (&self.file, Format::of(&self.file)?);
+        let (path, mut parser) = (&self.file, Parser::new(Format::of(&self.file)?));
         let note = beside(path, ".imported");
         let done: u64 = fs::read_to_string(&note).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
         let file = File::open(path).map_err(at(path))?;
@@ -137,10 +166,9 @@ impl Import {
             let length = reader.read_line(&mut line).map_err(at(path))?;
             read += u64::from(length > 0);
             bar.inc(length as u64);
-            let text = line.trim_end_matches(['\n', '\r']);
-            if length > 0 && read > done && !text.is_empty() && !(read == 1 && line == format.head()) {
+            if read > done {
                 let wrong = |reason| Error::Line { path: path.clone(), line: read, reason };
-                pairs.push(format.read(text).map_err(wrong)?);
+                pairs.extend(parser.read_line(read, &line).map_err(wrong)?);
             }
             if pairs.len() == TOGETHER || (length == 0 && !pairs.is_empty()) {
                 count += pairs.len();
@@ -239,7 +267,7 @@ fn resume(file: &mut File, format: Format) -> std::io::Result<Option<Bytes>> {
     file.read_to_end(&mut text)?;
     let end = text.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
     let last = text[..end].trim_ascii_end().rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
-    let last = std::str::from_utf8(last).ok().and_then(|line| format.read(line).ok());
+    let last = std::str::from_utf8(last).ok().and_then(|line| Parser::new(format).read(line).ok());
     let is_head = text[..end] == *format.head().as_bytes();
     let keep = if last.is_some() && !is_head { end as u64 } else { 0 };
     file.set_len(keep)?;
@@ -257,10 +285,24 @@ mod tests {
         for format in [Format::Csv, Format::JsonLines] {
             let line = String::from_utf8(format.write(&pair)).unwrap();
             assert_eq!(line.matches('\n').count(), 1, "{line}");
-            assert_eq!(format.read(line.trim_end()).unwrap(), pair);
+            assert_eq!(Parser::new(format).read(line.trim_end()).unwrap(), pair);
         }
-        assert!(Format::JsonLines.read("{\"key\": \"a\"}").is_err());
-        assert!(Format::Csv.read("a,b,c").is_err());
+        assert!(Parser::new(Format::JsonLines).read("{\"key\": \"a\"}").is_err());
+        assert!(Parser::new(Format::Csv).read("a,b,c").is_err());
+    }
+
+    #[test]
+    fn a_file_of_a_spreadsheet_has_the_same_pairs() {
+        for file in [
+            "key,value\na,1\nkey,value\n",
+            "\u{feff}\"Key\",Value\r\n\"a\",1\r\n\r\nkey,value",
+            "\u{feff}a,1\nkey,value",
+        ] {
+            let mut parser = Parser::new(Format::Csv);
+            let lines = (1..).zip(file.split_inclusive('\n'));
+            let pairs: Vec<Pair> = lines.filter_map(|(number, line)| parser.read_line(number, line).unwrap()).collect();
+            assert_eq!(pairs, [("a".into(), "1".into()), ("key".into(), "value".into())], "{file:?}");
+        }
     }
 
     #[test]
