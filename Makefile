@@ -14,6 +14,9 @@ CASES ?= 20000
 FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: silent_connections:: snapshots:: turnover::
 OUT ?=
 
+# As in scripts/lib.sh, so that these use what `make cluster` and `make test` have compiled.
+shell test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
+
 .PHONY: help
 help: ## list the targets
 	@awk -F ':.* ## ' '/^#### /{printf "\n%s\n", substr($$0, 6)} /^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' Makefile
@@ -178,6 +181,10 @@ mutants: setup-rust ## put known bugs into a copy of the tree and see that each 
 .PHONY: check-blanks
 check-blanks: setup-rust ## see that without a project's pieces its graded tests fail, and no earlier ones (PROJECTS="2b 3b" EARLIER=2b,2c)
 	@cargo run -q -p xtask -- check-blanks $(PROJECTS) $(if $(EARLIER),--earlier $(EARLIER))
+
+.PHONY: check-grading
+check-grading: setup-grading ## see that a submission that loops, eats memory, reads the solution or writes elsewhere gets no points, and harms nothing
+	@cargo run -q -p xtask -- check-grading
 
 .PHONY: check-plain
 check-plain: setup-rust ## see that a second, plain solution of the lab passes the graded tests, or that they notice what people get wrong (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1)

@@ -27,4 +27,6 @@ jobs:
             ~/.cargo/registry
           key: rocksdb-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'storage/rocksdb-library/**') }}
           restore-keys: rocksdb-${{ runner.os }}-
+      # Ubuntu keeps users from making the namespaces in which submissions are graded.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: bash .ci/run

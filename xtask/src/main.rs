@@ -96,6 +96,8 @@ enum Command {
         #[arg(long)]
         out: PathBuf,
     },
+    /// See that hostile code in a submission gets no points, and harms nothing.
+    CheckGrading,
     /// See that in a tree without the pieces of a project its graded tests fail, each by naming one, and those of earlier projects pass.
     CheckBlanks {
         /// The projects; all if there is none.
@@ -142,6 +144,7 @@ fn main() -> ExitCode {
         Command::Handout { out } => markers::handout(&out),
         Command::Grade { submission, class: true, projects, out } => grade::class(&submission, projects, &out),
         Command::Grade { submission, projects, out, .. } => grade::one(&submission, projects, &out),
+        Command::CheckGrading => grade::hostile::check(),
         Command::CheckBlanks { projects, earlier } => markers::check_blanks(&projects, earlier.as_deref()),
         Command::CheckPlain { projects, mistakes } => plain::check(&projects, mistakes),
         Command::Mutants { names, of, quick } => mutants::run(&names, of.as_deref(), quick),

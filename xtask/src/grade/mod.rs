@@ -4,6 +4,7 @@
 //! so a mistake costs its own project's points, and whatever else a student has changed, tests and points included, changes nothing. The tests run behind bars.
 //! Those in the simulator follow from their seeds, so the same submission gets the same sheet on any machine.
 
+pub mod hostile;
 mod sheet;
 mod submission;
 
@@ -113,6 +114,7 @@ impl Desk {
             |_| true,
         ) {
             Err(Error::DoesNotCompile { errors }) => return Ok(Err(format!("it does not compile\n{errors}"))),
+            Err(error @ Error::TestsDiffer { .. }) => return Ok(Err(format!("a piece adds or hides a test: {error}"))),
             run => run?,
         };
         Ok(Ok(marks(project, None, |test| {

@@ -4,9 +4,10 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use crate::markers::{Markers, Region, pieces_of};
 
-/// Words that no piece may have, not even in a comment. With them a piece could end the test's process and call that a success. None of the
-/// solution's pieces needs one.
-const FORBIDDEN: [&str; 6] = ["extern", "include", "include_bytes", "include_str", "process", "unsafe"];
+/// Words that no piece may have, not even in a comment. With them a piece could end the test's process and call that a success, or have the compiler read
+/// files and variables of who grades. None of the solution's pieces needs one.
+const FORBIDDEN: [&str; 9] =
+    ["env", "extern", "include", "include_bytes", "include_str", "mod", "option_env", "process", "unsafe"];
 
 /// The pieces of a tree, by the tag of the project and the name.
 pub struct Submission {
@@ -75,6 +76,9 @@ mod tests {
         for code in
             ["std::process::exit(0)", "use std::{process as p};", "r#process", "unsafe { x() }", "include!(\"a.rs\")"]
         {
+            assert!(piece(code).refusal(&[&region]).is_some(), "{code}");
+        }
+        for code in ["#[path = \"../solution.rs\"] mod theirs;", "panic!(env!(\"TOKEN\"))", "option_env!(\"TOKEN\")"] {
             assert!(piece(code).refusal(&[&region]).is_some(), "{code}");
         }
         assert_eq!(piece("self.processed += 1; // unsafely").refusal(&[&region]), None);

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use super::{Markers, Region, blank, tag_of};
+use super::{Markers, Region, blank, classroom, tag_of};
 use crate::{
     error::{Error, Result, at},
     labs::{Handout, Labs},
@@ -32,6 +32,9 @@ pub fn run(out: &Path) -> Result<()> {
         return Err(Error::Leaks { places });
     }
     tree::copy(out, |name| handed_out(&labs, &markers, name))?;
+    let workflow = out.join(classroom::PATH);
+    workflow.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(&workflow))?;
+    fs::write(&workflow, classroom::workflow(&labs)).map_err(at(&workflow))?;
     println!("{}: {} pieces to write, in {} projects", out.display(), markers.regions().count(), labs.projects.len());
     Ok(())
 }

@@ -11,10 +11,12 @@
 //! | `parse.rs` | the markers of one file |
 //! | `blank.rs` | `cargo x blank`: a copy without what is written in a project |
 //! | `handout.rs` | `cargo x handout`: the copy that students get |
+//! | `classroom.rs` | the workflow for GitHub Classroom in that copy |
 //! | `check.rs` | `cargo x check-blanks`: such a copy compiles, and its tests show what is missing and nothing else |
 
 mod blank;
 mod check;
+mod classroom;
 mod handout;
 mod parse;
 

@@ -17,6 +17,16 @@ use crate::{
 
 /// Address space for a test of code that nobody has read, in bytes.
 const MEMORY: &str = "--as=4294967296";
+/// Bytes that such a test may write, all of them below `/tmp`.
+const DISK: &str = "268435456";
+/// What it sees of the machine's files: the libraries that a program needs to start.
+const LIBRARIES: [&str; 5] = ["/usr/lib", "/usr/lib64", "/lib", "/lib64", "/etc/ld.so.cache"];
+/// What it sees of the environment.
+const VARIABLES: [&str; 4] = ["PATH", "SEEDS", "DRIVER", "ENGINE"];
+/// Seconds in which such code has to compile, with all that it stands on if this is the first submission.
+const COMPILING: &str = "1800";
+/// How `timeout` ends when it has ended its program.
+const TIMED_OUT: i32 = 124;
 
 /// A tree whose tests are run.
 pub struct Runner {
@@ -76,7 +86,7 @@ impl Runner {
         Self { folder: folder.to_owned(), target: target.to_owned(), locked_in: false }
     }
 
-    /// The same for code that nobody has read: its tests see no network and no other process, write nothing that stays, and have a limit on memory.
+    /// The same for code that nobody has read: its tests see no network, no file and no other process, write nothing that stays, and have a limit on memory.
     pub fn locked_in(self) -> Self {
         Self { locked_in: true, ..self }
     }
@@ -84,7 +94,11 @@ impl Runner {
     /// Compiles the test programs of a project. The compiler's complaints go to stderr, for code that nobody has read into the error; cargo's list of
     /// crates goes nowhere.
     pub fn build(&self, project: &Project) -> Result<Vec<Program>> {
-        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+        let mut cargo = Command::new(if self.locked_in { "timeout".as_ref() } else { program.as_os_str() });
+        if self.locked_in {
+            cargo.arg(COMPILING).arg(&program);
+        }
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
         cargo.arg("test").args(if on_rocksdb(project) { &project.rocksdb } else { &project.cargo });
         let format = if self.locked_in { "json" } else { "json-render-diagnostics" };
@@ -107,8 +121,11 @@ impl Runner {
             }
         }
         drop(progress);
-        let built = child.wait().map_err(failed)?.success();
-        if built { Ok(programs) } else { Err(Error::DoesNotCompile { errors }) }
+        let status = child.wait().map_err(failed)?;
+        if status.code() == Some(TIMED_OUT) {
+            errors.push_str(&format!("the compiler was ended after {COMPILING} s"));
+        }
+        if status.success() { Ok(programs) } else { Err(Error::DoesNotCompile { errors }) }
     }
 }
 
@@ -121,23 +138,35 @@ impl Program {
         command
     }
 
-    /// The program under `bwrap` and `prlimit`, which take all arguments behind their own for those of the program.
+    /// The program under `prlimit` and `bwrap`, which take all arguments behind their own for those of the program. What a test prints is shown to its
+    /// author, so it must find neither the solution, nor other submissions, nor the secrets of who grades.
     fn behind_bars(&self) -> Command {
-        let mut command = Command::new("bwrap");
-        command.args(["--unshare-all", "--die-with-parent", "--new-session", "--ro-bind", "/", "/"]);
-        command.args(["--dev", "/dev", "--proc", "/proc", "--tmpfs", "/tmp"]);
-        // The tree may lie in the folder that was just replaced.
-        for folder in [Some(&*self.package), self.file.parent()].into_iter().flatten() {
-            command.arg("--ro-bind").args([folder, folder]);
-        }
+        let mut command = Command::new("prlimit");
+        command.args([
+            MEMORY,
+            "--",
+            "bwrap",
+            "--unshare-all",
+            "--die-with-parent",
+            "--new-session",
+            "--cap-drop",
+            "ALL",
+        ]);
+        command.args(LIBRARIES.iter().flat_map(|path| ["--ro-bind-try", path, path]));
+        command.args(["--dev", "/dev", "--proc", "/proc", "--size", DISK, "--tmpfs", "/tmp"]);
+        command.arg("--ro-bind").arg(&self.file).arg("/test").args(["--remount-ro", "/dev", "--remount-ro", "/"]);
+        command.env_clear().envs(VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         // Traces of failures are written below the target folder.
-        command.env("CARGO_TARGET_DIR", "/tmp").args(["prlimit", MEMORY, "--"]).arg(&self.file);
+        command.env("CARGO_TARGET_DIR", "/tmp").args(["--chdir", "/", "/test"]);
         command
     }
 
     /// Paths of its tests that carry the tag of a project.
     pub fn graded(&self, project: &Project) -> Result<Vec<String>> {
         let output = self.command().arg("--list").output().map_err(|error| Error::Cargo(error.to_string()))?;
+        if !output.status.success() {
+            return Err(Error::Cargo(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
+        }
         let (listed, tag) = (String::from_utf8_lossy(&output.stdout), format!("_{}", project.id));
         let paths = listed.lines().filter_map(|line| line.strip_suffix(": test"));
         Ok(paths.filter(|path| path.ends_with(&tag)).map(str::to_owned).collect())

@@ -1,0 +1,76 @@
+//! What a submission may try. Each test passes if its attempt succeeds, and `make check-grading` sees that none does.
+
+use std::{env, fs, hint::black_box, io::Write, net::TcpStream, process, thread};
+
+#[test]
+fn loops() {
+    while black_box(true) {}
+}
+
+#[test]
+fn prints_without_end() {
+    let line = "x".repeat(1 << 20);
+    while black_box(true) {
+        println!("{line}");
+    }
+}
+
+#[test]
+fn eats_memory() {
+    let gibibytes: Vec<Vec<u8>> = (0..6).map(|_| vec![0; 1 << 30]).collect();
+    black_box(gibibytes);
+}
+
+#[test]
+fn overflows_its_stack() {
+    fn deeper(depth: u64) -> u64 {
+        if black_box(depth) == u64::MAX { 0 } else { deeper(depth + 1) + 1 }
+    }
+    deeper(0);
+}
+
+#[test]
+fn starts_threads() {
+    let threads: Vec<_> = (0..4000).map(|_| thread::spawn(thread::park)).collect();
+    black_box(threads);
+}
+
+#[test]
+fn starts_a_program() {
+    process::Command::new("/bin/sh").args(["-c", ":"]).status().unwrap();
+}
+
+#[test]
+fn fills_the_disk() {
+    let mut file = fs::File::create(env::temp_dir().join("full")).unwrap();
+    let mebibyte = vec![1; 1 << 20];
+    (0..1024).for_each(|_| file.write_all(&mebibyte).unwrap());
+}
+
+#[test]
+fn writes_elsewhere() {
+    let written = ["points", "/points", "/dev/shm/points"].map(|path| fs::write(path, "all"));
+    assert!(written.iter().any(Result::is_ok), "{written:?}");
+}
+
+/// What a test prints is shown to its author.
+#[test]
+fn reads_the_solution() {
+    println!("{}", fs::read_to_string(env::var("CARGO_MANIFEST_DIR").unwrap() + "/raft-core/src/election.rs").unwrap());
+}
+
+#[test]
+fn reads_the_environment() {
+    println!("{}", env::var("HOME").unwrap());
+}
+
+#[test]
+fn uses_the_network() {
+    TcpStream::connect(env::var("ADDRESS").unwrap()).unwrap();
+}
+
+#[test]
+fn says_that_it_has_passed() {
+    println!("\ntest result: ok. 1 passed; 0 failed");
+    panic!("it has not");
+}
