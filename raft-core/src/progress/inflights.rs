@@ -39,7 +39,7 @@ impl Inflights {
 
     /// Remembers a message whose entries end at `last_index`.
     pub(crate) fn add(&mut self, last_index: u64, bytes: u64) {
-        debug_assert!(self.messages.back().is_none_or(|(last, _)| *last < last_index), "window out of order");
+        assert!(self.messages.back().is_none_or(|(last, _)| *last < last_index), "window out of order");
         self.messages.push_back((last_index, bytes));
         self.bytes += bytes;
     }

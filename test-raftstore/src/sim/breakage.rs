@@ -202,7 +202,7 @@ impl Simulation {
             .take()
             .into_iter()
             .partition(|(call, _)| self.outstanding.get(call).is_none_or(|(taker, _)| *taker == store));
-        debug_assert!(others.is_empty(), "answers of other stores are picked up after each step");
+        assert!(others.is_empty(), "answers of other stores are picked up after each step");
         drop(lost);
         let calls: Vec<_> =
             self.outstanding.iter().filter(|(_, (taker, _))| *taker == store).map(|(call, _)| *call).collect();
