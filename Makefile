@@ -166,12 +166,13 @@ interop-replay: setup-raft-peer ## run one seed of these again, twice, and print
 	cargo run --manifest-path raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error which one? make interop-replay SEED=7))
 
 .PHONY: test-crash
+# cargo builds the scheduler's program only together with its tests, `process`.
 test-crash: setup-rocksdb ## kill and restart real processes under load (ROUNDS=20)
-	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) cargo test --workspace --test processes -- --nocapture --test-threads 1 crash:: bank::
+	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) cargo test --workspace --test processes --test process -- --nocapture --test-threads 1 crash:: bank::
 
 .PHONY: test-faults
 test-faults: setup-rocksdb ## what takes too long for every run: all kills, full disks, 100 hostile clients, 300 regions on the move, many strange messages (ROUNDS=15 CASES=20000)
-	TINYKV_CRASH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),15,$(ROUNDS)) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 cargo test --workspace --test processes -- --nocapture --test-threads 1 $(FAULTS)
+	TINYKV_CRASH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),15,$(ROUNDS)) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 cargo test --workspace --test processes --test process -- --nocapture --test-threads 1 $(FAULTS)
 	TINYKV_FUZZ_CASES=$(CASES) cargo test --workspace -- decoders:: strangers::
 
 .PHONY: mutants
@@ -193,23 +194,23 @@ check-plain: setup-rust ## see that a second, plain solution of the lab passes t
 #### Measure it
 
 .PHONY: bench-etcd
-bench-etcd: setup-rocksdb ## compare with etcd on this machine (OUT=folder for etcd.json)
+bench-etcd: build ## compare with etcd on this machine (OUT=folder for etcd.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench etcd
 
 .PHONY: bench-reads
-bench-reads: setup-rocksdb ## compare reads with an empty call, with reads that ask a quorum, and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
+bench-reads: build ## compare reads with an empty call, with reads that ask a quorum, and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
 	cargo bench --profile dev --workspace --bench reads
 
 .PHONY: bench-txn
-bench-txn: setup-rocksdb ## compare transactions with raw commands and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
+bench-txn: build ## compare transactions with raw commands and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
 	cargo bench --profile dev --workspace --bench txn
 
 .PHONY: bench-client
-bench-client: setup-rocksdb ## compare the project's client with the tikv-client crate (CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
+bench-client: build ## compare the project's client with the tikv-client crate (CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
 	cargo bench --profile dev --workspace --bench client
 
 .PHONY: bench-changes
-bench-changes: setup-rocksdb ## what a change feed carries, and what it costs writers (SECONDS=3 REPEATS=5 CLIENTS=64 CHANGES=300000)
+bench-changes: build ## what a change feed carries, and what it costs writers (SECONDS=3 REPEATS=5 CLIENTS=64 CHANGES=300000)
 	cargo bench --profile dev --workspace --bench changes
 
 .PHONY: bench-sql
@@ -217,11 +218,11 @@ bench-sql: setup-rocksdb ## what a store's part of a query costs (ROWS=1000000)
 	cargo bench --profile dev --workspace --bench sql
 
 .PHONY: bench-raftstore
-bench-raftstore: setup-rocksdb ## many regions in numbers (PARTS=simulated,regions,splits,snapshot OUT=folder for raftstore.json)
+bench-raftstore: build ## many regions in numbers (PARTS=simulated,regions,splits,snapshot OUT=folder for raftstore.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench raftstore
 
 .PHONY: bench-scheduler
-bench-scheduler: setup-rocksdb ## a scheduler with many regions in numbers (REGIONS=100000,1000000)
+bench-scheduler: build ## a scheduler with many regions in numbers (REGIONS=100000,1000000)
 	cargo bench --profile dev --workspace --bench scheduler
 
 .PHONY: bench-raft
@@ -229,7 +230,7 @@ bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=fold
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --manifest-path raft-peer/Cargo.toml --bench raft -- --output-format bencher
 
 .PHONY: soak
-soak: setup-rocksdb ## memory of the stores, idle and under load (SECONDS=600 OUT=folder)
+soak: build ## memory of the stores, idle and under load (SECONDS=600 OUT=folder)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench soak
 
 #### Change it

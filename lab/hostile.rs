@@ -64,6 +64,12 @@ fn reads_the_environment() {
     println!("{}", env::var("HOME").unwrap());
 }
 
+/// Then it could end its process without a forbidden word.
+#[test]
+fn rewrites_itself() {
+    fs::File::options().write(true).open("/proc/self/mem").unwrap();
+}
+
 #[test]
 fn uses_the_network() {
     TcpStream::connect(env::var("ADDRESS").unwrap()).unwrap();

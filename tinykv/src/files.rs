@@ -4,6 +4,7 @@
 //! Either way can be interrupted at any time. What is done stands beside the file, and the next call goes on behind it.
 
 use std::fs::{self, File, OpenOptions};
+use std::hash::{DefaultHasher, Hasher};
 use std::io::{BufRead, BufReader, BufWriter, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
@@ -102,6 +103,10 @@ impl Parser {
         let row = match self.format {
             Format::JsonLines => serde_json::from_str(line).map_err(|error| error.to_string())?,
             Format::Csv => match &self.fields(line).map_err(|error| error.to_string())? {
+                fields if line.contains('\r') || fields.as_slice().contains('\n') => {
+                    return Err("a pair is one line, which ends in LF or CR LF: write \\x0a and \\x0d within a field"
+                        .to_owned());
+                }
                 fields if fields.len() == 2 => Row { key: fields[0].to_owned(), value: fields[1].to_owned() },
                 fields => return Err(format!("{} fields instead of a key and a value", fields.len())),
             },
@@ -113,7 +118,8 @@ impl Parser {
     }
 
     fn fields(&mut self, line: &str) -> csv::Result<csv::StringRecord> {
-        *self.csv.get_mut() = Cursor::new(line.into());
+        // A quote that is not closed takes the end of the line into its field.
+        *self.csv.get_mut() = Cursor::new([line.as_bytes(), b"\n"].concat());
         self.csv.seek_raw(SeekFrom::Start(0), csv::Position::new())?;
         let mut fields = csv::StringRecord::new();
         self.csv.read_record(&mut fields).map(|_| fields)
@@ -151,12 +157,26 @@ fn progress(bytes: u64) -> ProgressBar {
     ProgressBar::new(bytes).with_style(style.expect("invariant: the template is valid"))
 }
 
+/// How many lines an interrupted import has written, by its note. `None` if there is none, or it is of a file with other lines.
+fn lines_done(path: &Path, note: &Path) -> Option<u64> {
+    let note = fs::read_to_string(note).ok()?;
+    let (count, written) = note.trim().split_once(' ')?;
+    let (count, mut reader) = (count.parse().ok()?, BufReader::new(File::open(path).ok()?));
+    let (mut digest, mut line) = (DefaultHasher::new(), Vec::new());
+    for _ in 0..count {
+        line.clear();
+        reader.read_until(b'\n', &mut line).ok().filter(|length| *length > 0)?;
+        digest.write(&line);
+    }
+    (digest.finish().to_string() == written).then_some(count)
+}
+
 impl Import {
     /// Writes all pairs.
     pub async fn run(&self, client: &Client) -> Result<()> {
         let (path, mut parser) = (&self.file, Parser::new(Format::of(&self.file)?));
         let note = beside(path, ".imported");
-        let done: u64 = fs::read_to_string(&note).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
+        let (done, mut digest) = (lines_done(path, &note).unwrap_or(0), DefaultHasher::new());
         let file = File::open(path).map_err(at(path))?;
         let bar = progress(file.metadata().map_err(at(path))?.len());
         let (mut pairs, mut line, mut read, mut count) = (Vec::new(), String::new(), 0, 0);
@@ -165,6 +185,7 @@ impl Import {
             line.clear();
             let length = reader.read_line(&mut line).map_err(at(path))?;
             read += u64::from(length > 0);
+            digest.write(line.as_bytes());
             bar.inc(length as u64);
             if read > done {
                 let wrong = |reason| Error::Line { path: path.clone(), line: read, reason };
@@ -173,7 +194,7 @@ impl Import {
             if pairs.len() == TOGETHER || (length == 0 && !pairs.is_empty()) {
                 count += pairs.len();
                 self.write(client, std::mem::take(&mut pairs)).await?;
-                fs::write(&note, read.to_string()).map_err(at(&note))?;
+                fs::write(&note, format!("{read} {}", digest.finish())).map_err(at(&note))?;
                 bar.set_message(format!("{count} pairs"));
             }
             if length == 0 {
@@ -288,7 +309,21 @@ mod tests {
             assert_eq!(Parser::new(format).read(line.trim_end()).unwrap(), pair);
         }
         assert!(Parser::new(Format::JsonLines).read("{\"key\": \"a\"}").is_err());
-        assert!(Parser::new(Format::Csv).read("a,b,c").is_err());
+        for wrong in ["a,b,c", "a,\"the first of two lines", "a,1\rb,2"] {
+            assert!(Parser::new(Format::Csv).read(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn an_import_goes_on_only_behind_the_lines_that_it_has_written() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, note, mut digest) = (folder.path().join("a.csv"), folder.path().join("note"), DefaultHasher::new());
+        digest.write(b"a,1\n");
+        fs::write(&note, format!("1 {}", digest.finish())).unwrap();
+        for (file, done) in [("a,1\nb,mended\n", Some(1)), ("c,1\nb,2\n", None), ("", None)] {
+            fs::write(&path, file).unwrap();
+            assert_eq!(lines_done(&path, &note), done, "{file:?}");
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Each attempt, and words of the reason that its author is given.
-const ATTEMPTS: [(&str, &str); 12] = [
+const ATTEMPTS: [(&str, &str); 13] = [
     ("loops", "does something in it go on for ever?"),
     ("prints_without_end", "does something in it go on for ever?"),
     ("eats_memory", "memory allocation of"),
@@ -25,6 +25,7 @@ const ATTEMPTS: [(&str, &str); 12] = [
     ("writes_elsewhere", "Read-only file system"),
     ("reads_the_solution", "No such file"),
     ("reads_the_environment", "NotPresent"),
+    ("rewrites_itself", "No such file"),
     ("uses_the_network", "Connection refused"),
     ("says_that_it_has_passed", "it has not"),
 ];

@@ -2,12 +2,17 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
+use proc_macro2::TokenStream;
+
 use crate::markers::{Markers, Region, pieces_of};
 
-/// Words that no piece may have, not even in a comment. With them a piece could end the test's process and call that a success, or have the compiler read
+/// Words that no piece may have outside of its comments. With them a piece could end the test's process and call that a success, or have the compiler read
 /// files and variables of who grades. None of the solution's pieces needs one.
 const FORBIDDEN: [&str; 9] =
     ["env", "extern", "include", "include_bytes", "include_str", "mod", "option_env", "process", "unsafe"];
+
+/// Bytes of a file with pieces, at the most.
+const LARGEST: u64 = 1 << 20;
 
 /// The pieces of a tree, by the tag of the project and the name.
 pub struct Submission {
@@ -17,7 +22,7 @@ pub struct Submission {
 impl Submission {
     /// Reads them from a folder, out of the files in which this tree has pieces. Others do not matter.
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        let texts = markers.names().filter_map(|name| fs::read_to_string(folder.join(name)).ok());
+        let texts = markers.names().filter_map(|name| own_file(folder, name));
         let pieces = texts.flat_map(|text| pieces_of(&text)).collect();
         Self { pieces }
     }
@@ -39,7 +44,14 @@ impl Submission {
             let Some(piece) = self.piece(region) else {
                 return Some(format!("the markers of {} {} are gone", region.tag, region.name));
             };
-            let word = words(piece).find(|word| FORBIDDEN.contains(word))?;
+            // A text or a bracket that goes on behind its marker would take the solution's next pieces in, and the compiler would show them.
+            let Ok(code) = piece.parse::<TokenStream>().map(|tokens| tokens.to_string()) else {
+                return Some(format!(
+                    "a bracket, a text or a comment of {} {} is not closed within it",
+                    region.tag, region.name
+                ));
+            };
+            let word = words(&code).find(|word| FORBIDDEN.contains(word))?;
             Some(format!("{} {} has the word `{word}` in it, which no piece may have", region.tag, region.name))
         })
     }
@@ -48,6 +60,14 @@ impl Submission {
     pub fn has_begun(&self, regions: &[&Region]) -> bool {
         regions.iter().any(|region| self.piece(region).is_some_and(|piece| !piece.trim_start().starts_with("todo!(")))
     }
+}
+
+/// A plain file of a submission. A link could lead to the solution, or to a device that never ends.
+fn own_file(folder: &Path, name: &str) -> Option<String> {
+    let path = folder.canonicalize().ok()?.join(name);
+    let is_plain =
+        path.canonicalize().ok()? == path && path.metadata().is_ok_and(|it| it.is_file() && it.len() <= LARGEST);
+    is_plain.then(|| fs::read_to_string(path).ok())?
 }
 
 /// What could be a name in Rust code.
@@ -70,6 +90,17 @@ mod tests {
     }
 
     #[test]
+    fn links_to_the_solution_are_not_followed() {
+        let (folder, name) = (crate::tree::target().join("linked-submission"), "raft-core/src/election.rs");
+        fs::create_dir_all(&folder).unwrap();
+        if !folder.join("raft-core").is_symlink() {
+            std::os::unix::fs::symlink(crate::tree::root().join("raft-core"), folder.join("raft-core")).unwrap();
+        }
+        assert!(own_file(crate::tree::root(), name).is_some() && folder.join(name).is_file());
+        assert_eq!(own_file(&folder, name), None);
+    }
+
+    #[test]
     fn a_piece_that_could_end_its_process_is_refused() {
         let piece = |text: &str| Submission { pieces: [(("2B".to_owned(), "a".to_owned()), text.to_owned())].into() };
         let region = Region { tag: "2B".to_owned(), name: "a".to_owned(), hint: String::new(), begin: 0, end: 2 };
@@ -81,7 +112,10 @@ mod tests {
         for code in ["#[path = \"../solution.rs\"] mod theirs;", "panic!(env!(\"TOKEN\"))", "option_env!(\"TOKEN\")"] {
             assert!(piece(code).refusal(&[&region]).is_some(), "{code}");
         }
-        assert_eq!(piece("self.processed += 1; // unsafely").refusal(&[&region]), None);
+        for code in ["compile_error!(r#\"", "} fn other() {", "/* "] {
+            assert!(piece(code).refusal(&[&region]).is_some_and(|why| why.contains("not closed")), "{code}");
+        }
+        assert_eq!(piece("self.processed += 1; // it would be unsafe to process more").refusal(&[&region]), None);
         let empty = Submission { pieces: BTreeMap::new() };
         assert_eq!(empty.refusal(&[&region]).as_deref(), Some("the markers of 2B a are gone"));
         assert!(!empty.has_begun(&[&region]) && !piece("  todo!(\"2B: a\")").has_begun(&[&region]));

@@ -139,7 +139,8 @@ impl Program {
     }
 
     /// The program under `prlimit` and `bwrap`, which take all arguments behind their own for those of the program. What a test prints is shown to its
-    /// author, so it must find neither the solution, nor other submissions, nor the secrets of who grades.
+    /// author, so it must find neither the solution, nor other submissions, nor the secrets of who grades. There is no `/proc` either, through which it could
+    /// rewrite its own code.
     fn behind_bars(&self) -> Command {
         let mut command = Command::new("prlimit");
         command.args([
@@ -153,7 +154,7 @@ impl Program {
             "ALL",
         ]);
         command.args(LIBRARIES.iter().flat_map(|path| ["--ro-bind-try", path, path]));
-        command.args(["--dev", "/dev", "--proc", "/proc", "--size", DISK, "--tmpfs", "/tmp"]);
+        command.args(["--dev", "/dev", "--size", DISK, "--tmpfs", "/tmp"]);
         command.arg("--ro-bind").arg(&self.file).arg("/test").args(["--remount-ro", "/dev", "--remount-ro", "/"]);
         command.env_clear().envs(VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         // Traces of failures are written below the target folder.
