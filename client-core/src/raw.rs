@@ -10,7 +10,7 @@ use proto::kvrpcpb::*;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
 use crate::regions::Region;
-use crate::scan::{PAGE, Page, Range, Source, first_end, pairs};
+use crate::scan::{Page, Range, Source, first_end, pairs};
 use crate::sender::{Item, Sender};
 use crate::{Cluster, Pair};
 
@@ -201,13 +201,14 @@ impl<C: Cluster> Source<C> for RawPairs<C> {
         region: &Arc<Region>,
         Range { start, end }: Range,
         reverse: bool,
+        limit: u32,
         budget: &mut Budget,
     ) -> Result<Option<Page>> {
         let (start_key, end_key) = if reverse { (end, start) } else { (start, end) };
-        let request = RawScanRequest { start_key, end_key, limit: PAGE, reverse, ..Default::default() };
+        let request = RawScanRequest { start_key, end_key, limit, reverse, ..Default::default() };
         let Some(answer) = self.0.sender.attempt(region, request, budget).await? else { return Ok(None) };
         let pairs = answer.kvs.into_iter().map(checked).collect::<Result<Vec<Pair>>>()?;
-        let stopped_at = pairs.last().filter(|_| pairs.len() >= PAGE as usize).map(|(key, _)| key.clone());
+        let stopped_at = pairs.last().filter(|_| pairs.len() >= limit as usize).map(|(key, _)| key.clone());
         Ok(Some(Page { pairs, stopped_at }))
     }
 }

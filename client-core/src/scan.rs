@@ -12,8 +12,9 @@ use crate::regions::Region;
 use crate::sender::Sender;
 use crate::{Cluster, Pair};
 
-/// Pairs that are fetched at a time.
-pub(crate) const PAGE: u32 = 1024;
+/// Pairs that are fetched at first: many who scan want only a few. Each page is four times as long as the one before it, up to the longest.
+const FIRST_PAGE: u32 = 64;
+const LONGEST_PAGE: u32 = 1024;
 
 /// The keys from `start` to before `end`. An empty `end` is behind all keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,13 +78,14 @@ pub(crate) trait Source<C>: Clone + Send + Sync + 'static {
     /// The key of a bound, which is not empty.
     fn decode(&self, bound: &Bytes) -> Result<Bytes>;
 
-    /// The first pairs of a range within a region, or the last ones; about [`PAGE`]. `None`: more is known by now, and the region has to be looked up
+    /// The first pairs of a range within a region, or the last ones; `limit` of them at the most. `None`: more is known by now, and the region has to be looked up
     /// again.
     fn fetch(
         &self,
         region: &std::sync::Arc<Region>,
         range: Range,
         reverse: bool,
+        limit: u32,
         budget: &mut Budget,
     ) -> impl Future<Output = Result<Option<Page>>> + Send;
 }
@@ -94,12 +96,12 @@ pub(crate) fn pairs<C: Cluster, S: Source<C>>(
     range: Option<Range>,
     reverse: bool,
 ) -> impl Stream<Item = Result<Pair>> + Send + use<C, S> {
-    let pages = stream::try_unfold(range, move |rest| {
+    let pages = stream::try_unfold((range, FIRST_PAGE), move |(rest, limit)| {
         let source = source.clone();
         async move {
             let Some(range) = rest else { return Ok(None) };
-            let (pairs, rest) = page(&source, range, reverse).await?;
-            Ok(Some((stream::iter(pairs.into_iter().map(Ok)), rest)))
+            let (pairs, rest) = page(&source, range, reverse, limit).await?;
+            Ok(Some((stream::iter(pairs.into_iter().map(Ok)), (rest, LONGEST_PAGE.min(4 * limit)))))
         }
     });
     pages.try_flatten()
@@ -110,6 +112,7 @@ async fn page<C: Cluster, S: Source<C>>(
     source: &S,
     Range { start, end }: Range,
     reverse: bool,
+    limit: u32,
 ) -> Result<(Vec<Pair>, Option<Range>)> {
     let (sender, mut budget) = (source.sender(), source.sender().budget());
     loop {
@@ -122,7 +125,7 @@ async fn page<C: Cluster, S: Source<C>>(
         let from = bound(&region.meta().start_key)?.max(start.clone());
         let to = first_end(&bound(region.end())?, &end);
         let part = Range { start: from.clone(), end: to.clone() };
-        let fetched = source.fetch(&region, part, reverse, &mut budget).await?;
+        let fetched = source.fetch(&region, part, reverse, limit, &mut budget).await?;
         let Some(Page { pairs, stopped_at }) = fetched else { continue };
         let rest = match (reverse, stopped_at) {
             (false, Some(last)) => Some(Range { start: after(&last), end }),

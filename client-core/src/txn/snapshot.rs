@@ -17,7 +17,7 @@ use super::{Placed, keys};
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
 use crate::regions::Region;
-use crate::scan::{PAGE, Page, Range, Source, pairs};
+use crate::scan::{Page, Range, Source, pairs};
 use crate::sender::{Item, Sender};
 use crate::{Cluster, Pair};
 
@@ -178,17 +178,18 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
         region: &Arc<Region>,
         Range { start, end }: Range,
         reverse: bool,
+        limit: u32,
         budget: &mut Budget,
     ) -> Result<Option<Page>> {
         let (start_key, end_key) = if reverse { (end, start) } else { (start, end) };
         let (context, version) = (self.context(), self.ts);
-        let request = ScanRequest { context, start_key, end_key, limit: PAGE, version, reverse, ..Default::default() };
+        let request = ScanRequest { context, start_key, end_key, limit, version, reverse, ..Default::default() };
         let Some(answer) = self.sender.attempt(region, request, budget).await? else { return Ok(None) };
         if let Some(error) = answer.error {
             self.pass(error, budget).await?;
             return Ok(None);
         }
-        let is_full = answer.pairs.len() >= PAGE as usize;
+        let is_full = answer.pairs.len() >= limit as usize;
         let stopped_at = answer.pairs.last().filter(|_| is_full).map(|pair| pair.key.clone());
         let mut pairs = Vec::with_capacity(answer.pairs.len());
         for KvPair { key, value, error, .. } in answer.pairs {

@@ -105,6 +105,7 @@ impl World {
 impl State {
     fn tell(&mut self, line: String) {
         self.told += &(line + "\n");
+        assert!(self.told.len() < 10_000, "the client runs in circles:\n{}", self.told);
     }
 
     fn region_of(&mut self, key: &str) -> &mut Located {
@@ -186,7 +187,7 @@ fn answer(command: Outgoing, region_error: Option<errorpb::Error>) -> (String, I
                 false => letters.filter(|key| (first..last).contains(&key)).map(pair).collect(),
                 true => letters.filter(|key| (last..first).contains(&key)).rev().map(pair).collect(),
             };
-            let what = format!("scan from {} to {}", text(first), text(last));
+            let what = format!("scan {} from {} to {}", scan.limit, text(first), text(last));
             (what, Response::Scan(ScanResponse { region_error, pairs, ..Default::default() }))
         }
         other => panic!("contract of the test: no scenario sends {other:?}"),
