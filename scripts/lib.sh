@@ -1,7 +1,7 @@
 # Helpers that the other scripts share. To be sourced, not run; the sourcing script has set -euo pipefail.
 # shellcheck shell=bash
 
-# What scripts build, they build as a whole. To note what could be used again takes time then, and keeps the compiler from inlining.
+# What scripts build, they build as a whole. Incremental builds would save nothing then, and keep the compiler from inlining.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 # Prints one line on stderr and ends the script.
