@@ -194,7 +194,7 @@ check-plain: setup-rust ## see that a second, plain solution of the lab passes t
 #### Measure it
 
 .PHONY: bench-etcd
-bench-etcd: build ## compare with etcd on this machine (OUT=folder for etcd.json)
+bench-etcd: build ## compare with etcd on this machine (CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 OUT=folder for etcd.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench etcd
 
 .PHONY: bench-reads

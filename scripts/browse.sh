@@ -9,7 +9,7 @@ browser=$(command -v chromium || command -v chromium-browser || command -v googl
 }
 profile=$(mktemp -d)
 trap 'rm -rf "$profile"' EXIT
-options=(--headless=new --disable-gpu --window-size=1600,900 "--virtual-time-budget=${2:-5000}" "--user-data-dir=$profile")
+options=(--headless=new --disable-gpu "--window-size=1600,900" "--virtual-time-budget=${2:-5000}" "--user-data-dir=$profile")
 # With its sandbox it does not run as root.
 if ((EUID == 0)); then options+=(--no-sandbox); fi
 "$browser" "${options[@]}" --dump-dom "$1" 2>/dev/null

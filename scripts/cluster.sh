@@ -81,10 +81,10 @@ is_scheduler() {
   [[ $1 == scheduler* ]]
 }
 
-# Where the schedulers are, separated by commas; without the one that is named.
+# Where the schedulers are, separated by commas.
 scheduler_addresses() {
   schedulers | while read -r member; do
-    if [[ $member != "${1:-}" ]]; then echo "127.0.0.1:$(port_of "$member")"; fi
+    echo "127.0.0.1:$(port_of "$member")"
   done | paste -sd ,
 }
 
