@@ -62,6 +62,11 @@ pub struct Test {
 }
 
 impl Project {
+    /// What all its tests are worth.
+    pub fn points(&self) -> u32 {
+        self.tests.iter().map(|test| test.points).sum()
+    }
+
     /// After this time a test is ended.
     pub fn limit(&self) -> Duration {
         Duration::from_secs(self.seconds)

@@ -29,8 +29,7 @@ jobs:
 pub fn workflow(labs: &Labs) -> String {
     let (mut steps, mut results, mut runners) = (String::new(), String::new(), Vec::new());
     for project in &labs.projects {
-        let (id, points) =
-            (format!("project{}", project.id), project.tests.iter().map(|test| test.points).sum::<u32>());
+        let (id, points) = (format!("project{}", project.id), project.points());
         let _ = writeln!(steps, "      - id: {id}\n        uses: classroom-resources/autograding-command-grader@v1");
         let _ = writeln!(
             steps,

@@ -203,7 +203,7 @@ mod tests {
         let mut missing = vec![format!("All {} pieces", markers.regions().count())];
         for project in &labs.projects {
             let pieces = markers.regions().filter(|region| region.tag == tag_of(project)).count();
-            let points: u32 = project.tests.iter().map(|test| test.points).sum();
+            let points = project.points();
             missing.push(format!("| {} | {pieces} | {} | {points} | ", tag_of(project), project.tests.len()));
         }
         missing.retain(|row| !page.contains(row.as_str()));

@@ -37,6 +37,20 @@ struct Zoo {
     promises: Option<(&'static str, &'static str)>,
 }
 
+/// A crate whose bugs show in its own tests, or in simulated clusters with transactions.
+const fn under_transactions(package: &'static str) -> Zoo {
+    Zoo {
+        package,
+        judge: "test-raftstore",
+        campaign: "sim",
+        flags: &["--transactions"],
+        seeds: "0..500",
+        tests_suffice: true,
+        graded: None,
+        promises: None,
+    }
+}
+
 const ZOOS: [Zoo; 6] = [
     Zoo {
         package: "test-raft",
@@ -58,36 +72,9 @@ const ZOOS: [Zoo; 6] = [
         graded: Some("lab"),
         promises: None,
     },
-    Zoo {
-        package: "storage",
-        judge: "test-raftstore",
-        campaign: "sim",
-        flags: &["--transactions"],
-        seeds: "0..500",
-        tests_suffice: true,
-        graded: None,
-        promises: None,
-    },
-    Zoo {
-        package: "change-feed",
-        judge: "test-raftstore",
-        campaign: "sim",
-        flags: &["--transactions"],
-        seeds: "0..500",
-        tests_suffice: true,
-        graded: None,
-        promises: None,
-    },
-    Zoo {
-        package: "client-core",
-        judge: "test-raftstore",
-        campaign: "sim",
-        flags: &["--transactions"],
-        seeds: "0..500",
-        tests_suffice: true,
-        graded: None,
-        promises: None,
-    },
+    under_transactions("storage"),
+    under_transactions("change-feed"),
+    under_transactions("client-core"),
     Zoo {
         package: "scheduler",
         judge: "test-raftstore",

@@ -20,7 +20,7 @@ pub fn write(project: &Project, rows: &[String]) -> Result<()> {
 
 fn with_section(text: &str, project: &Project, rows: &[String]) -> String {
     let heading = format!("## Project {}\n", project.id.to_uppercase());
-    let points: u32 = project.tests.iter().map(|test| test.points).sum();
+    let points = project.points();
     let head = format!("| mistake | costs, of {points} | you see | which says |\n|---|---|---|---|");
     let section = format!("{heading}\n{head}\n{}\n", rows.join("\n"));
     let (before, after) = text.split_once(&heading).unwrap_or((text, ""));
