@@ -88,9 +88,15 @@ impl EpochRule {
     pub fn assert_moved(self, before: &RegionEpoch, after: &RegionEpoch, region_id: u64) {
         let moved = (after.version > before.version, after.conf_ver > before.conf_ver);
         let back = after.version < before.version || after.conf_ver < before.conf_ver;
+        let numbers = |epoch: &RegionEpoch| format!("version {}, conf_ver {}", epoch.version, epoch.conf_ver);
+        let has_to = |moves| if moves { "has to grow" } else { "has to stay" };
         assert!(
             !back && moved == (self.moves_version, self.moves_conf_ver),
-            "invariant S-EPOCH-STEP: region {region_id}: {self:?} moved the epoch from {before:?} to {after:?}"
+            "invariant S-EPOCH-STEP: region {region_id}: a command took the epoch from {} to {}; version {}, conf_ver {}",
+            numbers(before),
+            numbers(after),
+            has_to(self.moves_version),
+            has_to(self.moves_conf_ver)
         );
     }
 }

@@ -193,6 +193,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             // A worker that has stopped after an error has told the driver; nothing can be applied any more.
             let _ = self.downstream.apply[worker].send(task);
         }
+        effects.persist.iter().for_each(PersistTask::assert_whole);
         match &self.persist {
             PersistRoute::Stage(writer) => {
                 for task in effects.persist {

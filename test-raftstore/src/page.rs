@@ -29,10 +29,13 @@ const RULES: [&str; 2] = [include_str!("../../docs/testing-raft.md"), include_st
 
 /// The page of a run.
 pub fn render(failure: &Failure, trace: &Trace) -> String {
+    // A store that finds a rule broken panics with its name.
+    let named = failure.details.lines().find_map(|line| Some(line.strip_prefix("invariant ")?.split_once(':')?.0));
+    let rule = named.unwrap_or(failure.id);
     let verdict = json!({
         "kind": failure.kind.name(),
-        "rule": failure.id,
-        "means": meaning(failure.id),
+        "rule": rule,
+        "means": meaning(rule),
         "name": failure.name,
         "seed": failure.seed,
         "step": failure.step,

@@ -16,7 +16,10 @@ mod follow;
 mod snapshot;
 mod split;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crossbeam_channel::{Receiver, Sender};
 use proto::{
@@ -97,6 +100,8 @@ pub struct ApplyWorker<E: Engine> {
     tasks: Receiver<ApplyWork>,
     background: Sender<Task<E::Snapshot>>,
     regions: BTreeMap<u64, ApplyRegion>,
+    /// Those that have got entries in this round. Nothing in a round looks at the others: they may be 100,000.
+    worked_on: BTreeSet<u64>,
     batch: WriteBatch,
     /// The batch holds something that the raft log cannot bring back: it has to be synced.
     must_sync: bool,
@@ -125,6 +130,7 @@ impl<E: Engine> ApplyWorker<E> {
             tasks,
             background,
             regions: BTreeMap::new(),
+            worked_on: BTreeSet::new(),
             batch: WriteBatch::new(),
             must_sync: false,
             answers: Vec::new(),
@@ -196,11 +202,18 @@ impl<E: Engine> ApplyWorker<E> {
             proposals.into_iter().for_each(|p| p.waiting.refuse(Refusal::OutcomeUnknown { region_id }));
             return Ok(());
         };
+        let last = entries.last().map_or(region.state.applied_index, |entry| entry.index);
         self.apply_entries(&mut region, entries, proposals)?;
+        assert!(
+            region.state.applied_index == last || region.damaged || region.removed_by.is_some(),
+            "invariant R-APPLY-ORDER: region {region_id}: entries up to {last} were applied, and its apply state says {}",
+            region.state.applied_index
+        );
         match region.removed_by {
             Some(entry) => self.bury(region, entry),
             None => {
                 self.regions.insert(region_id, region);
+                self.worked_on.insert(region_id);
                 Ok(())
             }
         }
@@ -306,7 +319,7 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// Writes the batch with the apply states of all regions in it, then answers the clients.
     fn flush(&mut self) -> Result<()> {
-        for region in self.regions.values().filter(|r| r.changed) {
+        for region in self.worked_on.iter().filter_map(|id| self.regions.get(id)).filter(|r| r.changed) {
             put_apply_state(&mut self.batch, region.region.id, &region.state);
         }
         if !self.batch.is_empty() {
@@ -329,11 +342,12 @@ impl<E: Engine> ApplyWorker<E> {
             // A region that is gone meanwhile no longer cares; here and below.
             let _ = self.router.deliver(id, PeerMessage::Applied(applied));
         }
-        for (id, region) in self.regions.iter_mut().filter(|(_, r)| r.changed) {
+        while let Some(id) = self.worked_on.pop_first() {
+            let Some(region) = self.regions.get_mut(&id).filter(|r| r.changed) else { continue };
             region.changed = false;
             let (events, growth) = (std::mem::take(&mut region.events), std::mem::take(&mut region.growth));
             let applied = Applied { index: region.state.applied_index, events, growth };
-            let _ = self.router.deliver(*id, PeerMessage::Applied(applied));
+            let _ = self.router.deliver(id, PeerMessage::Applied(applied));
         }
     }
 }

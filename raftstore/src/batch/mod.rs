@@ -5,6 +5,7 @@
 //! time and needs no lock of its own, and a thousand idle regions cost nothing.
 
 mod mailbox;
+mod round;
 mod router;
 
 pub use mailbox::{Full, Mailbox, Taken};

@@ -15,7 +15,10 @@ use storage::{
     txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
 };
 
-use super::mailbox::{Full, Mailbox};
+use super::{
+    mailbox::{Full, Mailbox},
+    round::Round,
+};
 use crate::{
     command::{AdminCommand, ReadCommand, WriteCommand},
     config::Config,
@@ -90,26 +93,6 @@ struct Shared<E: Engine> {
     concurrency: Concurrency,
 }
 
-/// The way around all peers, once in `ticks` ticks: those that sleep get no other tick.
-struct Round {
-    ticks: u64,
-    now: u64,
-    /// The region that was last.
-    last: u64,
-}
-
-impl Round {
-    /// How many of `count` peers have their turn in this tick.
-    fn next(&mut self, count: u64) -> u64 {
-        let now = self.now % self.ticks;
-        if now == 0 {
-            self.last = 0;
-        }
-        self.now += 1;
-        (now + 1) * count / self.ticks - now * count / self.ticks
-    }
-}
-
 /// Way to the peers of a store. Cheap to clone.
 pub struct Router<E: Engine> {
     shared: Arc<Shared<E>>,
@@ -135,7 +118,7 @@ impl<E: Engine> Router<E> {
         let shared = Shared {
             peers: RwLock::new(BTreeMap::new()),
             awake: Mutex::new(BTreeMap::new()),
-            round: Mutex::new(Round { ticks: config.region_heartbeat_ticks, now: 0, last: 0 }),
+            round: Mutex::new(Round::new(config.region_heartbeat_ticks)),
             store: Arc::new(Mailbox::new(Box::new(store), capacity)),
             ready,
             shortcut: OnceLock::new(),

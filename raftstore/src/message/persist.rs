@@ -30,6 +30,18 @@ pub struct PersistTask {
 }
 
 impl PersistTask {
+    /// Panics if the raft state does not end the log where the entries do. Otherwise only a restart would show it.
+    pub(crate) fn assert_whole(&self) {
+        let (Some(state), Some(last)) = (&self.raft_state, self.entries.last()) else { return };
+        assert!(
+            state.last_index == last.index,
+            "invariant R-ORDER: region {}: the log ends at {} from now on, and its raft state says {}",
+            self.region_id,
+            last.index,
+            state.last_index
+        );
+    }
+
     /// The last task of a peer: its log and its raft state go. Its tombstone is on disk (invariant WRITE-ORDER).
     pub fn clear(region_id: u64, ready: u64) -> Self {
         let (entries, messages) = (Vec::new(), Vec::new());

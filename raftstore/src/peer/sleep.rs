@@ -52,7 +52,7 @@ pub(super) struct Sleep {
 }
 
 impl<E: Engine> Peer<E> {
-    /// Does it need no ticks? It gets one when a report to the scheduler is due.
+    /// Does it need no ticks? It gets one in each round, which on a store with few regions is when a report to the scheduler is due.
     pub fn is_asleep(&self) -> bool {
         self.sleep.asleep && self.is_serving()
     }

@@ -108,7 +108,14 @@ fn split_under_way_3b() {
                 }
                 Reaction::Answered(Err(Refusal::NotLeader { .. } | Refusal::RegionNotFound { .. })) => {}
                 other => {
-                    let details = format!("a write with the epoch of {old:?} was answered with {other:?}");
+                    let answer = match other {
+                        Reaction::Answered(Err(refusal)) => refusal.to_string(),
+                        other => format!("{other:?}"),
+                    };
+                    let details = format!(
+                        "a write for region {} as it was before a split must hear of the new epoch, and not: {answer}",
+                        old.id
+                    );
                     cluster.fail(FailureKind::Safety, "S-EPOCH-APPLY", details);
                 }
             }
