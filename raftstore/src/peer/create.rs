@@ -91,6 +91,7 @@ impl<E: Engine> Peer<E> {
             membership: Membership::default(),
             losses: Losses::default(),
             hand_over: HandOver::default(),
+            silent_successor: None,
             damaged: false,
             acknowledged: 0,
             lagging: Vec::new(),

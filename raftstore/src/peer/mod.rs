@@ -119,6 +119,8 @@ pub struct Peer<E: Engine> {
     membership: Membership,
     losses: Losses,
     hand_over: HandOver,
+    /// It was told to lead, in vain, and has said nothing since.
+    silent_successor: Option<u64>,
     /// Some of its data cannot be read.
     damaged: bool,
     /// Up to here it has acknowledged entries that it turned out not to have.
@@ -237,6 +239,7 @@ impl<E: Engine> Peer<E> {
         }
         self.context.metrics.messages_received.inc();
         self.note_leader(inner.msg_type(), inner.term);
+        self.silent_successor.take_if(|id| *id == inner.from);
         self.remember_sender(&message);
         let Some(inner) = message.message else { return };
         match (inner.msg_type(), tables) {

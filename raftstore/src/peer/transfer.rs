@@ -5,7 +5,8 @@
 //! clients were sent to the peer that is about to lead, it would send them back until it does, and some of them give up after a few tries.
 //! So a peer that would have to catch up first is not told to lead. What the leader has only in memory goes into the log before (`locks.rs`).
 //!
-//! The scheduler repeats an order when the region or its store has reported again. So a leader reports as soon as it has given a transfer up.
+//! The scheduler repeats an order when the region or its store has reported again. So a leader reports as soon as it has given a transfer up. It does not
+//! try the same peer again before that has said something: one that is dead would hold up the writes again and again.
 
 use proto::raft_cmdpb::{AdminCmdType, AdminResponse, TransferLeaderRequest, TransferLeaderResponse};
 use raft_core::{Role, progress::ProgressState};
@@ -32,7 +33,7 @@ impl<E: Engine> Peer<E> {
     /// Begins to hand the leadership to a peer of the region. To this peer itself: nothing is to be done.
     ///
     /// # Errors
-    /// [`Refusal::ServerIsBusy`] while a transfer to another peer runs, and for a peer that lacks much of the log; [`Refusal::AdminRefused`]
+    /// [`Refusal::ServerIsBusy`] while a transfer to another peer runs, and for a peer that cannot lead soon; [`Refusal::AdminRefused`]
     /// for one that may not lead.
     pub(super) fn begin_transfer(&mut self, target: u64) -> Result<(), Refusal> {
         self.log_locks();
@@ -68,12 +69,17 @@ impl<E: Engine> Peer<E> {
         let raft = &self.node.raft;
         if target.is_some() && raft.transfer_target().is_none() && raft.role() == Role::Leader {
             info!(self.logger, "leads on: nothing has come of the transfer"; "to" => target);
+            self.silent_successor = target;
             effects.heartbeats.push(self.heartbeat());
         }
     }
 
-    /// Can a peer lead soon? Not if it lacks what only a snapshot can bring, or many entries.
+    /// Can a peer lead soon? Not if it lacks what only a snapshot can bring, or many entries, or may be dead.
     fn check_up_to_date(&self, target: u64) -> Result<(), Refusal> {
+        if self.silent_successor == Some(target) {
+            let reason = format!("region {}: peer {target} was told to lead, and is silent since", self.region.id);
+            return Err(Refusal::ServerIsBusy { reason });
+        }
         let Some(progress) = self.node.raft.tracker().get(target) else { return Ok(()) }; // raft refuses a stranger
         let (last, truncated) = (self.node.raft.last_index(), self.node.store().truncated().index);
         if progress.state != ProgressState::Snapshot

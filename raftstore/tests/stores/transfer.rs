@@ -91,6 +91,31 @@ fn while_a_transfer_runs_nothing_is_proposed_and_it_ends_after_an_election_timeo
     cluster.must_put("a", "3");
 }
 
+/// The scheduler takes half a minute to notice, and repeats its order meanwhile.
+#[test]
+fn a_dead_successor_holds_up_the_writes_only_once() {
+    let (mut cluster, leader) = cluster();
+    cluster.must_put("a", "1");
+    let target = leader % 3 + 1;
+    let order = |cluster: &mut Cluster| {
+        let answer = cluster.admin(cluster.header(leader), transfer_to(cluster.header(target).peer));
+        cluster.settle();
+        answer
+    };
+    cluster.isolated.insert(target);
+    assert!(order(&mut cluster).given().is_ok(), "nobody knows yet");
+    cluster.tick(Config::default().election_ticks);
+    assert!(matches!(order(&mut cluster).error(), Refusal::ServerIsBusy { .. }));
+    let write = cluster.write(cluster.header(leader), vec![put("a", "2")]);
+    cluster.settle();
+    assert!(write.given().is_ok());
+
+    cluster.isolated.clear();
+    cluster.tick(Config::default().heartbeat_ticks);
+    assert!(order(&mut cluster).given().is_ok(), "it has answered");
+    assert_eq!(cluster.leader(), Some(target));
+}
+
 /// The scheduler orders it again in its answer, if it still wants it.
 #[test]
 fn a_transfer_that_has_failed_is_reported_at_once() {
