@@ -29,12 +29,12 @@ const REASONS: [Reason; 6] =
     [Reason::Moved, Reason::Election, Reason::Connection, Reason::Scheduler, Reason::Busy, Reason::Lock];
 
 impl Reason {
-    /// Milliseconds of the first wait and of the longest one.
+    /// Milliseconds of the first wait and of the longest one. An election takes about a second, and nobody should sleep long past its end.
     fn delays(self) -> (u64, u64) {
         match self {
             Self::Moved => (2, 500),
-            Self::Election => (10, 500),
-            Self::Connection => (20, 1_000),
+            Self::Election => (10, 100),
+            Self::Connection => (20, 200),
             Self::Scheduler => (50, 1_000),
             Self::Busy => (50, 3_000),
             Self::Lock => (5, 1_000),

@@ -126,20 +126,23 @@ impl<C: Cluster> Sender<C> {
         self.find(budget, (&near, AHEAD), |regions, now| regions.locate_end(end, now)).await
     }
 
-    /// Loads all regions, so that no call has to wait for the scheduler. Where that knows none yet, it is asked again. Returns how many there are.
+    /// The regions with the keys from `start` to before `end`, in order and without a gap; an empty `end` is behind all keys. The scheduler is asked
+    /// only from where one is missing, and again where it knows none yet.
     ///
     /// # Errors
     /// [`Error::TimedOut`] while nobody knows the region of some keys.
-    pub async fn warm_up(&self) -> Result<usize> {
-        let (mut from, mut count) = (Bytes::new(), 0);
-        loop {
+    pub async fn regions_between(&self, start: &[u8], end: &[u8]) -> Result<Vec<Arc<Region>>> {
+        let (mut from, mut found) = (Bytes::copy_from_slice(start), Vec::new());
+        while end.is_empty() || from < end {
             let locate = |regions: &RegionCache, now| regions.locate(&from, now);
-            from = self.find(&mut self.budget(), (&from, ALL_AHEAD), locate).await?.end().clone();
-            count += 1;
+            let region = self.find(&mut self.budget(), (&from, ALL_AHEAD), locate).await?;
+            from = region.end().clone();
+            found.push(region);
             if from.is_empty() {
-                return Ok(count);
+                break;
             }
         }
+        Ok(found)
     }
 
     /// What is `known`, after the scheduler was asked for so many regions from a key on if need be.

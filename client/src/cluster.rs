@@ -93,7 +93,7 @@ impl Client {
     /// # Errors
     /// [`CallError::TimedOut`](crate::CallError::TimedOut) while nobody knows the region of some keys.
     pub async fn warm_up(&self) -> client_core::Result<usize> {
-        self.sender.warm_up().await
+        Ok(self.sender.regions_between(b"", b"").await?.len())
     }
 
     pub(crate) fn sender(&self) -> &Sender<Stores> {

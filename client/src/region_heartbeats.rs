@@ -10,6 +10,7 @@
 //!
 //! The task ends when all senders are gone, or when the receiver of the answers is.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -36,8 +37,8 @@ const LONGEST_DELAY: Duration = Duration::from_millis(250);
 struct Queue {
     order: VecDeque<u64>,
     waiting: BTreeMap<u64, RegionHeartbeatRequest>,
-    /// The last report of each region, to be repeated on the next stream.
-    reported: BTreeMap<u64, RegionHeartbeatRequest>,
+    /// The last report of each region, to be repeated on the next stream. Boxed, since half of a map's places are empty.
+    reported: BTreeMap<u64, Box<RegionHeartbeatRequest>>,
     closed: bool,
 }
 
@@ -54,11 +55,12 @@ impl Queue {
         true
     }
 
-    /// Queues what was reported before, unless something newer waits already.
+    /// Queues what was reported before, unless something newer waits already. All of it: the next report of a region that sleeps may be minutes away.
     fn repeat_reports(&mut self) {
         for (region_id, heartbeat) in std::mem::take(&mut self.reported) {
-            if !self.waiting.contains_key(&region_id) {
-                self.push(region_id, heartbeat);
+            if let Entry::Vacant(place) = self.waiting.entry(region_id) {
+                place.insert(*heartbeat);
+                self.order.push_back(region_id);
             }
         }
     }
@@ -83,7 +85,7 @@ impl Shared {
                 if let Some(id) = queue.order.pop_front()
                     && let Some(heartbeat) = queue.waiting.remove(&id)
                 {
-                    queue.reported.insert(id, heartbeat.clone());
+                    queue.reported.insert(id, Box::new(heartbeat.clone()));
                     return Some(heartbeat);
                 }
                 if queue.closed {

@@ -19,20 +19,21 @@ pub(super) struct Failures {
 
 /// Range, epoch and peers never change; a region that has moved is another one.
 #[derive(Debug)]
+#[repr(C)] // what every lookup reads comes first, beside the counters of the `Arc`
 pub struct Region {
-    meta: metapb::Region,
-    /// The failures of each peer's store.
-    failures: Vec<Arc<Failures>>,
+    /// The client's clock in milliseconds at which the region is forgotten.
+    ends: AtomicU64,
+    /// The failures of all stores when those of its leader's were looked at last.
+    seen: AtomicU64,
     /// The place among the peers of the one that leads, as far as is known.
     leader: AtomicUsize,
     /// The failures of its store when it was taken for the leader. If there are more, the region is looked up again.
     failures_then: AtomicU64,
-    /// The failures of all stores when that was looked at last.
-    seen: AtomicU64,
     /// How often in a row there was a reason to think that it is not as it is known.
     doubts: AtomicUsize,
-    /// The client's clock in milliseconds at which the region is forgotten.
-    ends: AtomicU64,
+    /// The failures of each peer's store.
+    failures: Vec<Arc<Failures>>,
+    meta: metapb::Region,
 }
 
 impl Region {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 pub(super) struct Starts {
     keys: Vec<Bytes>,
     /// What all keys but the first begin with. The first one is often empty.
-    shared: usize,
+    shared: Box<[u8]>,
     /// The eight bytes behind that.
     marks: Vec<u64>,
 }
@@ -38,6 +38,7 @@ impl Starts {
             _ => 0,
         };
         let marks = keys.iter().map(|key| mark(key.get(shared..).unwrap_or_default())).collect();
+        let shared = keys.last().map_or(&[][..], |last| &last[..shared]).into();
         Self { keys, shared, marks }
     }
 
@@ -61,18 +62,20 @@ impl Starts {
     }
 
     fn count(&self, key: &[u8], is_counted: impl Fn(&[u8]) -> bool) -> usize {
-        let Some(first) = self.keys.first().filter(|first| is_counted(first)) else { return 0 };
-        let Some(second) = self.keys.get(1) else { return usize::from(is_counted(first)) };
-        let head = &key[..key.len().min(self.shared)];
-        match head.cmp(&second[..self.shared]) {
-            Ordering::Less => return 1,
-            Ordering::Greater => return self.keys.len(),
-            Ordering::Equal => {}
-        }
-        let wanted = mark(&key[self.shared..]);
-        let from = 1 + self.marks[1..].partition_point(|mark| *mark < wanted);
-        let equal = self.marks[from..].partition_point(|mark| *mark == wanted);
-        from + self.keys[from..from + equal].partition_point(|start| is_counted(start))
+        let Some((first, others)) = self.keys.split_first() else { return 0 };
+        let (head, rest) = key.split_at(key.len().min(self.shared.len()));
+        let counted = match head.cmp(&self.shared) {
+            Ordering::Less => 0,
+            Ordering::Greater => others.len(),
+            Ordering::Equal => {
+                let (marks, wanted) = (&self.marks[1..], mark(rest));
+                let from = marks.partition_point(|mark| *mark < wanted);
+                let is_in_doubt = marks.get(from) == Some(&wanted);
+                let equal = if is_in_doubt { marks[from..].partition_point(|mark| *mark == wanted) } else { 0 };
+                from + others[from..from + equal].partition_point(|start| is_counted(start))
+            }
+        };
+        counted + usize::from(counted > 0 || is_counted(first))
     }
 }
 

@@ -7,7 +7,7 @@
 //! | `store ID up\|dead\|behind\|near` | one that is behind knows of no change from then on |
 //! | `refuse STORE WHY [times=N]` | its next answers are `busy`, `no-leader`, `too-large`, `not-ready`, `no-region`, `other-store`, or name a store as the leader |
 //! | `scheduler up\|dead\|behind`, `pass SECONDS` | |
-//! | `get KEY`, `batch-get KEY…`, `scan FROM TO`, `scan-back FROM TO`, `swap KEY`, `warm-up` | the client, which has ten seconds for each. The keys are the letters |
+//! | `get KEY`, `batch-get KEY…`, `scan FROM TO`, `scan-back FROM TO`, `swap KEY`, `regions FROM TO`, `warm-up` | the client, which has ten seconds for each. The keys are the letters |
 //! | `read-from leader\|follower\|nearest\|stale` | |
 //!
 //! `UPDATE_GOLDENFILES=1 cargo test -p client-core --test scenarios` writes all outputs anew: read the difference.
@@ -19,10 +19,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client_core::regions::Region;
 use client_core::{Pair, RawClient, Replica, Sender, TxnClient};
 use futures_util::TryStreamExt;
 use goldenscript::{Command, Context, Runner};
 use pollster::block_on;
+use storage::mvcc::Key;
 
 use self::world::World;
 
@@ -39,6 +41,8 @@ impl Story {
         let snapshot = TxnClient::new(self.sender.clone()).reading_from(self.replica).snapshot_at(1);
         let key = |word: &str| Bytes::copy_from_slice(word.as_bytes());
         let letters = |pairs: Vec<Pair>| pairs.iter().map(|(key, _)| key.escape_ascii().to_string()).collect();
+        let bound = |word: &str| Key::bound(word.as_bytes());
+        let ids = |found: Vec<Arc<Region>>| format!("regions {:?}", found.iter().map(|it| it.id()).collect::<Vec<_>>());
         Some(match (name, words) {
             ("get", [wanted]) => block_on(snapshot.get(key(wanted))).map(|_| (*wanted).to_owned()),
             ("batch-get", _) => block_on(snapshot.batch_get(words.iter().map(|word| key(word))))
@@ -49,7 +53,8 @@ impl Story {
             }
             ("swap", [wanted]) => block_on(RawClient::new(self.sender.clone()).compare_and_swap(key(wanted), None, ""))
                 .map(|_| "swapped".to_owned()),
-            ("warm-up", []) => block_on(self.sender.warm_up()).map(|count| format!("{count} regions")),
+            ("warm-up", []) => block_on(self.sender.regions_between(b"", b"")).map(ids),
+            ("regions", [from, to]) => block_on(self.sender.regions_between(&bound(from), &bound(to))).map(ids),
             _ => return None,
         })
     }
