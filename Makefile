@@ -166,7 +166,7 @@ interop-replay: setup-raft-peer ## run one seed of these again, twice, and print
 	cargo run --manifest-path raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error which one? make interop-replay SEED=7))
 
 .PHONY: test-crash
-# cargo builds the scheduler's program only together with its tests, `process`.
+# cargo builds the programs of other packages only together with their tests, `process`.
 test-crash: setup-rocksdb ## kill and restart real processes under load (ROUNDS=20)
 	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) cargo test --workspace --test processes --test process -- --nocapture --test-threads 1 crash:: bank::
 
@@ -206,11 +206,11 @@ bench-txn: build ## compare transactions with raw commands and with etcd (CLIENT
 	cargo bench --profile dev --workspace --bench txn
 
 .PHONY: bench-client
-bench-client: build ## compare the project's client with the tikv-client crate (CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
+bench-client: build ## compare the project's client with the tikv-client crate, and see it through splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
 	cargo bench --profile dev --workspace --bench client
 
 .PHONY: bench-changes
-bench-changes: build ## what a change feed carries, and what it costs writers (SECONDS=3 REPEATS=5 CLIENTS=64 CHANGES=300000)
+bench-changes: build ## what a change feed carries, and what it costs writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
 	cargo bench --profile dev --workspace --bench changes
 
 .PHONY: bench-sql
@@ -218,7 +218,7 @@ bench-sql: setup-rocksdb ## what a store's part of a query costs (ROWS=1000000)
 	cargo bench --profile dev --workspace --bench sql
 
 .PHONY: bench-raftstore
-bench-raftstore: build ## many regions in numbers (PARTS=simulated,regions,splits,snapshot OUT=folder for raftstore.json)
+bench-raftstore: build ## many regions in numbers (PARTS=simulated,regions,splits,snapshot REGIONS=1000 OUT=folder for raftstore.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench raftstore
 
 .PHONY: bench-scheduler

@@ -1,7 +1,7 @@
 //! What `tinykv-ctl` does: a thin client for people. It asks the scheduler where a key is, sends one request there, and asks again
 //! when the region has moved. Programs use a real client library. It also looks into the data folder of a stopped store.
 //!
-//! What is found has one form for all commands, [`Output`]. The command line itself is the program's (`src/bin/tinykv-ctl`).
+//! What is found has one form for all commands, [`Output`]. The command line itself is the program's (the crate `tinykv-ctl`).
 
 #[cfg(feature = "rocksdb")]
 mod aside;

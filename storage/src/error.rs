@@ -98,6 +98,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error after which a client waits, and asks again.
+    pub fn server_is_busy(reason: impl Into<String>) -> Self {
+        let message = reason.into();
+        let server_is_busy = Some(errorpb::ServerIsBusy { reason: message.clone(), ..Default::default() });
+        Error::Region(Box::new(errorpb::Error { message, server_is_busy, ..Default::default() }))
+    }
+
     /// Whether the same request may succeed later, unchanged, at this place or (for region errors) at another.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Error::Busy { .. } | Error::DiskFull { .. } | Error::Region(_))

@@ -1,8 +1,9 @@
 //! What a change feed carries, and what it costs those who write: `make bench-changes`.
 //!
-//! Writers take turns with and without a subscriber, and the median of the repeats counts. The subscriber is in this process, so it also takes processor time from them.
+//! Writers take many short turns with and without a subscriber, and each is compared with its neighbour: the machine changes its speed by more than a
+//! subscriber costs. The subscriber is in this process, so it also takes processor time from them.
 //!
-//! Environment: `SECONDS` of one phase (3), `REPEATS` (5), `CLIENTS` (64), `CHANGES` (300000), `OUT` (folder for the data while it runs).
+//! Environment: `SECONDS` of one turn (0.5), `REPEATS` (50), `CLIENTS` (64), `CHANGES` (300000), `OUT` (folder for the data while it runs).
 
 #[path = "../../tests/processes/cluster/mod.rs"]
 mod cluster;
@@ -17,8 +18,9 @@ use cluster::process::cpu_ticks;
 use cluster::{Cluster, Options};
 use common::load::{self, PUT_KEYS, Phase, Random, VALUE_LEN, key};
 use common::settings;
+use common::target::own_client;
 
-const WARM_UP: Duration = Duration::from_millis(700);
+const WARM_UP: Duration = Duration::from_millis(100);
 /// Keys of one transaction where only the number of changes matters.
 const TOGETHER: u64 = 1_000;
 /// Transactions that are under way at a time then.
@@ -81,31 +83,39 @@ async fn measure(cluster: &Cluster, client: &Client, clients: usize, time: Durat
     Measured { phase, stores, own }
 }
 
+/// The same with a subscriber, which has caught up before.
+async fn measure_watched(cluster: &Cluster, client: &Client, clients: usize, time: Duration) -> Measured {
+    let since = now(client).await;
+    let mut feed = client.changes(.., since, false);
+    while feed.next().await.expect("the feed begins").resolved_ts <= since {}
+    let subscriber = tokio::spawn(count(feed, u64::MAX));
+    let measured = measure(cluster, client, clients, time).await;
+    subscriber.abort();
+    measured
+}
+
 /// Writers with and without a subscriber.
 async fn cost(cluster: &Cluster, client: &Client) {
-    let time = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
-    let (repeats, clients) = (settings::variable("REPEATS", 5).max(1), settings::variable("CLIENTS", 64));
-    let mut results = [Vec::new(), Vec::new()];
+    let time = Duration::from_secs_f64(settings::variable("SECONDS", 0.5));
+    let (repeats, clients) = (settings::variable("REPEATS", 50).max(2), settings::variable("CLIENTS", 64));
+    let mut pairs = Vec::new();
     for _ in 0..repeats {
-        results[0].push(measure(cluster, client, clients, time).await);
-        let subscriber = tokio::spawn(count(client.changes(.., now(client).await, false), u64::MAX));
-        results[1].push(measure(cluster, client, clients, time).await);
-        subscriber.abort();
+        let alone = measure(cluster, client, clients, time).await;
+        pairs.push((alone, measure_watched(cluster, client, clients, time).await));
     }
-    for (name, mut results) in ["no subscriber", "one subscriber"].into_iter().zip(results) {
-        results.sort_by(|one, other| one.phase.operations_per_second.total_cmp(&other.phase.operations_per_second));
-        let middle = |of: fn(&Measured) -> f64| {
-            let mut all: Vec<f64> = results.iter().map(of).collect();
-            all.sort_by(f64::total_cmp);
-            all[all.len() / 2]
-        };
-        let (stores, own) = (middle(|it| it.stores), middle(|it| it.own));
-        let Phase { operations_per_second, p50_micros, p99_micros, .. } = &results[results.len() / 2].phase;
-        println!(
-            "{name:<15} {operations_per_second:>6.0} transactions/s, p50 {p50_micros} µs, p99 {p99_micros} µs; \
-             processor time of each: stores {stores:.0} µs, this process {own:.0} µs"
-        );
-    }
+    let tell = |what: &str, of: fn(&Measured) -> f64| {
+        let mut changes: Vec<f64> =
+            pairs.iter().map(|(alone, watched)| 100.0 * (of(watched) / of(alone) - 1.0)).collect();
+        changes.sort_by(f64::total_cmp);
+        // With a chance of 95 % the true median lies between these two.
+        let reach = ((repeats as f64).sqrt().ceil() as usize).min((repeats - 1) / 2);
+        let [low, median, high] = [repeats / 2 - reach, repeats / 2, repeats / 2 + reach].map(|at| changes[at]);
+        let alone = pairs.iter().map(|(alone, _)| of(alone)).sum::<f64>() / repeats as f64;
+        println!("{what}: {alone:.0}; with a subscriber {median:+.1} % ({low:+.1} to {high:+.1})");
+    };
+    tell("transactions a second", |it| it.phase.operations_per_second);
+    tell("µs of the stores for each", |it| it.stores);
+    tell("µs of this process for each", |it| it.own);
 }
 
 /// How fast changes come: while they are made, and all at once afterwards.
@@ -159,8 +169,7 @@ async fn main() {
     }
     let data = settings::data_folder(settings::out_folder().as_deref());
     let cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
-    let log = slog::Logger::root(slog::Discard, slog::o!());
-    let client = Client::connect(cluster.scheduler_addrs(), log).await.expect("connect");
+    let client = own_client(cluster.scheduler_addrs()).await;
     cost(&cluster, &client).await;
     carry(&client).await;
     println!("load average {}", settings::load_average());

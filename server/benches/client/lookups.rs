@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use client_core::regions::RegionCache;
 use proto::metapb::{Peer, Region};
 use storage::mvcc::Key;
@@ -9,27 +10,35 @@ use storage::mvcc::Key;
 use crate::common::load::key;
 
 const REGIONS: u64 = 100_000;
-const LOOKUPS: usize = 2_000_000;
+const KEYS_OF_A_REGION: u64 = 1_000;
+const LOOKUPS: usize = 4_000_000;
 
 pub fn measure() {
-    let bound =
-        |number: u64| if number.is_multiple_of(REGIONS) { Default::default() } else { Key::bound(&key(number)) };
+    let place = |region: u64, number: u64| Key::bound(&key(region * KEYS_OF_A_REGION + number));
+    let bound = |region: u64| if region.is_multiple_of(REGIONS) { Default::default() } else { place(region, 0) };
     let peers: Vec<Peer> = (1..=3).map(|store_id| Peer { store_id, ..Default::default() }).collect();
     let region =
         |id| Region { id, start_key: bound(id), end_key: bound(id + 1), peers: peers.clone(), ..Default::default() };
     let cache = RegionCache::default();
     cache.learn((0..REGIONS).map(|id| (region(id), None)), Duration::ZERO, 0);
-    // Each region in turn, in no order.
-    let keys: Vec<_> = (0..REGIONS).map(|number| bound(number * 7919 % REGIONS)).collect();
-    for threads in [1, std::thread::available_parallelism().map_or(1, usize::from)] {
-        let began = Instant::now();
-        std::thread::scope(|scope| {
-            for thread in 0..threads {
-                let (keys, cache) = (keys.iter().cycle().skip(thread * keys.len() / threads), &cache);
-                scope.spawn(move || assert!(keys.take(LOOKUPS).all(|key| cache.locate(key, Duration::ZERO).is_some())));
-            }
-        });
-        let rate = LOOKUPS as f64 / began.elapsed().as_secs_f64() / 1e6;
-        println!("{REGIONS} regions, {threads} at a time: {rate:.1} M lookups a second and thread");
+    // All regions are too many for the processor's caches; a hundredth of them is not.
+    for used in [REGIONS, REGIONS / 100] {
+        // Each of them in turn, in no order.
+        let keys: Vec<_> = (0..used).map(|at| place(at * 7919 % REGIONS, at % KEYS_OF_A_REGION)).collect();
+        for threads in [1, std::thread::available_parallelism().map_or(1, usize::from)] {
+            let rate = rate(&cache, &keys, threads) / 1e6;
+            println!("{used} of {REGIONS} regions, {threads} at a time: {rate:.1} M lookups a second and thread");
+        }
     }
+}
+
+fn rate(cache: &RegionCache, keys: &[Bytes], threads: usize) -> f64 {
+    let began = Instant::now();
+    std::thread::scope(|scope| {
+        for thread in 0..threads {
+            let keys = keys.iter().cycle().skip(thread * keys.len() / threads);
+            scope.spawn(move || assert!(keys.take(LOOKUPS).all(|key| cache.locate(key, Duration::ZERO).is_some())));
+        }
+    });
+    LOOKUPS as f64 / began.elapsed().as_secs_f64()
 }

@@ -3,13 +3,16 @@
 //! The two take turns, and the median of the repeats counts. Tasks share one connection of each kind, as those of a program do. Processor time and
 //! allocations are those of this process, which holds nothing but the clients.
 //!
-//! Environment: `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` ("1,64,256"), `OUT` (folder for the data while it runs).
+//! The other parts are in `lookups.rs` and `turmoil.rs`.
+//!
+//! Environment: `PARTS` ("lookups,calls,turmoil"), `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` ("1,64,256"), `OUT` (folder for the data while it runs).
 
 #[path = "../../tests/processes/cluster/mod.rs"]
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod lookups;
+mod turmoil;
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +24,7 @@ use cluster::{Cluster, Options};
 use comfy_table::{CellAlignment, Table, presets};
 use common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, key};
 use common::settings;
+use common::target::own_client;
 use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
 
 const WARM_UP: Duration = Duration::from_millis(700);
@@ -143,14 +147,25 @@ async fn main() {
         println!("a benchmark: make bench-client");
         return;
     }
-    lookups::measure();
+    let parts = settings::parts(&["lookups", "calls", "turmoil"]);
+    let data = settings::data_folder(settings::out_folder().as_deref());
+    let start = || Cluster::start_with(Options { parent: Some(data.clone()), ..Options::default() });
+    if parts.contains(&"lookups") {
+        lookups::measure();
+    }
+    if parts.contains(&"calls") {
+        compare(start().await).await;
+    }
+    if parts.contains(&"turmoil") {
+        turmoil::measure(start().await).await;
+    }
+}
+
+async fn compare(cluster: Cluster) {
     let time = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
     let repeats: usize = settings::variable("REPEATS", 3).max(1);
-    let data = settings::data_folder(settings::out_folder().as_deref());
-    let cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
     let addresses = cluster.scheduler_addrs();
-    let log = slog::Logger::root(slog::Discard, slog::o!());
-    let ours = client::Client::connect(addresses.clone(), log).await.expect("connect");
+    let ours = own_client(addresses.clone()).await;
     let official = Whose::Official(
         RawClient::new(addresses.clone()).await.expect("connect the official client"),
         TransactionClient::new(addresses).await.expect("connect the official client"),

@@ -30,6 +30,17 @@ pub fn list(name: &str, default: &[usize]) -> Vec<usize> {
     }
 }
 
+/// Those of a benchmark's parts that `PARTS` names; all if it names none.
+pub fn parts(all: &[&'static str]) -> Vec<&'static str> {
+    let text = std::env::var("PARTS").unwrap_or_default();
+    let wanted: Vec<&str> = text.split([',', ' ']).filter(|part| !part.is_empty()).collect();
+    if let Some(unknown) = wanted.iter().find(|part| !all.contains(part)) {
+        eprintln!("PARTS: there is no part {unknown}; there are {}", all.join(", "));
+        std::process::exit(2);
+    }
+    all.iter().copied().filter(|part| wanted.is_empty() || wanted.contains(part)).collect()
+}
+
 /// Where results go: the folder of `OUT`, made if it is missing.
 pub fn out_folder() -> Option<PathBuf> {
     let out = std::env::var_os("OUT").filter(|out| !out.is_empty())?;

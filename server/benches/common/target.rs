@@ -1,4 +1,4 @@
-//! What a load can be sent to: this store through the official client or a thin one, and etcd through a thin one.
+//! What a load can be sent to: this store through the official client, its own or a thin one, and etcd through a thin one.
 
 use bytes::Bytes;
 use proto::etcdserverpb::kv_client::KvClient;
@@ -13,6 +13,8 @@ use tonic::transport::{Channel, Endpoint};
 pub enum Target {
     /// The `tikv-client` crate: region cache, retries, one connection to each store.
     Official(RawClient),
+    /// The project's client: calls that wait at the same time share a message.
+    Own(client::RawClient),
     /// One unary RPC to the region's leader, nothing else.
     Thin { client: TikvClient<Channel>, context: Box<Context> },
     /// One unary RPC to etcd's leader, nothing else.
@@ -26,6 +28,7 @@ impl Target {
             Target::Official(client) => {
                 client.put(Vec::from(key), Vec::from(value)).await.map_err(|error| error.to_string())
             }
+            Target::Own(client) => client.put(key, value).await.map_err(|error| error.to_string()),
             Target::Thin { client, context } => {
                 let request =
                     RawPutRequest { context: Some(context.as_ref().clone()), key, value, ..Default::default() };
@@ -43,6 +46,7 @@ impl Target {
     pub async fn get(&mut self, key: Bytes) -> Result<(), String> {
         let found = match self {
             Target::Official(client) => client.get(Vec::from(key)).await.map_err(|error| error.to_string())?.is_some(),
+            Target::Own(client) => client.get(key).await.map_err(|error| error.to_string())?.is_some(),
             Target::Thin { client, context } => {
                 let request = RawGetRequest { context: Some(context.as_ref().clone()), key, ..Default::default() };
                 let answer = client.raw_get(request).await.map_err(|status| status.to_string())?.into_inner();
@@ -73,4 +77,10 @@ pub async fn connect(addr: &str) -> Channel {
     proto::client::connect(endpoint.tcp_nodelay(true))
         .await
         .unwrap_or_else(|error| panic!("cannot connect to {addr}: {error}"))
+}
+
+/// The project's client, which logs nothing.
+pub async fn own_client(schedulers: Vec<String>) -> client::Client {
+    let log = slog::Logger::root(slog::Discard, slog::o!());
+    client::Client::connect(schedulers, log).await.expect("connect the project's client")
 }

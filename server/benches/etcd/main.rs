@@ -2,10 +2,11 @@
 //!
 //! Three etcd members and a cluster of three stores run side by side, with their data on the same disk and real fsync; while
 //! one is measured the other is idle (heartbeats only). The phases alternate (ours through the official client, etcd, ours
-//! through a thin client, ours, ...), so that noise of the machine hits all of them, and the median of the repeats counts. The
+//! through a thin client and through our own, ...), so that noise of the machine hits all of them, and the median of the repeats counts. The
 //! load is closed-loop: N clients, each with one request at a time, values of 128 bytes, 100,000 keys (reads ask for 10,000
 //! that exist). Every request goes to the leader, on either side. Both sides get the same number of HTTP/2 connections: one
 //! for each ten clients, as etcd's documentation uses its own benchmark tool. Reads are linearizable on both sides.
+//! Our own client puts the calls that wait on a connection into one message, for which etcd has no counterpart.
 //!
 //! Environment: `SECONDS` of one phase (4), `REPEATS` (3), `CLIENTS` ("1,16,64,256"), `OUT` (folder for `etcd.json` and for the
 //! data while it runs), `ETCD` (the binary). Without etcd it says so and ends with status 0.
@@ -22,7 +23,7 @@ use cluster::{Cluster, Options, process};
 use common::load::{self, Operation};
 use common::members::{self, Members};
 use common::settings;
-use common::target::{Target, connect};
+use common::target::{Target, connect, own_client};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use report::{Measured, Report, Row, Side};
@@ -119,6 +120,7 @@ impl Bench {
                     let endpoints = vec![self.cluster.scheduler_addr().to_owned()];
                     Target::Official(RawClient::new(endpoints).await.expect("connect the official client"))
                 }
+                Side::Own => Target::Own(own_client(self.cluster.scheduler_addrs()).await.raw()),
                 Side::Thin => {
                     let client = TikvClient::new(connect(&located.address).await);
                     Target::Thin { client, context: Box::new(located.context()) }
@@ -132,7 +134,7 @@ impl Bench {
     fn server_ticks(&self, side: Side) -> u64 {
         let pids = match side {
             Side::Etcd => self.members.pids(),
-            Side::Official | Side::Thin => {
+            Side::Official | Side::Own | Side::Thin => {
                 (0..self.cluster.len()).filter_map(|store| self.cluster.store_pid(store)).collect()
             }
         };

@@ -12,11 +12,12 @@ use crate::common::load::{Operation, Phase};
 pub enum Side {
     Official,
     Thin,
+    Own,
     Etcd,
 }
 
 impl Side {
-    pub const ALL: [Side; 3] = [Side::Official, Side::Etcd, Side::Thin];
+    pub const ALL: [Side; 4] = [Side::Official, Side::Etcd, Side::Thin, Side::Own];
 }
 
 /// One phase, and the processor time that the servers used in it.
@@ -32,6 +33,7 @@ pub struct Measured {
 pub struct Row {
     official: Vec<Measured>,
     thin: Vec<Measured>,
+    own: Vec<Measured>,
     etcd: Vec<Measured>,
 }
 
@@ -40,6 +42,7 @@ impl Row {
         match side {
             Side::Official => self.official.push(measured),
             Side::Thin => self.thin.push(measured),
+            Side::Own => self.own.push(measured),
             Side::Etcd => self.etcd.push(measured),
         }
     }
@@ -73,8 +76,12 @@ impl Report {
         ]);
         for (operation, clients, row) in &self.rows {
             let theirs = median(&row.etcd).phase.operations_per_second;
-            let sides =
-                [("tinykv, tikv-client", &row.official), ("tinykv, thin client", &row.thin), ("etcd", &row.etcd)];
+            let sides = [
+                ("tinykv, tikv-client", &row.official),
+                ("tinykv, thin client", &row.thin),
+                ("tinykv, own client", &row.own),
+                ("etcd", &row.etcd),
+            ];
             for (system, phases) in sides {
                 let middle = median(phases);
                 let errors: u64 = phases.iter().map(|measured| measured.phase.errors).sum();
@@ -104,7 +111,7 @@ impl Report {
         let mut list = Vec::new();
         for (operation, clients, row) in &self.rows {
             let theirs = median(&row.etcd).phase.operations_per_second;
-            for (suffix, phases) in [("", &row.official), (", thin client", &row.thin)] {
+            for (suffix, phases) in [("", &row.official), (", thin client", &row.thin), (", own client", &row.own)] {
                 let ours = median(phases).phase.operations_per_second;
                 list.push(json!({
                     "name": format!("{}, {clients} clients{suffix}", operation.name()),

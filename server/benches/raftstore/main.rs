@@ -29,14 +29,8 @@ async fn main() {
         println!("a benchmark: make bench-raftstore");
         return;
     }
-    const PARTS: [&str; 4] = ["simulated", "regions", "splits", "snapshot"];
-    let wanted = std::env::var("PARTS").unwrap_or_default();
-    let wanted: Vec<&str> = wanted.split([',', ' ']).filter(|part| !part.is_empty()).collect();
-    if let Some(unknown) = wanted.iter().find(|part| !PARTS.contains(part)) {
-        eprintln!("PARTS: there is no part {unknown}; there are {}", PARTS.join(", "));
-        std::process::exit(2);
-    }
-    let is_wanted = |part: &str| wanted.is_empty() || wanted.contains(&part);
+    let parts = settings::parts(&["simulated", "regions", "splits", "snapshot"]);
+    let is_wanted = |part| parts.contains(&part);
     let out = settings::out_folder();
     let data = settings::data_folder(out.as_deref());
     println!("load average {}", settings::load_average());

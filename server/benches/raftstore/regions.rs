@@ -1,43 +1,106 @@
-//! A thousand regions on three stores of one machine: what they cost while nobody uses them, and how long a store takes to start.
+//! Many regions on three stores of one machine: what they cost while nobody uses them, or only one in a hundred, and how long a store takes to start.
 
+use std::convert::Infallible;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use client::RawClient;
 use proto::kvrpcpb::SplitRegionRequest;
 
 use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, process, rpc, status};
+use crate::cluster::{Cluster, Options, process, rpc, status};
+use crate::common::target::own_client;
 use crate::report::{Goal, Report};
 
 /// How long the cluster is left alone before it is measured, and how long processor time is counted.
 const IDLE: Duration = Duration::from_secs(10);
-const SPLIT_BOUND: Duration = Duration::from_secs(180);
+const BOUND: Duration = Duration::from_secs(900);
 /// New regions that one request asks for.
 const KEYS_AT_ONCE: usize = 100;
+/// Puts of which the median counts.
+const PUTS: usize = 500;
 
 /// Measures with `count` regions.
 pub async fn run(report: &mut Report, data: &Path, count: usize) {
-    let mut cluster = Cluster::start_with(Options { parent: Some(data.to_path_buf()), ..Options::default() }).await;
-    tokio::time::sleep(IDLE).await;
+    // The scheduler decides by itself.
+    let options = Options { parent: Some(data.to_path_buf()), scheduler_args: Vec::new(), ..Options::default() };
+    let mut cluster = Cluster::start_with(options).await;
+    let client = own_client(cluster.scheduler_addrs()).await.raw();
     let first = cluster.regions().await.len();
+    report.push(&format!("a put, {first} regions"), put_millis(&client).await, "ms", Goal::None);
+    tokio::time::sleep(IDLE).await;
     let (memory_before, cpu_before) = (resident(&cluster), idle_cpu(&cluster).await);
     report.push(&format!("idle processor time of a store, {first} regions"), cpu_before, "% of a core", Goal::None);
 
     let started = Instant::now();
     split_into(&cluster, count).await;
     report.push(&format!("from {first} to {count} regions"), started.elapsed().as_secs_f64(), "s", Goal::None);
-    // A walk over each new region, its first log compaction, and its report to the scheduler are no idle time.
+    // A walk over each new region, its report to the scheduler, and the balance of leaders are no idle time.
     tokio::time::sleep(IDLE * 2).await;
-    let cpu = idle_cpu(&cluster).await;
+    wait_asleep(&cluster, count).await;
+    let (cpu, awake) = (idle_cpu(&cluster).await, awake(&cluster, 0, count).await);
     report.push(&format!("idle processor time of a store, {count} regions"), cpu, "% of a core", Goal::None);
+    report.push("of those, woken by the collection of garbage", awake as f64, "regions", Goal::None);
     let per_region = (resident(&cluster) - memory_before) / (count - first) as f64;
-    report.push("memory of a region in a store", per_region, "KiB", Goal::AtMost(30.0));
+    report.push("memory of a region in a store", per_region, "KiB", Goal::AtMost(4.0));
+    let cpu = tokio::select! {
+        never = keep_awake(&client, (0..count - first).step_by(100).collect()) => match never {},
+        cpu = async { tokio::time::sleep(IDLE).await; idle_cpu(&cluster).await } => cpu,
+    };
+    report.push("processor time while one in a hundred is read now and then", cpu, "% of a core", Goal::AtMost(3.0));
+    report.push(&format!("a put, {count} regions"), put_millis(&client).await, "ms", Goal::None);
+    report.push(
+        &format!("start-up of a store with {count} regions"),
+        restart(&mut cluster, count).await,
+        "s",
+        Goal::None,
+    );
+    let started = Instant::now();
+    let calm = tokio::time::timeout(BOUND / 3, wait_asleep(&cluster, count)).await;
+    let seconds = calm.map_or(f64::INFINITY, |()| started.elapsed().as_secs_f64());
+    report.push("until they sleep again, if within five minutes", seconds, "s", Goal::None);
+    cluster.assert_running();
+}
 
+/// The median of one client's puts.
+async fn put_millis(client: &RawClient) -> f64 {
+    let mut times = Vec::new();
+    for _ in 0..PUTS {
+        let started = Instant::now();
+        client.put(key(0), "value").await.expect("put");
+        times.push(started.elapsed());
+    }
+    times.sort();
+    times[PUTS / 2].as_secs_f64() * 1000.0
+}
+
+/// How many of a store's `count` peers do not sleep.
+async fn awake(cluster: &Cluster, store: usize, count: usize) -> u64 {
+    let woken = cluster.counter(store, "raftstore_peers_woken").await;
+    (count as u64 + woken).saturating_sub(cluster.counter(store, "raftstore_peers_fallen_asleep").await)
+}
+
+/// Waits until no more are awake than the collection of garbage accounts for.
+async fn wait_asleep(cluster: &Cluster, count: usize) {
+    for store in 0..cluster.len() {
+        wait_until("the regions to sleep", BOUND, || async {
+            // To count its regions is work for a store.
+            tokio::time::sleep(IDLE / 10).await;
+            let awake = awake(cluster, store, count).await;
+            if awake <= 300 { Ok(()) } else { Err(format!("{awake} are awake on store {store}")) }
+        })
+        .await;
+    }
+}
+
+/// Seconds until a store that was stopped has all its regions.
+async fn restart(cluster: &mut Cluster, count: usize) -> f64 {
     assert!(cluster.stop_store(0).await.success(), "store 0 did not stop in good order");
     let started = Instant::now();
     cluster.start_store(0);
     let address = cluster.status_addr(0).to_owned();
-    wait_until("the store to have all its regions", START_BOUND, || {
+    wait_until("the store to have all its regions", BOUND, || {
         let address = address.clone();
         async move {
             let regions = status::positions(&address).await?.len();
@@ -45,43 +108,58 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
         }
     })
     .await;
-    report.push(
-        &format!("start-up of a store with {count} regions"),
-        started.elapsed().as_secs_f64(),
-        "s",
-        Goal::AtMost(2.0),
-    );
-    cluster.assert_running();
+    started.elapsed().as_secs_f64()
 }
 
-/// Splits until there are `count` regions, each with a leader.
+/// The first key of a region. Raw keys that share their first eight bytes cannot be split apart.
+fn key(number: usize) -> Bytes {
+    format!("{number:06}").into()
+}
+
+/// Reads from these regions just so often that they do not fall asleep.
+async fn keep_awake(client: &RawClient, regions: Vec<usize>) -> Infallible {
+    let mut turns = tokio::time::interval(IDLE / 2 / regions.len() as u32);
+    loop {
+        for region in &regions {
+            turns.tick().await;
+            client.get(key(*region)).await.expect("a region wakes and answers");
+        }
+    }
+}
+
+/// Splits until there are `count` regions, each with a leader. New regions are led where their parent is: so the scheduler gets the time to spread a
+/// hundredth of them first, and these are split then.
 async fn split_into(cluster: &Cluster, count: usize) {
     let missing = count - cluster.regions().await.len();
-    // Raw keys that share their first eight bytes cannot be split apart.
-    let keys: Vec<String> = (0..missing).map(|number| format!("{number:06}")).collect();
-    for keys in keys.chunks(KEYS_AT_ONCE) {
-        wait_until("a split", SPLIT_BOUND, || async {
-            let located = cluster.locate(keys[0].as_bytes()).await;
-            let split_keys = keys.iter().map(|key| key.clone().into()).collect();
-            let request = SplitRegionRequest {
-                context: Some(located.context()),
-                split_keys,
-                is_raw_kv: true,
-                ..Default::default()
-            };
-            let mut store = rpc::store_client(&located.address).await?;
-            let answer = store.split_region(request).await.map_err(|status| status.to_string())?.into_inner();
-            match answer.region_error {
-                Some(error) => Err(format!("{error:?}")),
-                None => Ok(()),
-            }
-        })
-        .await;
+    let keys: Vec<Bytes> = (0..missing).map(key).collect();
+    let parents: Vec<Bytes> = keys.iter().step_by(KEYS_AT_ONCE).cloned().collect();
+    for keys in parents.chunks(KEYS_AT_ONCE) {
+        split(cluster, keys).await;
     }
-    wait_until("all regions to have leaders", SPLIT_BOUND, || async {
+    tokio::time::sleep(IDLE * 2).await;
+    // In no order, as neighbours are often led by one store.
+    let mut parts: Vec<(usize, &[Bytes])> = keys.chunks(KEYS_AT_ONCE).enumerate().collect();
+    parts.sort_by_key(|(number, _)| number.reverse_bits());
+    for (_, keys) in parts.into_iter().filter(|(_, keys)| keys.len() > 1) {
+        split(cluster, &keys[1..]).await;
+    }
+    wait_until("all regions to have leaders", BOUND, || async {
         let regions = cluster.regions().await;
         let led = regions.iter().filter(|(_, leader)| leader.is_some_and(|leader| leader.id != 0)).count();
         if led == count { Ok(()) } else { Err(format!("{led} of {} regions have a leader", regions.len())) }
+    })
+    .await;
+}
+
+/// Splits one region at these keys.
+async fn split(cluster: &Cluster, keys: &[Bytes]) {
+    wait_until("a split", BOUND, || async {
+        let located = cluster.locate(&keys[0]).await;
+        let (context, split_keys) = (Some(located.context()), keys.to_vec());
+        let request = SplitRegionRequest { context, split_keys, is_raw_kv: true, ..Default::default() };
+        let mut store = rpc::store_client(&located.address).await?;
+        let answer = store.split_region(request).await.map_err(|status| status.to_string())?.into_inner();
+        answer.region_error.map_or(Ok(()), |error| Err(format!("{error:?}")))
     })
     .await;
 }

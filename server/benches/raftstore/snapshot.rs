@@ -19,7 +19,7 @@ use tikv_client::RawClient;
 use tokio::sync::watch;
 
 use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, rpc, status};
+use crate::cluster::{Cluster, Options, process, rpc, status};
 use crate::report::{Goal, Report};
 
 const SETTINGS: &str = "[raftstore]\n\
@@ -36,7 +36,6 @@ const PACE: Duration = Duration::from_millis(10);
 const WARM_UP: Duration = Duration::from_secs(3);
 const BEFORE: Duration = Duration::from_secs(15);
 const ROUNDS: usize = 3;
-const CTL: &str = env!("CARGO_BIN_EXE_tinykv-ctl");
 /// The stores have written out and merged what they were given when they write less than this in a second.
 const QUIET_BYTES: u64 = 1 << 20;
 const QUIET: Duration = Duration::from_secs(3);
@@ -60,7 +59,11 @@ pub async fn run(report: &mut Report, data: &Path, bytes: u64) {
     );
     let (region, to) = (cluster.locate(b"bulk/").await.region.id, empty_store(&cluster).await);
     // The first start of the program reads it from the disk, which the clients would notice.
-    let ctl = Command::new(CTL).arg("--version").stdout(Stdio::null()).status().expect("run tinykv-ctl");
+    let ctl = Command::new(process::program("tinykv-ctl"))
+        .arg("--version")
+        .stdout(Stdio::null())
+        .status()
+        .expect("run tinykv-ctl");
     assert!(ctl.success(), "{ctl}");
     let mut rounds = Vec::new();
     for number in 0..ROUNDS {
@@ -85,7 +88,7 @@ struct RoundOutcome {
 }
 
 async fn round(cluster: &Cluster, region: u64, to: &EmptyStore) -> RoundOutcome {
-    let transfers = || metric(cluster, to.number, "tinykv_snapshot_duration_seconds_sum{direction=\"received\"}");
+    let transfers = || cluster.metric(to.number, "tinykv_snapshot_duration_seconds_sum{direction=\"received\"}");
     let transfers_before = transfers().await.unwrap_or_default();
     let clients = Clients::start(cluster).await;
     tokio::time::sleep(WARM_UP).await;
@@ -269,7 +272,7 @@ async fn add_peer(cluster: &Cluster, region: u64, to: &EmptyStore) {
 
 /// Gives an order for a member of the region, and waits until it is done.
 async fn control(cluster: &Cluster, order: &str, region: u64, store: u64) {
-    let mut ctl = Command::new(CTL);
+    let mut ctl = Command::new(process::program("tinykv-ctl"));
     ctl.args(["--scheduler", cluster.scheduler_addr(), "region", order]).args([region.to_string(), store.to_string()]);
     let mut ctl = ctl.stdout(Stdio::null()).spawn().expect("run tinykv-ctl");
     wait_until("the order to be done", BOUND, || {
@@ -277,12 +280,6 @@ async fn control(cluster: &Cluster, order: &str, region: u64, store: u64) {
         async move { ended.map(|status| assert!(status.success(), "{status}")).ok_or_else(|| "running".to_owned()) }
     })
     .await;
-}
-
-/// A figure of a store; `None` if there is none yet.
-async fn metric(cluster: &Cluster, store: usize, name: &str) -> Option<f64> {
-    let text = status::http_get(cluster.status_addr(store), "/metrics").await.expect("the metrics of a store");
-    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
 }
 
 /// A put: when it was due, and when it was answered.

@@ -1,7 +1,7 @@
 //! What a read costs: `cargo bench --profile dev -p server --bench reads`.
 //!
 //! The measure is an empty unary call to the same server (a health check): less than that no read can cost. Beside it stand gets, batch gets and scans
-//! of 100 pairs, gets of a cluster whose leaders have no lease and ask a quorum every time, and etcd's gets. All systems run side by side, three
+//! of 100 pairs, gets of a cluster whose leaders have no lease and ask a quorum every time, gets while 64 other clients put, and etcd's gets. All systems run side by side, three
 //! servers each, on the same disk; the kinds of work take turns, and the median of the repeats counts. Every client is a thin one with one request at
 //! a time; each ten share a connection, all of them to the leader.
 //!
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use batched::Batched;
 use cluster::{Cluster, Options, process};
-use common::load::{self, Phase};
+use common::load::{self, Operation, Phase};
 use common::members::{self, Members};
 use common::settings;
 use common::target::{Target, connect};
@@ -32,6 +32,8 @@ use work::{Reader, Work};
 
 const WARM_UP: Duration = Duration::from_millis(700);
 const CLIENTS_PER_CONNECTION: usize = 10;
+/// Clients that put beside the readers. They have connections of their own, and what the servers do for them counts for the reads.
+const WRITERS: usize = 64;
 /// The kernel counts processor time in hundredths of a second.
 const MICROS_PER_TICK: f64 = 10_000.0;
 
@@ -78,7 +80,7 @@ async fn main() {
         Work::ALL.into_iter().filter(|work| *work == Work::Empty || work.name().contains(&only)).collect();
     for clients in settings::list("CLIENTS", &[1, 64]) {
         for _ in 0..repeats {
-            for work in wanted.iter().copied().filter(|work| *work != Work::Etcd || bench.members.is_some()) {
+            for work in wanted.iter().copied().filter(|work| !work.is_of_etcd() || bench.members.is_some()) {
                 let measured = bench.measure(work, clients, phase).await;
                 if let Some(error) = &measured.phase.first_error {
                     eprintln!("{}: {} errors, the first: {error}", work.name(), measured.phase.errors);
@@ -105,9 +107,12 @@ impl Bench {
 
     /// A connection for one kind of work.
     async fn reader(&self, work: Work) -> Option<Reader> {
-        if work == Work::Etcd {
+        if work.is_of_etcd() {
             let client = KvClient::new(connect(&self.members.as_ref()?.leader().await).await);
-            return Some(Reader::Key(Target::Etcd(client)));
+            return Some(match work {
+                Work::EtcdSerializable => Reader::Serializable(client),
+                _ => Reader::Key(Target::Etcd(client)),
+            });
         }
         let located = self.cluster(work).locate(&load::key(0)).await;
         let (channel, context) = (connect(&located.address).await, Box::new(located.context()));
@@ -120,14 +125,26 @@ impl Bench {
         })
     }
 
-    async fn measure(&self, work: Work, clients: usize, phase: Duration) -> Measured {
+    /// So many clients, on new connections.
+    async fn readers(&self, work: Work, clients: usize) -> Vec<Reader> {
         let mut connections = Vec::new();
         for _ in 0..clients.div_ceil(CLIENTS_PER_CONNECTION) {
             connections.extend(self.reader(work).await);
         }
-        let readers = (0..clients).map(|client| connections[client % connections.len()].clone()).collect();
+        connections.into_iter().cycle().take(clients).collect()
+    }
+
+    async fn measure(&self, work: Work, clients: usize, phase: Duration) -> Measured {
+        let readers = self.readers(work, clients).await;
+        let writers = self.readers(work, if work.is_beside_puts() { WRITERS } else { 0 }).await;
+        let writers = writers.into_iter().filter_map(|reader| match reader {
+            Reader::Key(target) => Some((target, Operation::Put)),
+            _ => None,
+        });
         let (before, started) = (self.server_ticks(work), Instant::now());
-        let phase = load::run_clients(readers, WARM_UP, phase).await;
+        let puts = load::run_clients(writers.collect(), WARM_UP, phase);
+        let (phase, puts) = tokio::join!(load::run_clients(readers, WARM_UP, phase), puts);
+        assert_eq!(puts.first_error, None, "of those who put");
         let ticks = self.server_ticks(work).saturating_sub(before) as f64;
         // The ticks cover the warm-up as well, so the operations must too.
         let operations = phase.operations_per_second * started.elapsed().as_secs_f64();
@@ -137,7 +154,7 @@ impl Bench {
     fn server_ticks(&self, work: Work) -> u64 {
         let cluster = self.cluster(work);
         let pids = match &self.members {
-            Some(members) if work == Work::Etcd => members.pids(),
+            Some(members) if work.is_of_etcd() => members.pids(),
             _ => (0..cluster.len()).filter_map(|store| cluster.store_pid(store)).collect(),
         };
         pids.into_iter().filter_map(process::cpu_ticks).sum()

@@ -1,5 +1,7 @@
 //! The kinds of reads.
 
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::kv_client::KvClient;
 use proto::kvrpcpb::{Context, RawBatchGetRequest, RawScanRequest};
 use proto::tikvpb::tikv_client::TikvClient;
 use tonic::transport::Channel;
@@ -22,14 +24,37 @@ pub enum Work {
     GetTogether,
     /// The same where no leader has a lease.
     GetAfterARound,
+    /// The same while other clients put as fast as they can.
+    GetBesidePuts,
     BatchGet,
     Scan,
     Etcd,
+    /// Without asking the other members.
+    EtcdSerializable,
+    EtcdBesidePuts,
 }
 
 impl Work {
-    pub const ALL: [Self; 7] =
-        [Self::Empty, Self::Get, Self::GetTogether, Self::GetAfterARound, Self::BatchGet, Self::Scan, Self::Etcd];
+    pub const ALL: [Self; 10] = [
+        Self::Empty,
+        Self::Get,
+        Self::GetTogether,
+        Self::GetAfterARound,
+        Self::GetBesidePuts,
+        Self::BatchGet,
+        Self::Scan,
+        Self::Etcd,
+        Self::EtcdSerializable,
+        Self::EtcdBesidePuts,
+    ];
+
+    pub fn is_of_etcd(self) -> bool {
+        matches!(self, Self::Etcd | Self::EtcdSerializable | Self::EtcdBesidePuts)
+    }
+
+    pub fn is_beside_puts(self) -> bool {
+        matches!(self, Self::GetBesidePuts | Self::EtcdBesidePuts)
+    }
 
     pub fn name(self) -> &'static str {
         match self {
@@ -37,9 +62,12 @@ impl Work {
             Self::Get => "get",
             Self::GetTogether => "get, BatchCommands",
             Self::GetAfterARound => "get without leases",
+            Self::GetBesidePuts => "get beside puts",
             Self::BatchGet => "batch get, 100 keys",
             Self::Scan => "scan, 100 pairs",
             Self::Etcd => "etcd: get",
+            Self::EtcdSerializable => "etcd: serializable get",
+            Self::EtcdBesidePuts => "etcd: get beside puts",
         }
     }
 }
@@ -49,6 +77,7 @@ impl Work {
 pub enum Reader {
     Empty(HealthClient<Channel>),
     Key(Target),
+    Serializable(KvClient<Channel>),
     Together(Batched),
     Keys(TikvClient<Channel>, Box<Context>),
     Range(TikvClient<Channel>, Box<Context>),
@@ -62,6 +91,11 @@ impl Client for Reader {
                 return answer.map(drop).map_err(|status| status.to_string());
             }
             Reader::Key(target) => return target.get(key(random.below(PRELOADED_KEYS))).await,
+            Reader::Serializable(client) => {
+                let key = key(random.below(PRELOADED_KEYS));
+                let answer = client.range(RangeRequest { key, serializable: true, ..Default::default() }).await;
+                return answer.map(drop).map_err(|status| status.to_string());
+            }
             Reader::Together(stream) => return stream.get(key(random.below(PRELOADED_KEYS))).await,
             Reader::Keys(client, context) => {
                 let keys = (0..PAIRS).map(|_| key(random.below(PRELOADED_KEYS))).collect();

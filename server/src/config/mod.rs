@@ -247,11 +247,13 @@ pub struct GcConfig {
     pub interval: Millis,
     /// Bytes of versions that are looked at in a second; 0 = no limit.
     pub rate: ByteSize,
+    /// Between two regions that are looked at although they may sleep: each stays awake for a while afterwards.
+    pub region_pause: Millis,
 }
 
 impl Default for GcConfig {
     fn default() -> Self {
-        Self { keep: Millis(600_000), interval: Millis(60_000), rate: ByteSize::mib(16) }
+        Self { keep: Millis(600_000), interval: Millis(60_000), rate: ByteSize::mib(16), region_pause: Millis(50) }
     }
 }
 

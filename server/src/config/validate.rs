@@ -164,6 +164,7 @@ impl Config {
     fn validate_gc(&self) -> Result<()> {
         let gc = &self.gc;
         millis("gc.interval", gc.interval, 100, 86_400_000)?;
+        millis("gc.region-pause", gc.region_pause, 0, 3_600_000)?;
         if gc.keep.0 != 0 {
             millis("gc.keep", gc.keep, 1_000, 315_360_000_000)?;
         }

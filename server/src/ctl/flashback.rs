@@ -41,7 +41,7 @@ impl Ctl {
         let goes_on = self.is_unfinished(version, &start, &end).await?;
         // Who has closed a region has ended the transactions before.
         if !goes_on {
-            self.end_transactions(version).await?;
+            self.end_transactions(version, Duration::ZERO).await?;
         }
         let service = service(&start, &end);
         let kept = self.scheduler.update_service_safe_point(&service, version, SERVICE_TTL).await?;

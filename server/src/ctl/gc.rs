@@ -11,7 +11,7 @@ use super::{Cell, Ctl, Output, Result};
 
 /// In whose name this code keeps the versions that it is about to allow the removal of.
 const SERVICE: &str = "tinykv_gc";
-/// Seconds for which it does: ending old transactions must not take longer.
+/// Seconds for which it does. If ending old transactions takes longer, services may come meanwhile, and the scheduler moves the safe point only as far as they allow.
 const SERVICE_TTL: i64 = 3600;
 
 /// What a new safe point has come to.
@@ -34,11 +34,11 @@ impl Ctl {
     }
 
     /// Moves the safe point to where `keep` has passed since, or as far as services allow. Transactions that began before it are ended first,
-    /// living ones as well.
+    /// living ones as well, with a `pause` between two regions.
     ///
     /// # Errors
     /// See [`Ctl::get`]. The safe point stays then.
-    pub async fn collect_garbage(&self, keep: Duration) -> Result<Collected> {
+    pub async fn collect_garbage(&self, keep: Duration, pause: Duration) -> Result<Collected> {
         let wanted = self.ago(keep).await?;
         let present = self.scheduler.get_gc_safe_point().await?;
         if wanted <= present {
@@ -48,7 +48,7 @@ impl Ctl {
         let needed = self.scheduler.update_service_safe_point(SERVICE, wanted, SERVICE_TTL).await?;
         let target = needed.min(wanted);
         let collected = match target > present {
-            true => self.collect_up_to(target).await,
+            true => self.collect_up_to(target, pause).await,
             false => Ok(Collected { safe_point: present, locks: 0 }),
         };
         // Older versions cannot be asked for any more, or nobody removes them now. So nothing has to be kept in this name.
@@ -56,8 +56,8 @@ impl Ctl {
         collected
     }
 
-    async fn collect_up_to(&self, target: u64) -> Result<Collected> {
-        let locks = self.end_transactions(target).await?;
+    async fn collect_up_to(&self, target: u64, pause: Duration) -> Result<Collected> {
+        let locks = self.end_transactions(target, pause).await?;
         Ok(Collected { safe_point: self.scheduler.update_gc_safe_point(target).await?, locks })
     }
 

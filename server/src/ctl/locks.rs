@@ -1,11 +1,12 @@
 //! Locks that transactions have left: who has them, and what becomes of them when their clients are gone.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
     CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, CheckTxnStatusRequest, CheckTxnStatusResponse, KeyError,
-    LockInfo, Op, ResolveLockRequest, ScanLockRequest, TxnInfo,
+    LockInfo, Op, PessimisticRollbackRequest, ResolveLockRequest, ScanLockRequest, TxnInfo,
 };
 use storage::codec::{decode_bytes_exact, encode_bytes};
 use storage::mvcc::{physical, timestamp};
@@ -14,6 +15,9 @@ use super::{Cell, Ctl, Error, Outcome, Output, Result, escape};
 
 /// Locks that one request brings.
 const PORTION: u32 = 1024;
+/// How often one region may fail to answer on a long way through all of them, and the time until it is asked again.
+const FAILURES: u32 = 60;
+const AFTER_A_FAILURE: Duration = Duration::from_secs(1);
 
 /// A page of locks, all of one region.
 struct Page {
@@ -57,37 +61,59 @@ impl Ctl {
         }
     }
 
-    /// Ends all transactions that began up to `ts`, living ones as well, and removes their locks. Returns how many locks there were.
+    /// Ends all transactions that began up to `ts`, living ones as well, and removes their locks. Returns how many locks there were. Every region
+    /// is asked, and so woken, with a `pause` before the next one. Who makes pauses has much to lose, and tries for minutes where one does not answer.
     ///
     /// # Errors
     /// See [`Ctl::get`]; what was done before stays done.
-    pub async fn end_transactions(&self, ts: u64) -> Result<usize> {
-        let (mut from, mut count) = (Bytes::new(), 0);
+    pub async fn end_transactions(&self, ts: u64, pause: Duration) -> Result<usize> {
+        let (mut from, mut count, mut failures) = (Bytes::new(), 0, 0);
         let mut ended = BTreeMap::new();
         loop {
-            let page = self.locks_from(&from, b"", ts).await?;
-            let mut txn_infos = Vec::new();
-            for lock in &page.locks {
-                let txn = lock.lock_version;
-                let status = match ended.get(&txn) {
-                    Some(commit_ts) => *commit_ts,
-                    None => self.fate(lock, u64::MAX).await?.ok_or_else(|| still_lives(lock))?,
-                };
+            match self.end_page(&from, ts, &mut ended).await {
+                // The same place again: if the region was split meanwhile, some of the locks are still there.
+                Ok(page) if !page.locks.is_empty() => {
+                    count += page.locks.len();
+                    continue;
+                }
+                Ok(page) if page.next.is_empty() => return Ok(count),
+                Ok(page) => (from, failures) = (page.next, 0),
+                Err(error) if pause.is_zero() || !error.is_retryable() || failures == FAILURES => return Err(error),
+                Err(_) => {
+                    failures += 1;
+                    tokio::time::sleep(AFTER_A_FAILURE).await;
+                }
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+        }
+    }
+
+    /// Removes the first locks from a key on. `ended` has the commit timestamps of the transactions that are known to be over.
+    async fn end_page(&self, from: &Bytes, ts: u64, ended: &mut BTreeMap<u64, u64>) -> Result<Page> {
+        let page = self.locks_from(from, b"", ts).await?;
+        let mut txn_infos = Vec::new();
+        let is_alike = |one: &LockInfo, other: &LockInfo| {
+            (one.lock_version, is_pessimistic(one)) == (other.lock_version, is_pessimistic(other))
+        };
+        for locks in page.locks.chunk_by(is_alike) {
+            let (lock, txn) = (&locks[0], locks[0].lock_version);
+            let status = match ended.get(&txn) {
+                Some(commit_ts) => *commit_ts,
+                None => self.fate(lock, u64::MAX).await?.ok_or_else(|| still_lives(lock))?,
+            };
+            if is_pessimistic(lock) {
+                self.release(locks).await?;
+            } else {
                 ended.insert(txn, status);
                 txn_infos.push(TxnInfo { txn, status, ..Default::default() });
             }
-            txn_infos.dedup();
-            if let Some(first) = page.locks.first() {
-                let request = ResolveLockRequest { txn_infos, ..Default::default() };
-                self.resolve(&first.key, &request).await?;
-                count += page.locks.len();
-                // The same place again: if the region was split meanwhile, some of the locks are still there.
-            } else if page.next.is_empty() {
-                return Ok(count);
-            } else {
-                from = page.next;
-            }
         }
+        if !txn_infos.is_empty() {
+            self.resolve(&page.locks[0].key, &ResolveLockRequest { txn_infos, ..Default::default() }).await?;
+        }
+        Ok(page)
     }
 
     /// Removes the lock if its client is gone.
@@ -96,8 +122,30 @@ impl Ctl {
     /// [`Error::Refused`] if the transaction is alive; see [`Ctl::get`].
     pub(super) async fn settle(&self, lock: &LockInfo) -> Result<()> {
         let commit_version = self.fate(lock, self.now().await?).await?.ok_or_else(|| still_lives(lock))?;
+        if is_pessimistic(lock) {
+            return self.release(std::slice::from_ref(lock)).await;
+        }
         let (start_version, keys) = (lock.lock_version, vec![lock.key.clone()]);
         self.resolve(&lock.key, &ResolveLockRequest { start_version, commit_version, keys, ..Default::default() }).await
+    }
+
+    /// Removes pessimistic locks of one transaction, as far as they are in the region of the first, and nothing else. The primary key that they name may
+    /// be one that the transaction has given up, so what was heard there says nothing about its other locks.
+    async fn release(&self, locks: &[LockInfo]) -> Result<()> {
+        self.at_region(&encode_bytes(&locks[0].key), |mut store, context, region| {
+            let is_here = |lock: &&LockInfo| region.end_key.is_empty() || encode_bytes(&lock.key) < region.end_key;
+            let request = PessimisticRollbackRequest {
+                context: Some(context),
+                start_version: locks[0].lock_version,
+                for_update_ts: locks.iter().map(|lock| lock.lock_for_update_ts).max().unwrap_or_default(),
+                keys: locks.iter().filter(is_here).map(|lock| lock.key.clone()).collect(),
+            };
+            async move {
+                let mut response = store.kv_pessimistic_rollback(request).await?.into_inner();
+                Ok(Outcome::new(response.region_error, refusal(response.errors.pop()), ()))
+            }
+        })
+        .await
     }
 
     /// A timestamp later than all that is committed.
@@ -132,7 +180,7 @@ impl Ctl {
 
     async fn ask_primary(&self, lock: &LockInfo, now: u64, force_sync_commit: bool) -> Result<CheckTxnStatusResponse> {
         let primary_key = &lock.primary_lock;
-        let is_pessimistic = lock.lock_type() == Op::PessimisticLock;
+        let is_pessimistic = is_pessimistic(lock);
         self.at_region(&encode_bytes(primary_key), |mut store, context, _| {
             let request = CheckTxnStatusRequest {
                 context: Some(context),
@@ -204,6 +252,10 @@ impl Ctl {
         let is_last = !end.is_empty() && next[..] >= *end;
         Ok(Page { locks, next: if is_last { Bytes::new() } else { next } })
     }
+}
+
+fn is_pessimistic(lock: &LockInfo) -> bool {
+    lock.lock_type() == Op::PessimisticLock
 }
 
 /// A bound of a region as a user's key; "" is unbounded.

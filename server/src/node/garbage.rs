@@ -5,7 +5,10 @@
 //! stores know it too, of which one may lead the region next. A store that cannot ask the scheduler does not know it. It takes for removed what
 //! the others may have removed by then, and has clients wait who need that.
 //!
-//! Owner: the thread `gc`, which gives way to those that work for clients, and waits after each step (`gc.rate`).
+//! To sweep and to move the safe point may take hours, and learning must not wait for either: these are three loops.
+//!
+//! Owner: the thread `gc`, which gives way to those that work for clients, and waits after each step (`gc.rate`) and between regions that it wakes
+//! (`gc.region-pause`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +26,7 @@ use storage::raw::WallClock as _;
 use storage::txn::TxnStore;
 use storage::{Engine, Result, Storage};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::replicated::EngineExtras;
@@ -80,19 +84,18 @@ impl<S: Storage, E: Engine> Collector<S, E> {
     }
 
     async fn run(self) {
-        let throttle = Throttle::new(self.config.rate.0);
-        let mut clean = BTreeMap::new();
+        let (shared, is_shared) = watch::channel(0);
+        tokio::join!(self.keep_learning(shared), self.keep_sweeping(is_shared), self.keep_moving());
+    }
+
+    /// Tells in each round which safe point all stores know by now.
+    async fn keep_learning(&self, shared: watch::Sender<u64>) {
         // The safe points that were known one and two rounds ago.
         let (mut last, mut before) = (0, 0);
         loop {
             let mut is_sure = self.learn().await;
             self.store.safe_point().share(before);
-            if before > 0 {
-                clean = self.sweep_all(before, &clean, &throttle).await;
-            }
-            if let Some(Err(error)) = self.engine.as_ref().map(|engine| engine.reclaim()) {
-                info!(self.log, "the engine does not give back room"; "error" => %error);
-            }
+            shared.send_replace(before);
             (last, before) = (self.store.safe_point().get(), last);
             let next = Instant::now() + self.config.interval.duration();
             while !is_sure && Instant::now() + ASK_AGAIN < next {
@@ -100,8 +103,29 @@ impl<S: Storage, E: Engine> Collector<S, E> {
                 is_sure = self.learn().await;
             }
             tokio::time::sleep_until(next).await;
-            if self.config.keep.0 > 0 && self.leads_first_region() {
-                match self.ctl.collect_garbage(self.config.keep.duration()).await {
+        }
+    }
+
+    async fn keep_sweeping(&self, mut shared: watch::Receiver<u64>) {
+        let throttle = Throttle::new(self.config.rate.0);
+        let mut clean = BTreeMap::new();
+        while shared.changed().await.is_ok() {
+            let safe_point = *shared.borrow_and_update();
+            if safe_point > 0 {
+                clean = self.sweep_all(safe_point, &clean, &throttle).await;
+            }
+            if let Some(Err(error)) = self.engine.as_ref().map(|engine| engine.reclaim()) {
+                info!(self.log, "the engine does not give back room"; "error" => %error);
+            }
+        }
+    }
+
+    async fn keep_moving(&self) {
+        let GcConfig { keep, interval, region_pause, .. } = self.config;
+        loop {
+            tokio::time::sleep(interval.duration()).await;
+            if keep.0 > 0 && self.leads_first_region() {
+                match self.ctl.collect_garbage(keep.duration(), region_pause.duration()).await {
                     Ok(collected) => debug!(self.log, "the safe point has moved"; "to" => ?collected),
                     Err(error) => info!(self.log, "the safe point does not move"; "error" => %error),
                 }
@@ -154,6 +178,9 @@ impl<S: Storage, E: Engine> Collector<S, E> {
                 left.insert(id, *before);
                 continue;
             }
+            if status.asleep {
+                tokio::time::sleep(self.config.region_pause.duration()).await;
+            }
             match self.sweep(&status, safe_point, throttle).await {
                 Ok(leaves_garbage) => {
                     left.insert(id, Clean { state, safe_point: leaves_garbage.then_some(safe_point) });
@@ -176,6 +203,8 @@ impl<S: Storage, E: Engine> Collector<S, E> {
             self.metrics.gc_removed.inc_by(swept.removed as u64);
             leaves_garbage |= swept.leaves_garbage;
             throttle.take(swept.passed).await;
+            // Nothing above need have waited, and the other loops want their turn.
+            tokio::task::yield_now().await;
             match swept.next {
                 Some(next) => from = next,
                 None => return Ok(leaves_garbage),

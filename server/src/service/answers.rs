@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use prometheus::IntCounter;
-use proto::errorpb;
 use proto::kvrpcpb::KvPair;
 use storage::raw::Room;
 use tonic::body::Body;
@@ -56,15 +55,8 @@ impl AnswerMemory {
         if bytes > largest {
             return storage::Error::ResponseTooLarge { max: largest };
         }
-        busy("too many bytes of answers are under way; read them, or ask for less at a time")
+        storage::Error::server_is_busy("too many bytes of answers are under way; read them, or ask for less at a time")
     }
-}
-
-/// The error after which a client waits, and asks again.
-pub(super) fn busy(reason: &str) -> storage::Error {
-    let server_is_busy = Some(errorpb::ServerIsBusy { reason: reason.to_owned(), ..Default::default() });
-    let error = errorpb::Error { message: reason.to_owned(), server_is_busy, ..Default::default() };
-    storage::Error::Region(Box::new(error))
 }
 
 /// What one answer takes; free again when the last owner is dropped.
@@ -106,6 +98,7 @@ impl AnswerRoom {
 
 impl Room for AnswerRoom {
     fn take(&self, bytes: usize) -> storage::Result<()> {
+        self.check_wanted()?;
         let before = self.bytes();
         let after = before.saturating_add(bytes).saturating_add(PAIR);
         // With the first byte above it, everything counts.
@@ -206,6 +199,15 @@ mod tests {
         drop(room);
         memory.room(None).take(3 * MIB).unwrap();
         assert_eq!(metrics.answers_refused.get(), 2);
+    }
+
+    #[test]
+    fn an_answer_that_nobody_waits_for_grows_no_more() {
+        let room = AnswerMemory::new(MIB, &Metrics::new()).room(None);
+        let awaited = Awaited(&room);
+        room.take(100).unwrap();
+        drop(awaited);
+        assert_eq!(room.take(100), Err(storage::Error::Stopped));
     }
 
     #[test]

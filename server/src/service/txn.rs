@@ -17,7 +17,7 @@ use storage::raw::Limits;
 use storage::txn::lock_waits::LockWaits;
 use storage::txn::{Answer, Chore, Command, Timestamps, TxnStore};
 
-use super::answers::{AnswerRoom, Awaited, busy};
+use super::answers::{AnswerRoom, Awaited};
 use super::context;
 use super::walks::Walks;
 use crate::clock::SystemClock;
@@ -180,7 +180,8 @@ impl<S: Storage> TxnCommands<S> {
             millis => LONGEST_WALK.min(Duration::from_millis(millis)),
         };
         // The official Go client knows these words.
-        let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(|_| Err(busy("deadline is exceeded")));
+        let too_late = |_| Err(storage::Error::server_is_busy("deadline is exceeded"));
+        let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(too_late);
         self.store.answer(ctx, walked)
     }
 }

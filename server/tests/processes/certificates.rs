@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tikv_client::{Config, RawClient};
 use tonic::Code;
 
-use crate::cluster::process::{Process, scheduler_binary, server_binary};
+use crate::cluster::process::{Process, program, scheduler_binary, server_binary};
 use crate::cluster::wait::wait_until;
 use crate::cluster::{START_BOUND, ports};
 
@@ -34,7 +34,7 @@ fn flags(certificate: &Settings) -> Vec<String> {
 }
 
 fn ctl(args: &[&str], flags: &[String]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tinykv-ctl")).args(args).args(flags).output().expect("run tinykv-ctl")
+    Command::new(program("tinykv-ctl")).args(args).args(flags).output().expect("run tinykv-ctl")
 }
 
 fn make_certificates(folder: &Path) {

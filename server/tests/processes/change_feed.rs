@@ -17,10 +17,9 @@ use slog::{Discard, Logger, o};
 use storage::mvcc::Key;
 use tokio::task::JoinHandle;
 
-use crate::cluster::process::server_binary;
 use crate::cluster::status::http_get;
 use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
+use crate::cluster::{Cluster, Options, START_BOUND, process};
 use crate::splits::run;
 
 const KEYS: usize = 60;
@@ -318,7 +317,7 @@ async fn the_program_shows_what_has_changed() {
         work.await.expect("commit");
     }
     let watch = |more: &[&str]| {
-        let mut program = Command::new(server_binary().with_file_name("tinykv"));
+        let mut program = Command::new(process::program("tinykv"));
         program.args(["--scheduler", cluster.scheduler_addr(), "watch", "user/", "--until", "now"]);
         let output = program.args(more).output().expect("cargo builds the program before these tests");
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()

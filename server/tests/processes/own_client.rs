@@ -12,9 +12,9 @@ use client::{CallError, Client, Mode, Pair, Transaction};
 use futures_util::{StreamExt, TryStreamExt};
 use slog::{Discard, Logger, o};
 
-use crate::cluster::process::server_binary;
+use crate::cluster::rpc::Located;
 use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, START_BOUND};
+use crate::cluster::{Cluster, START_BOUND, process};
 use crate::splits::run;
 
 async fn connect(cluster: &Cluster) -> Client {
@@ -159,7 +159,7 @@ async fn locks_of_others_are_waited_for_and_those_of_the_dead_are_removed() {
 async fn the_program_reads_lines_and_files() {
     let cluster = Cluster::start().await;
     let tinykv = |arguments: &[&str], input: &str| {
-        let mut program = Command::new(server_binary().with_file_name("tinykv"));
+        let mut program = Command::new(process::program("tinykv"));
         program.args(["--scheduler", cluster.scheduler_addr()]).args(arguments);
         program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut running = program.spawn().expect("cargo builds the program before these tests");
@@ -203,8 +203,8 @@ async fn transfer(txn: &mut Transaction, from: usize, to: usize) -> Result<(), C
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_call_fails_while_regions_split_and_stores_die() {
-    const ACCOUNTS: usize = 10;
+async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
+    const ACCOUNTS: usize = 51;
     let mut cluster = Cluster::start().await;
     let client = connect(&cluster).await;
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
@@ -217,7 +217,7 @@ async fn no_call_fails_while_regions_split_and_stores_die() {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    let own = format!("raw/{worker}/{}", round % 50);
+                    let own = format!("{:04}/{worker}", round % ACCOUNTS);
                     raw.put(own.clone(), round.to_string()).await.expect("put");
                     assert_eq!(raw.get(own).await.expect("get"), Some(round.to_string().into()));
                     let mode = if worker % 2 == 0 { Mode::PESSIMISTIC } else { Mode::OPTIMISTIC };
@@ -242,13 +242,21 @@ async fn no_call_fails_while_regions_split_and_stores_die() {
         .await;
     };
     goes_on("the workers to begin").await;
-    for (split, victim) in ["0005", "0002", "0008"].iter().zip(0..) {
-        run(&cluster, &["region", "split", "--txn", split]);
-        goes_on("rounds after a split").await;
-        cluster.kill_store(victim);
-        goes_on("rounds without a store").await;
-        cluster.start_store(victim);
-        cluster.wait_serving(START_BOUND).await;
+    for step in 1..ACCOUNTS {
+        // Each account gets a region, in no order.
+        let account = format!("{:04}", step * 31 % ACCOUNTS);
+        run(&cluster, &["region", "split", "--txn", &account]);
+        let Located { region, leader, .. } = cluster.locate(account.as_bytes()).await;
+        let next = region.peers.iter().find(|peer| **peer != leader).expect("a follower");
+        run(&cluster, &["region", "transfer-leader", &region.id.to_string(), &next.store_id.to_string()]);
+        goes_on("rounds after a split and a new leader").await;
+        if step % 10 == 0 {
+            let victim = step / 10 % cluster.len();
+            cluster.kill_store(victim);
+            goes_on("rounds without a store").await;
+            cluster.start_store(victim);
+            cluster.wait_serving(START_BOUND).await;
+        }
     }
     stop.store(true, Ordering::Relaxed);
     for worker in workers {

@@ -8,7 +8,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use slog::{Discard, Logger, o};
 use storage::mvcc::Key;
 
-use crate::cluster::status::http_get;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, rpc};
 use crate::splits::run;
@@ -22,12 +21,6 @@ async fn get(client: &mut rpc::StoreClient, context: Context) -> RawGetResponse 
     client.raw_get(request).await.expect("an answer").into_inner()
 }
 
-async fn counter(cluster: &Cluster, store: usize, name: &str) -> u64 {
-    let metrics = http_get(cluster.status_addr(store), "/metrics").await.expect("the store's metrics");
-    let line = metrics.lines().find_map(|line| line.strip_prefix(&format!("tinykv_{name}_total ")));
-    line.and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("no counter {name} in {metrics}"))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_was_stopped_gives_no_old_answer() {
     let cluster = Cluster::start().await;
@@ -37,11 +30,11 @@ async fn a_leader_that_was_stopped_gives_no_old_answer() {
         let old = cluster.locate(KEY).await;
         let store = cluster.number_of(&old.address);
         let mut client = rpc::store_client(&old.address).await.expect("connect");
-        let before = counter(&cluster, store, "raftstore_reads_under_lease").await;
+        let before = cluster.counter(store, "raftstore_reads_under_lease").await;
         for _ in 0..100 {
             assert_eq!(get(&mut client, old.context()).await.value, round.to_be_bytes().to_vec());
         }
-        let under_lease = counter(&cluster, store, "raftstore_reads_under_lease").await - before;
+        let under_lease = cluster.counter(store, "raftstore_reads_under_lease").await - before;
         assert!(under_lease >= 50, "{under_lease} of 100 reads asked nobody");
 
         let pid = cluster.store_pid(store).and_then(|pid| Pid::from_raw(pid as i32)).expect("the leader runs");
@@ -115,7 +108,7 @@ async fn a_client_reads_in_its_own_zone() {
         let mut txn = near.begin(Mode::OPTIMISTIC).await.expect("begin");
         txn.put(KEY, zone.clone()).await.expect("put");
         txn.commit().await.expect("commit");
-        let commands = || counter(&cluster, number, "batch_commands");
+        let commands = || cluster.counter(number, "batch_commands");
         let before = commands().await;
         for _ in 0..20 {
             let found = near.snapshot().await.expect("a timestamp").get(KEY).await.expect("get");

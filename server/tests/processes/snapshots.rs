@@ -5,8 +5,7 @@ use std::time::Duration;
 use tikv_client::RawClient;
 
 #[cfg(target_os = "linux")]
-use crate::cluster::process::niceness_of_threads;
-use crate::cluster::status::http_get;
+use crate::cluster::process::{niceness_of_threads, program};
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, engine};
 
@@ -17,14 +16,6 @@ async fn put(client: &RawClient, numbers: std::ops::Range<u32>, value: &[u8]) {
     for number in numbers {
         client.put(format!("{number:05}").into_bytes(), value.to_vec()).await.expect("put");
     }
-}
-
-/// A counter of a store.
-async fn metric(cluster: &Cluster, store: usize, name: &str) -> Result<u64, String> {
-    let text = http_get(cluster.status_addr(store), "/metrics").await?;
-    let line = text.lines().find(|line| line.starts_with(name) && line[name.len()..].starts_with(' '));
-    let value = line.map_or(Some(0.0), |line| line.rsplit(' ').next()?.parse::<f64>().ok());
-    value.map(|value| value as u64).ok_or_else(|| format!("no {name} in {text}"))
 }
 
 async fn cluster() -> Cluster {
@@ -63,19 +54,20 @@ async fn a_store_that_was_away_too_long_catches_up_by_snapshot() {
     // More than the log keeps, some of it gone again, and a split.
     put(&client, 0..400, &[b'd'; 10_000]).await;
     client.delete_range(b"00050".to_vec()..b"00100".to_vec()).await.expect("delete");
-    let split = std::process::Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"))
+    let split = std::process::Command::new(program("tinykv-ctl"))
         .args(["--scheduler", cluster.scheduler_addr(), "region", "split", "00200"])
         .output();
     assert!(split.expect("run tinykv-ctl").status.success());
     put(&client, 0..400, &[b'e'; 1_000]).await;
     cluster.start_store(away);
     cluster.wait_equal_applied(CATCH_UP_BOUND).await;
-    let restored = metric(&cluster, away, "tinykv_raftstore_snapshots_restored_total").await.expect("metrics");
-    let created = metric(&cluster, away, "tinykv_raftstore_peers_created_total").await.expect("metrics");
+    let restored = cluster.counter(away, "raftstore_snapshots_restored").await;
+    let created = cluster.counter(away, "raftstore_peers_created").await;
     assert!(restored >= 2 && created >= 1, "{restored} snapshots restored, {created} peers created");
     let received = "tinykv_snapshots_total{direction=\"received\",outcome=\"ok\"}";
-    let received = metric(&cluster, away, received).await.expect("metrics");
-    let bytes = metric(&cluster, away, "tinykv_snapshot_bytes_total{direction=\"received\"}").await.expect("metrics");
+    let received = cluster.metric(away, received).await.unwrap_or_default() as u64;
+    let bytes =
+        cluster.metric(away, "tinykv_snapshot_bytes_total{direction=\"received\"}").await.unwrap_or_default() as u64;
     assert!(received >= 2 && bytes > 300_000, "{received} snapshots of {bytes} bytes received");
     #[cfg(target_os = "linux")]
     assert_workers_give_way(cluster.store_pid(away).expect("it runs"));
@@ -105,7 +97,7 @@ async fn stores_that_are_killed_again_and_again_while_snapshots_come_catch_up_in
         cluster.kill_store(away);
         cluster.start_store(away);
         cluster.wait_equal_applied(CATCH_UP_BOUND).await;
-        restored += metric(&cluster, away, "tinykv_raftstore_snapshots_restored_total").await.expect("metrics");
+        restored += cluster.counter(away, "raftstore_snapshots_restored").await;
     }
     assert!(restored > 0, "no snapshot was needed");
     let status = wait_until("the files of snapshots to be complete", START_BOUND, || async {

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use tikv_client::{Key, RawClient};
 
+use crate::cluster::process::program;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND};
 
 const SPLIT_BOUND: Duration = Duration::from_secs(30);
 
 pub(crate) fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"))
+    Command::new(program("tinykv-ctl"))
         .args(["--scheduler", &cluster.scheduler_addrs().join(",")])
         .args(arguments)
         .output()

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::cluster::Cluster;
+use crate::cluster::process::program;
 
 fn raft(data: &Path, arguments: &[&str]) -> Output {
     let (verb, rest) = arguments.split_first().expect("a verb");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl"));
+    let mut command = Command::new(program("tinykv-ctl"));
     command.args(["raft", verb, "--data"]).arg(data).args(rest);
     command.output().expect("run tinykv-ctl")
 }

@@ -33,11 +33,9 @@ pub(super) fn too_old(as_of: u64, safe_point: u64) -> Error {
 
 /// The same, but nobody knows yet. The client comes again.
 pub(super) fn perhaps_too_old(as_of: u64) -> Error {
-    let reason = format!(
+    Error::server_is_busy(format!(
         "this store has not reached the scheduler for a while, and what a reader as of timestamp {as_of} needs may have been removed meanwhile"
-    );
-    let server_is_busy = Some(errorpb::ServerIsBusy { reason: reason.clone(), ..Default::default() });
-    Error::Region(Box::new(errorpb::Error { message: reason, server_is_busy, ..Default::default() }))
+    ))
 }
 
 /// Nothing is committed before it begins.

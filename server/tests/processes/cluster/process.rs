@@ -102,10 +102,15 @@ pub fn server_binary() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_tinykv-server"))
 }
 
-/// The scheduler's binary, of another package: beside the store's.
+/// The scheduler's binary.
 pub fn scheduler_binary() -> PathBuf {
-    let path = server_binary().with_file_name("tinykv-scheduler");
-    assert!(path.exists(), "{} is missing; build it with: cargo build -p scheduler", path.display());
+    program("tinykv-scheduler")
+}
+
+/// The binary of another package: beside the store's.
+pub fn program(name: &str) -> PathBuf {
+    let path = server_binary().with_file_name(name);
+    assert!(path.exists(), "{} is missing; build it with: cargo build --workspace --bin {name}", path.display());
     path
 }
 

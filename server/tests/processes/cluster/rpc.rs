@@ -13,8 +13,8 @@ const RPC_BOUND: Duration = Duration::from_secs(5);
 const CONNECT_BOUND: Duration = Duration::from_secs(2);
 /// More than the largest message that a test sends or receives.
 const MESSAGE_LIMIT: usize = 64 << 20;
-/// More regions than any test has.
-const REGION_LIMIT: i32 = 10_000;
+/// Regions that the scheduler is asked for at a time.
+const PAGE: i32 = 10_000;
 
 /// Where a key lives: its region, the leader, and the leader's address.
 #[derive(Clone, Debug)]
@@ -89,10 +89,17 @@ pub fn header(cluster_id: u64) -> Option<pdpb::RequestHeader> {
 /// All regions, in key order, with the leaders that the scheduler knows.
 pub async fn scan_regions(addr: &str) -> Result<Vec<(metapb::Region, Option<metapb::Peer>)>, String> {
     let header = header(cluster_id(addr).await?);
-    let request = pdpb::ScanRegionsRequest { header, limit: REGION_LIMIT, ..Default::default() };
-    let answer = scheduler_client(addr).await?.scan_regions(request).await.map_err(|status| status.to_string())?;
-    let regions = answer.into_inner().regions;
-    Ok(regions.into_iter().filter_map(|entry| Some((entry.region?, entry.leader))).collect())
+    let (mut scheduler, mut start_key, mut all) = (scheduler_client(addr).await?, Bytes::new(), Vec::new());
+    loop {
+        let request = pdpb::ScanRegionsRequest { header: header.clone(), start_key, limit: PAGE, ..Default::default() };
+        let page = scheduler.scan_regions(request).await.map_err(|status| status.to_string())?.into_inner().regions;
+        let is_full = page.len() == PAGE as usize;
+        all.extend(page.into_iter().filter_map(|entry| Some((entry.region?, entry.leader))));
+        start_key = all.last().map(|(region, _)| region.end_key.clone()).unwrap_or_default();
+        if !is_full || start_key.is_empty() {
+            return Ok(all);
+        }
+    }
 }
 
 /// Has regions begin at these bounds. `Ok` when all of them do.

@@ -59,6 +59,18 @@ pub async fn positions(status_addr: &str) -> Result<BTreeMap<u64, Position>, Str
 }
 
 impl Cluster {
+    /// A figure of a store, by its name and labels as `/metrics` has them; `None` if there is none yet.
+    pub async fn metric(&self, store: usize, name: &str) -> Option<f64> {
+        let text = http_get(self.status_addr(store), "/metrics").await.expect("the metrics of a store");
+        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    /// One of the counters that every store has from its start, such as `raftstore_peers_woken`.
+    pub async fn counter(&self, store: usize, name: &str) -> u64 {
+        let count = self.metric(store, &format!("tinykv_{name}_total")).await;
+        count.unwrap_or_else(|| panic!("store {store} has no counter {name}")) as u64
+    }
+
     /// Waits until every store has applied the same index of every region and nothing is left to apply.
     ///
     /// Callers stop all writers first, or this may never come true.

@@ -1,5 +1,7 @@
 //! `tinykv-ctl raw`, `txn` and `gc`: single keys, and what becomes of their old versions.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use server::config::Millis;
 use server::ctl::{Cell, Collected, Ctl, Error, Output, Result, escape, unescape};
@@ -152,7 +154,7 @@ impl Gc {
         match self {
             Self::Status => ctl.gc_state().await,
             Self::Run { keep } => {
-                let Collected { safe_point, locks } = ctl.collect_garbage(keep.duration()).await?;
+                let Collected { safe_point, locks } = ctl.collect_garbage(keep.duration(), Duration::ZERO).await?;
                 let told = format!("safe point {safe_point}; {locks} locks of older transactions were removed");
                 Ok(Output::Words(told, vec![("safe point", safe_point.into()), ("removed locks", locks.into())]))
             }

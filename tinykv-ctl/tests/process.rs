@@ -1,0 +1,22 @@
+//! What the program says where there is no cluster. The tests of the server use it with one.
+
+use std::process::Command;
+
+fn ctl(arguments: &[&str]) -> (Option<i32>, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl")).args(arguments).output().expect("run tinykv-ctl");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+#[test]
+fn it_says_what_is_wrong() {
+    let (code, said) = ctl(&["--scheduler", "nowhere", "status"]);
+    assert!(code == Some(1) && said.contains("port is missing"), "{code:?} {said}");
+    let (code, said) = ctl(&["regoin", "list"]);
+    assert!(code == Some(2) && said.contains("'region'"), "{code:?} {said}");
+}
+
+#[test]
+fn a_shell_learns_its_commands() {
+    let (code, said) = ctl(&["completion", "bash"]);
+    assert!(code == Some(0) && said.contains("transfer-leader"), "{code:?} {said}");
+}
