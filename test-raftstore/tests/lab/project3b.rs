@@ -147,6 +147,9 @@ fn transfer_leader_3b() {
         cluster.ask_transfer("k0", away);
         cluster.put("k6", "v");
         cluster.reconnect();
+        // It is not told again before it has been heard.
+        cluster.wait_stored(away, "k6", Some("v"));
+        cluster.put("k7", "v");
         cluster.transfer_leader("k0", away);
         cluster.must_get("k6", "v");
     });
