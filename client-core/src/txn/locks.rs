@@ -59,6 +59,11 @@ impl<C: Cluster> Sender<C> {
         loop {
             let status = self.ask(primary.place(), &request, budget).await?;
             if let Some(error) = status.error {
+                // The transaction has chosen another primary key since, and nobody will ever come for this lock.
+                let is_left_over = request.resolving_pessimistic_lock && error.primary_mismatch.is_some();
+                if is_left_over && is_expired(lock, current_ts) {
+                    return Ok(Fate::RolledBack);
+                }
                 return match error.txn_not_found.is_some() || error.primary_mismatch.is_some() {
                     true => Ok(Fate::Open),
                     false => Err(Error::of_key(lock.lock_version, error)),

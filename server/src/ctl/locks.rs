@@ -157,10 +157,11 @@ impl Ctl {
     /// When the transaction of a lock was committed, 0 if it never was; `None` if it is open and alive at `now`.
     async fn fate(&self, lock: &LockInfo, now: u64) -> Result<Option<u64>> {
         let status = self.ask_primary(lock, now, false).await?;
-        let Some(primary) = status.lock_info.filter(|_| status.lock_ttl > 0) else {
+        let Some(primary) = status.lock_info.filter(|primary| status.lock_ttl > 0 || primary.use_async_commit) else {
             return Ok(Some(status.commit_version));
         };
-        let is_over = physical(now) >= physical(primary.lock_version).saturating_add(primary.lock_ttl);
+        let is_over =
+            now == u64::MAX || physical(now) >= physical(primary.lock_version).saturating_add(primary.lock_ttl);
         if !primary.use_async_commit || !is_over {
             return Ok(None);
         }

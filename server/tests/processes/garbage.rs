@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use client::SchedulerClient;
-use proto::kvrpcpb::{CommitRequest, Mutation, Op, PessimisticLockRequest, PrewriteRequest};
 use serde_json::json;
 use slog::{Discard, Logger, o};
-use tikv_client::{TimestampExt, TransactionOptions};
+use tikv_client::TransactionOptions;
 
 use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, rpc};
+use crate::cluster::{Cluster, Options};
 use crate::splits::{look, run};
 use crate::transactions::{begin, begin_pessimistic, connect, key, loose};
 
@@ -83,47 +82,4 @@ async fn a_store_that_takes_long_to_move_the_safe_point_learns_that_somebody_els
     })
     .await;
     cluster.assert_running();
-}
-
-/// A transaction may choose another primary key while it has only taken locks. One that still names the old one must not decide about the rest.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_left_over_pessimistic_lock_takes_nothing_from_a_committed_transaction() {
-    let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
-    let now = async || client.current_timestamp().await.expect("timestamp").version();
-    let located = cluster.locate(b"a").await;
-    let mut store = rpc::store_client(&located.address).await.expect("connect to the store");
-    let (context, start_version) = (|| Some(located.context()), now().await);
-    let mutation = |op: Op, key: &'static str| Mutation { op: op as i32, key: key.into(), ..Default::default() };
-    let lock = PessimisticLockRequest {
-        context: context(),
-        mutations: vec![mutation(Op::PessimisticLock, "a")],
-        primary_lock: "p".into(),
-        start_version,
-        for_update_ts: start_version,
-        ..Default::default()
-    };
-    let locked = store.kv_pessimistic_lock(lock).await.expect("lock").into_inner();
-    assert!(locked.region_error.is_none() && locked.errors.is_empty(), "{locked:?}");
-    let mutations = ["p", "q", "z"].map(|key| Mutation { value: "new".into(), ..mutation(Op::Put, key) }).into();
-    let prewrite = PrewriteRequest {
-        context: context(),
-        mutations,
-        primary_lock: "q".into(),
-        start_version,
-        ..Default::default()
-    };
-    store.kv_prewrite(prewrite).await.expect("prewrite");
-    let (keys, commit_version) = (vec!["q".into()], now().await);
-    let commit = CommitRequest { context: context(), keys, start_version, commit_version, ..Default::default() };
-    store.kv_commit(commit).await.expect("commit");
-
-    wait_until("all its locks to go", BOUND, || async {
-        run(&cluster, &["gc", "run", "--keep", "0s"]);
-        let locks = run(&cluster, &["txn", "lock", "list"]);
-        if locks.lines().count() == 1 { Ok(()) } else { Err(locks) }
-    })
-    .await;
-    let written = ["p", "q", "z"].map(|key| json!({ "key": key, "value": "new" }));
-    assert_eq!(look(&cluster, &["txn", "scan"]), json!(written));
 }

@@ -25,6 +25,7 @@
 //! | `turnover` | much of that at the same time, with 300 regions and a scheduler that is killed |
 //! | `splits` | regions are split under an official client that goes on |
 //! | `strangers` | requests of all kinds with some fields changed, and noise on the status port |
+//! | `dead_clients` | locks that are left in odd states, and who comes upon them |
 //! | `stopped_folder` | what `tinykv-ctl raft` shows of a store that is stopped |
 //! | `scheduler_state` | a scheduler whose folder was put back from a backup, or is gone |
 //! | `schedulers` | three of them, of which the leading one is killed under load |
@@ -35,7 +36,7 @@
 //! | `bad_start` | starts that must be refused |
 //!
 //! One program for all of them, because linking two generations of tonic takes longer than running the tests. Run a
-//! part with `cargo test -p server --test processes crash::`.
+//! part with `cargo test --workspace --test process --test processes crash::`.
 
 mod availability;
 mod bad_input;
@@ -48,6 +49,7 @@ mod contention;
 mod crash;
 mod damaged_log;
 mod damaged_tables;
+mod dead_clients;
 mod flashback;
 mod forgotten_store;
 mod full_disk;

@@ -17,7 +17,7 @@ use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, START_BOUND, process};
 use crate::splits::run;
 
-async fn connect(cluster: &Cluster) -> Client {
+pub(crate) async fn connect(cluster: &Cluster) -> Client {
     let addresses = cluster.scheduler_addrs();
     Client::connect(addresses, Logger::root(Discard, o!())).await.expect("a scheduler answers")
 }

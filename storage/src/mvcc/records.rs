@@ -85,9 +85,10 @@ impl Lock {
         self.kind() == LockKind::Pessimistic
     }
 
-    /// Whether others may roll the transaction back at `current_ts`. Only the physical part of timestamps counts.
+    /// Whether others may roll the transaction back at `current_ts`. Only the physical part of timestamps counts. The largest one, with which garbage is
+    /// collected, is behind any time to live.
     pub fn is_expired(&self, current_ts: u64) -> bool {
-        physical(current_ts).saturating_sub(physical(self.start_ts)) >= self.ttl
+        current_ts == u64::MAX || physical(current_ts).saturating_sub(physical(self.start_ts)) >= self.ttl
     }
 
     /// The lock on `key`, as clients read it.

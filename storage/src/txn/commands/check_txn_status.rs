@@ -13,7 +13,8 @@
 //! An old transaction need not be dead: one that has read for long may lock its primary key last. It is rolled back all the same, because the
 //! official Rust client cannot make anything of `TxnNotFound`, and would never get past the lock that has made it ask.
 //!
-//! A pessimistic transaction may be alive and not have come to its primary key yet; who asks for one of its locks alone writes no rollback.
+//! A pessimistic transaction may be alive and not have come to its primary key yet; who asks for one of its locks alone writes no rollback. A pessimistic lock
+//! that names another primary key was taken before the transaction chose this one: to who asks for a prewritten lock it counts as nothing.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse, Context};
@@ -57,11 +58,19 @@ impl Command for CheckTxnStatusRequest {
         let age = physical(known(self.current_ts)).saturating_sub(physical(self.lock_ts));
         self.rollback_if_not_exist |= age > PATIENCE;
         let (key, txn) = (Key::new(&self.primary_key), input.txn(self.lock_ts));
-        match txn.lock(&key)?.filter(|lock| lock.start_ts == self.lock_ts) {
+        match txn.lock(&key)?.filter(|lock| lock.start_ts == self.lock_ts && !is_from_before(lock, &self)) {
             Some(lock) => with_lock(&self, txn, &key, lock),
             None => without_lock(&self, txn, &key),
         }
     }
+}
+
+/// Whether the primary key is locked only as one of the other keys, from a time when the transaction had another primary key.
+fn is_from_before(lock: &Lock, request: &CheckTxnStatusRequest) -> bool {
+    request.verify_is_primary
+        && !request.resolving_pessimistic_lock
+        && lock.is_pessimistic()
+        && lock.primary != request.primary_key
 }
 
 fn ended(action: Action) -> CheckTxnStatusResponse {

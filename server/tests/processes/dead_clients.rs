@@ -1,0 +1,118 @@
+//! Locks that dead clients have left in odd states. Whoever comes upon them gets past, and finds the transaction whole or not at all.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::Mode;
+use proto::kvrpcpb::{CommitRequest, Context, Mutation, Op, PessimisticLockRequest, PrewriteRequest};
+
+use crate::cluster::wait::wait_until;
+use crate::cluster::{Cluster, rpc};
+use crate::own_client::connect;
+use crate::splits::{look, run};
+
+const BOUND: Duration = Duration::from_secs(60);
+
+/// A transaction whose client takes single steps, and never the last one. Its locks have no time to live, unless they are given one.
+struct Doomed {
+    client: client::Client,
+    store: rpc::StoreClient,
+    context: Option<Context>,
+    start_version: u64,
+}
+
+fn mutation(op: Op, key: &'static str) -> Mutation {
+    Mutation { op: op as i32, key: key.into(), value: "new".into(), ..Default::default() }
+}
+
+async fn now(client: &client::Client) -> u64 {
+    client.transactions().snapshot().await.expect("a timestamp").ts()
+}
+
+impl Doomed {
+    async fn begin(cluster: &Cluster) -> Self {
+        let client = connect(cluster).await;
+        // Its leader takes commands by then.
+        client.transactions().transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.delete("0"))).await.expect("commit");
+        let located = cluster.locate(b"a").await;
+        let store = rpc::store_client(&located.address).await.expect("connect to the store");
+        Doomed { start_version: now(&client).await, client, store, context: Some(located.context()) }
+    }
+
+    async fn lock(&mut self, key: &'static str, primary: &'static str) {
+        let request = PessimisticLockRequest {
+            context: self.context.clone(),
+            mutations: vec![mutation(Op::PessimisticLock, key)],
+            primary_lock: primary.into(),
+            start_version: self.start_version,
+            for_update_ts: self.start_version,
+            ..Default::default()
+        };
+        let answer = self.store.kv_pessimistic_lock(request).await.expect("lock").into_inner();
+        assert!(answer.region_error.is_none() && answer.errors.is_empty(), "{answer:?}");
+    }
+
+    async fn prewrite(&mut self, keys: &[&'static str], primary: &'static str, rest: PrewriteRequest) {
+        let mutations = keys.iter().map(|key| mutation(Op::Put, key)).collect();
+        let (context, start_version) = (self.context.clone(), self.start_version);
+        let request = PrewriteRequest { context, mutations, primary_lock: primary.into(), start_version, ..rest };
+        let answer = self.store.kv_prewrite(request).await.expect("prewrite").into_inner();
+        assert!(answer.region_error.is_none() && answer.errors.is_empty(), "{answer:?}");
+    }
+
+    async fn commit(&mut self, primary: &'static str) {
+        let (context, start_version, keys) = (self.context.clone(), self.start_version, vec![primary.into()]);
+        let commit_version = now(&self.client).await;
+        let request = CommitRequest { context, keys, start_version, commit_version, ..Default::default() };
+        let answer = self.store.kv_commit(request).await.expect("commit").into_inner();
+        assert!(answer.region_error.is_none() && answer.error.is_none(), "{answer:?}");
+    }
+}
+
+/// Leaves locks of five transactions, and returns the keys that are committed.
+async fn leave_locks(cluster: &Cluster) -> [&'static str; 5] {
+    // It has locked `a` while `b` was its primary key, and is committed at `c`.
+    let mut committed = Doomed::begin(cluster).await;
+    committed.lock("a", "b").await;
+    committed.prewrite(&["b", "c", "d"], "c", PrewriteRequest::default()).await;
+    committed.commit("c").await;
+    // It has made `f` its primary key, which it had locked for another one, and has not come to prewrite it.
+    let mut undecided = Doomed::begin(cluster).await;
+    undecided.lock("f", "g").await;
+    undecided.prewrite(&["e"], "f", PrewriteRequest::default()).await;
+    // It is committed by its locks alone.
+    let promise = PrewriteRequest { use_async_commit: true, secondaries: vec!["i".into()], ..Default::default() };
+    Doomed::begin(cluster).await.prewrite(&["h", "i"], "h", promise).await;
+    // Only a collection of garbage ends these two.
+    for (key, use_async_commit) in [("y", false), ("z", true)] {
+        let secondaries = vec!["never prewritten".into()];
+        let endless = PrewriteRequest { lock_ttl: u64::MAX, use_async_commit, secondaries, ..Default::default() };
+        Doomed::begin(cluster).await.prewrite(&[key], key, endless).await;
+    }
+    ["b", "c", "d", "h", "i"]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_collection_of_garbage_ends_them_all_and_takes_nothing_that_is_committed() {
+    let cluster = Cluster::start().await;
+    let committed = leave_locks(&cluster).await;
+    wait_until("all locks to go", BOUND, || async {
+        run(&cluster, &["gc", "run", "--keep", "0s"]);
+        let locks = run(&cluster, &["txn", "lock", "list"]);
+        if locks.lines().count() == 1 { Ok(()) } else { Err(locks) }
+    })
+    .await;
+    let pairs = committed.map(|key| serde_json::json!({ "key": key, "value": "new" }));
+    assert_eq!(look(&cluster, &["txn", "scan"]), serde_json::json!(pairs));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writers_and_readers_get_past_those_whose_time_is_over() {
+    let cluster = Cluster::start().await;
+    let committed = leave_locks(&cluster).await;
+    let client = connect(&cluster).await.transactions();
+    client.transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.delete("a"))).await.expect("the lock is left over");
+    let snapshot = client.snapshot().await.expect("snapshot");
+    let found = snapshot.batch_get(["a", "b", "c", "d", "e", "f", "h", "i"].map(Bytes::from)).await.expect("batch get");
+    assert_eq!(found.into_keys().collect::<Vec<_>>(), committed);
+}
