@@ -189,6 +189,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             self.transport.send(message);
         }
         for task in effects.apply {
+            task.assert_own_entries();
             let worker = task.region_id() as usize % self.downstream.apply.len();
             // A worker that has stopped after an error has told the driver; nothing can be applied any more.
             let _ = self.downstream.apply[worker].send(task);

@@ -92,6 +92,19 @@ impl ApplyWork {
             ApplyWork::Destroy(task) => task.region.id,
         }
     }
+
+    /// Panics if a client would be answered with the outcome of somebody else's entry (invariant S-CB-OWN).
+    pub(crate) fn assert_own_entries(&self) {
+        let ApplyWork::Entries(ApplyTask { region_id, entries, proposals, .. }) = self else { return };
+        for Proposal { index, term, .. } in proposals {
+            let Ok(place) = entries.binary_search_by_key(index, |entry| entry.index) else { continue };
+            let committed = entries[place].term;
+            assert!(
+                committed == *term,
+                "invariant S-CB-OWN: region {region_id}: entry {index} of term {committed} is to answer who proposed entry {index} of term {term}"
+            );
+        }
+    }
 }
 
 /// A snapshot that is to be made.

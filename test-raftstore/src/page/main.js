@@ -74,10 +74,12 @@ const beside = by => pick((rows[rowAt(picked) + by] ?? event(picked)).id);
 const fault = by => {
   for (let at = picked + by; event(at); at += by) if (isFault(event(at))) return pick(at);
 };
-/** Where the rule was broken: at the end, or at the operation that has no place in the history. */
+/** Where the rule was broken: at the operation that has no place in the history, at the request whose answer a test objects to, or at the end. */
 function end() {
   const [, operation] = verdict.details.match(/has returned: #(\d+) /) ?? [];
-  const is = one => operation ? one.kind === 'complete' && one.operation === Number(operation) : one.step <= verdict.step;
+  const isOfTest = verdict.kind === 'safety' && /^at \S+:\d+$/m.test(verdict.details);
+  const is = one => operation ? one.kind === 'complete' && one.operation === Number(operation)
+    : one.step <= verdict.step && (!isOfTest || ['asked', 'complete'].includes(one.kind));
   return (events.findLast(is) ?? events.at(-1))?.id ?? 0;
 }
 const hands = {

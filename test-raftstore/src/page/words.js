@@ -42,6 +42,7 @@ const TELL = {
   complete: one => `client ${one.client}: ${one.outcome}`,
   retry: one => `client ${one.client} tries again: ${one.why}`,
   call: one => `client ${one.client} asks`,
+  asked: one => `is asked by the test for ${one.what}, with epoch ${one.epoch}`,
   arrive: one => `request of client ${one.client}`,
   read: one => `reads for client ${one.client}`,
   'finish read': one => `answers the read of client ${one.client}`,

@@ -8,13 +8,13 @@ use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminRequest, AdminResponse};
 use proto::raft_serverpb::{RaftApplyState, RegionLocalState};
 use raftstore::peer::PeerStatus;
-use raftstore::{AdminCommand, ReadCommand, RequestHeader, Write, WriteCommand, keys};
+use raftstore::{AdminCommand, ReadCommand, RequestHeader, Router, Write, WriteCommand, keys};
 use storage::raw::value;
 use storage::{CasOutcome, Cf, Reader};
 use test_raft::panics::capture;
 
 use super::client::Client;
-use super::disk::pairs;
+use super::disk::{SimDisk, pairs};
 use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::finish::Stage;
@@ -59,6 +59,25 @@ impl Simulation {
         }
         self.clock.advance_to(end);
         Ok(())
+    }
+
+    /// Hands a request of the test to one store, past the network. One that is down never answers.
+    fn ask_store(
+        &mut self,
+        store: u64,
+        header: RequestHeader,
+        what: &str,
+        ask: impl FnOnce(&Router<SimDisk>, RequestHeader),
+    ) -> Step {
+        let epoch = format!("{}/{}", header.epoch.conf_ver, header.epoch.version);
+        self.current = 0;
+        self.note("asked", store, header.region_id, vec![("what", what.to_owned().into()), ("epoch", epoch.into())]);
+        self.guarded(|simulation| {
+            if let Some(running) = &simulation.sim_store(store).running {
+                ask(&running.parts.router, header);
+            }
+            simulation.after_step(store, &[])
+        })
     }
 
     fn sim_store(&self, store: u64) -> &SimStore {
@@ -182,36 +201,23 @@ impl Driver for Simulation {
                 callback(result.map(|view| read_raw(&view.snapshot, &key)));
             },
         );
-        self.guarded(|simulation| {
-            let router = simulation.sim_store(store).running.as_ref().map(|running| running.parts.router.clone());
-            if let Some(router) = router {
-                router.read(ReadCommand { header, callback });
-            }
-            simulation.after_step(store, &[])
-        })?;
+        self.ask_store(store, header, "a read", |router, header| router.read(ReadCommand { header, callback }))?;
         Ok(pending)
     }
 
     fn write_at(&mut self, store: u64, header: RequestHeader, write: Write) -> Step<Pending<Option<CasOutcome>>> {
         let (pending, callback) = Pending::new();
-        self.guarded(|simulation| {
-            let router = simulation.sim_store(store).running.as_ref().map(|running| running.parts.router.clone());
-            if let Some(router) = router {
-                router.write(WriteCommand { header, write, callback });
-            }
-            simulation.after_step(store, &[])
+        self.ask_store(store, header, "a write", |router, header| {
+            router.write(WriteCommand { header, write, callback })
         })?;
         Ok(pending)
     }
 
     fn admin_at(&mut self, store: u64, header: RequestHeader, request: AdminRequest) -> Step<Pending<AdminResponse>> {
         let (pending, callback) = Pending::new();
-        self.guarded(|simulation| {
-            let router = simulation.sim_store(store).running.as_ref().map(|running| running.parts.router.clone());
-            if let Some(router) = router {
-                router.admin(AdminCommand { header, request, callback });
-            }
-            simulation.after_step(store, &[])
+        let what = format!("{:?}", request.cmd_type());
+        self.ask_store(store, header, &what, |router, header| {
+            router.admin(AdminCommand { header, request, callback })
         })?;
         Ok(pending)
     }
