@@ -102,6 +102,10 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
     /// # Errors
     /// See [`RaftPoller::round`].
     pub fn round_from(&mut self, first: ReadyMailbox<E>, max_regions: usize) -> Result<Round> {
+        // Signs of life must not wait behind a long queue: the other stores would take this one for dead, and wake still more regions.
+        if self.ready.len() >= self.context.config.regions_per_round {
+            self.handle(self.router.store_mailbox())?;
+        }
         let (mut next, mut handled) = (Some(first), 0);
         while let Some(ready) = next.take() {
             if !self.handle(ready)? {
@@ -150,7 +154,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
     }
 
     fn handle_store(&mut self, taken: &mut Taken<Box<dyn StoreHandler<E>>, StoreMessage>) -> Result<()> {
-        if taken.mailbox.take_tick() {
+        if taken.mailbox.take_tick().is_some() {
             let mut messages = Vec::new();
             let collect_snapshots = taken.machine.on_tick(&self.router, &mut messages);
             messages.into_iter().for_each(|message| self.transport.send(message));
@@ -170,8 +174,8 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
 
     fn handle_peer(&mut self, taken: &mut Taken<Peer<E>, PeerMessage<E::Snapshot>>) -> Result<()> {
         let mut effects = Effects::default();
-        if taken.mailbox.take_tick() {
-            taken.machine.on_tick(&mut effects);
+        if let Some(missed) = taken.mailbox.take_tick() {
+            taken.machine.on_tick(missed, &mut effects);
         }
         for _ in 0..self.context.config.messages_per_round {
             let Some(message) = taken.mailbox.pop() else { break };

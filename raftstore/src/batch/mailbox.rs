@@ -1,7 +1,8 @@
 //! One mailbox: a queue of messages and a slot in which the state machine rests.
 //!
 //! Owner: shared by all senders and pollers. Invariants: the mailbox stands in the ready queue at most once; a state machine is
-//! taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is put back.
+//! taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is put back. The store's own
+//! machine may also be taken ahead of its turn; who finds the slot empty then leaves the rest to the poller that puts it back.
 //!
 //! A sender writes `length` and then asks `notified`; a poller that lets go writes `notified` and then asks `length`. Sequential
 //! consistency makes sure that at least one of the two sees the other; with anything weaker both may miss each other and the
@@ -11,7 +12,7 @@ use std::{
     collections::VecDeque,
     sync::{
         Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -27,7 +28,7 @@ pub struct Mailbox<F, M> {
     capacity: usize,
     /// Stands in the ready queue, or is with a poller.
     notified: AtomicBool,
-    tick_due: AtomicBool,
+    ticks_due: AtomicU64,
     /// The machine is gone for good: nobody will handle what is in the queue.
     closed: AtomicBool,
     /// What arrives should gather. A hint: nothing depends on when others see it.
@@ -53,7 +54,7 @@ impl<F, M> Mailbox<F, M> {
             length: AtomicUsize::new(0),
             capacity,
             notified: AtomicBool::new(false),
-            tick_due: AtomicBool::new(false),
+            ticks_due: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             crowded: AtomicBool::new(false),
             asleep: AtomicBool::new(false),
@@ -80,14 +81,14 @@ impl<F, M> Mailbox<F, M> {
         self.queue.lock().expect("invariant: nobody panics while holding the queue")
     }
 
-    /// Asks for a tick. Ticks that nobody came to handle are one.
+    /// Asks for a tick.
     pub fn set_tick_due(&self) {
-        self.tick_due.store(true, Ordering::SeqCst);
+        self.ticks_due.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Was a tick asked for since the last call?
-    pub fn take_tick(&self) -> bool {
-        self.tick_due.swap(false, Ordering::AcqRel)
+    /// `Some` if a tick was asked for since the last call. Ticks that nobody came to handle are one; the number is how many were missed that way.
+    pub fn take_tick(&self) -> Option<u64> {
+        self.ticks_due.swap(0, Ordering::AcqRel).checked_sub(1)
     }
 
     /// Notes whether what arrives should gather before it is handled.
@@ -149,7 +150,7 @@ impl<F, M> Mailbox<F, M> {
         !self.notified.swap(true, Ordering::SeqCst)
     }
 
-    /// Takes the state machine out. `None` if the mailbox was emptied for good.
+    /// Takes the state machine out. `None` if the mailbox was emptied for good, or another poller has it.
     pub fn take(self: &Arc<Self>) -> Option<Taken<F, M>> {
         let machine = self.slot().take()?;
         Some(Taken { mailbox: self.clone(), machine })
@@ -165,7 +166,7 @@ impl<F, M> Mailbox<F, M> {
     pub fn release(&self, machine: Box<F>) -> bool {
         *self.slot() = Some(machine);
         self.notified.store(false, Ordering::SeqCst);
-        let more = self.length.load(Ordering::SeqCst) > 0 || self.tick_due.load(Ordering::SeqCst);
+        let more = self.length.load(Ordering::SeqCst) > 0 || self.ticks_due.load(Ordering::SeqCst) > 0;
         more && self.claim()
     }
 }
@@ -206,7 +207,6 @@ mod tests {
         let mailbox: Mailbox<(), ()> = Mailbox::new(Box::new(()), 1);
         mailbox.set_tick_due();
         mailbox.set_tick_due();
-        assert!(mailbox.take_tick());
-        assert!(!mailbox.take_tick());
+        assert_eq!((mailbox.take_tick(), mailbox.take_tick()), (Some(1), None));
     }
 }

@@ -272,8 +272,12 @@ impl<E: Engine> Router<E> {
 
     fn notify_store(&self) {
         if self.shared.store.claim() {
-            self.requeue(ReadyMailbox::Store(self.shared.store.clone()));
+            self.requeue(self.store_mailbox());
         }
+    }
+
+    pub(crate) fn store_mailbox(&self) -> ReadyMailbox<E> {
+        ReadyMailbox::Store(self.shared.store.clone())
     }
 
     /// Puts a claimed mailbox into the ready queue. A store that stops no longer reads it.

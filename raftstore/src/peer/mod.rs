@@ -283,14 +283,17 @@ impl<E: Engine> Peer<E> {
     }
 
     /// One tick of the raft clock. A peer that sleeps gets few of them.
-    pub fn on_tick(&mut self, effects: &mut Effects<E>) {
+    ///
+    /// An overloaded store has `missed` some since the last one. For Raft they never were, so that overload starts no elections. They do count towards
+    /// sleep and the chores that come before it: only sleep ends the overload of a store whose regions were all woken.
+    pub fn on_tick(&mut self, missed: u64, effects: &mut Effects<E>) {
         if !self.is_serving() {
             return;
         }
         if self.is_asleep() {
             return self.turn_over(effects);
         }
-        for tick in self.ticks.advance(&self.context.config) {
+        for tick in self.ticks.advance(missed, &self.context.config) {
             match tick {
                 PeerTick::Raft if self.is_out_of_order() => self.ask_if_wanted(effects),
                 PeerTick::Raft => {
@@ -308,7 +311,7 @@ impl<E: Engine> Peer<E> {
                     self.continue_hand_over();
                     self.ask_if_wanted(effects);
                     self.report_caught_up(effects);
-                    self.grow_tired(effects);
+                    self.grow_tired(missed, effects);
                 }
                 PeerTick::RegionHeartbeat if self.is_leader() => {
                     self.complain_of_damage();

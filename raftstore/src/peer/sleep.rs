@@ -104,9 +104,11 @@ impl<E: Engine> Peer<E> {
     }
 
     /// One tick of a peer that is awake. A leader asks the others to sleep when the time has come, and again after an election timeout.
-    pub(super) fn grow_tired(&mut self, effects: &mut Effects<E>) {
+    pub(super) fn grow_tired(&mut self, missed: u64, effects: &mut Effects<E>) {
         let (after, pause) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
         self.sleep.idle += 1;
+        // Missed ticks bring the first question nearer. After it the members need their time to answer.
+        self.sleep.idle += missed.min(after.saturating_sub(self.sleep.idle));
         if self.lease.is_used() {
             self.sleep.idle = 0;
         }

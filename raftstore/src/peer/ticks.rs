@@ -49,11 +49,12 @@ impl Ticks {
         self.now
     }
 
-    /// One tick later. Returns what is due.
-    pub(super) fn advance(&mut self, config: &Config) -> impl Iterator<Item = PeerTick> + use<> {
+    /// One tick later. Returns what is due, or would have been in the `missed` ticks before it, each kind once.
+    pub(super) fn advance(&mut self, missed: u64, config: &Config) -> impl Iterator<Item = PeerTick> + use<> {
         self.now += 1;
+        self.offset = self.offset.wrapping_add(missed);
         let count = self.now.wrapping_add(self.offset);
-        let due = PeerTick::ALL.map(|tick| count.is_multiple_of(tick.interval(config)).then_some(tick));
+        let due = PeerTick::ALL.map(|tick| (count % tick.interval(config) <= missed).then_some(tick));
         due.into_iter().flatten()
     }
 }
@@ -67,12 +68,20 @@ mod tests {
         let config = Config { region_heartbeat_ticks: 4, log_gc_ticks: 3, ..Config::default() };
         let ticks_of = |region_id: u64, wanted: PeerTick| {
             let mut ticks = Ticks::new(region_id);
-            let due = (1..=12).filter(|_| ticks.advance(&config).any(|tick| tick == wanted));
+            let due = (1..=12).filter(|_| ticks.advance(0, &config).any(|tick| tick == wanted));
             due.collect::<Vec<u64>>()
         };
         assert_eq!(ticks_of(7, PeerTick::Raft).len(), 12);
         assert_eq!(ticks_of(8, PeerTick::RegionHeartbeat), [4, 8, 12]);
         assert_eq!(ticks_of(9, PeerTick::RegionHeartbeat), [3, 7, 11]);
         assert_eq!(ticks_of(9, PeerTick::LogGc), [3, 6, 9, 12]);
+    }
+
+    #[test]
+    fn what_was_due_in_missed_ticks_is_done_once() {
+        let config = Config { log_gc_ticks: 10, ..Config::default() };
+        let mut ticks = Ticks::new(0);
+        let due = [3, 3, 3, 3, 29].map(|missed| ticks.advance(missed, &config).any(|tick| tick == PeerTick::LogGc));
+        assert_eq!((due, ticks.now()), ([false, false, true, false, true], 5));
     }
 }

@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn a_report_tells_of_a_full_interval_and_one_in_between_repeats_it() {
         let (mut ticks, mut traffic) = (Ticks::new(1), Traffic::default());
-        let pass = |ticks: &mut Ticks, count: u64| (0..count).for_each(|_| drop(ticks.advance(&Config::default())));
+        let pass = |ticks: &mut Ticks, count: u64| (0..count).for_each(|_| drop(ticks.advance(0, &Config::default())));
         pass(&mut ticks, 5);
         traffic.restart(&ticks);
         traffic.write(3);

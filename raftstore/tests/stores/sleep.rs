@@ -16,8 +16,8 @@ use crate::{
 
 const REPORT: usize = 40;
 
-fn cluster() -> (Cluster, u64) {
-    let config = Config {
+fn config() -> Config {
+    Config {
         hibernate_ticks: 20,
         region_heartbeat_ticks: REPORT as u64,
         store_heartbeat_ticks: 10,
@@ -25,8 +25,11 @@ fn cluster() -> (Cluster, u64) {
         log_gc_threshold: 1,
         split_check_ticks: 5,
         ..Config::default()
-    };
-    let mut cluster = Cluster::with_config(Layout::default(), config);
+    }
+}
+
+fn cluster() -> (Cluster, u64) {
+    let mut cluster = Cluster::with_config(Layout::default(), config());
     let leader = cluster.elect(None);
     (cluster, leader)
 }
@@ -81,6 +84,43 @@ fn a_client_wakes_it() {
     assert!(sleepers(&cluster).is_empty());
     fall_asleep(&mut cluster);
     assert_eq!(cluster.must_get("k").unwrap(), "v");
+}
+
+#[test]
+fn stores_that_fall_behind_their_clocks_get_their_regions_to_sleep_in_time() {
+    let (mut cluster, leader) = cluster();
+    cluster.must_put("k", "v");
+    // Each peer comes to handle one tick in ten.
+    for _ in 0..10 {
+        for parts in cluster.stores.iter().filter_map(|store| store.parts.as_ref()) {
+            (0..10).for_each(|_| parts.router.tick());
+        }
+        cluster.settle();
+    }
+    assert_eq!((sleepers(&cluster), cluster.leader()), (vec![1, 2, 3], Some(leader)));
+}
+
+#[test]
+fn a_store_with_a_long_queue_of_peers_keeps_its_own_time() {
+    let mut cluster = Cluster::with_config(Layout::default(), Config { regions_per_round: 1, ..config() });
+    cluster.elect(None);
+    let signs = Arc::new(AtomicUsize::new(0));
+    let counted = signs.clone();
+    cluster.lost = Box::new(move |message| {
+        let way = [message.from_peer, message.to_peer].map(|peer| peer.map(|peer| peer.store_id));
+        counted.fetch_add(usize::from(message.region_id == 0 && way == [Some(1), Some(2)]), Ordering::Relaxed);
+        false
+    });
+    cluster.tick(20);
+    let at_ease = signs.swap(0, Ordering::Relaxed);
+    // One round in a tick is too little for all who wait.
+    for _ in 0..20 {
+        cluster.store(1).parts.as_ref().unwrap().router.tick();
+        cluster.step_store(1).unwrap();
+    }
+    cluster.settle();
+    assert!(at_ease > 0);
+    assert_eq!(signs.load(Ordering::Relaxed), at_ease);
 }
 
 #[test]
