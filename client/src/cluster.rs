@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
+use client_core::regions::Region;
 use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
 use proto::kvrpcpb::{RawCasRequest, RawCasResponse};
 use proto::metapb::{Store, StoreLabel};
@@ -96,6 +97,19 @@ impl Client {
         Ok(self.sender.regions_between(b"", b"").await?.len())
     }
 
+    /// The region with an id, as this client knows it, or else as the scheduler does. `None` if neither does.
+    ///
+    /// # Errors
+    /// The scheduler does not answer.
+    pub async fn region(&self, id: u64) -> Result<Option<Arc<Region>>> {
+        let (regions, stores) = (self.sender.regions(), self.sender.cluster());
+        if regions.locate_id(id, stores.now()).is_none() {
+            let found = stores.scheduler.get_region_by_id(id).await?;
+            regions.learn(found.and_then(located), stores.now(), stores.random());
+        }
+        Ok(regions.locate_id(id, stores.now()))
+    }
+
     pub(crate) fn sender(&self) -> &Sender<Stores> {
         &self.sender
     }
@@ -145,11 +159,18 @@ impl Stores {
         Ok(())
     }
 
+    /// A store that has not failed, or is healthy again.
     async fn store(&self, id: u64) -> Result<Known, Unreachable> {
         let known = self.streams.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
-        if let Some(known) = known.filter(|known| !known.stream.is_broken()) {
-            return Ok(known);
-        }
+        let known = match known {
+            Some(known) if !known.stream.is_broken() => known,
+            broken => self.open(id, broken.is_some()).await?,
+        };
+        known.stream.health().await?;
+        Ok(known)
+    }
+
+    async fn open(&self, id: u64, has_failed: bool) -> Result<Known, Unreachable> {
         let address = self.address(id).await?;
         let wrong = |error| Unreachable::unsent(format!("address `{address}`: {error}"));
         let endpoint = self.security.endpoint(&address).map_err(wrong)?;
@@ -158,7 +179,7 @@ impl Stores {
         match streams.get(&id).filter(|known| !known.stream.is_broken()) {
             Some(known) => Ok(known.clone()),
             None => {
-                let known = Known { address, stream: StoreStream::open(endpoint), channel: Arc::default() };
+                let known = Known { address, stream: StoreStream::open(endpoint, has_failed), channel: Arc::default() };
                 streams.insert(id, known.clone());
                 Ok(known)
             }
@@ -195,6 +216,10 @@ fn could_not_connect(status: &tonic::Status) -> bool {
     std::iter::successors(status.source(), |error| (*error).source()).any(|error| error.is::<tonic::ConnectError>())
 }
 
+fn located(known: proto::pdpb::Region) -> Option<Located> {
+    Some((known.region?, known.leader.filter(|peer| peer.store_id != 0)))
+}
+
 impl Cluster for Stores {
     fn cluster_id(&self) -> u64 {
         self.scheduler.cluster_id()
@@ -202,8 +227,6 @@ impl Cluster for Stores {
 
     async fn regions(&self, start: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
         let found = self.scheduler.scan_regions(&start, b"", limit).await.map_err(Unreachable::unsent)?;
-        let located =
-            |known: proto::pdpb::Region| Some((known.region?, known.leader.filter(|peer| peer.store_id != 0)));
         Ok(found.into_iter().filter_map(located).collect())
     }
 

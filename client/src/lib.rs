@@ -42,6 +42,7 @@ mod change_feed;
 mod cluster;
 mod connection;
 mod error;
+mod health;
 mod operators;
 mod region_heartbeats;
 mod scheduler_client;
@@ -50,6 +51,7 @@ mod timestamps;
 
 pub use change_feed::ChangeFeed;
 pub use client_core::feed::{Change, Changes};
+pub use client_core::regions::Region;
 pub use client_core::txn::Mode;
 pub use client_core::{Error as CallError, Pair, Replica, Swapped};
 pub use cluster::{Client, RawClient, Snapshot, Stores, Transaction, TxnClient};

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! While a message is being sent others gather, so under load few messages carry many calls. When the stream breaks, all calls on it are told; the next one
-//! opens another.
+//! opens another, which takes calls only when the store has passed a health check (`health.rs`).
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,6 +24,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::Stream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
+
+use crate::connection::with_sources;
+use crate::health::Health;
 
 /// Calls that wait to be sent. Who comes next waits, too.
 const QUEUE: usize = 4096;
@@ -79,14 +82,25 @@ struct Call {
 #[derive(Clone)]
 pub(crate) struct StoreStream {
     calls: mpsc::Sender<Call>,
+    /// Of a store that has failed before.
+    health: Option<Arc<Health>>,
 }
 
 impl StoreStream {
     /// Begins to connect.
-    pub(crate) fn open(endpoint: Endpoint) -> Self {
+    pub(crate) fn open(endpoint: Endpoint, has_failed: bool) -> Self {
         let (calls, queue) = mpsc::channel(QUEUE);
-        tokio::spawn(carry(watched(endpoint), queue));
-        Self { calls }
+        let health = has_failed.then(|| Arc::new(Health::unknown()));
+        tokio::spawn(carry(watched(endpoint), queue, health.clone()));
+        Self { calls, health }
+    }
+
+    /// Whether the store should be asked.
+    pub(crate) async fn health(&self) -> Result<(), Unreachable> {
+        match &self.health {
+            Some(health) => health.verdict().await.map_err(Unreachable::unsent),
+            None => Ok(()),
+        }
     }
 
     /// Whether it is of no use any more.
@@ -116,14 +130,19 @@ pub(crate) fn watched(endpoint: Endpoint) -> Endpoint {
 }
 
 /// Lives as long as the stream.
-async fn carry(endpoint: Endpoint, queue: mpsc::Receiver<Call>) {
+async fn carry(endpoint: Endpoint, queue: mpsc::Receiver<Call>, health: Option<Arc<Health>>) {
     let waiting = Waiting::default();
     let mut outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
-    match proto::client::connect(endpoint).await {
-        Err(error) => {
+    let connecting = async { proto::client::connect(endpoint).await.map_err(|error| with_sources(&error)) };
+    let connected = match health {
+        Some(health) => health.check(connecting).await,
+        None => connecting.await,
+    };
+    match connected {
+        Err(reason) => {
             // Those that wait already are told as well.
             outbox.take_all();
-            waiting.fail(&crate::connection::with_sources(&error), true, false);
+            waiting.fail(&reason, true, false);
         }
         Ok(channel) => {
             let mut client = TikvClient::new(channel).max_decoding_message_size(usize::MAX);

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
+
 use super::region::Region;
 use super::starts::Starts;
 
@@ -34,6 +36,7 @@ impl Part {
 pub(super) struct Index {
     starts: Starts,
     parts: Vec<Arc<Part>>,
+    by_id: OrdMap<u64, Arc<Region>>,
 }
 
 /// Whether a region has keys from `start` to before `end`; an empty end is unbounded.
@@ -53,6 +56,11 @@ impl Index {
         let region = part.regions.get(place)?;
         // The next one begins behind the key. If there is no hole between the two, the key is here.
         (part.is_followed[place] || region.contains(key)).then_some(region)
+    }
+
+    /// The region with an id.
+    pub(super) fn find_id(&self, id: u64) -> Option<&Arc<Region>> {
+        self.by_id.get(&id)
     }
 
     /// The region of the keys in front of `end`.
@@ -79,7 +87,11 @@ impl Index {
         let to = if end.is_empty() { self.parts.len() } else { self.starts.before(end) };
         let to = to.max(from + 1).min(self.parts.len());
         let mut regions: Vec<Arc<Region>> = self.parts[from..to].iter().flat_map(|part| part.regions.clone()).collect();
-        regions.retain(|known| !touches(known, start, end));
+        let mut by_id = self.by_id.clone();
+        for replaced in regions.extract_if(.., |known| touches(known, start, end)) {
+            by_id.remove(&replaced.id());
+        }
+        by_id.insert(region.id(), region.clone());
         let place = regions.partition_point(|known| known.meta().start_key < *start);
         regions.insert(place, region.clone());
         // Halves, so that the next regions find room.
@@ -88,6 +100,6 @@ impl Index {
         let parts: Vec<Arc<Part>> =
             self.parts[..from].iter().cloned().chain(middle).chain(self.parts[to..].iter().cloned()).collect();
         let starts = Starts::new(parts.iter().map(|part| part.starts.first().clone()));
-        Self { starts, parts }
+        Self { starts, parts, by_id }
     }
 }

@@ -55,6 +55,11 @@ impl RegionCache {
         self.usable(self.index.load().find_end(end)?, now)
     }
 
+    /// The region with an id, if it is known well enough to be asked.
+    pub fn locate_id(&self, id: u64, now: Duration) -> Option<Arc<Region>> {
+        self.usable(self.index.load().find_id(id)?, now)
+    }
+
     fn usable(&self, region: &Arc<Region>, now: Duration) -> Option<Arc<Region>> {
         let is_usable = region.is_usable(now, LIFE, self.failures.load(Ordering::Relaxed));
         (is_usable || self.makes_do(region, now)).then(|| region.clone())

@@ -46,6 +46,15 @@ fn a_key_is_found_from_both_sides() {
 }
 
 #[test]
+fn a_region_is_found_by_its_id_as_long_as_by_its_keys() {
+    let cache = cache([region(1, ("", "g"), 1), region(2, ("g", "p"), 1), region(3, ("p", ""), 1)]);
+    cache.learn([led_by(region(4, ("g", "k"), 2), 1), led_by(region(3, ("t", ""), 2), 1)], NOW, 0);
+    cache.forget(&cache.locate(b"a", NOW).unwrap());
+    let starts = [1, 2, 3, 4, 5].map(|id| cache.locate_id(id, NOW).map(|region| region.meta().start_key.clone()));
+    assert_eq!(starts, [None, None, Some("t".into()), Some("g".into()), None]);
+}
+
+#[test]
 fn what_is_older_does_not_replace_what_is_newer() {
     let cache = cache([region(1, ("", "g"), 2), region(2, ("g", ""), 2)]);
     cache.learn([led_by(region(1, ("", ""), 1), 1)], NOW, 0);

@@ -64,6 +64,17 @@ async fn raw_commands_reach_all_regions() {
     assert!(!error.is_retryable(), "{error}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_is_found_by_its_id_and_remembered() {
+    let mut cluster = Cluster::start().await;
+    let client = connect(&cluster).await;
+    let (region, _) = cluster.regions().await.remove(0);
+    assert!(client.region(u64::MAX).await.expect("the scheduler answers").is_none());
+    assert_eq!(client.region(region.id).await.expect("the scheduler answers").expect("it is there").meta(), &region);
+    cluster.kill_scheduler();
+    assert_eq!(client.region(region.id).await.expect("nobody is asked").expect("it is known").meta(), &region);
+}
+
 /// A swap must not be done twice. So it matters that a store which cannot be reached has certainly not done it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_swap_goes_to_the_next_leader() {
