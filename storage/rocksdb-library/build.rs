@@ -47,7 +47,7 @@ const UNUSED: [&str; 13] = [
 ];
 
 fn main() {
-    for name in ["ROCKSDB_LIB_DIR", "ROCKSDB_COMPILE", "XDG_CACHE_HOME", "HOME"] {
+    for name in ["ROCKSDB_LIB_DIR", "ROCKSDB_COMPILE", "TINYKV_UNOPTIMIZED", "XDG_CACHE_HOME", "HOME"] {
         println!("cargo::rerun-if-env-changed={name}");
     }
     println!("cargo::rerun-if-changed=build.rs");
@@ -75,6 +75,11 @@ fn variable(name: &str) -> String {
     env::var(name).unwrap_or_else(|_| panic!("cargo sets {name}"))
 }
 
+/// Who only wants a first look (`make cluster OPTIMIZE=0`) gets a library of its own, which is compiled sooner.
+fn opt_level() -> u32 {
+    if env::var_os("TINYKV_UNOPTIMIZED").is_some() { 0 } else { 2 }
+}
+
 /// The C++ compiler with the definitions and flags that `librocksdb-sys` would use.
 fn compiler(sources: &Path) -> cc::Build {
     let mut build = cc::Build::new();
@@ -84,7 +89,7 @@ fn compiler(sources: &Path) -> cc::Build {
     }
     build.cpp(true).std("c++20").flag("-include").flag("cstdint").warnings(false).cargo_metadata(false);
     // The same for every profile, or there would be a library for each.
-    build.opt_level(2).debug(false).force_frame_pointer(false);
+    build.opt_level(opt_level()).debug(false).force_frame_pointer(false);
     if build.try_get_compiler().is_ok_and(|tool| tool.is_like_clang()) {
         LESS_EAGER.iter().for_each(|flag| _ = build.flag(flag));
     }
@@ -206,7 +211,7 @@ fn archive(
     let (calm, busy) = (join("calm", calm), join("busy", busy));
     let mut build = compiler.clone();
     build.out_dir(folder);
-    let calm = build.clone().opt_level(1).files(calm).try_compile_intermediates()?;
+    let calm = build.clone().opt_level(opt_level().min(1)).files(calm).try_compile_intermediates()?;
     build.file("src/crc32c.cc").file(sources.join("build_version.cc")).files(busy).objects(calm);
     build.try_compile("rocksdb")
 }
