@@ -17,7 +17,7 @@ OUT ?=
 # As in scripts/lib.sh, so that these use what `make cluster` and `make test` have compiled.
 shell test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
 
-# For a first look: programs that are compiled in half the time, and are several times slower.
+# For a first look: programs that are compiled in little more than half the time, and are several times slower.
 ifeq ($(OPTIMIZE),0)
 cluster build shell: export TINYKV_UNOPTIMIZED := 1
 cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
@@ -31,7 +31,7 @@ help: ## list the targets
 #### Run it
 
 .PHONY: cluster
-cluster: ## set up, build, start a cluster (STORES=3 SCHEDULERS=1 DATA=.cluster PD_PORT=2379 STORE_PORT=20160 TLS=0; OPTIMIZE=0 builds in half the time)
+cluster: ## set up, build, start a cluster (STORES=3 SCHEDULERS=1 DATA=.cluster PD_PORT=2379 STORE_PORT=20160 TLS=0; OPTIMIZE=0 for a first look, sooner)
 	@bash scripts/cluster.sh start
 
 .PHONY: status

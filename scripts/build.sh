@@ -19,6 +19,9 @@ if take_programs "$programs"; then
   exit
 fi
 take_crates
+if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; then
+  say "the first build takes about ten minutes on two cores; for a first look, make cluster OPTIMIZE=0 takes six"
+fi
 # An example, whichever, makes cargo choose the features that it chooses for tests, so that these can use what is compiled here.
 with_progress "building" cargo build --workspace --bin tinykv-server --bin tinykv-scheduler --bin tinykv-ctl --example three_nodes
 keep_crates programs
