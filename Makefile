@@ -17,8 +17,9 @@ OUT ?=
 # As in scripts/lib.sh, so that these use what `make cluster` and `make test` have compiled.
 shell test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
 
-# For a first look: programs that are compiled in little more than half the time, and are several times slower.
+# For a first look: programs that are compiled in little more than half the time, and do a third of the work.
 ifeq ($(OPTIMIZE),0)
+$(if $(filter bench-% soak,$(MAKECMDGOALS)),$(error what is not optimised is not worth measuring: leave OPTIMIZE=0 out))
 cluster build shell: export TINYKV_UNOPTIMIZED := 1
 cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 cluster build shell: export CARGO_PROFILE_DEV_DEBUG := false

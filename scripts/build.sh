@@ -13,7 +13,11 @@ source scripts/programs.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
 claim_target_folder
-programs=$(programs_folder)
+# Only optimised programs are kept, and they are also the soonest that a first look can get.
+programs=$(
+  if [[ -v TINYKV_UNOPTIMIZED ]]; then unset CARGO_PROFILE_DEV_OPT_LEVEL; fi
+  programs_folder
+)
 if take_programs "$programs"; then
   say "taking the programs that were built from the same files before"
   exit
@@ -24,5 +28,9 @@ if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; th
 fi
 # An example, whichever, makes cargo choose the features that it chooses for tests, so that these can use what is compiled here.
 with_progress "building" cargo build --workspace --bin tinykv-server --bin tinykv-scheduler --bin tinykv-ctl --example three_nodes
+if [[ -v TINYKV_UNOPTIMIZED ]]; then
+  say "these programs are not optimised: give OPTIMIZE=0 to make shell as well, and start the cluster without it before you measure anything"
+  exit
+fi
 keep_crates programs
 keep_programs "$programs"

@@ -375,7 +375,6 @@ Four things to try:
 
 Stop it with: ${prefix}make stop
 END
-  if [[ -v TINYKV_UNOPTIMIZED ]]; then printf '\nThese programs are not optimised. Before you measure anything, stop them and start without OPTIMIZE=0.\n'; fi
 }
 
 start_one() {
