@@ -105,6 +105,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         // Signs of life must not wait behind a long queue: the other stores would take this one for dead, and wake still more regions.
         if self.ready.len() >= self.context.config.regions_per_round {
             self.handle(self.router.store_mailbox())?;
+            self.transport.flush();
         }
         let (mut next, mut handled) = (Some(first), 0);
         while let Some(ready) = next.take() {

@@ -2,7 +2,8 @@
 //!
 //! Owner: shared by all senders and pollers. Invariants: the mailbox stands in the ready queue at most once; a state machine is
 //! taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is put back. The store's own
-//! machine may also be taken ahead of its turn; who finds the slot empty then leaves the rest to the poller that puts it back.
+//! mailbox is the exception to both: it may be handled ahead of its turn, and then queued again while its old place remains. Who finds its
+//! slot empty leaves the rest to the poller that puts the machine back.
 //!
 //! A sender writes `length` and then asks `notified`; a poller that lets go writes `notified` and then asks `length`. Sequential
 //! consistency makes sure that at least one of the two sees the other; with anything weaker both may miss each other and the
