@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
-use client_core::regions::Region;
 use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
 use proto::kvrpcpb::{RawCasRequest, RawCasResponse};
 use proto::metapb::{Store, StoreLabel};
@@ -97,17 +96,18 @@ impl Client {
         Ok(self.sender.regions_between(b"", b"").await?.len())
     }
 
-    /// The region with an id, as this client knows it, or else as the scheduler does. `None` if neither does.
+    /// The region with an id and its leader, as this client knows them, or else as the scheduler does. `None` if neither does.
     ///
     /// # Errors
     /// The scheduler does not answer.
-    pub async fn region(&self, id: u64) -> Result<Option<Arc<Region>>> {
+    pub async fn region(&self, id: u64) -> Result<Option<Located>> {
         let (regions, stores) = (self.sender.regions(), self.sender.cluster());
-        if regions.locate_id(id, stores.now()).is_none() {
-            let found = stores.scheduler.get_region_by_id(id).await?;
-            regions.learn(found.and_then(located), stores.now(), stores.random());
+        if let Some(known) = regions.locate_id(id, stores.now()) {
+            return Ok(Some((known.meta().clone(), known.leader())));
         }
-        Ok(regions.locate_id(id, stores.now()))
+        let found = stores.scheduler.get_region_by_id(id).await?.and_then(located);
+        regions.learn(found.clone(), stores.now(), stores.random());
+        Ok(found)
     }
 
     pub(crate) fn sender(&self) -> &Sender<Stores> {

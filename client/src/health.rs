@@ -8,15 +8,17 @@
 use std::time::Duration;
 
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Code;
 use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// So long after the start of a check calls wait for it: a store that is back has answered by then.
+/// So long after the start of a check calls wait for it: a store that is back, and near, has answered by then. One that is far costs a retry.
 const GRACE: Duration = Duration::from_millis(100);
+/// A check that has no answer by then has failed, and the next call begins another one.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// One check of one store.
 pub(crate) struct Health {
@@ -30,7 +32,7 @@ impl Health {
         Self { verdict: SetOnce::new(), end_of_grace: Instant::now() + GRACE }
     }
 
-    /// The connection, if the store says on it that it serves. The connection's own pings end the wait for one that says nothing.
+    /// The connection, if the store says on it that it serves.
     pub(crate) async fn check(
         &self,
         connecting: impl Future<Output = Result<Channel, String>>,
@@ -49,7 +51,9 @@ impl Health {
 }
 
 async fn ask(channel: Channel) -> Result<Channel, String> {
-    match HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await {
+    let mut client = HealthClient::new(channel.clone());
+    let answer = timeout(PATIENCE, client.check(HealthCheckRequest::default())).await;
+    match answer.map_err(|_| "it does not answer a health check".to_owned())? {
         Ok(answer) if answer.get_ref().status() == ServingStatus::Serving => Ok(channel),
         Ok(_) => Err("it says that it does not serve".to_owned()),
         // Who has no health service has answered all the same.

@@ -51,9 +51,8 @@ mod timestamps;
 
 pub use change_feed::ChangeFeed;
 pub use client_core::feed::{Change, Changes};
-pub use client_core::regions::Region;
 pub use client_core::txn::Mode;
-pub use client_core::{Error as CallError, Pair, Replica, Swapped};
+pub use client_core::{Error as CallError, Located, Pair, Replica, Swapped};
 pub use cluster::{Client, RawClient, Snapshot, Stores, Transaction, TxnClient};
 pub use connection::Endpoints;
 pub use error::{Error, Result};

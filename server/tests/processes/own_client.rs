@@ -70,9 +70,9 @@ async fn a_region_is_found_by_its_id_and_remembered() {
     let client = connect(&cluster).await;
     let (region, _) = cluster.regions().await.remove(0);
     assert!(client.region(u64::MAX).await.expect("the scheduler answers").is_none());
-    assert_eq!(client.region(region.id).await.expect("the scheduler answers").expect("it is there").meta(), &region);
+    assert_eq!(client.region(region.id).await.expect("the scheduler answers").expect("it is there").0, region);
     cluster.kill_scheduler();
-    assert_eq!(client.region(region.id).await.expect("nobody is asked").expect("it is known").meta(), &region);
+    assert_eq!(client.region(region.id).await.expect("nobody is asked").expect("it is known").0, region);
 }
 
 /// A swap must not be done twice. So it matters that a store which cannot be reached has certainly not done it.
