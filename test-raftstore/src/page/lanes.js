@@ -12,19 +12,33 @@ let rows = [], rowOf = new Map(), skipped = [];
 let arrows = [], bars = [];
 let x = {};
 
+/** The lane of each client. One that is done leaves its lane to the next: tests have a client for each request. */
+const laneOf = new Map();
+/** For each lane, the last event of the client that has it. */
+const lanesTaken = [];
+{
+  const lastOf = new Map(events.map(one => [one.client, one]));
+  for (const { client, id } of events) {
+    if (!client || laneOf.has(client)) continue;
+    const free = lanesTaken.findIndex(last => last.id < id && last.kind === 'complete');
+    laneOf.set(client, free < 0 ? lanesTaken.length : free);
+    lanesTaken[laneOf.get(client)] = lastOf.get(client);
+  }
+}
+
 /** Lays the columns out for the regions that are shown. */
 function measure(region) {
   const shown = region ? [region] : regions, width = Math.max(shown.length * PEER, 46);
-  const left = (clients.length && Math.max(clients.length * CLIENT, 38)) + GAP;
+  const left = (lanesTaken.length && Math.max(lanesTaken.length * CLIENT, 38)) + GAP;
   x = {
-    client: client => 8 + clients.indexOf(client) * CLIENT,
+    client: client => 8 + laneOf.get(client) * CLIENT,
     store: store => left + stores.indexOf(store) * (width + GAP),
     peer: (store, of) => x.store(store) + 8 + Math.max(0, shown.indexOf(of)) * PEER,
     shows: of => shown.includes(of),
     width: left + stores.length * (width + GAP),
   };
   $('lanes-head').replaceChildren(
-    el('span', { style: 'left: 4px' }, clients.length ? 'clients' : ''),
+    el('span', { style: 'left: 4px' }, lanesTaken.length ? 'clients' : ''),
     ...stores.map(store => el('span', { style: `left: ${x.store(store) + 2}px` }, `store ${store}`)));
   $('sheet').style.setProperty('--lanes', `${x.width}px`);
 }

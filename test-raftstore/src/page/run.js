@@ -82,4 +82,3 @@ function logOf(key, id) {
 const numbers = list => [...new Set(list)].filter(Boolean).sort((a, b) => a - b);
 const stores = numbers([...events.map(one => one.store), ...[...lives.values()].map(life => life[0].store)]);
 const regions = numbers([...lives.values()].map(life => life[0].region));
-const clients = numbers(events.map(one => one.client));

@@ -107,6 +107,8 @@ pub struct Simulation {
     pub(super) queue: EventQueue<Queued>,
     /// The trace id of the event being handled.
     pub(super) current: EventId,
+    /// The store and its stage that work in this step, if any: the trace hears of their work only when it is done, which a panic prevents.
+    at_work: Option<(u64, &'static str)>,
     pub(super) step: u64,
     pub(super) trace: Trace,
     pub(super) rng: SeededRng,
@@ -200,6 +202,7 @@ impl Simulation {
             clock: VirtualClock::new(),
             queue: EventQueue::new(SeededRng::stream(seed, "order")),
             current: 0,
+            at_work: None,
             step: 0,
             trace: Trace::new(options.trace_capacity),
             rng: SeededRng::stream(seed, "schedule"),
@@ -321,7 +324,7 @@ impl Simulation {
         let checked = |simulation: &Self| simulation.check_history().and_then(|()| simulation.check_transactions());
         let outcome = match capture(|| self.run_events().and_then(|()| checked(self))) {
             Ok(outcome) => outcome,
-            Err(panic) => Err(Broken { kind: FailureKind::Contract, id: "PANIC", details: panic }),
+            Err(panic) => Err(self.panicked(panic)),
         };
         match outcome {
             Ok(transactions) => Ok(Report {
@@ -396,10 +399,20 @@ impl Simulation {
             return Err(Broken { kind: FailureKind::Resource, id: "STEPS", details });
         }
         self.current = cause;
+        self.at_work = event.stage();
         self.handle(event)?;
         self.schedule_tasks();
         self.end_event();
+        self.at_work = None;
         Ok(())
+    }
+
+    /// Ends the trace with the stage that has panicked.
+    pub(super) fn panicked(&mut self, details: String) -> Broken {
+        if let Some((store, stage)) = self.at_work.take() {
+            self.note("fatal", store, 0, vec![("stage", stage.into()), ("error", details.clone().into())]);
+        }
+        Broken { kind: FailureKind::Contract, id: "PANIC", details }
     }
 
     fn handle(&mut self, event: Event) -> Result<(), Broken> {

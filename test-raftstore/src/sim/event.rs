@@ -144,6 +144,22 @@ pub(super) enum Event {
     Progress,
 }
 
+impl Event {
+    /// The store and the stage that it lets work. A message may let a peer work at once.
+    pub(super) fn stage(&self) -> Option<(u64, &'static str)> {
+        match *self {
+            Event::Poll { store, .. }
+            | Event::EndPoll { store, .. }
+            | Event::Deliver { to: store, .. }
+            | Event::Arrive { store, .. } => Some((store, "raft")),
+            Event::Persist { store, .. } => Some((store, "log writer")),
+            Event::Apply { store, .. } => Some((store, "apply")),
+            Event::Work { store, .. } => Some((store, "background")),
+            _ => None,
+        }
+    }
+}
+
 /// An event that waits for its time, and what caused it.
 pub(super) struct Queued {
     pub cause: EventId,

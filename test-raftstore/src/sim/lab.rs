@@ -35,8 +35,7 @@ const FOR_EVER: u64 = 1 << 60;
 impl Simulation {
     /// Lets something happen that may break a rule or panic.
     pub(super) fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Broken>) -> Step<T> {
-        let outcome = capture(|| work(self))
-            .unwrap_or_else(|panic| Err(Broken { kind: FailureKind::Contract, id: "PANIC", details: panic }));
+        let outcome = capture(|| work(self)).unwrap_or_else(|panic| Err(self.panicked(panic)));
         outcome.map_err(|broken| self.traced(broken))
     }
 
