@@ -32,6 +32,7 @@ use super::snapshots::SnapshotCounters;
 use super::state_check::AppliedStates;
 use super::store::{SimStore, Stores};
 use super::store_clock::StoreClock;
+use super::threads::Failed;
 use super::transactions::{TransactionCounters, Transactions};
 use super::transfers::Transfers;
 use super::world::{Answers, CallId, SimScheduler};
@@ -108,7 +109,7 @@ pub struct Simulation {
     /// The trace id of the event being handled.
     pub(super) current: EventId,
     /// The store and its stage that work in this step, if any: the trace hears of their work only when it is done, which a panic prevents.
-    at_work: Option<(u64, &'static str)>,
+    at_work: Option<(u64, Failed)>,
     pub(super) step: u64,
     pub(super) trace: Trace,
     pub(super) rng: SeededRng,
@@ -410,7 +411,7 @@ impl Simulation {
     /// Ends the trace with the stage that has panicked.
     pub(super) fn panicked(&mut self, details: String) -> Broken {
         if let Some((store, stage)) = self.at_work.take() {
-            self.note("fatal", store, 0, vec![("stage", stage.into()), ("error", details.clone().into())]);
+            self.note("fatal", store, 0, vec![("stage", stage.name().into()), ("error", details.clone().into())]);
         }
         Broken { kind: FailureKind::Contract, id: "PANIC", details }
     }

@@ -6,6 +6,7 @@ use proto::raft_serverpb::{RaftMessage, StoreIdent};
 
 use super::client::Reply;
 use super::local_reads::ReadStep;
+use super::threads::Failed;
 use super::transactions::TransactionEvent;
 use super::world::{CallId, SchedulerMail};
 use crate::faults::Fault;
@@ -146,15 +147,15 @@ pub(super) enum Event {
 
 impl Event {
     /// The store and the stage that it lets work. A message may let a peer work at once.
-    pub(super) fn stage(&self) -> Option<(u64, &'static str)> {
+    pub(super) fn stage(&self) -> Option<(u64, Failed)> {
         match *self {
             Event::Poll { store, .. }
             | Event::EndPoll { store, .. }
             | Event::Deliver { to: store, .. }
-            | Event::Arrive { store, .. } => Some((store, "raft")),
-            Event::Persist { store, .. } => Some((store, "log writer")),
-            Event::Apply { store, .. } => Some((store, "apply")),
-            Event::Work { store, .. } => Some((store, "background")),
+            | Event::Arrive { store, .. } => Some((store, Failed::Raft)),
+            Event::Persist { store, .. } => Some((store, Failed::LogWriter)),
+            Event::Apply { store, .. } => Some((store, Failed::Apply)),
+            Event::Work { store, .. } => Some((store, Failed::Worker)),
             _ => None,
         }
     }
