@@ -33,11 +33,8 @@ impl Health {
     }
 
     /// The connection, if the store says on it that it serves.
-    pub(crate) async fn check(
-        &self,
-        connecting: impl Future<Output = Result<Channel, String>>,
-    ) -> Result<Channel, String> {
-        let checked = async { ask(connecting.await?).await }.await;
+    pub(crate) async fn check(&self, connected: Result<Channel, String>) -> Result<Channel, String> {
+        let checked = async { ask(connected?).await }.await;
         // The first verdict stands.
         let _ = self.verdict.set(checked.clone().map(drop));
         checked
@@ -95,7 +92,7 @@ mod tests {
         {
             reporter.set_service_status("", status).await;
             let health = Health::unknown();
-            let checked = health.check(async { Ok(endpoint.connect().await.unwrap()) }).await;
+            let checked = health.check(Ok(endpoint.connect().await.unwrap())).await;
             assert_eq!((checked.is_ok(), health.verdict().await.is_ok()), (is_back, is_back));
         }
     }

@@ -133,11 +133,10 @@ pub(crate) fn watched(endpoint: Endpoint) -> Endpoint {
 async fn carry(endpoint: Endpoint, queue: mpsc::Receiver<Call>, health: Option<Arc<Health>>) {
     let waiting = Waiting::default();
     let mut outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
-    let connecting = async { proto::client::connect(endpoint).await.map_err(|error| with_sources(&error)) };
-    let connected = match health {
-        Some(health) => health.check(connecting).await,
-        None => connecting.await,
-    };
+    let mut connected = proto::client::connect(endpoint).await.map_err(|error| with_sources(&error));
+    if let Some(health) = health {
+        connected = health.check(connected).await;
+    }
     match connected {
         Err(reason) => {
             // Those that wait already are told as well.

@@ -35,7 +35,7 @@ impl PeerTick {
 #[derive(Debug)]
 pub(super) struct Ticks {
     now: u64,
-    /// Peers of different regions do the same thing at different ticks, so that a store does not do everything at once.
+    /// Peers of different regions do the same thing at different ticks, so that a store does not do everything at once. Missed ticks are added to it.
     offset: u64,
 }
 
