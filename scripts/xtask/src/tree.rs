@@ -11,7 +11,7 @@ use crate::error::{Error, Result, at};
 
 /// The folder of the whole tree.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("invariant: xtask is a folder of the tree")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("invariant: xtask is in scripts/xtask")
 }
 
 /// Where cargo puts what it builds.
