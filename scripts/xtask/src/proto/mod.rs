@@ -22,7 +22,7 @@ use crate::{
 type Files = BTreeMap<PathBuf, String>;
 
 /// The crates with generated code. Each has its sources in `proto/` and what becomes of them in `src/generated/`.
-const CRATES: [&str; 2] = ["eraftpb", "proto"];
+const CRATES: [&str; 2] = ["proto/eraftpb", "proto"];
 
 /// Replaces the committed code by what the .proto files give.
 pub fn generate() -> Result<()> {
