@@ -166,14 +166,14 @@ mod tests {
     #[test]
     fn every_rpc_has_one_role() {
         let protocols = [
-            include_str!("../../proto/proto/tikvpb.proto"),
-            include_str!("../../proto/proto/cdcpb.proto"),
-            include_str!("../../proto/proto/pdpb.proto"),
-            include_str!("../../proto/proto/operatorpb.proto"),
-            include_str!("../../proto/proto/memberpb.proto"),
-            include_str!("../../proto/proto/etcdserverpb.proto"),
-            include_str!("../../proto/proto/v3lockpb.proto"),
-            include_str!("../../proto/proto/v3electionpb.proto"),
+            include_str!("../../proto/tikvpb.proto"),
+            include_str!("../../proto/cdcpb.proto"),
+            include_str!("../../proto/pdpb.proto"),
+            include_str!("../../proto/operatorpb.proto"),
+            include_str!("../../proto/memberpb.proto"),
+            include_str!("../../proto/etcdserverpb.proto"),
+            include_str!("../../proto/v3lockpb.proto"),
+            include_str!("../../proto/v3electionpb.proto"),
         ];
         let word = |line: &str, before: &str| {
             let rest = line.trim().strip_prefix(before)?;
