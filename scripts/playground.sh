@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 source scripts/lib.sh
 
 readonly TARGET=wasm32-unknown-unknown
-readonly SHARED=test-raftstore/src/page OWN=playground/page
+readonly SHARED=test-raftstore/src/page OWN=lab/playground/page
 
 build() {
   if command -v rustup >/dev/null && ! rustup target list --installed | grep -qx "$TARGET"; then
@@ -45,7 +45,7 @@ try() {
   local clicks=$folder/clicks.html page
   {
     sed '$d' "$folder/index.html"
-    cat playground/tests/clicks.js
+    cat lab/playground/tests/clicks.js
     echo '</script>'
   } >"$clicks"
   page=$(bash scripts/browse.sh "file://$clicks" 60000) || {
