@@ -167,11 +167,11 @@ check-raft: setup-rust ## walk through every order of events of a small raft gro
 
 .PHONY: interop
 interop: setup-raft-peer ## run groups of raft-core and raft crate members under faults (SEEDS=0..200)
-	cargo run --manifest-path raft-peer/Cargo.toml --bin interop -- --seeds $(SEEDS)
+	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --seeds $(SEEDS)
 
 .PHONY: interop-replay
 interop-replay: setup-raft-peer ## run one seed of these again, twice, and print every event (SEED=7)
-	cargo run --manifest-path raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error which one? make interop-replay SEED=7))
+	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error which one? make interop-replay SEED=7))
 
 .PHONY: test-crash
 # cargo builds the programs of other packages only together with their tests, `process`.
@@ -235,7 +235,7 @@ bench-scheduler: build ## a scheduler with many regions in numbers (REGIONS=1000
 
 .PHONY: bench-raft
 bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=folder for raft.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --manifest-path raft-peer/Cargo.toml --bench raft -- --output-format bencher
+	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --manifest-path tests/raft-peer/Cargo.toml --bench raft -- --output-format bencher
 
 .PHONY: soak
 soak: build ## memory of the stores, idle and under load (SECONDS=600 OUT=folder)

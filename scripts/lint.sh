@@ -10,12 +10,12 @@ source scripts/progress.sh
 say "format"
 cargo fmt --all -- --check
 # Students have a tree without these.
-for folder in raft-peer test-clients/rust; do
+for folder in tests/raft-peer test-clients/rust; do
   if [[ -d $folder ]]; then cargo fmt --manifest-path "$folder/Cargo.toml" -- --check; fi
 done
 say "lints"
 with_progress linting cargo clippy --workspace --all-targets -- -D warnings
-if [[ -d raft-peer ]]; then with_progress linting cargo clippy --manifest-path raft-peer/Cargo.toml --all-targets -- -D warnings; fi
+if [[ -d tests/raft-peer ]]; then with_progress linting cargo clippy --manifest-path tests/raft-peer/Cargo.toml --all-targets -- -D warnings; fi
 with_progress linting cargo clippy -p xtask --all-features --all-targets -- -D warnings
 say "documentation"
 RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --workspace --no-deps

@@ -32,6 +32,6 @@ take_crates
 build_tests "building the tests of the workspace" --workspace
 keep_crates tests
 # Students have a tree without it.
-if [[ -d raft-peer ]]; then build_tests "building the comparison with the raft crate" --manifest-path raft-peer/Cargo.toml; fi
+if [[ -d tests/raft-peer ]]; then build_tests "building the comparison with the raft crate" --manifest-path tests/raft-peer/Cargo.toml; fi
 test_built "testing the workspace" --workspace
-if [[ -d raft-peer ]]; then test_built "testing raft-core beside the raft crate" --manifest-path raft-peer/Cargo.toml; fi
+if [[ -d tests/raft-peer ]]; then test_built "testing raft-core beside the raft crate" --manifest-path tests/raft-peer/Cargo.toml; fi
