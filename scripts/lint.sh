@@ -10,7 +10,7 @@ source scripts/progress.sh
 say "format"
 cargo fmt --all -- --check
 # Students have a tree without these.
-for folder in tests/raft-peer test-clients/rust; do
+for folder in tests/raft-peer tests/clients/rust; do
   if [[ -d $folder ]]; then cargo fmt --manifest-path "$folder/Cargo.toml" -- --check; fi
 done
 say "lints"

@@ -3,7 +3,7 @@
 #
 #   scripts/test-clients.sh [WORD ...]
 #
-# Only checks whose names contain one of the words run; none = all. The programs are in test-clients/, what is built of them in target/.
+# Only checks whose names contain one of the words run; none = all. The programs are in tests/clients/, what is built of them in target/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -13,27 +13,27 @@ export PATH="$HOME/.cargo/bin:$PATH"
 readonly BUILT=$PWD/target/test-clients
 
 build_go() {
-  (cd test-clients/go && go build -o "$BUILT/client-go" .)
+  (cd tests/clients/go && go build -o "$BUILT/client-go" .)
 }
 
 # The last release with a number: other modules, and some calls are others.
 build_older_go() {
-  (cd test-clients/go && go build -modfile=older.mod -tags older -o "$BUILT/client-go-2.0.4" .)
+  (cd tests/clients/go && go build -modfile=older.mod -tags older -o "$BUILT/client-go-2.0.4" .)
 }
 
 build_rust() {
-  cargo build -q --manifest-path test-clients/rust/Cargo.toml --target-dir "$BUILT/rust"
+  cargo build -q --manifest-path tests/clients/rust/Cargo.toml --target-dir "$BUILT/rust"
 }
 
 build_python() {
   local folder=$BUILT/python
   # The example that copies into SQLite uses it.
   cargo build -q --workspace --bin tinykv --examples
-  if cmp -s test-clients/python/requirements.txt "$folder/requirements.txt"; then return; fi
+  if cmp -s tests/clients/python/requirements.txt "$folder/requirements.txt"; then return; fi
   rm -rf "$folder"
   python3.11 -m venv "$folder"
-  "$folder/bin/pip" install -q --disable-pip-version-check --require-hashes -r test-clients/python/requirements.txt
-  cp test-clients/python/requirements.txt "$folder"
+  "$folder/bin/pip" install -q --disable-pip-version-check --require-hashes -r tests/clients/python/requirements.txt
+  cp tests/clients/python/requirements.txt "$folder"
 }
 
 # Builds a client if its language is there. The first time this downloads its packages, and takes some minutes.
@@ -53,7 +53,7 @@ mkdir -p "$BUILT"
 prepare go go "$BUILT/client-go"
 prepare older_go go "$BUILT/client-go-2.0.4"
 prepare rust protoc "$BUILT/rust/debug/client-etcd"
-prepare python python3.11 "$BUILT/python/bin/python -B test-clients/python/check.py"
+prepare python python3.11 "$BUILT/python/bin/python -B tests/clients/python/check.py"
 if ((${#clients[@]} == 0)); then exit; fi
 
 first=$(free_ports)
