@@ -19,8 +19,10 @@ use crate::error::{Error, Result};
 
 /// A crate with a folder of bugs, and who notices them.
 struct Zoo {
-    /// Its name and folder.
+    /// Its name.
     package: &'static str,
+    /// Its directory, relative to the root.
+    directory: &'static str,
     /// The crate with the program that runs seeds.
     judge: &'static str,
     /// That program.
@@ -38,9 +40,10 @@ struct Zoo {
 }
 
 /// A crate whose bugs show in its own tests, or in simulated clusters with transactions.
-const fn under_transactions(package: &'static str) -> Zoo {
+const fn under_transactions(package: &'static str, directory: &'static str) -> Zoo {
     Zoo {
         package,
+        directory,
         judge: "test-raftstore",
         campaign: "sim",
         flags: &["--transactions"],
@@ -54,6 +57,7 @@ const fn under_transactions(package: &'static str) -> Zoo {
 const ZOOS: [Zoo; 6] = [
     Zoo {
         package: "test-raft",
+        directory: "test-raft",
         judge: "test-raft",
         campaign: "sim-raft",
         flags: &[],
@@ -64,6 +68,7 @@ const ZOOS: [Zoo; 6] = [
     },
     Zoo {
         package: "test-raftstore",
+        directory: "test-raftstore",
         judge: "test-raftstore",
         campaign: "sim",
         flags: &[],
@@ -72,11 +77,12 @@ const ZOOS: [Zoo; 6] = [
         graded: Some("lab"),
         promises: None,
     },
-    under_transactions("storage"),
-    under_transactions("change-feed"),
-    under_transactions("client-core"),
+    under_transactions("storage", "storage"),
+    under_transactions("change-feed", "change-feed"),
+    under_transactions("client-core", "client-core"),
     Zoo {
         package: "scheduler",
+        directory: "scheduler",
         judge: "test-raftstore",
         campaign: "sim",
         flags: &["--self-running"],
@@ -123,7 +129,7 @@ struct Row {
 pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
     let mut bugs = Vec::new();
     for zoo in ZOOS.iter().filter(|zoo| package.is_none_or(|package| package == zoo.package)) {
-        bugs.extend(patch::all_of(zoo.package)?.into_iter().map(|patch| (zoo, patch)));
+        bugs.extend(patch::all_of(zoo.directory)?.into_iter().map(|patch| (zoo, patch)));
     }
     let known: Vec<String> = bugs.iter().map(|(_, patch)| patch.name.clone()).collect();
     if let Some(name) = names.iter().find(|name| !known.contains(name)) {
@@ -231,7 +237,7 @@ mod tests {
         }
         let tree = Tree::copy("check").unwrap();
         for zoo in &ZOOS {
-            let patches = patch::all_of(zoo.package).unwrap();
+            let patches = patch::all_of(zoo.directory).unwrap();
             assert!(patches.len() >= 10, "only {} bugs are left in {}", patches.len(), zoo.package);
             for patch in patches {
                 tree.apply(&patch).map(drop).unwrap_or_else(|error| panic!("{error}"));
@@ -254,7 +260,7 @@ mod tests {
             return;
         }
         let mut known = std::collections::BTreeMap::new();
-        for patch in ZOOS.iter().flat_map(|zoo| patch::all_of(zoo.package).unwrap()) {
+        for patch in ZOOS.iter().flat_map(|zoo| patch::all_of(zoo.directory).unwrap()) {
             for tests in &patch.tests {
                 let functions = known.entry(tests.package.clone()).or_insert_with(|| functions(&tests.package));
                 for name in &tests.names {

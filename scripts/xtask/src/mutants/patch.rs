@@ -56,8 +56,8 @@ impl Tests {
 }
 
 /// All bugs in the folder of a crate, by name.
-pub fn all_of(package: &str) -> Result<Vec<Patch>> {
-    let folder = root().join(package).join("bugs");
+pub fn all_of(directory: &str) -> Result<Vec<Patch>> {
+    let folder = root().join(directory).join("bugs");
     let mut patches = Vec::new();
     for entry in fs::read_dir(&folder).map_err(at(&folder))? {
         let path = entry.map_err(at(&folder))?.path();
