@@ -57,7 +57,7 @@ const fn under_transactions(package: &'static str, directory: &'static str) -> Z
 const ZOOS: [Zoo; 6] = [
     Zoo {
         package: "test-raft",
-        directory: "test-raft",
+        directory: "tests/test-raft",
         judge: "test-raft",
         campaign: "sim-raft",
         flags: &[],

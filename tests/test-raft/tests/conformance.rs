@@ -12,7 +12,7 @@ use data::cases::{Case, parse};
 
 /// The folder with the data, if it is there.
 fn folder(name: &str) -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/conformance").join(name);
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance").join(name);
     if folder.is_dir() {
         return Some(folder);
     }
