@@ -78,7 +78,7 @@ const ZOOS: [Zoo; 6] = [
         promises: None,
     },
     under_transactions("storage", "storage"),
-    under_transactions("change-feed", "change-feed"),
+    under_transactions("change-feed", "raftstore/change-feed"),
     under_transactions("client-core", "client-core"),
     Zoo {
         package: "scheduler",
