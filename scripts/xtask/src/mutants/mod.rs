@@ -79,7 +79,7 @@ const ZOOS: [Zoo; 6] = [
     },
     under_transactions("storage", "storage"),
     under_transactions("change-feed", "raftstore/change-feed"),
-    under_transactions("client-core", "client-core"),
+    under_transactions("client-core", "client/core"),
     Zoo {
         package: "scheduler",
         directory: "scheduler",
