@@ -1,4 +1,4 @@
--- What TiDB is to compute itself: functions that it would hand down to its stores, and that are not in coprocessor/src/expression/functions.rs. Without this list,
+-- What TiDB is to compute itself: functions that it would hand down to its stores, and that are not in storage/coprocessor/src/expression/functions.rs. Without this list,
 -- a statement that needs one of them fails. TiDB reads the list when it starts, and when it is told to.
 delete from mysql.expr_pushdown_blacklist where reason = 'tinykv-rs';
 insert into mysql.expr_pushdown_blacklist (name, reason) values
