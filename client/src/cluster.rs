@@ -232,7 +232,7 @@ impl Cluster for Stores {
 
     async fn timestamp(&self) -> Result<u64, Unreachable> {
         let ts = self.scheduler.tso(1).await.map_err(Unreachable::unsent)?;
-        Ok(storage::mvcc::timestamp(ts.physical as u64, ts.logical as u64))
+        Ok(kv_types::timestamp::timestamp(ts.physical as u64, ts.logical as u64))
     }
 
     async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {

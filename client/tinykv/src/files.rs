@@ -13,8 +13,8 @@ use clap::Args;
 use client::{Client, Mode, Pair};
 use futures_util::{Stream, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
+use kv_types::text::{escape, unescape};
 use serde::{Deserialize, Serialize};
-use storage::text::{escape, unescape};
 
 use crate::error::{Error, Result};
 use crate::session::range;

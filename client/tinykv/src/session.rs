@@ -6,7 +6,7 @@ use bytes::Bytes;
 use clap::Parser;
 use client::{Client, Mode, Pair, Transaction};
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use storage::text::{escape, unescape};
+use kv_types::text::{escape, unescape};
 
 use crate::error::{Error, Result};
 use crate::watch::Watch;

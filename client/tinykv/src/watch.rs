@@ -6,9 +6,9 @@ use bytes::Bytes;
 use clap::Args;
 use client::{CallError, Change, Changes, Client, Pair};
 use futures_util::{Stream, TryStreamExt};
+use kv_types::text::escape;
+use kv_types::timestamp::{physical, timestamp};
 use serde::Serialize;
-use storage::mvcc::{physical, timestamp};
-use storage::text::escape;
 
 use crate::error::{Error, Result};
 use crate::session::{bytes_of, range};

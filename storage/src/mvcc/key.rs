@@ -18,7 +18,7 @@ impl Key {
 
     /// A bound of a range of users' keys, encoded. An empty one is none, and stays so.
     pub fn bound(user_key: &[u8]) -> Bytes {
-        if user_key.is_empty() { Bytes::new() } else { Self::new(user_key).0 }
+        kv_types::codec::encode_bound(user_key)
     }
 
     /// Takes what is encoded already.

@@ -23,21 +23,9 @@ mod view;
 
 pub use garbage::{Swept, sweep};
 pub use key::{Key, split_versioned};
+pub use kv_types::timestamp::{physical, timestamp};
 pub use patience::within;
 pub use records::{Lock, LockKind, LockRecords, SHORT_VALUE, Write, WriteKind};
 pub use scanner::{Row, Scanner};
 pub use transaction::{MvccTxn, place_value};
 pub use view::{Sight, View};
-
-/// Bits of a timestamp that count within one millisecond.
-pub(crate) const LOGICAL_BITS: u32 = 18;
-
-/// The timestamp of a millisecond since the Unix epoch and a number within it.
-pub const fn timestamp(physical: u64, logical: u64) -> u64 {
-    (physical << LOGICAL_BITS) + logical
-}
-
-/// The physical part of a timestamp: milliseconds since the Unix epoch.
-pub const fn physical(ts: u64) -> u64 {
-    ts >> LOGICAL_BITS
-}

@@ -60,7 +60,9 @@ use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
 use super::refusals;
-use crate::{Error, Result, mvcc::LOGICAL_BITS};
+use kv_types::timestamp::LOGICAL_BITS;
+
+use crate::{Error, Result};
 
 /// Timestamps may be this much ahead of the last one that the store has taken itself (3 seconds): they are younger, and the scheduler gives
 /// them out from a window that may begin as far ahead after a restart.

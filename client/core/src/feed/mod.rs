@@ -26,11 +26,11 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kv_types::codec::encode_bound;
 use proto::cdcpb::change_data_request::{Register, Request};
 use proto::cdcpb::{self, ChangeDataEvent, ChangeDataRequest, Header, event};
 use proto::errorpb;
 use proto::kvrpcpb::ExtraOp;
-use storage::mvcc::Key;
 
 use self::matcher::{Matcher, Unmatched};
 use crate::regions::Region;
@@ -116,7 +116,7 @@ impl Feed {
     /// The same for a range of users' keys. `None` if there can be no keys in it.
     pub fn of_range(cluster_id: u64, range: &impl RangeBounds<Bytes>, since: u64, old_values: bool) -> Option<Self> {
         let Range { start, end } = Range::of(range)?;
-        Some(Self::new(cluster_id, (Key::bound(&start), Key::bound(&end)), since, old_values))
+        Some(Self::new(cluster_id, (encode_bound(&start), encode_bound(&end)), since, old_values))
     }
 
     /// The first keys of the parts that wait.

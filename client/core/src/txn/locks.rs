@@ -1,11 +1,11 @@
 //! What to do about a lock of another transaction: its primary key tells what has become of it, and whoever finds it decided finishes its work.
 
 use bytes::Bytes;
+use kv_types::timestamp::physical;
 use proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CheckTxnStatusResponse, LockInfo, Op,
     PessimisticRollbackRequest, ResolveLockRequest,
 };
-use storage::mvcc::physical;
 
 use super::{Placed, keys};
 use crate::Cluster;

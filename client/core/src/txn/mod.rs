@@ -22,8 +22,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv_types::codec::encode_bytes;
 use proto::kvrpcpb::KeyError;
-use storage::mvcc::Key;
 
 use crate::budget::Reason;
 use crate::error::{Error, Result};
@@ -135,7 +135,7 @@ pub(crate) struct Placed {
 
 impl Placed {
     pub(crate) fn new(key: Bytes) -> Self {
-        Self { place: Key::new(&key).encoded().clone(), key }
+        Self { place: encode_bytes(&key).into(), key }
     }
 
     fn all(keys: impl IntoIterator<Item = Bytes>) -> Vec<Self> {

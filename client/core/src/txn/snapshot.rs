@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_util::Stream;
+use kv_types::codec::{decode_bytes_exact, encode_bytes};
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KeyError, KvPair, ScanRequest};
-use storage::mvcc::Key;
 
 use super::locks::{Fate, in_the_way};
 use super::{Placed, keys};
@@ -165,12 +165,12 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
     }
 
     fn encode(&self, key: &Bytes) -> Bytes {
-        Key::new(key).encoded().clone()
+        encode_bytes(key).into()
     }
 
     fn decode(&self, bound: &Bytes) -> Result<Bytes> {
         let wrong = |_| Error::Refused(format!("a region ends at \"{}\", which is no key", bound.escape_ascii()));
-        Key::from_encoded(bound).to_user().map_err(wrong)
+        decode_bytes_exact(bound).map(Bytes::from).map_err(wrong)
     }
 
     async fn fetch(

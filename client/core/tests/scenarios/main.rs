@@ -23,8 +23,8 @@ use client_core::regions::Region;
 use client_core::{Pair, RawClient, Replica, Sender, TxnClient};
 use futures_util::TryStreamExt;
 use goldenscript::{Command, Context, Runner};
+use kv_types::codec::encode_bound;
 use pollster::block_on;
-use storage::mvcc::Key;
 
 use self::world::World;
 
@@ -41,7 +41,7 @@ impl Story {
         let snapshot = TxnClient::new(self.sender.clone()).reading_from(self.replica).snapshot_at(1);
         let key = |word: &str| Bytes::copy_from_slice(word.as_bytes());
         let letters = |pairs: Vec<Pair>| pairs.iter().map(|(key, _)| key.escape_ascii().to_string()).collect();
-        let bound = |word: &str| Key::bound(word.as_bytes());
+        let bound = |word: &str| encode_bound(word.as_bytes());
         let ids = |found: Vec<Arc<Region>>| format!("regions {:?}", found.iter().map(|it| it.id()).collect::<Vec<_>>());
         Some(match (name, words) {
             ("get", [wanted]) => block_on(snapshot.get(key(wanted))).map(|_| (*wanted).to_owned()),

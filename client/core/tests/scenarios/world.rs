@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
 use client_core::{Answer, Call, Cluster, Located, Unreachable};
+use kv_types::codec::encode_bound;
 use proto::errorpb;
 use proto::kvrpcpb::{BatchGetResponse, Context, GetResponse, KvPair, RawCasResponse, ScanResponse};
 use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
-use storage::mvcc::Key;
 
 use crate::Result;
 
@@ -109,7 +109,7 @@ impl State {
     }
 
     fn region_of(&mut self, key: &str) -> &mut Located {
-        let key = Key::bound(key.as_bytes());
+        let key = encode_bound(key.as_bytes());
         self.regions
             .iter_mut()
             .rfind(|(region, _)| region.start_key <= key)
@@ -117,7 +117,7 @@ impl State {
     }
 
     fn split(&mut self, key: &str) {
-        let (id, start_key) = (self.regions.len() as u64 + 1, Key::bound(key.as_bytes()));
+        let (id, start_key) = (self.regions.len() as u64 + 1, encode_bound(key.as_bytes()));
         let (left, leader) = self.region_of(key);
         left.region_epoch.get_or_insert_default().version += 1;
         let right = (Region { id, start_key: start_key.clone(), ..left.clone() }, *leader);
