@@ -93,10 +93,9 @@ impl Service<http::Request<Body>> for Dispatch {
         let (service, memory) = match self.between_stores(uri.path()) {
             Some(service) => (service, &self.stores),
             None if uri.path().starts_with(HEALTH) => (&self.health, &self.requests),
-            None if let Some(changes) = self.changes.as_ref().filter(|_| uri.path().starts_with(CHANGES)) => {
-                (changes, &self.requests)
-            }
-            None if let Some(method) = uri.path().strip_prefix(TINYSQL) => {
+            None if uri.path().starts_with(CHANGES) => (self.changes.as_ref().unwrap_or(&self.tikv), &self.requests),
+            None if uri.path().starts_with(TINYSQL) => {
+                let method = &uri.path()[TINYSQL.len()..];
                 let is_other = OTHERS.contains(&method);
                 if let (false, Ok(path)) = (is_other, format!("/tikvpb.Tikv/{method}").parse()) {
                     *request.uri_mut() = path;
