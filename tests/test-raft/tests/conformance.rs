@@ -1,7 +1,6 @@
 //! Quorums and membership changes, compared with the data files of etcd's raft library.
 //!
-//! The files are not part of this tree. They are looked for in `../shared/conformance`, beside the workspace; where they are absent the
-//! tests say so and pass. Each file is a list of cases: a command, its input, and the output that is expected.
+//! The files are in `etcd-raft/`, with their licence. Each is a list of cases: a command, its input, and the expected output.
 
 mod data;
 
@@ -10,20 +9,16 @@ use std::path::{Path, PathBuf};
 
 use data::cases::{Case, parse};
 
-/// The folder with the data, if it is there.
-fn folder(name: &str) -> Option<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance").join(name);
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    println!("skipped: {} is not there", folder.display());
-    None
+fn folder(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/etcd-raft").join(name)
 }
 
 /// Runs all files of a folder, each with a runner of its own. Returns the number of cases.
 fn run<R: FnMut(&Case) -> String>(folder: &Path, mut runner: impl FnMut() -> R) -> usize {
-    let mut files: Vec<PathBuf> =
-        fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("a file").path()).collect();
+    let mut files: Vec<PathBuf> = fs::read_dir(folder)
+        .unwrap_or_else(|error| panic!("{}: {error}", folder.display()))
+        .map(|entry| entry.expect("a file").path())
+        .collect();
     files.sort();
     let (mut count, mut wrong) = (0, Vec::new());
     for file in files.iter().filter(|file| file.extension().is_some_and(|extension| extension == "txt")) {
@@ -44,18 +39,14 @@ fn run<R: FnMut(&Case) -> String>(folder: &Path, mut runner: impl FnMut() -> R) 
 
 #[test]
 fn quorums_decide_as_in_the_data() {
-    if let Some(folder) = folder("quorum") {
-        assert_eq!(run(&folder, || data::quorum::run), 127, "number of cases");
-    }
+    assert_eq!(run(&folder("quorum"), || data::quorum::run), 127, "number of cases");
 }
 
 #[test]
 fn configurations_change_as_in_the_data() {
-    if let Some(folder) = folder("confchange") {
-        let runner = || {
-            let mut group = data::confchange::Group::default();
-            move |case: &Case| group.run(case)
-        };
-        assert_eq!(run(&folder, runner), 58, "number of cases");
-    }
+    let runner = || {
+        let mut group = data::confchange::Group::default();
+        move |case: &Case| group.run(case)
+    };
+    assert_eq!(run(&folder("confchange"), runner), 58, "number of cases");
 }
