@@ -69,6 +69,10 @@ pub mod raft_cmdpb;
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/raft_serverpb.rs"]
 pub mod raft_serverpb;
+/// Input and output of rebuilding a scheduler's data directory.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/recoverypb.rs"]
+pub mod recoverypb;
 /// The service of a store.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/tikvpb.rs"]

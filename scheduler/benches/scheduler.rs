@@ -3,6 +3,9 @@
 //! A hundred stores with three replicas of every region. Reports are decoded from bytes, as they come from the wire, and everything runs on one thread, over
 //! RocksDB. Environment: `REGIONS` (100000,1000000).
 
+// A benchmark reads the clock.
+#![allow(clippy::disallowed_methods)]
+
 use std::error::Error;
 use std::time::{Duration, Instant};
 

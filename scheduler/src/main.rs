@@ -3,20 +3,48 @@
 //! Exit codes: 0 after an orderly stop (SIGTERM, SIGINT), 1 with one line on standard error when it cannot start or go on, 2 for
 //! wrong flags.
 
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use prost::Message;
+use proto::recoverypb::RestoreRequest;
 use scheduler::shell::config::{Config, Flags};
-use scheduler::shell::{Result, process};
+use scheduler::shell::{Result, process, restore};
+
+/// The scheduler (placement driver) of a tinykv-rs cluster.
+#[derive(Parser)]
+#[command(name = "tinykv-scheduler", version)]
+struct Arguments {
+    #[command(flatten)]
+    flags: Flags,
+    /// For `server::ctl::recover_scheduler`, which does not link this crate: read a `RestoreRequest` from standard input,
+    /// restore it into this directory, and print a `RestoreResponse`.
+    #[arg(long, hide = true, exclusive = true, value_name = "DIR")]
+    restore_into: Option<PathBuf>,
+}
 
 fn main() -> ExitCode {
-    match run(&Flags::parse()) {
+    let arguments = Arguments::parse();
+    let outcome = match arguments.restore_into {
+        Some(directory) => restore_from_stdin(&directory).map_err(|error| format!("--restore-into: {error}")),
+        None => run(&arguments.flags).map_err(|error| error.to_string()),
+    };
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv-scheduler: {error}");
             ExitCode::FAILURE
         }
     }
+}
+
+fn restore_from_stdin(directory: &Path) -> io::Result<()> {
+    let mut input = Vec::new();
+    io::stdin().read_to_end(&mut input)?;
+    let response = restore(directory, RestoreRequest::decode(input.as_slice())?);
+    io::stdout().write_all(&response.encode_to_vec())
 }
 
 fn run(flags: &Flags) -> Result<()> {

@@ -17,6 +17,8 @@ mod raw;
 mod recover;
 mod regions;
 mod schedule;
+#[cfg(feature = "rocksdb")]
+mod scheduler_program;
 mod schedulers;
 mod status_port;
 #[cfg(feature = "rocksdb")]
@@ -43,7 +45,7 @@ pub use gc::Collected;
 pub use operators::Order;
 pub use output::{Cell, Output};
 #[cfg(feature = "rocksdb")]
-pub use recover::recover_scheduler;
+pub use recover::{recover_scheduler, recover_scheduler_with};
 pub use regions::SplitAt;
 #[cfg(feature = "rocksdb")]
 pub use stopped::StoppedStore;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use server::ctl::{Ctl, Output, Result, recover_scheduler};
+use server::ctl::{Ctl, Output, Result, recover_scheduler_with};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
@@ -84,6 +84,6 @@ impl Recover {
     /// Needs no scheduler.
     pub async fn run(self) -> Result<Output> {
         let margin = Duration::from_secs(self.timestamp_margin);
-        recover_scheduler(&self.data_dir, &self.stores, margin, self.with_holes).await
+        recover_scheduler_with(&self.data_dir, &self.stores, margin, self.with_holes, scheduler::shell::restore).await
     }
 }

@@ -4,6 +4,9 @@
 //! member of the group behind a third, always taken in this order and never held across an await. The first two are held until a change is in the log
 //! of a majority.
 
+// Only the shell may use clocks, sleeps and randomly ordered maps: the simulator replays the rest of the crate.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
 pub mod clock;
 pub mod config;
 #[cfg(feature = "rocksdb")]
@@ -22,6 +25,8 @@ pub mod process;
 mod replica;
 mod reply;
 mod requests;
+#[cfg(feature = "rocksdb")]
+mod restore;
 mod schedule_config;
 mod server;
 mod split_regions;
@@ -31,5 +36,7 @@ mod transport;
 
 pub use error::{Error, Result};
 pub use node::Identity;
+#[cfg(feature = "rocksdb")]
+pub use restore::restore;
 pub use schedule_config::ScheduleConfig;
 pub use server::{ServeOptions, bind, serve};

@@ -1,5 +1,8 @@
 //! The program itself: flags, exit codes, the data folder, signals.
 
+// Real processes run in real time.
+#![allow(clippy::disallowed_methods)]
+
 mod etcd;
 mod group;
 

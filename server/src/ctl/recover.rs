@@ -1,7 +1,7 @@
 //! A new scheduler out of what the stores know, when the disks of the old one are gone.
 //!
-//! Each store is asked where it is: one that runs at its status port, one that is stopped in its data folder. What they say is put together by
-//! [`scheduler::state::recover`].
+//! Each store is asked where it is: one that runs at its status port, one that is stopped in its data folder. The scheduler's own code, which this
+//! crate does not link, writes the new directory.
 //!
 //! Two schedulers that both lead would give out the same ids and timestamps. So nothing is done while one of the old ones still does.
 
@@ -11,11 +11,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use client::SchedulerClient;
 use proto::metapb::{Peer, PeerRole, Region, RegionEpoch, Store};
-use scheduler::shell::data_dir::DataDir;
-use scheduler::state::{Recovered, recover};
+use proto::recoverypb::{RestoreRequest, RestoreResponse};
 use storage::hex::unhex;
 use storage::mvcc::physical;
 
+use super::scheduler_program::restore_by_program;
 use super::status_port::read_status;
 use super::{Error, Output, Result, StoppedStore};
 use crate::status::RegionStatus;
@@ -33,12 +33,27 @@ pub(super) struct Known {
     pub(super) schedulers: Vec<String>,
 }
 
+/// [`recover_scheduler_with`], for callers that do not link the `scheduler` crate. It runs `tinykv-scheduler`, which must be
+/// next to the current executable (or one directory up, as in a cargo target directory) or on the `PATH`.
+///
+/// # Errors
+/// Those of [`recover_scheduler_with`], or that the program cannot be run.
+pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duration, with_holes: bool) -> Result<Output> {
+    recover_scheduler_with(folder, stores, margin, with_holes, restore_by_program).await
+}
+
 /// Writes the state of a scheduler into `folder`, which has to be empty. `stores` are data folders and status ports. Timestamps begin `margin`
-/// behind the clock, or behind the timestamps that the stores have taken if those are newer.
+/// behind the clock, or behind the timestamps that the stores have taken if those are newer. `restore` is `scheduler::shell::restore`.
 ///
 /// # Errors
 /// A scheduler that leads, a store that cannot be asked, stores of different clusters, regions that contradict each other or, unless `with_holes`, do not cover all keys.
-pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duration, with_holes: bool) -> Result<Output> {
+pub async fn recover_scheduler_with(
+    folder: &Path,
+    stores: &[String],
+    margin: Duration,
+    with_holes: bool,
+    restore: fn(&Path, RestoreRequest) -> RestoreResponse,
+) -> Result<Output> {
     let known = stores.iter().map(|store| ask(store)).collect::<Result<Vec<Known>>>()?;
     let cluster_id = known.first().map_or(0, |first| first.cluster_id);
     if let Some(other) = known.iter().find(|other| other.cluster_id != cluster_id) {
@@ -48,29 +63,19 @@ pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duratio
     no_scheduler_leads(cluster_id, known.iter().flat_map(|store| &store.schedulers).collect()).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let taken = known.iter().map(|store| physical(store.newest_timestamp)).max().unwrap_or_default();
-    let found = Recovered {
+    let found = RestoreRequest {
         cluster_id,
         largest_id: known.iter().map(|store| store.largest_id.max(store.store_id)).max().unwrap_or_default(),
         stores: known.iter().filter_map(registered).collect(),
         regions: known.into_iter().flat_map(|store| store.regions).collect(),
         timestamp_ms: taken.max(now.as_millis() as u64) + margin.as_millis() as u64,
+        with_holes,
     };
-    let failed = |error: &dyn std::fmt::Display| Error::Recovery(error.to_string());
-    let mut dir = DataDir::open_for_recovery(folder).map_err(|error| failed(&error))?;
-    if !dir.is_new() {
-        return Err(Error::Recovery(format!(
-            "{} holds a scheduler's state already; name an empty folder",
-            folder.display()
-        )));
-    }
     let (ids, stores) = (found.largest_id, stores.len());
-    let regions = recover(dir.engine.clone(), found, with_holes).map_err(|error| match error {
-        hole @ scheduler::state::Error::RangeNotCovered { .. } => {
-            Error::Recovery(format!("{hole}; name the stores that are missing, or give --with-holes if they are lost"))
-        }
-        error => failed(&error),
-    })?;
-    dir.confirm(cluster_id).map_err(|error| failed(&error))?;
+    let RestoreResponse { regions, error } = restore(folder, found);
+    if !error.is_empty() {
+        return Err(Error::Recovery(error));
+    }
     let told = format!(
         "cluster {cluster_id}: {} regions from {stores} stores, ids up to {ids} are in use\nStart it: tinykv-scheduler --data-dir {}",
         regions.len(),

@@ -192,3 +192,22 @@ async fn a_scheduler_is_recovered_from_running_and_stopped_stores() {
     read_all(&cluster).await;
     assert_eq!(before.get("golf".to_owned()).await.expect("an old client goes on"), Some(b"GOLF".to_vec()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_library_recovers_a_scheduler_without_linking_it() {
+    let mut cluster = Cluster::start().await;
+    write_all(&cluster).await;
+    cluster.kill_scheduler();
+    let folder = cluster.folder().join("scheduler");
+    let stores: Vec<String> = (0..cluster.len()).map(|store| cluster.status_addr(store).to_owned()).collect();
+    let recover = || server::ctl::recover_scheduler(&folder, &stores, std::time::Duration::from_secs(1), false);
+
+    let refusal = recover().await.expect_err("the directory is not empty").to_string();
+    assert!(refusal.contains("name an empty folder"), "{refusal}");
+    std::fs::remove_dir_all(&folder).expect("remove the scheduler's directory");
+    recover().await.expect("recover into an empty directory");
+
+    cluster.start_scheduler().await;
+    cluster.wait_serving(START_BOUND).await;
+    read_all(&cluster).await;
+}
