@@ -32,11 +32,12 @@
 //! | `identity` | copies of a data folder, older ones, and folders that were emptied, or taken away from a running store |
 //! | `large_data` | answers and entries of many mebibytes |
 //! | `certificates` | a cluster with TLS under the official client: who may do what, and new certificates |
+//! | `released` | the data, flags, settings, routes and metrics of earlier releases still work |
 //! | `bad_input` | wrong requests and garbage on the ports |
 //! | `bad_start` | starts that must be refused |
 //!
 //! One program for all of them, because linking two generations of tonic takes longer than running the tests. Run a
-//! part with `cargo test --workspace --test process --test processes crash::`.
+//! part with `make test TEST=processes::crash::`.
 
 mod availability;
 mod bad_input;
@@ -64,6 +65,7 @@ mod members;
 mod official_client;
 mod own_client;
 mod reads;
+mod released;
 mod scheduler_state;
 mod schedulers;
 mod silent_connections;

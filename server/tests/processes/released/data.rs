@@ -1,0 +1,136 @@
+//! Data directories written by a release open with today's programs, hold exactly what was written, and accept writes.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use bytes::Bytes;
+use client::{Client, Mode, Pair};
+use futures_util::TryStreamExt;
+use proto::etcdserverpb::{RangeRequest, kv_client::KvClient};
+use serde::Deserialize;
+use storage::hex::hex;
+
+use super::{read, record};
+use crate::cluster::wait::wait_until;
+use crate::cluster::{Cluster, Options, START_BOUND, status};
+use crate::own_client::connect;
+use crate::splits::look;
+
+type Pairs = BTreeMap<String, String>;
+
+/// `expected.json`. A release leaves out what it did not have.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Expected {
+    raw: Pairs,
+    txn: Pairs,
+    /// Keys that are still locked.
+    locks: Vec<String>,
+    history: Option<History>,
+    etcd: Pairs,
+    etcd_revision: Option<i64>,
+    /// Start keys of the regions, in hexadecimal.
+    region_starts: Option<Vec<String>>,
+    /// The newest timestamp that the release allocated.
+    newest: u64,
+}
+
+/// The transactional data at an earlier timestamp.
+#[derive(Deserialize)]
+struct History {
+    timestamp: u64,
+    txn: Pairs,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_97be2a8_opens() {
+    opens("97be2a8").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_a417eff_opens() {
+    opens("a417eff").await;
+}
+
+async fn opens(release: &str) {
+    // Garbage collection would resolve the old locks and remove the old versions before the test sees them.
+    let store_config = Some("[gc]\nkeep = \"0s\"\n".to_owned());
+    let mut cluster = Cluster::prepare(Options { store_config, ..Options::default() });
+    let mut expected = unpack(release, &cluster);
+    start(&mut cluster).await;
+
+    let locks = look(&cluster, &["txn", "lock", "list"]);
+    let locked: Vec<_> = locks.as_array().expect("a list").iter().map(|lock| lock["key"].clone()).collect();
+    assert_eq!(locked, expected.locks, "locked keys");
+    let client = connect(&cluster).await;
+    compare(&cluster, &client, &expected).await;
+
+    client.raw().put("r-new", "raw").await.expect("raw put");
+    client.transactions().transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.put("t-new", "txn"))).await.expect("commit");
+    expected.raw.insert("r-new".to_owned(), "raw".to_owned());
+    expected.txn.insert("t-new".to_owned(), "txn".to_owned());
+
+    // A migration must survive a crash, and must not run twice.
+    cluster.kill_scheduler();
+    (0..cluster.len()).for_each(|store| cluster.kill_store(store));
+    start(&mut cluster).await;
+    compare(&cluster, &connect(&cluster).await, &expected).await;
+}
+
+fn unpack(release: &str, cluster: &Cluster) -> Expected {
+    let (archive, directory) = (record(release).join("data.tar.xz"), cluster.folder());
+    let mut tar = Command::new("tar");
+    tar.args(["--strip-components=1", "--no-same-owner", "-xJf"]).arg(&archive).arg("-C").arg(directory);
+    assert!(tar.status().expect("run tar").success(), "cannot unpack {}", archive.display());
+    std::fs::rename(directory.join("scheduler-0"), directory.join("scheduler")).expect("the scheduler's directory");
+    let expected: Expected = serde_json::from_str(&read(&directory.join("expected.json"))).expect("expected.json");
+    assert!(!expected.raw.is_empty() && expected.newest > 0, "expected.json lists no data");
+    expected
+}
+
+async fn start(cluster: &mut Cluster) {
+    cluster.start_scheduler().await;
+    (0..cluster.len()).for_each(|store| cluster.start_store(store));
+    cluster.wait_serving(START_BOUND).await;
+}
+
+async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
+    assert_eq!(as_text(client.raw().scan(..).try_collect().await.expect("raw scan")), expected.raw, "raw data");
+
+    let snapshot = client.transactions().snapshot().await.expect("a timestamp");
+    assert!(snapshot.ts() > expected.newest, "timestamps must not go back");
+    assert_eq!(as_text(snapshot.scan(..).try_collect().await.expect("scan")), expected.txn, "transactional data");
+    if let Some(History { timestamp, txn }) = &expected.history {
+        let old = client.transactions().snapshot_at(*timestamp).scan(..).try_collect().await.expect("scan");
+        assert_eq!(&as_text(old), txn, "old versions");
+    }
+
+    let mut etcd = KvClient::connect(format!("http://{}", cluster.scheduler_addr())).await.expect("connect");
+    let all =
+        RangeRequest { key: Bytes::from_static(b"\0"), range_end: Bytes::from_static(b"\0"), ..Default::default() };
+    let response = etcd.range(all).await.expect("etcd range").into_inner();
+    assert_eq!(as_text(response.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect()), expected.etcd, "etcd keys");
+    if let Some(revision) = expected.etcd_revision {
+        assert_eq!(response.header.expect("a header").revision, revision, "etcd revision");
+    }
+
+    let regions = cluster.regions().await;
+    if let Some(starts) = &expected.region_starts {
+        assert_eq!(&regions.iter().map(|(region, _)| hex(&region.start_key)).collect::<Vec<_>>(), starts, "regions");
+    }
+    // The reads above went to leaders; the followers must have opened their replicas too.
+    wait_until("every store to apply the same entries in every region", START_BOUND, || async {
+        let mut stores = Vec::new();
+        for store in 0..cluster.len() {
+            stores.push(status::positions(cluster.status_addr(store)).await?);
+        }
+        let agree = stores.iter().all(|positions| positions.len() == regions.len() && *positions == stores[0]);
+        if agree { Ok(()) } else { Err(format!("{stores:?}")) }
+    })
+    .await;
+}
+
+fn as_text(pairs: Vec<Pair>) -> Pairs {
+    let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).expect("the fixtures hold text");
+    pairs.into_iter().map(|(key, value)| (text(key), text(value))).collect()
+}
