@@ -14,6 +14,9 @@ const FORBIDDEN: [&str; 9] =
 /// Bytes of a file with pieces, at the most.
 const LARGEST: u64 = 1 << 20;
 
+/// Directories with pieces that earlier handouts had elsewhere: today's path, then the earlier one.
+const MOVED: [(&str, &str); 1] = [("storage/coprocessor/", "coprocessor/")];
+
 /// The pieces of a tree, by the tag of the project and the name.
 pub struct Submission {
     pieces: BTreeMap<(String, String), String>,
@@ -22,7 +25,9 @@ pub struct Submission {
 impl Submission {
     /// Reads them from a folder, out of the files in which this tree has pieces. Others do not matter.
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        let texts = markers.names().filter_map(|name| own_file(folder, name));
+        let texts = markers
+            .names()
+            .filter_map(|name| own_file(folder, name).or_else(|| own_file(folder, &earlier_path(name)?)));
         let pieces = texts.flat_map(|text| pieces_of(&text)).collect();
         Self { pieces }
     }
@@ -62,6 +67,10 @@ impl Submission {
     }
 }
 
+fn earlier_path(name: &str) -> Option<String> {
+    MOVED.iter().find_map(|(today, earlier)| Some(format!("{earlier}{}", name.strip_prefix(today)?)))
+}
+
 /// A plain file of a submission. A link could lead to the solution, or to a device that never ends.
 fn own_file(folder: &Path, name: &str) -> Option<String> {
     let path = folder.canonicalize().ok()?.join(name);
@@ -87,6 +96,19 @@ mod tests {
         let regions: Vec<&Region> = markers.regions().collect();
         assert_eq!(solution.refusal(&regions), None);
         assert!(solution.has_begun(&regions));
+    }
+
+    #[test]
+    fn a_submission_with_the_directories_of_an_earlier_handout_is_read() {
+        let markers = Markers::load(&Labs::load().unwrap()).unwrap();
+        let submission = crate::tree::target().join("earlier-submission");
+        for name in markers.names() {
+            let earlier = submission.join(name.replace("storage/coprocessor/", "coprocessor/"));
+            fs::create_dir_all(earlier.parent().unwrap()).unwrap();
+            fs::copy(crate::tree::root().join(name), earlier).unwrap();
+        }
+        assert!(submission.join("coprocessor").is_dir());
+        assert_eq!(Submission::read(&submission, &markers).pieces, Submission::solution(&markers).pieces);
     }
 
     #[test]
