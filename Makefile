@@ -14,8 +14,12 @@ CASES ?= 20000
 FAULTS := crash:: forgotten_store:: full_disk:: hostile_clients:: identity:: scheduler_state:: silent_connections:: snapshots:: turnover::
 OUT ?=
 
-# As in scripts/lib.sh, so that these use what `make cluster` and `make test` have compiled.
-shell test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
+target := $(abspath $(or $(CARGO_TARGET_DIR),target))
+xtask := cargo run -q --profile quick -p xtask --
+
+# These compile in target/optimized, and run the programs of `make build`. As in scripts/build.sh, the build is not incremental.
+test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
+test-crash test-faults bench-% soak: export TINYKV_PROGRAMS := $(target)/debug
 
 # For a first look: programs that are compiled in little more than half the time, and do a third of the work.
 ifeq ($(OPTIMIZE),0)
@@ -40,9 +44,8 @@ status: ## show what runs
 	@bash scripts/cluster.sh status
 
 .PHONY: shell
-shell: setup-cluster ## read and write in a running cluster, interactively (PD_PORT=2379)
-	@cargo build -q --workspace --bin tinykv --example three_nodes
-	@$${CARGO_TARGET_DIR:-target}/debug/tinykv --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
+shell: build ## read and write in a running cluster, interactively (PD_PORT=2379)
+	@$(target)/debug/tinykv --scheduler 127.0.0.1:$(or $(PD_PORT),2379)
 
 .PHONY: sql
 sql: ## a SQL database over the cluster, with a prompt (SQL_SERVER=server of TinySQL or TiDB 4.0, SQL_PORT=4000)
@@ -57,7 +60,7 @@ clean-data: ## remove the data of a stopped cluster
 	@bash scripts/cluster.sh clean-data
 
 .PHONY: build
-build: setup-cluster ## compile the programs of a cluster
+build: setup-cluster ## compile the four programs into target/debug
 	@bash scripts/build.sh
 
 #### Learn with it: the lab
@@ -70,16 +73,16 @@ book: setup-book ## read the documentation as a book, in a browser
 book-build: setup-book ## make the book, in target/book, and do not open it
 	@bash scripts/book.sh build
 
-first_tools = test -e $${CARGO_TARGET_DIR:-target}/debug/xtask || echo "    building the lab's tools, for the first time: half a minute" >&2
+first_tools = test -e $(target)/quick/xtask || echo "    building the lab's tools, for the first time" >&2
 
 test-project%: ## run the graded tests of one project, as in test-project1 (TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads ENGINE=rocksdb)
 	@bash scripts/setup.sh $(if $(filter rocksdb,$(ENGINE)),rocksdb)
 	@$(first_tools)
-	@$(if $(SEED),SEEDS=$(SEED)) cargo run -q -p xtask -- test-project $* $(if $(TEST),--only $(TEST))
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
 
 .PHONY: replay-test
 replay-test: setup-rust ## run one graded test again, with the seed that failed, and show all that it prints (TEST=basic_2b SEED=7 SEEDS=0..9)
-	@$(if $(SEED),SEEDS=$(SEED)) cargo run -q -p xtask -- replay-test $(or $(TEST),$(error which one? make replay-test TEST=basic_2b SEEDS=7))
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error which one? make replay-test TEST=basic_2b SEEDS=7))
 
 .PHONY: check-contract
 check-contract: setup-rust ## see early whether your Raft does the same twice, panics, or forgets in a crash what it has promised (SEED=7)
@@ -91,25 +94,32 @@ playground: setup-rust ## a cluster in your browser: cut links, crash stores, an
 
 .PHONY: blank
 blank: setup-rust ## a copy of the tree without what students write in a project (PROJECT=3b OUT=folder, LATER=1: nor in later ones)
-	@cargo run -q -p xtask -- blank --project $(or $(PROJECT),$(error which one? make blank PROJECT=3b OUT=folder)) $(if $(LATER),--and-later) --out $(or $(OUT),$(error where to? make blank PROJECT=3b OUT=folder))
+	@$(xtask) blank --project $(or $(PROJECT),$(error which one? make blank PROJECT=3b OUT=folder)) $(if $(LATER),--and-later) --out $(or $(OUT),$(error where to? make blank PROJECT=3b OUT=folder))
 
 .PHONY: handout
 handout: setup-rust ## the tree that students get: without the solution, and without what would tell it (OUT=folder)
-	@cargo run -q -p xtask -- handout --out $(or $(OUT),$(error where to? make handout OUT=folder))
+	@$(xtask) handout --out $(or $(OUT),$(error where to? make handout OUT=folder))
 
 .PHONY: grade
 grade: setup-grading ## the points of what a student has written (SUBMISSION=folder OUT=folder PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) cargo run -q -p xtask -- grade $(or $(SUBMISSION),$(error whose? make grade SUBMISSION=folder OUT=folder)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error where to? make grade SUBMISSION=folder OUT=folder))
+	@$(seeds_if_asked) $(xtask) grade $(or $(SUBMISSION),$(error whose? make grade SUBMISSION=folder OUT=folder)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error where to? make grade SUBMISSION=folder OUT=folder))
 
 .PHONY: grade-class
 grade-class: setup-grading ## the same for a folder with a folder for each student; goes on where it was interrupted (DIR=folder OUT=folder)
-	@$(seeds_if_asked) cargo run -q -p xtask -- grade --class $(or $(DIR),$(error which class? make grade-class DIR=folder OUT=folder)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error where to? make grade-class DIR=folder OUT=folder))
+	@$(seeds_if_asked) $(xtask) grade --class $(or $(DIR),$(error which class? make grade-class DIR=folder OUT=folder)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error where to? make grade-class DIR=folder OUT=folder))
 
 #### Test it
 
 .PHONY: test
-test: setup-rocksdb+raft-peer ## run all tests
-	@bash scripts/test.sh
+test: setup-rocksdb+fixtures ## run the unit tests, a slice of each simulator campaign and the core process tests (TEST=raftstore/stores::split)
+	@bash scripts/test.sh "$${TEST:-}"
+
+.PHONY: test-all
+test-all: setup-rust ## run everything, for hours; or some parts (PARTS="simulation processes"); or list the parts (LIST=1)
+	@$(xtask) test-all $(if $(LIST),--list,$(PARTS))
+
+.PHONY: test-projects
+test-projects: $(addprefix test-project,$(shell sed -n 's/^id = "\(.*\)"/\1/p' labs.toml)) ## run the graded tests of every project
 
 .PHONY: test-playground
 test-playground: setup-rust ## build the playground (target/playground-page/index.html), and click through it in Chromium
@@ -174,64 +184,71 @@ interop-replay: setup-raft-peer ## run one seed of these again, twice, and print
 	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error which one? make interop-replay SEED=7))
 
 .PHONY: test-crash
-# cargo builds the programs of other packages only together with their tests, `process`.
-test-crash: setup-rocksdb ## kill and restart real processes under load (ROUNDS=20)
-	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) cargo test --workspace --test processes --test process -- --nocapture --test-threads 1 crash:: bank::
+test-crash: build ## kill and restart real processes under load (ROUNDS=20)
+	TINYKV_CRASH_ROUNDS=$(ROUNDS) TINYKV_BANK_KILLS=$(ROUNDS) cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1 crash:: bank::
 
 .PHONY: test-faults
-test-faults: setup-rocksdb ## what takes too long for every run: all kills, full disks, 100 hostile clients, 300 regions on the move, many strange messages (ROUNDS=15 CASES=20000)
-	TINYKV_CRASH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),15,$(ROUNDS)) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 cargo test --workspace --test processes --test process -- --nocapture --test-threads 1 $(FAULTS)
-	TINYKV_FUZZ_CASES=$(CASES) cargo test --workspace -- decoders:: strangers::
+test-faults: build ## what takes too long for every run: all kills, full disks, 100 hostile clients, 300 regions on the move, many strange messages (ROUNDS=15 CASES=20000)
+	TINYKV_CRASH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),15,$(ROUNDS)) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1 $(FAULTS)
+	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace -- decoders:: strangers::
 
 .PHONY: mutants
 mutants: setup-rust ## put known bugs into a copy of the tree and see that each is named by its rule (OF=test-raft BUGS="name ..." QUICK=1)
-	cargo run -p xtask -- mutants $(if $(OF),--of $(OF)) $(if $(QUICK),--quick) $(BUGS)
+	$(xtask) mutants $(if $(OF),--of $(OF)) $(if $(QUICK),--quick) $(BUGS)
 
 .PHONY: check-blanks
 check-blanks: setup-rust ## see that without a project's pieces its graded tests fail, and no earlier ones (PROJECTS="2b 3b" EARLIER=2b,2c)
-	@cargo run -q -p xtask -- check-blanks $(PROJECTS) $(if $(EARLIER),--earlier $(EARLIER))
+	@$(xtask) check-blanks $(PROJECTS) $(if $(EARLIER),--earlier $(EARLIER))
 
 .PHONY: check-grading
 check-grading: setup-grading ## see that a submission that loops, eats memory, reads the solution or writes elsewhere gets no points, and harms nothing
-	@cargo run -q -p xtask -- check-grading
+	@$(xtask) check-grading
 
 .PHONY: check-plain
 check-plain: setup-rust ## see that a second, plain solution of the lab passes the graded tests, or that they notice what people get wrong (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1)
-	@$(seeds_if_asked) cargo run -q -p xtask -- check-plain $(if $(MISTAKES),--mistakes) $(PROJECTS)
+	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(PROJECTS)
+
+.PHONY: check-api
+check-api: setup-rocksdb ## check that the public Rust API of each release still exists
+	@bash scripts/check-api.sh
+
+.PHONY: check-msrv
+check-msrv: setup-rocksdb ## check that the workspace compiles with the minimum Rust version of Cargo.toml
+	@bash scripts/check-msrv.sh
 
 #### Measure it
 
 .PHONY: bench-etcd
 bench-etcd: build ## compare with etcd on this machine (CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 OUT=folder for etcd.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench etcd
+	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench etcd
 
 .PHONY: bench-reads
 bench-reads: build ## compare reads with an empty call, with reads that ask a quorum, and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
-	cargo bench --profile dev --workspace --bench reads
+	cargo bench --profile optimized --workspace --bench reads
 
 .PHONY: bench-txn
 bench-txn: build ## compare transactions with raw commands and with etcd (CLIENTS=1,64 SECONDS=3 REPEATS=3)
-	cargo bench --profile dev --workspace --bench txn
+	cargo bench --profile optimized --workspace --bench txn
 
 .PHONY: bench-client
 bench-client: build ## compare the project's client with the tikv-client crate, and see it through splits and kills (PARTS=lookups,calls,turmoil CLIENTS=1,64,256 SECONDS=3 REPEATS=3)
-	cargo bench --profile dev --workspace --bench client
+	cargo bench --profile optimized --workspace --bench client
 
 .PHONY: bench-changes
 bench-changes: build ## what a change feed carries, and what it costs writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
-	cargo bench --profile dev --workspace --bench changes
+	cargo bench --profile optimized --workspace --bench changes
 
 .PHONY: bench-sql
 bench-sql: setup-rocksdb ## what a store's part of a query costs (ROWS=1000000)
-	cargo bench --profile dev --workspace --bench sql
+	cargo bench --profile optimized --workspace --bench sql
 
 .PHONY: bench-raftstore
 bench-raftstore: build ## many regions in numbers (PARTS=simulated,regions,splits,snapshot REGIONS=1000 OUT=folder for raftstore.json)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench raftstore
+	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench raftstore
 
 .PHONY: bench-scheduler
 bench-scheduler: build ## a scheduler with many regions in numbers (REGIONS=100000,1000000)
-	cargo bench --profile dev --workspace --bench scheduler
+	cargo bench --profile optimized --workspace --bench scheduler
 
 .PHONY: bench-raft
 bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=folder for raft.json)
@@ -239,12 +256,12 @@ bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=fold
 
 .PHONY: soak
 soak: build ## memory of the stores, idle and under load (SECONDS=600 OUT=folder)
-	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile dev --workspace --bench soak
+	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench soak
 
 #### Change it
 
 .PHONY: setup
-setup: setup-cluster+raft-peer ## install all that the targets here need (Debian, Ubuntu); each also installs what it needs itself
+setup: setup-cluster+raft-peer+fixtures ## install all that the targets here need (Debian, Ubuntu); each also installs what it needs itself
 
 # setup-rust, or what scripts/setup.sh lists, joined by a plus sign.
 setup-%:

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Prints a page as a browser has it after a while, for tests. Ends with 69 where there is no Chromium.
+# Prints a page as a browser has it after a while, for tests. Without Chromium it exits with 69, and the callers skip the page;
+# with TINYKV_NEED_BROWSER set, as in `make test-all`, it fails instead.
 #
 #   scripts/browse.sh URL [MILLISECONDS]
 set -euo pipefail
 browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome) || {
   echo "the page is not tried: there is no Chromium (apt-get install chromium)" >&2
+  if [[ -v TINYKV_NEED_BROWSER ]]; then exit 1; fi
   exit 69
 }
 profile=$(mktemp -d)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles tinykv-server, tinykv-scheduler and tinykv-ctl, which is all that a cluster needs, and shows how far it is.
+# Compiles the four programs into target/debug, and shows the progress.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -12,6 +12,8 @@ source scripts/crates.sh
 source scripts/programs.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
+# An incremental build keeps the compiler from inlining, which makes the programs a few percent slower.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 claim_target_folder
 # Only optimised programs are kept, and they are also the soonest that a first look can get.
 programs=$(
@@ -22,15 +24,14 @@ if take_programs "$programs"; then
   say "taking the programs that were built from the same files before"
   exit
 fi
-take_crates
+take_crates debug
 if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; then
   say "the first build takes about ten minutes on two cores; for a first look, make cluster OPTIMIZE=0 takes six"
 fi
-# An example, whichever, makes cargo choose the features that it chooses for tests, so that these can use what is compiled here.
-with_progress "building" cargo build --workspace --bin tinykv-server --bin tinykv-scheduler --bin tinykv-ctl --example three_nodes
+with_progress "building" cargo build "${PROGRAM_PACKAGES[@]}" --bins
 if [[ -v TINYKV_UNOPTIMIZED ]]; then
   say "these programs are not optimised: give OPTIMIZE=0 to make shell as well, and start the cluster without it before you measure anything"
   exit
 fi
-keep_crates programs
+keep_crates debug programs
 keep_programs "$programs"

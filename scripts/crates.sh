@@ -23,29 +23,33 @@ lock_crates() {
   flock 8
 }
 
-# Gives a target folder in which nothing was built yet the crates of others.
+# Copies the cached dependencies into a profile's directory, if nothing was built there yet.
+#   take_crates debug|quick
 take_crates() (
-  kept=$(crates_folder) target=$(target_folder)
-  lock_crates "$kept"
-  if [[ -d $target/debug/.fingerprint || ! -d $kept ]]; then exit 0; fi
-  mkdir -p "$target/debug"
-  cp -a --reflink=auto "$kept"/{.fingerprint,build,deps} "$target/debug"
+  cache=$(crates_folder)
+  kept=$cache/$1 target=$(target_folder)/$1
+  lock_crates "$cache"
+  if [[ -d $target/.fingerprint || ! -d $kept ]]; then exit 0; fi
+  mkdir -p "$target"
+  cp -a --reflink=auto "$kept"/{.fingerprint,build,deps} "$target"
 )
 
-# Keeps what was built of the crates of others for `programs` or for `tests`, which need more. The set of other versions goes.
+# Caches the dependencies in a profile's directory, once for each purpose, and removes the caches of other versions.
+#   keep_crates debug|quick PURPOSE
 keep_crates() (
-  purpose=$1 own=()
-  kept=$(crates_folder) target=$(target_folder)
-  lock_crates "$kept"
-  if [[ -f $kept/for-$purpose || -f $kept/for-tests ]]; then exit 0; fi
+  cache=$(crates_folder) purpose=$2 own=()
+  kept=$cache/$1 target=$(target_folder)/$1
+  lock_crates "$cache"
+  if [[ -f $cache/for-$purpose ]]; then exit 0; fi
   # Folders are named after packages, files after libraries and programs.
   while IFS= read -r name; do
     own+=(--exclude="./*/$name-*" --exclude="./deps/${name//-/_}-*" --exclude="./deps/lib${name//-/_}-*")
   done < <(cargo metadata --format-version 1 --no-deps | grep -oE '"name":"[^"]*","(version|src_path)"' | cut -d'"' -f4 | sort -u)
+  find "$(dirname "$cache")" -maxdepth 1 -name 'crates-*' ! -name "$(basename "$cache")" -exec rm -rf {} +
   rm -rf "$kept.making"
   mkdir -p "$kept.making"
-  tar -C "$target/debug" "${own[@]}" -cf - ./.fingerprint ./build ./deps | tar -C "$kept.making" -xf -
-  touch "$kept.making/for-$purpose"
-  find "$(dirname "$kept")" -maxdepth 1 -name 'crates-*' ! -name "$(basename "$kept").making" -exec rm -rf {} +
+  tar -C "$target" "${own[@]}" -cf - ./.fingerprint ./build ./deps | tar -C "$kept.making" -xf -
+  rm -rf "$kept"
   mv -T "$kept.making" "$kept"
+  touch "$cache/for-$purpose"
 )

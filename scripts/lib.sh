@@ -1,8 +1,9 @@
 # Helpers that the other scripts share. To be sourced, not run; the sourcing script has set -euo pipefail.
 # shellcheck shell=bash
 
-# What scripts build, they build as a whole. Incremental builds would save nothing then, and keep the compiler from inlining.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# Selects the programs for cargo. With --workspace they would get the features that the test crates ask for.
+# shellcheck disable=SC2034 # for the sourcing script
+readonly PROGRAM_PACKAGES=(-p server -p scheduler -p tinykv-ctl -p tinykv)
 
 # Prints one line on stderr and ends the script.
 die() {
@@ -31,6 +32,11 @@ free_ports() {
     return
   done
   die "no free row of ports"
+}
+
+# The oldest Rust version that compiles the tree.
+minimum_rust_version() {
+  sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml
 }
 
 # The folder where cargo puts what it builds.

@@ -6,6 +6,20 @@ cd "$(dirname "$0")/.."
 source scripts/lib.sh
 # shellcheck source=scripts/progress.sh
 source scripts/progress.sh
+# shellcheck source=scripts/crates.sh
+source scripts/crates.sh
+
+#   must_not_depend PACKAGE DEPENDENCY ...
+must_not_depend() {
+  local tree unwanted
+  tree=$(cargo tree -p "$1" -e normal --prefix none)
+  for unwanted in "${@:2}"; do
+    if grep -q "^$unwanted " <<<"$tree"; then die "$1 depends on $unwanted; see how: cargo tree -p $1 -e normal -i $unwanted"; fi
+  done
+}
+
+claim_target_folder
+take_crates quick
 
 say "format"
 cargo fmt --all -- --check
@@ -14,11 +28,13 @@ for folder in tests/raft-peer tests/clients/rust; do
   if [[ -d $folder ]]; then cargo fmt --manifest-path "$folder/Cargo.toml" -- --check; fi
 done
 say "lints"
-with_progress linting cargo clippy --workspace --all-targets -- -D warnings
-if [[ -d tests/raft-peer ]]; then with_progress linting cargo clippy --manifest-path tests/raft-peer/Cargo.toml --all-targets -- -D warnings; fi
-with_progress linting cargo clippy -p xtask --all-features --all-targets -- -D warnings
+# The profile and the features of `make test`, whose macros and build scripts are then reused.
+with_progress linting cargo clippy --profile quick --workspace --features xtask/upkeep --all-targets -- -D warnings
+if [[ -d tests/raft-peer ]]; then
+  with_progress linting cargo clippy --manifest-path tests/raft-peer/Cargo.toml --all-targets -- -D warnings
+fi
 say "documentation"
-RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --workspace --no-deps
+RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --profile quick --workspace --features xtask/upkeep --no-deps
 say "links of the documentation"
 cargo x links
 say "markers around what students write"
@@ -27,14 +43,15 @@ say "generated code"
 cargo x proto --check
 say "packages: the consensus core can be taken without the rest of the tree"
 cargo package --quiet --offline --no-verify --allow-dirty -p eraftpb -p raft-core
-say "dependencies: the consensus core and the messages build without an engine and without a transport"
-cargo check -p raft-core -p proto
-for package in raft-core proto; do
-  tree=$(cargo tree -p "$package" -e normal --prefix none)
-  for unwanted in librocksdb-sys tonic tokio; do
-    if grep -q "^$unwanted " <<<"$tree"; then die "$package depends on $unwanted"; fi
-  done
-done
+say "dependencies"
+cargo check --quiet --profile quick -p raft-core -p proto
+must_not_depend raft-core librocksdb-sys tonic tokio
+must_not_depend proto librocksdb-sys tonic tokio
+for package in client client-core tinykv; do must_not_depend "$package" storage; done
+must_not_depend server scheduler
+features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
+if grep -E ',(test|test-util),' <<<"$features"; then die "the programs are built with these test features"; fi
+keep_crates quick lint
 say "scripts"
 for script in scripts/*.sh .ci/run; do bash -n "$script"; done
 if command -v shellcheck >/dev/null; then

@@ -2,7 +2,7 @@
 # crates.sh.
 # shellcheck shell=bash
 
-readonly PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl)
+readonly PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl tinykv)
 
 # The folder for what is built from the files as they are now, with this compiler and these settings. Outside of a git tree there is none.
 programs_folder() {

@@ -10,6 +10,8 @@
 #   etcd-client protoc, and the messages that come with it: etcd's Rust client, which does the same
 #   etcd        etcd's server: the benchmark
 #   book        mdbook, which makes a book of docs/
+#   fixtures    xz, which unpacks the data directories of earlier releases
+#   browser     Chromium, for the tests of web pages
 #   grading     bwrap, in which the code of students runs
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -17,7 +19,7 @@ cd "$(dirname "$0")/.."
 source scripts/lib.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
-RUST_NEEDED=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+RUST_NEEDED=$(minimum_rust_version)
 readonly RUST_NEEDED
 
 has() {
@@ -96,10 +98,12 @@ missing_packages() {
           echo libprotobuf-dev
         fi
         ;;
+      fixtures) if ! has xz; then echo xz-utils; fi ;;
+      browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
       book) ;; # is no Debian package, see install_mdbook
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "scripts/setup.sh knows no '$task'; it knows: rocksdb cluster raft-peer etcd-client etcd book grading" ;;
+      *) die "scripts/setup.sh knows no '$task'; it knows: rocksdb cluster raft-peer etcd-client etcd book fixtures browser grading" ;;
     esac
   done | sort -u
 }

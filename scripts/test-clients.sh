@@ -27,8 +27,6 @@ build_rust() {
 
 build_python() {
   local folder=$BUILT/python
-  # The example that copies into SQLite uses it.
-  cargo build -q --workspace --bin tinykv --examples
   if cmp -s tests/clients/python/requirements.txt "$folder/requirements.txt"; then return; fi
   rm -rf "$folder"
   python3.11 -m venv "$folder"

@@ -1,5 +1,8 @@
 #!/usr/bin/env bash
-# Runs all tests: those of the workspace, and the comparison with the `raft` crate, which is a workspace of its own.
+# `make test`: the first tier of tests/tiers.toml, and the examples in the documentation. Builds in target/quick, so it never
+# touches the programs in target/debug.
+#
+#   scripts/test.sh [FILTER]     with a filter: the tests of any tier whose ids contain it
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -10,28 +13,18 @@ source scripts/progress.sh
 source scripts/crates.sh
 
 export PATH="$HOME/.cargo/bin:$PATH"
-# The same cases every time, so that a failure is that of a change. For others: make test PROPTEST_RNG_SEED=$RANDOM, and PROPTEST_CASES=20000 for more.
-export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
-
-build_tests() {
-  say "$1"
-  shift
-  with_progress building cargo test "$@" --no-run
-}
-
-test_built() {
-  local programs
-  say "$1"
-  shift
-  programs=$(cargo test "$@" --no-run 2>&1 | grep -c Executable)
-  run_tests "$programs" cargo test "$@"
-}
+# The same arguments as under [test] in tests/tiers.toml.
+readonly BUILD=(--profile quick --workspace --features xtask/upkeep)
 
 claim_target_folder
-take_crates
-build_tests "building the tests of the workspace" --workspace
-keep_crates tests
-# Students have a tree without it.
-if [[ -d tests/raft-peer ]]; then build_tests "building the comparison with the raft crate" --manifest-path tests/raft-peer/Cargo.toml; fi
-test_built "testing the workspace" --workspace
-if [[ -d tests/raft-peer ]]; then test_built "testing raft-core beside the raft crate" --manifest-path tests/raft-peer/Cargo.toml; fi
+take_crates quick
+say "building the tests"
+with_progress building cargo test "${BUILD[@]}" --no-run
+keep_crates quick tests
+if [[ -z ${1:-} ]]; then
+  say "running the examples in the documentation"
+  examples=$(cargo test "${BUILD[@]}" --quiet --doc 2>&1) || die "examples fail:"$'\n'"$examples"
+  awk '/^test result/ { passed += $4 } END { printf "    %-40s %5d passed\n", "documentation", passed }' <<<"$examples"
+fi
+say "running the tests"
+cargo run --quiet --profile quick -p xtask -- test -- "${1:-}"

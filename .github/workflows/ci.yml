@@ -17,7 +17,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
       - uses: actions/cache@v4
@@ -27,6 +27,4 @@ jobs:
             ~/.cargo/registry
           key: rocksdb-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'storage/rocksdb-library/**') }}
           restore-keys: rocksdb-${{ runner.os }}-
-      # Ubuntu keeps users from making the namespaces in which submissions are graded.
-      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: bash .ci/run

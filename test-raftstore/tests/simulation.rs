@@ -38,11 +38,40 @@ fn run_clean(seeds: Range<u64>, options: &Options) -> Totals {
     totals
 }
 
+/// The first seeds of each campaign, for `make test`. The tests below that run a whole campaign are in `make test-all`.
+#[test]
+fn a_slice_of_every_campaign_is_clean() {
+    let campaigns = [
+        Options::campaign(),
+        Options::three_stores("a_slice_of_every_campaign"),
+        leaders_cut_off("a_slice_of_every_campaign"),
+        contested_elections("a_slice_of_every_campaign"),
+        Options { faults: Some(FaultMix::WITH_MISTAKES), ..Options::campaign() },
+        Options::self_running(),
+        Options::losses(),
+        Options::transactions(),
+    ];
+    for options in campaigns {
+        let totals = run_clean(0..5, &options);
+        assert!(totals.seeds == 5 && totals.outcomes.0 > 0, "clients must make progress: {totals:?}");
+    }
+}
+
+#[test]
+fn seeds_that_found_bugs_are_clean() {
+    // A store that failed one leader transfer was treated as dead, so its learner was never promoted.
+    run_clean(64..65, &Options::three_stores("three-stores"));
+    // Repeated leader transfers to a store that had just died blocked all writes.
+    run_clean(302..303, &Options::self_running());
+    // A store stopped after answering all its clients, with a log compaction still in progress.
+    run_clean(1_162..1_163, &Options::campaign());
+    // A store that failed one leader transfer never got another, so the leader could not be demoted.
+    run_clean(10_028..10_029, &Options::transactions());
+}
+
 #[test]
 fn three_stores_hold_every_rule_for_two_hundred_seeds() {
     let options = Options::three_stores("three-stores");
-    // A store that had not taken a leadership once was taken for dead, and the replica on it never got its vote.
-    run_clean(64..65, &options);
     let totals = run_clean(200..400, &options);
     assert_eq!(totals.seeds, 200);
     // The run has to have been a trial: clients got through, and things broke.
@@ -103,8 +132,6 @@ fn a_cluster_that_runs_itself_has_all_its_replicas_in_the_end() {
         totals.members
     );
     assert!(totals.members.transfers > 100 && totals.mistakes.unwanted > 20, "{totals:?}");
-    // A leadership was to go to a store that had just died: while that was tried, again and again, nobody could write.
-    run_clean(302..303, &Options::self_running());
 }
 
 #[test]
@@ -116,8 +143,6 @@ fn what_is_left_of_a_cluster_goes_on() {
 #[test]
 fn clusters_of_any_size_hold_every_rule() {
     assert_eq!(run_clean(1_000..1_050, &Options::campaign()).seeds, 50);
-    // A store that was stopped had told its clients all there was to tell, and a compaction of its log was still under way.
-    run_clean(1_162..1_163, &Options::campaign());
 }
 
 #[test]
@@ -132,8 +157,6 @@ fn transactions_are_isolated_for_three_hundred_seeds() {
     assert!(transactions.queried > 1000, "some have to ask as a SQL layer does: {transactions:?}");
     assert!(transactions.fed > 10_000, "somebody has to follow the changes: {transactions:?}");
     assert!(transactions.skewed > 0, "snapshot isolation allows write skew: {transactions:?}");
-    // A store that had once not taken a leadership never got another one, so a leader could not be made a learner.
-    run_clean(10_028..10_029, &Options::transactions());
 }
 
 #[test]

@@ -33,6 +33,20 @@ pub enum Error {
     /// `labs.toml` cannot be understood; the text points at the line.
     #[error("labs.toml: {0}")]
     Labs(String),
+    /// `tests/tiers.toml` cannot be read, or does not match the tests of the tree.
+    #[error("tests/tiers.toml:\n  {}", problems.join("\n  "))]
+    Tiers {
+        /// Each with its remedy.
+        problems: Vec<String>,
+    },
+    /// `make test-all` has no such part.
+    #[error("there is no part `{name}`; there are: {}", known.join(", "))]
+    UnknownPart {
+        /// What was asked for.
+        name: String,
+        /// The names there are.
+        known: Vec<String>,
+    },
     /// There is no such project.
     #[error("there is no project `{id}`; labs.toml has: {}", known.join(", "))]
     UnknownProject {

@@ -40,7 +40,10 @@ pub struct Project {
     pub title: String,
     /// Arguments that make `cargo test` select the crate of the tests.
     pub cargo: Vec<String>,
-    /// The same for `ENGINE=rocksdb`, if the tests can run on it.
+    /// The same for the tests marked `cluster`. These run whole clusters, and get an optimised build of their own.
+    #[serde(default)]
+    pub cluster: Vec<String>,
+    /// With `ENGINE=rocksdb`, replaces `cluster`, or `cargo` in a project without cluster tests.
     #[serde(default)]
     pub rocksdb: Vec<String>,
     /// Seconds after which a test is ended. The slowest one takes a small part of it, so that a slow machine costs nobody points.
@@ -59,9 +62,37 @@ pub struct Test {
     pub title: String,
     /// What passing it is worth.
     pub points: u32,
+    /// Whether it is in the project's `cluster` build.
+    #[serde(default)]
+    pub cluster: bool,
+}
+
+/// The tests of a project that one run of cargo compiles.
+pub struct Stage<'a> {
+    /// Arguments of `cargo test`.
+    pub cargo: &'a [String],
+    /// Whether these are the tests marked `cluster`.
+    pub cluster: bool,
+    /// The graded tests.
+    pub tests: Vec<&'a Test>,
 }
 
 impl Project {
+    /// Its stages, the one that compiles sooner first.
+    pub fn stages(&self, on_rocksdb: bool) -> Vec<Stage<'_>> {
+        let stage = |cargo, cluster| Stage {
+            cargo,
+            cluster,
+            tests: self.tests.iter().filter(|test| test.cluster == cluster).collect(),
+        };
+        let mut stages = vec![stage(&self.cargo[..], false), stage(&self.cluster[..], true)];
+        stages.retain(|stage| !stage.tests.is_empty());
+        if let Some(last) = stages.last_mut().filter(|_| on_rocksdb && !self.rocksdb.is_empty()) {
+            last.cargo = &self.rocksdb;
+        }
+        stages
+    }
+
     /// What all its tests are worth.
     pub fn points(&self) -> u32 {
         self.tests.iter().map(|test| test.points).sum()
@@ -114,6 +145,22 @@ mod tests {
                 assert!(seen.insert(&test.name), "{} stands there twice", test.name);
                 assert!(test.points > 0 && !test.title.is_empty(), "{} has no points or no title", test.name);
             }
+        }
+    }
+
+    #[test]
+    fn stages_hold_every_test_once_and_rocksdb_replaces_the_last_build() {
+        for project in Labs::load().expect("labs.toml is valid").projects {
+            let stages = project.stages(false);
+            assert!(stages.iter().all(|stage| !stage.cargo.is_empty()), "project {} lacks `cluster`", project.id);
+            assert_eq!(stages.iter().map(|stage| stage.tests.len()).sum::<usize>(), project.tests.len());
+            let on_rocksdb: Vec<bool> = project.stages(true).iter().map(|it| it.cargo == project.rocksdb).collect();
+            let expected: &[bool] = match project.id.as_str() {
+                "1" => &[true],
+                "2b" | "2c" | "3b" => &[false, true],
+                _ => &[false],
+            };
+            assert_eq!(on_rocksdb, expected, "project {}", project.id);
         }
     }
 

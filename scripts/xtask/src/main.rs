@@ -16,6 +16,7 @@ mod plain;
 #[cfg(feature = "upkeep")]
 mod proto;
 mod test_project;
+mod tiers;
 mod tree;
 
 use std::{path::PathBuf, process::ExitCode};
@@ -38,6 +39,20 @@ enum Command {
         /// Change nothing; fail if the committed code is stale.
         #[arg(long)]
         check: bool,
+    },
+    /// Run the tests of `make test`, after checking that every test belongs to a tier.
+    Test {
+        /// Instead, run the tests of any tier whose ids (package/target::path) contain this.
+        #[arg(default_value = "", hide_default_value = true)]
+        filter: String,
+    },
+    /// Run parts of `make test-all`.
+    TestAll {
+        /// Names of the parts; all if there is none.
+        parts: Vec<String>,
+        /// List the parts and run nothing.
+        #[arg(long, conflicts_with = "parts")]
+        list: bool,
     },
     /// Run the graded tests of one project of the lab and add up the points.
     TestProject {
@@ -133,6 +148,9 @@ fn main() -> ExitCode {
         Command::Proto { check: true } => proto::check(),
         #[cfg(feature = "upkeep")]
         Command::Proto { check: false } => proto::generate(),
+        Command::Test { filter } => tiers::test(&filter),
+        Command::TestAll { list: true, .. } => tiers::list_parts(),
+        Command::TestAll { parts, .. } => tiers::test_all(&parts),
         Command::TestProject { id, only } => test_project::run(&id, &only),
         Command::ReplayTest { name } => test_project::replay(&name),
         #[cfg(feature = "upkeep")]

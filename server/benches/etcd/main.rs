@@ -1,4 +1,4 @@
-//! Throughput and latency against etcd on the same machine: `cargo bench --profile dev -p server --bench etcd`.
+//! Throughput and latency against etcd on the same machine: `make bench-etcd`.
 //!
 //! Three etcd members and a cluster of three stores run side by side, with their data on the same disk and real fsync; while
 //! one is measured the other is idle (heartbeats only). The phases alternate (ours through the official client, etcd, ours
@@ -43,7 +43,7 @@ struct Bench {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: cargo bench --profile dev -p server --bench etcd");
+        println!("a benchmark: make bench-etcd");
         return;
     }
     let Some(binary) = members::find_binary() else {

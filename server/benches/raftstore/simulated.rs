@@ -19,13 +19,12 @@ pub fn run(report: &mut Report) {
     report.push("seeds of five stores and ten virtual seconds", seeds, "a second and core", Goal::AtLeast(20.0));
 
     // What the tests need is compiled before their time runs.
-    let selected =
-        ["-p", "raft-core", "-p", "raftstore", "-p", "test-raftstore", "--lib", "--test", "stores", "--test", "lab"];
-    cargo(&["test", "-q", "--no-run"], &selected);
+    let test_project = ["run", "-q", "--profile", "quick", "-p", "xtask", "--", "test-project"];
+    cargo(&test_project, &[PROJECTS[0]]);
     let mut all = Duration::ZERO;
     for project in PROJECTS {
         let started = Instant::now();
-        cargo(&["run", "-q", "-p", "xtask", "--", "test-project"], &[project]);
+        cargo(&test_project, &[project]);
         all += started.elapsed();
         report.push(&format!("graded tests of project {project}"), started.elapsed().as_secs_f64(), "s", Goal::None);
     }

@@ -1,4 +1,4 @@
-//! What a read costs: `cargo bench --profile dev -p server --bench reads`.
+//! What a read costs: `make bench-reads`.
 //!
 //! The measure is an empty unary call to the same server (a health check): less than that no read can cost. Beside it stand gets, batch gets and scans
 //! of 100 pairs, gets of a cluster whose leaders have no lease and ask a quorum every time, gets while 64 other clients put, and etcd's gets. All systems run side by side, three
@@ -52,7 +52,7 @@ struct Bench {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: cargo bench --profile dev -p server --bench reads");
+        println!("a benchmark: make bench-reads");
         return;
     }
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));

@@ -1,4 +1,4 @@
-//! Memory of the stores, idle and under a long put load: `cargo bench --profile dev -p server --bench soak`.
+//! Memory of the stores, idle and under a long put load: `make soak`.
 //!
 //! Environment: `SECONDS` of load (600), `SAMPLE` seconds between lines (15), `CLIENTS` (64), `OUT` (folder for `soak.json` and for
 //! the data while it runs).
@@ -34,7 +34,7 @@ struct Sample {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: cargo bench --profile dev -p server --bench soak");
+        println!("a benchmark: make soak");
         return;
     }
     let seconds: u64 = settings::variable("SECONDS", 600);

@@ -1,4 +1,4 @@
-//! Transactions beside raw commands and etcd's: `cargo bench --profile dev -p server --bench txn`.
+//! Transactions beside raw commands and etcd's: `make bench-txn`.
 //!
 //! Three stores and three etcd members run side by side, as in the comparison with etcd; the kinds of work take turns, and the median of the
 //! repeats counts. All clients of this store are the official one. Each works on keys of its own choice among 10,000 that exist, one operation
@@ -191,7 +191,7 @@ impl Bench {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: cargo bench --profile dev -p server --bench txn");
+        println!("a benchmark: make bench-txn");
         return;
     }
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));

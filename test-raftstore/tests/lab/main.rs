@@ -5,3 +5,7 @@ mod harness;
 mod project2b;
 mod project2c;
 mod project3b;
+
+/// The simulator spends much of its time allocating.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -40,8 +40,9 @@ pub fn check() -> Result<()> {
         return Err(Error::DoesNotCompile { errors: String::new() });
     }
     let port = TcpListener::bind("127.0.0.1:0").map_err(at(&source))?;
-    let variables = vec![("ADDRESS", port.local_addr().map_err(at(&source))?.to_string())];
-    let program = Program { file, package: tree::root().to_owned(), locked_in: true, variables };
+    let variables = vec![("ADDRESS".to_owned(), port.local_addr().map_err(at(&source))?.to_string())];
+    let program =
+        Program { name: "hostile".to_owned(), file, package: tree::root().to_owned(), locked_in: true, variables };
     let run = run_tests(ATTEMPTS.iter().map(|(name, _)| (program.clone(), (*name).to_owned())).collect(), LIMIT)?;
     let mut escaped = Vec::new();
     for (name, reason) in ATTEMPTS {

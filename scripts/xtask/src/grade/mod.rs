@@ -107,12 +107,8 @@ impl Desk {
         let theirs = |region: &Region| if region.tag == tag { submission.piece(region).cloned() } else { None };
         tree::copy(&copy, |name| self.markers.copied(name, |_, region| theirs(region)))?;
         tree::prune(&copy)?;
-        let run = match graded(
-            &Runner::of_copy(&copy, &self.copy.join("build")).locked_in(),
-            project,
-            project.limit(),
-            |_| true,
-        ) {
+        let run = match graded(&Runner::of_copy(&copy, &self.copy.join("build")).locked_in(), project, project.limit())
+        {
             Err(Error::DoesNotCompile { errors }) => return Ok(Err(format!("it does not compile\n{errors}"))),
             Err(error @ Error::TestsDiffer { .. }) => return Ok(Err(format!("a piece adds or hides a test: {error}"))),
             run => run?,

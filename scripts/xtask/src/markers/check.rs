@@ -47,7 +47,7 @@ fn is_meant(named: Option<&[String]>, project: &Project) -> bool {
 
 /// What is wrong with the project's own tests.
 fn missing_pieces_show(runner: &Runner, project: &Project) -> Result<Vec<String>> {
-    let run = graded(runner, project, project.limit(), |_| true)?;
+    let run = graded(runner, project, project.limit())?;
     let named = format!("not yet implemented: {}: ", tag_of(project));
     let (mut pieces, mut wrong) = (BTreeSet::new(), Vec::new());
     for path in run.paths() {
@@ -65,7 +65,7 @@ fn missing_pieces_show(runner: &Runner, project: &Project) -> Result<Vec<String>
 
 /// What is wrong with the tests of an earlier project.
 fn nothing_else_is_missing(runner: &Runner, project: &Project, earlier: &Project) -> Result<Vec<String>> {
-    let run = graded(runner, earlier, earlier.limit(), |_| true)?;
+    let run = graded(runner, earlier, earlier.limit())?;
     let failed = run.paths().filter(|path| !run.passed(path));
     let why = format!("fails without the pieces of the later project {}", project.id);
     let wrong: Vec<String> = failed.map(|path| complain(&run, path, &why)).collect();

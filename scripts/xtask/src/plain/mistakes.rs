@@ -112,9 +112,9 @@ impl Mistakes {
 
 /// The row of a mistake in the table: what it costs, which failure a student is shown, and what that says. `None` if all tests pass.
 fn try_out(mistake: &Mistake, project: &Project, tests: &[(Program, String)]) -> Result<Option<String>> {
-    let mut variables = vec![(VARIABLE, mistake.what.clone())];
+    let mut variables = vec![(VARIABLE.to_owned(), mistake.what.clone())];
     if env::var_os("SEEDS").is_none() {
-        variables.push(("SEEDS", SEEDS.to_owned()));
+        variables.push(("SEEDS".to_owned(), SEEDS.to_owned()));
     }
     let with = |(program, path): &(Program, String)| {
         (Program { variables: variables.clone(), ..program.clone() }, path.clone())

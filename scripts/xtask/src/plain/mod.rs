@@ -52,7 +52,7 @@ fn passes<'a>(runner: &Runner, projects: impl Iterator<Item = &'a Project>) -> R
     let mut failed = Vec::new();
     for project in projects {
         println!("\nproject {}: {}\n", project.id, project.title);
-        let run = graded(runner, project, limit_of(project), |_| true)?;
+        let run = graded(runner, project, limit_of(project))?;
         let tests: Vec<&Test> = project.tests.iter().collect();
         failed.extend(report::print(project, &tests, &run).err().map(|error| error.to_string()));
     }

@@ -2,6 +2,9 @@
 //!
 //! The tests are found by the tag at the end of their names and compared with `labs.toml`, so that a test that was renamed, lost or
 //! added without points is an error and never a silently smaller run.
+//!
+//! A student waits for this after every edit. So only the stages with a chosen test are compiled, the cheaper one first, and the first
+//! failure of a long run is printed at once.
 
 pub mod complaint;
 mod programs;
@@ -15,11 +18,12 @@ use std::{collections::BTreeSet, env, time::Duration};
 pub use self::programs::Program;
 pub use self::{
     programs::Runner,
-    runner::{Run, run as run_tests},
+    runner::{Run, run as run_tests, run_each},
+    single::Outcome,
 };
 use crate::{
     error::{Error, Result},
-    labs::{Labs, Project, Test},
+    labs::{Labs, Project, Stage, Test},
 };
 
 /// Runs the tests of project `id` whose names contain `only`; an error unless all of them pass.
@@ -31,9 +35,50 @@ pub fn run(id: &str, only: &str) -> Result<()> {
         return Err(Error::UnknownTest(only.to_owned()));
     }
     println!("project {id}: {}\n", project.title);
-    let chosen = |path: &str| tests.iter().any(|test| test.name == name_of(path));
-    let run = graded(&Runner::here(), project, limit_of(project), chosen)?;
+    let is_chosen = |name: &str| name.contains(only);
+    let is_long = tests.len() > 1 && tests.iter().any(|test| test.cluster);
+    let (mut run, mut announce) = (Run::default(), is_long);
+    let mut record = |path: String, outcome: Outcome| {
+        if !outcome.passed && std::mem::take(&mut announce) {
+            report::first_failure(name_of(&path), &outcome);
+        }
+        run.add(path, outcome);
+    };
+    for stage in stages(project).iter().filter(|stage| stage.tests.iter().any(|test| is_chosen(&test.name))) {
+        let mut waiting = find_in(&Runner::here(), project, stage)?;
+        waiting.retain(|(_, path)| is_chosen(name_of(path)));
+        if stage.cluster && is_long && runs_default_seeds() {
+            waiting = try_first_seed(waiting, project.limit(), &mut record)?;
+        }
+        run_each(waiting, limit_of(project), |_, path, outcome| record(path, outcome))?;
+    }
     report::print(project, &tests, &run)
+}
+
+/// Whether cluster tests run in the simulator, from seed 0.
+fn runs_default_seeds() -> bool {
+    let is_default = |name, default: &str| env::var_os(name).is_none_or(|value| value == default);
+    env::var_os("SEEDS").is_none() && is_default("DRIVER", "sim") && is_default("ENGINE", "mem")
+}
+
+/// Runs every test with seed 0 alone, records the failures, and returns the tests that passed.
+///
+/// Most bugs show in the first seed of some test, so this finds them in a tenth of the time. A failure is final: a whole run
+/// would start with the same seed, and stop there.
+fn try_first_seed(
+    mut tests: Vec<(Program, String)>,
+    limit: Duration,
+    record: &mut impl FnMut(String, Outcome),
+) -> Result<Vec<(Program, String)>> {
+    let mut trials = tests.clone();
+    trials.iter_mut().for_each(|(program, _)| program.variables.push(("SEEDS".to_owned(), "0".to_owned())));
+    run_each(trials, limit, |_, path, outcome| {
+        if !outcome.passed {
+            tests.retain(|(_, waiting)| *waiting != path);
+            record(path, outcome);
+        }
+    })?;
+    Ok(tests)
 }
 
 /// After what time a test is ended. Who asks for seeds may ask for many.
@@ -41,11 +86,9 @@ pub fn limit_of(project: &Project) -> Duration {
     if env::var_os("SEEDS").is_some() { Duration::MAX } else { project.limit() }
 }
 
-/// Runs those graded tests of a project in a tree whose paths are `chosen`, each for `limit` at the most.
-pub fn graded(runner: &Runner, project: &Project, limit: Duration, chosen: impl Fn(&str) -> bool) -> Result<Run> {
-    let mut tests = find(runner, project)?;
-    tests.retain(|(_, path)| chosen(path));
-    runner::run(tests, limit)
+/// Runs the graded tests of a project in a tree, each for `limit` at the most.
+pub fn graded(runner: &Runner, project: &Project, limit: Duration) -> Result<Run> {
+    runner::run(find(runner, project)?, limit)
 }
 
 /// Runs one graded test and shows all that it prints. `SEEDS` and the other variables are the test's own.
@@ -53,7 +96,9 @@ pub fn replay(name: &str) -> Result<()> {
     let labs = Labs::load()?;
     let project = labs.project_of_test(name)?;
     let mut failed = false;
-    for (program, path) in find(&Runner::here(), project)?.into_iter().filter(|(_, path)| name_of(path) == name) {
+    let stage = stages(project).into_iter().find(|stage| stage.tests.iter().any(|test| test.name == name));
+    let tests = find_in(&Runner::here(), project, &stage.expect("invariant: every test is in a stage"))?;
+    for (program, path) in tests.into_iter().filter(|(_, path)| name_of(path) == name) {
         let status = program.command().args(["--exact", &path, "--nocapture", "--test-threads", "2"]).status();
         failed |= !status.map_err(|error| Error::Cargo(error.to_string()))?.success();
     }
@@ -62,12 +107,23 @@ pub fn replay(name: &str) -> Result<()> {
 
 /// Compiles the graded tests of a project and finds them, each with its path.
 pub fn find(runner: &Runner, project: &Project) -> Result<Vec<(Program, String)>> {
-    let mut tests = Vec::new();
-    for program in runner.build(project)? {
-        tests.extend(program.graded(project)?.into_iter().map(|path| (program.clone(), path)));
+    let found: Result<Vec<_>> = stages(project).iter().map(|stage| find_in(runner, project, stage)).collect();
+    Ok(found?.concat())
+}
+
+/// The same for one stage.
+fn find_in(runner: &Runner, project: &Project, stage: &Stage) -> Result<Vec<(Program, String)>> {
+    let (mut tests, tag) = (Vec::new(), format!("_{}", project.id));
+    for program in runner.build(stage.cargo)? {
+        let graded = program.list(&[])?.into_iter().filter(|path| path.ends_with(&tag));
+        tests.extend(graded.map(|path| (program.clone(), path)));
     }
-    compare(project, tests.iter().map(|(_, path)| name_of(path)).collect())?;
+    compare(stage, tests.iter().map(|(_, path)| name_of(path)).collect())?;
     Ok(tests)
+}
+
+fn stages(project: &Project) -> Vec<Stage<'_>> {
+    project.stages(env::var_os("ENGINE").is_some_and(|engine| engine == "rocksdb"))
 }
 
 /// The function's name in the path of a test.
@@ -76,8 +132,8 @@ fn name_of(path: &str) -> &str {
 }
 
 /// Fails unless the tree and `labs.toml` hold the same tests.
-fn compare(project: &Project, found: BTreeSet<&str>) -> Result<()> {
-    let graded: BTreeSet<&str> = project.tests.iter().map(|test| test.name.as_str()).collect();
+fn compare(stage: &Stage, found: BTreeSet<&str>) -> Result<()> {
+    let graded: BTreeSet<&str> = stage.tests.iter().map(|test| test.name.as_str()).collect();
     let only = |left: &BTreeSet<&str>, right| left.difference(right).map(|name| (*name).to_owned()).collect();
     let (missing, ungraded): (Vec<String>, Vec<String>) = (only(&graded, &found), only(&found, &graded));
     if missing.is_empty() && ungraded.is_empty() { Ok(()) } else { Err(Error::TestsDiffer { missing, ungraded }) }

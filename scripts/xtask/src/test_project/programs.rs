@@ -11,7 +11,6 @@ use serde::Deserialize;
 use super::progress::Progress;
 use crate::{
     error::{Error, Result},
-    labs::Project,
     tree,
 };
 
@@ -38,6 +37,8 @@ pub struct Runner {
 /// A compiled test program.
 #[derive(Clone, Debug)]
 pub struct Program {
+    /// `package/target`, as in `raftstore/stores`. The unit tests of a library are `package/lib`.
+    pub name: String,
     /// The file.
     pub file: PathBuf,
     /// The folder of its crate, in which cargo would run it.
@@ -45,7 +46,7 @@ pub struct Program {
     /// Whether it runs where it can harm nothing.
     pub locked_in: bool,
     /// Variables that it is given, and their values.
-    pub variables: Vec<(&'static str, String)>,
+    pub variables: Vec<(String, String)>,
 }
 
 /// What cargo says of something that it has compiled, or could not. Each message lacks some of this.
@@ -55,6 +56,10 @@ struct Message {
     executable: Option<PathBuf>,
     #[serde(default)]
     manifest_path: PathBuf,
+    #[serde(default)]
+    package_id: String,
+    #[serde(default)]
+    target: Target,
     #[serde(default)]
     profile: Profile,
     #[serde(default, rename = "message")]
@@ -75,6 +80,22 @@ struct Profile {
     test: bool,
 }
 
+#[derive(Default, Deserialize)]
+struct Target {
+    name: String,
+    kind: Vec<String>,
+}
+
+impl Message {
+    fn program_name(&self) -> String {
+        // A package id ends in `directory#version`, or in `directory#name@version` if the two names differ.
+        let (directory, fragment) = self.package_id.rsplit_once('#').unwrap_or_default();
+        let package = fragment.split_once('@').map_or_else(|| directory.rsplit('/').next(), |(name, _)| Some(name));
+        let is_library = self.target.kind.iter().any(|kind| kind.ends_with("lib"));
+        format!("{}/{}", package.unwrap_or_default(), if is_library { "lib" } else { &self.target.name })
+    }
+}
+
 impl Runner {
     /// For this tree.
     pub fn here() -> Self {
@@ -91,16 +112,16 @@ impl Runner {
         Self { locked_in: true, ..self }
     }
 
-    /// Compiles the test programs of a project. The compiler's complaints go to stderr, for code that nobody has read into the error; cargo's list of
+    /// Compiles the test programs that these arguments of `cargo test` select. The compiler's complaints go to stderr, for code that nobody has read into the error; cargo's list of
     /// crates goes nowhere.
-    pub fn build(&self, project: &Project) -> Result<Vec<Program>> {
+    pub fn build(&self, arguments: &[String]) -> Result<Vec<Program>> {
         let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut cargo = Command::new(if self.locked_in { "timeout".as_ref() } else { program.as_os_str() });
         if self.locked_in {
             cargo.arg(COMPILING).arg(&program);
         }
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
-        cargo.arg("test").args(if on_rocksdb(project) { &project.rocksdb } else { &project.cargo });
+        cargo.arg("test").args(arguments);
         let format = if self.locked_in { "json" } else { "json-render-diagnostics" };
         cargo.args(["--quiet", "--no-run", "--message-format", format]).stdout(Stdio::piped());
         let failed = |error: std::io::Error| Error::Cargo(error.to_string());
@@ -112,12 +133,13 @@ impl Runner {
             progress.advance();
             // A build script may print anything.
             let Ok(message) = serde_json::from_str::<Message>(&line.map_err(failed)?) else { continue };
+            let name = message.program_name();
             if message.complaint.level == "error" {
                 errors.extend(message.complaint.rendered);
             }
             if let (Some(file), true) = (message.executable, message.profile.test) {
                 let package = message.manifest_path.parent().map(Path::to_owned).unwrap_or_default();
-                programs.push(Program { file, package, locked_in: self.locked_in, variables: Vec::new() });
+                programs.push(Program { name, file, package, locked_in: self.locked_in, variables: Vec::new() });
             }
         }
         drop(progress);
@@ -162,19 +184,14 @@ impl Program {
         command
     }
 
-    /// Paths of its tests that carry the tag of a project.
-    pub fn graded(&self, project: &Project) -> Result<Vec<String>> {
-        let output = self.command().arg("--list").output().map_err(|error| Error::Cargo(error.to_string()))?;
+    /// Paths of its tests; with `--ignored` among the `flags`, only of those marked `#[ignore]`.
+    pub fn list(&self, flags: &[&str]) -> Result<Vec<String>> {
+        let output =
+            self.command().arg("--list").args(flags).output().map_err(|error| Error::Cargo(error.to_string()))?;
         if !output.status.success() {
             return Err(Error::Cargo(String::from_utf8_lossy(&output.stderr).trim().to_owned()));
         }
-        let (listed, tag) = (String::from_utf8_lossy(&output.stdout), format!("_{}", project.id));
-        let paths = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-        Ok(paths.filter(|path| path.ends_with(&tag)).map(str::to_owned).collect())
+        let listed = String::from_utf8_lossy(&output.stdout);
+        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
-}
-
-/// With `ENGINE=rocksdb`, tests that can run on it are compiled for it.
-fn on_rocksdb(project: &Project) -> bool {
-    !project.rocksdb.is_empty() && std::env::var_os("ENGINE").is_some_and(|engine| engine == "rocksdb")
 }

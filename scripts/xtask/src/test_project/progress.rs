@@ -22,6 +22,11 @@ impl Progress {
         self.print(&format!("\r\x1b[K    {}{}{}", self.before, self.done, self.after));
     }
 
+    /// Removes the line, so that other output starts in the first column.
+    pub fn clear(&self) {
+        self.print("\r\x1b[K");
+    }
+
     /// Whoever cannot read the line misses nothing.
     fn print(&self, text: &str) {
         if self.shown {
@@ -32,6 +37,6 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        self.print("\r\x1b[K");
+        self.clear();
     }
 }

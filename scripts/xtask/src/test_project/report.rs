@@ -1,6 +1,6 @@
 //! What a student reads after `make test-project...`: a line for each test, one screen for the first that fails, and the points.
 
-use super::{complaint, complaint::Complaint, runner::Run};
+use super::{complaint, complaint::Complaint, runner::Run, single::Outcome};
 use crate::{
     error::{Error, Result},
     labs::{Project, Test},
@@ -38,6 +38,12 @@ pub fn print(project: &Project, tests: &[&Test], run: &Run) -> Result<()> {
         return Ok(());
     }
     Err(Error::TestsFailed(sum))
+}
+
+/// Prints a failure while other tests are still to run.
+pub fn first_failure(name: &str, outcome: &Outcome) {
+    println!("{}", screen(name, &complaint::read(&outcome.output)));
+    println!("That is the first failure. The other tests go on, for the points; Ctrl-C stops them.\n");
 }
 
 /// Which failure is shown in full: the first that names a rule, as whole clusters do, which also leave a page of their run. Otherwise the first.

@@ -44,7 +44,7 @@ impl Run {
         all.reduce(both)
     }
 
-    fn add(&mut self, path: String, outcome: Outcome) {
+    pub(super) fn add(&mut self, path: String, outcome: Outcome) {
         let outcome = match self.outcomes.remove(&path) {
             Some(before) => both(before, outcome),
             None => outcome,
@@ -62,8 +62,19 @@ fn both(one: Outcome, other: Outcome) -> Outcome {
 
 /// Runs tests, each for `limit` at the most.
 pub fn run(tests: Vec<(Program, String)>, limit: Duration) -> Result<Run> {
+    let mut run = Run::default();
+    run_each(tests, limit, |_, path, outcome| run.add(path, outcome))?;
+    Ok(run)
+}
+
+/// Starts the tests in order, and reports each outcome as soon as it is known. `report` may print.
+pub fn run_each(
+    tests: Vec<(Program, String)>,
+    limit: Duration,
+    mut report: impl FnMut(&Program, String, Outcome),
+) -> Result<()> {
     let workers = thread::available_parallelism().map_or(1, usize::from).min(tests.len());
-    let (mut run, mut progress) = (Run::default(), Progress::new("testing: ", " tests are done"));
+    let mut progress = Progress::new("testing: ", " tests are done");
     let (waiting, (sender, receiver)) = (Mutex::new(tests.into_iter()), channel());
     thread::scope(|scope| {
         for _ in 0..workers {
@@ -72,20 +83,20 @@ pub fn run(tests: Vec<(Program, String)>, limit: Duration) -> Result<Run> {
                 let next = || waiting.lock().expect("invariant: who holds it does not panic").next();
                 while let Some((program, path)) = next() {
                     let outcome = single::run(&program, &path, limit);
-                    if sender.send((path, outcome)).is_err() {
+                    if sender.send((program, path, outcome)).is_err() {
                         return;
                     }
                 }
             });
         }
         drop(sender);
-        for (path, outcome) in receiver {
+        for (program, path, outcome) in receiver {
+            progress.clear();
+            report(&program, path, outcome?);
             progress.advance();
-            run.add(path, outcome?);
         }
         Ok::<(), Error>(())
-    })?;
-    Ok(run)
+    })
 }
 
 #[cfg(test)]

@@ -97,9 +97,9 @@ impl Drop for Process {
     }
 }
 
-/// The store's binary, which cargo builds before these tests.
+/// The store's binary.
 pub fn server_binary() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_tinykv-server"))
+    program("tinykv-server")
 }
 
 /// The scheduler's binary.
@@ -107,9 +107,13 @@ pub fn scheduler_binary() -> PathBuf {
     program("tinykv-scheduler")
 }
 
-/// The binary of another package: beside the store's.
+/// A program in the directory `TINYKV_PROGRAMS`, through which benchmarks and long tests run those of `make build`. By default,
+/// the one that cargo built next to these tests.
 pub fn program(name: &str) -> PathBuf {
-    let path = server_binary().with_file_name(name);
+    let path = match std::env::var_os("TINYKV_PROGRAMS") {
+        Some(directory) => Path::new(&directory).join(name),
+        None => Path::new(env!("CARGO_BIN_EXE_tinykv-server")).with_file_name(name),
+    };
     assert!(path.exists(), "{} is missing; build it with: cargo build --workspace --bin {name}", path.display());
     path
 }

@@ -1,0 +1,46 @@
+# Runs `make test-all` every night, one job for each part of tests/tiers.toml.
+name: All tests
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: |
+          names=$(make --silent test-all LIST=1 | jq --raw-input --null-input --compact-output '[inputs | split(" ")[0]]')
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
+  part:
+    needs: parts
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The API check compiles the released commits.
+      - uses: actions/cache/restore@v4
+        with:
+          path: |
+            ~/.cache/tinykv
+            ~/.cargo/registry
+          key: rocksdb-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'storage/rocksdb-library/**') }}
+          restore-keys: rocksdb-${{ runner.os }}-
+      # Ubuntu keeps users from making the namespaces in which submissions are graded.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make test-all PARTS=${{ matrix.part }}

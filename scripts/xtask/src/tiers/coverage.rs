@@ -1,0 +1,167 @@
+//! Checks that no test is left out of every tier. `make test` runs this check before its tests.
+//!
+//! The compiled programs list their tests. The sources are read too, to find a test that no program contains: one behind
+//! a feature, in a file that no module declares, or in another workspace.
+
+use std::{collections::BTreeSet, fs};
+
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+use super::{id, manifest::Tiers};
+use crate::{
+    error::{Error, Result, at},
+    test_project::Program,
+    tree,
+};
+
+/// What the tree contains.
+#[derive(Default)]
+struct Found {
+    /// Ids of the compiled tests.
+    compiled: BTreeSet<String>,
+    /// Ids of those marked `#[ignore]`, which no tier would run.
+    ignored: Vec<String>,
+    /// File and function name of the tests that no program contains.
+    not_compiled: Vec<(String, String)>,
+}
+
+/// Checks the manifest against all test programs of the workspace.
+pub fn check(tiers: &Tiers, programs: &[Program]) -> Result<()> {
+    let problems = problems(tiers, &find(programs)?);
+    if problems.is_empty() { Ok(()) } else { Err(Error::Tiers { problems }) }
+}
+
+fn find(programs: &[Program]) -> Result<Found> {
+    let mut found = Found::default();
+    let mut functions = BTreeSet::new();
+    for program in programs {
+        for path in program.list(&[])? {
+            functions.insert((program.package.clone(), path.rsplit("::").next().unwrap_or_default().to_owned()));
+            found.compiled.insert(id(program, &path));
+        }
+        found.ignored.extend(program.list(&["--ignored"])?.iter().map(|path| id(program, path)));
+    }
+    for file in tree::files()?.iter().filter(|file| file.ends_with(".rs")) {
+        let path = tree::root().join(file);
+        let package = path.ancestors().find(|directory| directory.join("Cargo.toml").is_file()).unwrap_or(tree::root());
+        let text = fs::read_to_string(&path).map_err(at(&path))?;
+        let names = test_functions(&text).into_iter();
+        let missing = names.filter(|name| !functions.contains(&(package.to_owned(), name.clone())));
+        found.not_compiled.extend(missing.map(|name| (file.clone(), name)));
+    }
+    Ok(found)
+}
+
+fn problems(tiers: &Tiers, found: &Found) -> Vec<String> {
+    let mut problems = Vec::new();
+    for id in found.compiled.iter().filter(|id| !tiers.selections().any(|selection| selection.contains(id))) {
+        problems.push(format!("{id} belongs to no tier: select it under [test], or in a part"));
+    }
+    for id in &found.ignored {
+        problems.push(format!("{id} is marked #[ignore], so no tier runs it: remove the mark and move it to a part"));
+    }
+    let is_covered = |file: &str| tiers.parts.iter().flat_map(|part| &part.sources).any(|path| file.starts_with(path));
+    for (file, name) in found.not_compiled.iter().filter(|(file, _)| !is_covered(file)) {
+        problems.push(format!(
+            "{file}: {name} belongs to no tier, because no test program contains it: declare its module, enable its \
+             feature under [test], or add it to the `sources` of the part that runs it"
+        ));
+    }
+    for selector in tiers.selections().flat_map(|selection| selection.only.iter().chain(&selection.except)) {
+        if !found.compiled.iter().any(|id| id.starts_with(selector)) {
+            problems.push(format!("\"{selector}\" matches no test: correct or remove it"));
+        }
+    }
+    problems
+}
+
+/// Names of the functions marked `#[test]` or `#[tokio::test]`, except those that a macro names.
+fn test_functions(source: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    // Most files have no tests, and need not be tokenised.
+    if let Some(tokens) = source.contains("test").then(|| source.parse().ok()).flatten() {
+        collect(tokens, &mut names);
+    }
+    names
+}
+
+fn collect(tokens: TokenStream, names: &mut Vec<String>) {
+    let (mut is_test, mut tokens) = (false, tokens.into_iter().peekable());
+    while let Some(token) = tokens.next() {
+        match (token, tokens.peek()) {
+            (TokenTree::Punct(mark), Some(TokenTree::Group(attribute)))
+                if mark.as_char() == '#' && attribute.delimiter() == Delimiter::Bracket =>
+            {
+                let path = attribute.stream().into_iter().take_while(|part| !matches!(part, TokenTree::Group(_)));
+                is_test |= path.last().is_some_and(|last| last.to_string() == "test");
+            }
+            (TokenTree::Ident(word), next) if word == "fn" && std::mem::take(&mut is_test) => {
+                if let Some(TokenTree::Ident(name)) = next {
+                    names.push(name.to_string());
+                }
+            }
+            (TokenTree::Group(group), _) => collect(group.stream(), names),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MANIFEST: &str = r#"
+        test = { cargo = [], only = ["a/"], except = ["a/slow::"] }
+        [[part]]
+        name = "long"
+        about = ""
+        sources = ["other/"]
+        tests = { cargo = [], only = ["a/slow::kept"] }
+    "#;
+
+    fn problems_of(compiled: &[&str], rest: Found) -> Vec<String> {
+        let compiled = compiled.iter().map(|id| (*id).to_owned()).collect();
+        problems(&toml::from_str(MANIFEST).unwrap(), &Found { compiled, ..rest })
+    }
+
+    fn assert_only_problem(problems: &[String], start: &str) {
+        assert!(matches!(problems, [problem] if problem.starts_with(start)), "{problems:?}");
+    }
+
+    #[test]
+    fn a_test_that_no_tier_selects_is_reported() {
+        assert_eq!(problems_of(&["a/lib::one", "a/slow::kept"], Found::default()), [""; 0]);
+        for forgotten in ["a/slow::forgotten", "b/lib::new"] {
+            let problems = problems_of(&["a/slow::kept", forgotten], Found::default());
+            assert_only_problem(&problems, &format!("{forgotten} belongs to no tier"));
+        }
+    }
+
+    #[test]
+    fn ignored_and_uncompiled_tests_are_reported() {
+        let ignored = Found { ignored: vec!["a/slow::kept".to_owned()], ..Found::default() };
+        assert_only_problem(&problems_of(&["a/slow::kept"], ignored), "a/slow::kept is marked #[ignore]");
+        let not_compiled = ["a/orphan.rs", "other/x.rs"].map(|file| (file.to_owned(), "lost".to_owned())).to_vec();
+        let problems = problems_of(&["a/slow::kept"], Found { not_compiled, ..Found::default() });
+        assert_only_problem(&problems, "a/orphan.rs: lost belongs to no tier");
+    }
+
+    #[test]
+    fn a_selector_that_matches_nothing_is_reported() {
+        let problems = problems_of(&["a/lib::one"], Found::default());
+        assert!(problems.len() == 2 && problems.iter().all(|it| it.contains("matches no test")), "{problems:?}");
+    }
+
+    #[test]
+    fn test_functions_are_found_in_modules_and_macros_but_not_in_text() {
+        let source = r##"
+            #[cfg(test)] mod tests { fn helper() {} #[test] #[should_panic] fn one() {} }
+            #[tokio::test(flavor = "multi_thread")] async fn two() {}
+            proptest! { #[test] fn three(x: u8) {} }
+            macro_rules! m { ($name:ident) => { #[test] fn $name() {} fn other() {} } }
+            // #[test] fn comment() {}
+            const TEXT: &str = "#[test] fn text() {}";
+        "##;
+        assert_eq!(test_functions(source), ["one", "two", "three"]);
+    }
+}

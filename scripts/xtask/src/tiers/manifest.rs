@@ -1,0 +1,93 @@
+//! `tests/tiers.toml`: which tests `make test` runs, and the parts of `make test-all`.
+//!
+//! A test's id is `package/target::path`, as in `server/processes::bank::money_is_kept`. A selector is a prefix of ids.
+
+use std::{collections::BTreeMap, fs};
+
+use serde::Deserialize;
+
+use crate::{
+    error::{Error, Result, at},
+    tree::root,
+};
+
+/// The manifest's path in the tree.
+const PATH: &str = "tests/tiers.toml";
+
+/// The whole file.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Tiers {
+    /// What `make test` runs.
+    pub test: Selection,
+    /// The parts of `make test-all`, in order.
+    #[serde(rename = "part")]
+    pub parts: Vec<Part>,
+}
+
+/// Tests of the workspace, and how to build and run them.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Selection {
+    /// Arguments of `cargo test` that build the programs.
+    pub cargo: Vec<String>,
+    /// Selectors of the tests to run.
+    pub only: Vec<String>,
+    /// Selectors of tests to leave out of these.
+    #[serde(default)]
+    pub except: Vec<String>,
+    /// Whether the tests start the programs of `make build` instead of those that `cargo` builds with them.
+    #[serde(default)]
+    pub real_programs: bool,
+    /// Environment variables of the tests, unless the caller has set them.
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
+}
+
+/// A part of `make test-all`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    /// As in `make test-all PARTS=name`.
+    pub name: String,
+    /// One line for the list of parts.
+    pub about: String,
+    /// Shell commands, run in the root of the tree before the `tests`.
+    #[serde(default)]
+    pub run: Vec<String>,
+    /// Tests of the workspace.
+    pub tests: Option<Selection>,
+    /// Files and directories outside the workspace whose tests the commands run.
+    #[serde(default)]
+    pub sources: Vec<String>,
+}
+
+impl Selection {
+    /// Whether the test with this id is selected.
+    pub fn contains(&self, id: &str) -> bool {
+        let matches = |selector: &String| id.starts_with(selector);
+        self.only.iter().any(matches) && !self.except.iter().any(matches)
+    }
+}
+
+impl Tiers {
+    /// Reads the manifest of this tree.
+    pub fn load() -> Result<Self> {
+        let path = root().join(PATH);
+        let text = fs::read_to_string(&path).map_err(at(path))?;
+        toml::from_str(&text).map_err(|error| Error::Tiers { problems: vec![error.to_string()] })
+    }
+
+    /// The selection of `make test`, then those of the parts.
+    pub fn selections(&self) -> impl Iterator<Item = &Selection> {
+        [&self.test].into_iter().chain(self.parts.iter().filter_map(|part| part.tests.as_ref()))
+    }
+
+    /// The part with this name.
+    pub fn part(&self, name: &str) -> Result<&Part> {
+        self.parts.iter().find(|part| part.name == name).ok_or_else(|| Error::UnknownPart {
+            name: name.to_owned(),
+            known: self.parts.iter().map(|part| part.name.clone()).collect(),
+        })
+    }
+}

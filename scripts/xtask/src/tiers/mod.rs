@@ -1,0 +1,114 @@
+//! `make test` and `make test-all`: runs the tiers that `tests/tiers.toml` defines.
+//!
+//! Every test runs in a process of its own, as many at a time as there are cores. A run does not stop at a failure, so that
+//! one run shows all of them.
+
+mod coverage;
+mod manifest;
+mod tally;
+
+use std::{
+    env,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use self::{
+    manifest::{Part, Selection, Tiers},
+    tally::Tally,
+};
+use crate::{
+    error::{Error, Result, at},
+    test_project::{Program, Runner, run_each},
+    tree,
+};
+
+/// A test that runs longer than this hangs. The longest one takes a few minutes.
+const LIMIT: Duration = Duration::from_secs(30 * 60);
+
+/// Runs the tests of `make test`, or, if `filter` is not empty, the tests of any tier whose ids contain it.
+pub fn test(filter: &str) -> Result<()> {
+    let tiers = Tiers::load()?;
+    let programs = Runner::here().build(&tiers.test.cargo)?;
+    coverage::check(&tiers, &programs)?;
+    match filter {
+        "" => run_tests(&tiers.test, &programs, |id| tiers.test.contains(id)),
+        _ => run_tests(&tiers.test, &programs, |id| id.contains(filter)),
+    }
+}
+
+/// Runs the named parts of `make test-all`; all of them if none is named.
+pub fn test_all(names: &[String]) -> Result<()> {
+    let tiers = Tiers::load()?;
+    let parts: Vec<&Part> = match names {
+        [] => tiers.parts.iter().collect(),
+        _ => names.iter().map(|name| tiers.part(name)).collect::<Result<_>>()?,
+    };
+    let (mut summary, mut failed) = (String::new(), Vec::new());
+    for part in parts {
+        println!("\n======== {}: {}", part.name, part.about);
+        let begin = Instant::now();
+        let outcome = run_part(part);
+        let verdict = if outcome.is_ok() { "pass" } else { "FAIL" };
+        summary.push_str(&format!("{verdict} {:>5} s  {}\n", begin.elapsed().as_secs(), part.name));
+        if let Err(error) = outcome {
+            eprintln!("error: {error}");
+            failed.push(part.name.as_str());
+        }
+    }
+    print!("\n{summary}");
+    match failed.is_empty() {
+        true => Ok(()),
+        false => Err(Error::TestsFailed(format!("parts failed; again: make test-all PARTS=\"{}\"", failed.join(" ")))),
+    }
+}
+
+/// Prints the parts of `make test-all`, one a line, the name first.
+pub fn list_parts() -> Result<()> {
+    Tiers::load()?.parts.iter().for_each(|part| println!("{:<12}{}", part.name, part.about));
+    Ok(())
+}
+
+fn run_part(part: &Part) -> Result<()> {
+    for line in &part.run {
+        println!("==> {line}");
+        let mut shell = Command::new("bash");
+        shell.current_dir(tree::root()).args(["-euo", "pipefail", "-c", line]);
+        // Variables on the command line of the calling make would override the defaults of the targets here.
+        shell.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").env_remove("PARTS");
+        if !shell.status().map_err(at("bash"))?.success() {
+            return Err(Error::TestsFailed(format!("`{line}` failed")));
+        }
+    }
+    let Some(selection) = &part.tests else { return Ok(()) };
+    println!("==> cargo test {}", selection.cargo.join(" "));
+    run_tests(selection, &Runner::here().build(&selection.cargo)?, |id| selection.contains(id))
+}
+
+fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&str) -> bool) -> Result<()> {
+    let unset = selection.env.clone().into_iter().filter(|(name, _)| env::var_os(name).is_none());
+    let mut variables: Vec<(String, String)> = unset.collect();
+    if selection.real_programs {
+        variables.push((
+            "TINYKV_PROGRAMS".to_owned(),
+            tree::root().join(tree::target()).join("debug").display().to_string(),
+        ));
+    }
+    let mut tests = Vec::new();
+    for program in programs {
+        let program = Program { variables: variables.clone(), ..program.clone() };
+        let paths = program.list(&[])?.into_iter().filter(|path| is_chosen(&id(&program, path)));
+        tests.extend(paths.map(|path| (program.clone(), path)));
+    }
+    if tests.is_empty() {
+        return Err(Error::TestsFailed("no test matches; an id looks like raftstore/stores::split::NAME".to_owned()));
+    }
+    tests.sort_by_key(|(program, path)| id(program, path));
+    let mut tally = Tally::new(&tests);
+    run_each(tests, LIMIT, |program, path, outcome| tally.add(program, &path, &outcome))?;
+    tally.finish()
+}
+
+fn id(program: &Program, path: &str) -> String {
+    format!("{}::{path}", program.name)
+}
