@@ -76,8 +76,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// With the feature `test`. The configuration of the lab's tests: every feature beyond the basic algorithm is switched off and no limit is ever reached.
-    #[cfg(any(test, feature = "test"))]
+    /// The configuration of the lab's tests: every feature beyond the basic algorithm is switched off and no limit is ever reached.
     pub fn lab() -> Self {
         Config {
             election_tick: 10,

@@ -6,11 +6,19 @@
 
 use std::hash::{Hash, Hasher};
 
+use eraftpb::Message;
+
 use crate::log::RaftLog;
 use crate::{Raft, RawNode, Storage};
 
+/// Feeds `state` with every field of a message.
+#[deprecated(note = "`Message` implements `Hash`; call `message.hash(state)`")]
+pub fn message(message: &Message, state: &mut impl Hasher) {
+    message.hash(state);
+}
+
 impl<S: Storage> RawNode<S> {
-    /// With the feature `test`. Feeds `state` with everything that decides what this node does next, except timers, settings and storage.
+    /// Feeds `state` with everything that decides what this node does next, except timers, settings and storage.
     pub fn fingerprint(&self, state: &mut impl Hasher) {
         let RawNode { raft, prev_soft_state, prev_hard_state, number, durable_ballot, ballots } = self;
         (prev_soft_state, prev_hard_state, durable_ballot).hash(state);

@@ -53,8 +53,7 @@ mod check_quorum;
 mod config;
 mod election;
 mod error;
-#[cfg(feature = "test")]
-mod fingerprint;
+pub mod fingerprint;
 pub mod guide;
 mod invariant;
 mod log;

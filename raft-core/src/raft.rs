@@ -88,7 +88,7 @@ pub struct Raft<S: Storage> {
 
 impl<S: Storage> Raft<S> {
     /// A node that continues where `store` says it stopped. It starts as a follower.
-    pub(crate) fn new(config: &Config, store: S, logger: &Logger) -> Result<Self> {
+    pub fn new(config: &Config, store: S, logger: &Logger) -> Result<Self> {
         config.validate()?;
         let state = store.initial_state()?;
         let log = RaftLog::new(config.id, store, &state.hard_state, config.applied)?;
@@ -221,8 +221,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// How many reads wait for a quorum.
-    #[cfg(test)]
-    pub(crate) fn pending_reads(&self) -> usize {
+    pub fn pending_reads(&self) -> usize {
         self.reads.len()
     }
 
@@ -232,7 +231,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// The storage, for its owner to write to.
-    pub(crate) fn store_mut(&mut self) -> &mut S {
+    pub fn store_mut(&mut self) -> &mut S {
         self.log.store_mut()
     }
 
@@ -257,7 +256,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// One tick of the clock. Returns true if it made something to do.
-    pub(crate) fn tick(&mut self) -> bool {
+    pub fn tick(&mut self) -> bool {
         self.leader_silence = self.leader_silence.saturating_add(1);
         match self.role {
             Role::Leader => {

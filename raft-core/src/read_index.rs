@@ -43,7 +43,6 @@ pub(crate) struct ReadQueue {
 }
 
 impl ReadQueue {
-    #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }

@@ -16,7 +16,7 @@ impl<S: Storage> Raft<S> {
     ///
     /// Errors come only from local orders ([`crate::Error::NotLeader`], [`crate::Error::ProposalDropped`]); a message that cannot be used is
     /// ignored.
-    pub(crate) fn step(&mut self, message: Message) -> Result<()> {
+    pub fn step(&mut self, message: Message) -> Result<()> {
         let Ok(msg_type) = MessageType::try_from(message.msg_type) else {
             debug!(self.logger, "message ignored: unknown type"; "type" => message.msg_type, "from" => message.from);
             return Ok(());

@@ -40,8 +40,7 @@ impl<S: Storage> Raft<S> {
         self.transfer.map(|transfer| transfer.to)
     }
 
-    /// With the feature `test`. Ticks since the transfer that runs began.
-    #[cfg(any(test, feature = "test"))]
+    /// Ticks since the transfer that runs began.
     pub fn transfer_elapsed(&self) -> usize {
         self.transfer.map_or(0, |transfer| transfer.elapsed)
     }

@@ -63,7 +63,6 @@ impl Unstable {
     }
 
     /// Feeds `state` with everything that is here; of the numbers of writes only the distance from `newest` matters.
-    #[cfg(feature = "test")]
     pub fn fingerprint(&self, newest: u64, state: &mut impl std::hash::Hasher) {
         use std::hash::Hash;
 

@@ -18,7 +18,7 @@ pub struct Inflights {
 
 impl Inflights {
     /// An empty window with these limits; `max_bytes` of 0 means no limit in bytes.
-    pub(crate) fn new(max_messages: usize, max_bytes: u64) -> Self {
+    pub fn new(max_messages: usize, max_bytes: u64) -> Self {
         Inflights { max_messages, max_bytes, bytes: 0, messages: VecDeque::new() }
     }
 
@@ -38,14 +38,14 @@ impl Inflights {
     }
 
     /// Remembers a message whose entries end at `last_index`.
-    pub(crate) fn add(&mut self, last_index: u64, bytes: u64) {
+    pub fn add(&mut self, last_index: u64, bytes: u64) {
         assert!(self.messages.back().is_none_or(|(last, _)| *last < last_index), "window out of order");
         self.messages.push_back((last_index, bytes));
         self.bytes += bytes;
     }
 
     /// Forgets the messages that an acknowledgement up to `index` covers.
-    pub(crate) fn free_to(&mut self, index: u64) {
+    pub fn free_to(&mut self, index: u64) {
         while let Some((last, bytes)) = self.messages.front() {
             if *last > index {
                 break;
@@ -56,7 +56,7 @@ impl Inflights {
     }
 
     /// Forgets everything.
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.messages.clear();
         self.bytes = 0;
     }

@@ -55,7 +55,7 @@ pub struct Progress {
 
 impl Progress {
     /// A member of whom nothing is known yet, to be probed at `next`.
-    pub(crate) fn new(next: u64, inflights: Inflights) -> Self {
+    pub fn new(next: u64, inflights: Inflights) -> Self {
         Progress {
             matched: 0,
             next,
@@ -78,7 +78,7 @@ impl Progress {
     }
 
     /// Starts probing just behind what is known to match, or behind the snapshot that has just been sent.
-    pub(crate) fn become_probe(&mut self) {
+    pub fn become_probe(&mut self) {
         let behind_snapshot = self.pending_snapshot + 1;
         self.reset_state(ProgressState::Probe);
         self.next = behind_snapshot.max(self.matched + 1);
@@ -86,13 +86,13 @@ impl Progress {
     }
 
     /// Starts sending optimistically behind what matches.
-    pub(crate) fn become_replicate(&mut self) {
+    pub fn become_replicate(&mut self) {
         self.reset_state(ProgressState::Replicate);
         self.next = self.matched + 1;
     }
 
     /// A snapshot at `index` is on its way.
-    pub(crate) fn become_snapshot(&mut self, index: u64) {
+    pub fn become_snapshot(&mut self, index: u64) {
         self.reset_state(ProgressState::Snapshot);
         self.pending_snapshot = index;
         self.requested_snapshot = 0;
@@ -101,7 +101,7 @@ impl Progress {
     }
 
     /// Notes that everything up to `index` is on the member's disk. Returns false if that was known.
-    pub(crate) fn maybe_update(&mut self, index: u64) -> bool {
+    pub fn maybe_update(&mut self, index: u64) -> bool {
         if index <= self.matched {
             return false;
         }
@@ -113,7 +113,7 @@ impl Progress {
 
     /// Handles a rejected append whose previous entry was at `rejected`; logs may still match up to `hint`. Returns false if the
     /// rejection is an old one that says nothing new.
-    pub(crate) fn maybe_decrease(&mut self, rejected: u64, hint: u64) -> bool {
+    pub fn maybe_decrease(&mut self, rejected: u64, hint: u64) -> bool {
         match self.state {
             ProgressState::Replicate => {
                 // What was acknowledged cannot be refused: this is the answer to an append that a later one has overtaken.
@@ -142,12 +142,12 @@ impl Progress {
     }
 
     /// True when an append without entries would tell the member about a commit index that it can use and has not been sent.
-    pub(crate) fn can_bump_commit(&self, committed: u64) -> bool {
+    pub fn can_bump_commit(&self, committed: u64) -> bool {
         !self.is_paused() && committed.min(self.next - 1) > self.sent_commit
     }
 
     /// Notes an append with entries up to `last` (`None` for one without entries) that carried `commit`.
-    pub(crate) fn on_append_sent(&mut self, last: Option<u64>, bytes: u64, commit: u64) {
+    pub fn on_append_sent(&mut self, last: Option<u64>, bytes: u64, commit: u64) {
         match self.state {
             ProgressState::Probe => self.paused = true,
             ProgressState::Replicate => {

@@ -28,7 +28,7 @@ pub struct Tracker {
 
 impl Tracker {
     /// The members of `state`; their logs will be probed at `next`.
-    pub(crate) fn new(config: &Config, state: &ConfState, next: u64) -> Self {
+    pub fn new(config: &Config, state: &ConfState, next: u64) -> Self {
         let mut tracker = Tracker {
             configuration: Configuration::default(),
             voters: Joint::default(),
@@ -43,7 +43,7 @@ impl Tracker {
     }
 
     /// Replaces the members by those of `state`, forgetting what was known about any of them.
-    pub(crate) fn restore(&mut self, state: &ConfState, next: u64) {
+    pub fn restore(&mut self, state: &ConfState, next: u64) {
         self.set_configuration(Configuration::from_conf_state(state));
         let ids = self.configuration.members().into_iter();
         self.members = ids.map(|id| (id, self.new_progress(next))).collect();
@@ -56,7 +56,7 @@ impl Tracker {
     }
 
     /// Puts another configuration into force. The progress of those who come and go is the caller's business.
-    pub(crate) fn set_configuration(&mut self, configuration: Configuration) {
+    pub fn set_configuration(&mut self, configuration: Configuration) {
         self.configuration = configuration;
         self.count_voters();
     }
@@ -94,12 +94,12 @@ impl Tracker {
     }
 
     /// What is known about a member of whom nothing is known; it will be probed at `next`.
-    pub(crate) fn new_progress(&self, next: u64) -> Progress {
+    pub fn new_progress(&self, next: u64) -> Progress {
         Progress::new(next, self.empty_window.clone())
     }
 
     /// Begins to track a member, or to track it anew.
-    pub(crate) fn insert(&mut self, id: u64, progress: Progress) {
+    pub fn insert(&mut self, id: u64, progress: Progress) {
         match self.members.binary_search_by_key(&id, |(member, _)| *member) {
             Ok(at) => self.members[at].1 = progress,
             Err(at) => self.members.insert(at, (id, progress)),
@@ -107,13 +107,13 @@ impl Tracker {
     }
 
     /// Tracks a member no longer.
-    pub(crate) fn remove(&mut self, id: u64) {
+    pub fn remove(&mut self, id: u64) {
         self.members.retain(|(member, _)| *member != id);
         self.votes.remove(&id);
     }
 
     /// Forgets what is known about every member, and the votes.
-    pub(crate) fn reset(&mut self, next: u64) {
+    pub fn reset(&mut self, next: u64) {
         for (_, progress) in &mut self.members {
             *progress = Progress::new(next, self.empty_window.clone());
         }
@@ -133,7 +133,7 @@ impl Tracker {
 
     /// One member.
     #[inline]
-    pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Progress> {
+    pub fn get_mut(&mut self, id: u64) -> Option<&mut Progress> {
         self.members.iter_mut().find(|(member, _)| *member == id).map(|(_, progress)| progress)
     }
 
@@ -143,17 +143,17 @@ impl Tracker {
     }
 
     /// The smallest member id greater than `id`. Walking the members this way leaves them free to be changed in between.
-    pub(crate) fn next_after(&self, id: u64) -> Option<u64> {
+    pub fn next_after(&self, id: u64) -> Option<u64> {
         self.members.iter().map(|(member, _)| *member).find(|member| *member > id)
     }
 
     /// The highest index that is on the disks of a quorum.
-    pub(crate) fn committed_index(&self) -> u64 {
+    pub fn committed_index(&self) -> u64 {
         self.acknowledged(|id| self.get(id).map(|p| p.matched))
     }
 
     /// The latest round of read confirmation that a quorum has answered.
-    pub(crate) fn confirmed_read_round(&self) -> u64 {
+    pub fn confirmed_read_round(&self) -> u64 {
         self.acknowledged(|id| self.get(id).map(|p| p.read_round))
     }
 
@@ -166,7 +166,7 @@ impl Tracker {
     }
 
     /// True if a quorum, `own` included, has spoken since the last call.
-    pub(crate) fn take_quorum_active(&mut self, own: u64) -> bool {
+    pub fn take_quorum_active(&mut self, own: u64) -> bool {
         let result = self.agreed(|id| Some(id == own || self.get(id).is_some_and(|p| p.recent_active)));
         for (id, progress) in &mut self.members {
             progress.recent_active = *id == own;
@@ -175,13 +175,13 @@ impl Tracker {
     }
 
     /// Notes a vote, unless that node voted before, and tells how the election stands.
-    pub(crate) fn record_vote(&mut self, id: u64, granted: bool) -> VoteResult {
+    pub fn record_vote(&mut self, id: u64, granted: bool) -> VoteResult {
         self.votes.entry(id).or_insert(granted);
         self.vote_result()
     }
 
     /// How the election stands.
-    pub(crate) fn vote_result(&self) -> VoteResult {
+    pub fn vote_result(&self) -> VoteResult {
         self.agreed(|id| self.votes.get(&id).copied())
     }
 

@@ -28,14 +28,14 @@ impl Majority {
     }
 
     /// Adds a voter, unless it is one already.
-    pub(crate) fn insert(&mut self, id: u64) {
+    pub fn insert(&mut self, id: u64) {
         if let Err(position) = self.voters.binary_search(&id) {
             self.voters.insert(position, id);
         }
     }
 
     /// Removes a voter, if it is one.
-    pub(crate) fn remove(&mut self, id: u64) {
+    pub fn remove(&mut self, id: u64) {
         if let Ok(position) = self.voters.binary_search(&id) {
             self.voters.remove(position);
         }
