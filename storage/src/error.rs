@@ -64,6 +64,11 @@ pub enum Error {
     )]
     TransactionalCf { name: String },
 
+    /// The key is empty. Only a caller's own checks return this error: the commands accept the empty key.
+    #[deprecated(note = "the empty key is valid, so no command returns this error")]
+    #[error("the key is empty")]
+    KeyEmpty,
+
     /// The key is longer than the configured limit.
     #[error("the key is too long: {len} bytes, the limit is {limit}")]
     KeyTooLarge { len: usize, limit: usize },
@@ -114,6 +119,8 @@ impl Error {
     /// outcome of a committed log entry; all others mean that this replica must not go on.
     pub fn is_deterministic(&self) -> bool {
         match self {
+            #[allow(deprecated)]
+            Error::KeyEmpty => true,
             Error::UnknownCf { .. }
             | Error::TransactionalCf { .. }
             | Error::KeyTooLarge { .. }

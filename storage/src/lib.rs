@@ -27,7 +27,7 @@ pub mod text;
 pub mod txn;
 
 pub use cf::Cf;
-pub use engine::batch::WriteBatch;
+pub use engine::batch::{WriteBatch, WriteOp};
 pub use engine::mem::{MemEngine, MemFaults};
 #[cfg(feature = "rocksdb")]
 pub use engine::rocks::{RocksEngine, RocksOptions};

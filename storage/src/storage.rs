@@ -2,6 +2,7 @@
 //! command is written once.
 
 use std::future::Future;
+use std::mem::ManuallyDrop;
 
 use bytes::Bytes;
 use proto::{errorpb, kvrpcpb, metapb};
@@ -15,6 +16,9 @@ use crate::{
 pub type Held = Box<dyn Send>;
 
 /// A place to read from and write to. Clones are handles to the same storage.
+///
+/// An implementation defines [`Storage::write_holding`], or at least [`Storage::write`]. Each defaults to the other,
+/// so a program that writes to a storage with neither fails to build.
 pub trait Storage: Clone + Send + Sync + 'static {
     /// The snapshot type that reads see.
     type Reader: Reader + Send + Sync + 'static;
@@ -71,12 +75,23 @@ pub trait Storage: Clone + Send + Sync + 'static {
 
     /// The same. `held` is dropped when the write has taken effect or never will, even if nobody waits for the answer any more: who has
     /// read what the write depends on keeps others away until then.
+    ///
+    /// The default calls [`Storage::write`] and drops `held` after it returns. If the caller drops the future while
+    /// the write is in flight, the write may still take effect, so the default leaks `held` and the keys stay latched.
+    /// Override this method if callers cancel transactional commands.
     fn write_holding(
         &self,
         ctx: &kvrpcpb::Context,
         modifies: Vec<Modify>,
         held: Held,
-    ) -> impl Future<Output = Result<()>> + Send;
+    ) -> impl Future<Output = Result<()>> + Send {
+        async move {
+            let held = ManuallyDrop::new(held);
+            let result = self.write(ctx, modifies).await;
+            drop(ManuallyDrop::into_inner(held));
+            result
+        }
+    }
 
     /// Decides and writes `cas` in one step: no other write comes between.
     fn compare_and_swap(

@@ -4,6 +4,10 @@ use bytes::Bytes;
 
 use crate::{Cf, Modify};
 
+// A re-export, because `use WriteOp::*` does not compile with a type alias.
+/// The former name of [`Modify`].
+pub use crate::Modify as WriteOp;
+
 /// Operations that become visible (and durable) together, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteBatch {

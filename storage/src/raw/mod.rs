@@ -14,6 +14,7 @@ mod delete;
 mod get;
 mod limits;
 mod put;
+mod response_limit;
 mod room;
 mod scan;
 pub mod value;
@@ -26,6 +27,7 @@ pub use cas::compare_and_swap;
 pub use checksum::Checksum;
 pub use clock::WallClock;
 pub use limits::Limits;
+pub use response_limit::ResponseLimit;
 pub use room::{Room, Unlimited};
 pub use scan::Scan;
 

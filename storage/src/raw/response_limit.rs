@@ -1,0 +1,37 @@
+//! A fixed limit on the size of one response.
+//!
+//! A response over the limit is an error and is never truncated: clients take a short scan for the end of the region.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::Room;
+use crate::{Error, Result};
+
+/// Limits the bytes of keys and values in one response. Create one for each request, and pass it to
+/// [`RawStore::with_room`](super::RawStore::with_room).
+pub struct ResponseLimit {
+    max: usize,
+    used: AtomicUsize,
+    inner: Arc<dyn Room>,
+}
+
+impl ResponseLimit {
+    /// Returns [`Error::ResponseTooLarge`] above `max` bytes. `inner` is charged for the bytes within the limit.
+    pub fn new(max: usize, inner: Arc<dyn Room>) -> Self {
+        Self { max, used: AtomicUsize::new(0), inner }
+    }
+}
+
+impl Room for ResponseLimit {
+    fn take(&self, bytes: usize) -> Result<()> {
+        if self.used.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) > self.max {
+            return Err(Error::ResponseTooLarge { max: self.max });
+        }
+        self.inner.take(bytes)
+    }
+
+    fn check_wanted(&self) -> Result<()> {
+        self.inner.check_wanted()
+    }
+}
