@@ -48,6 +48,7 @@ pub mod apply;
 pub mod batch;
 pub mod build;
 pub mod command;
+mod compat;
 pub mod config;
 pub mod entry;
 pub mod env;

@@ -11,12 +11,13 @@ use prost::Message;
 use proto::raft_serverpb::RaftMessage;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
+pub use crate::message::PersistTask;
 use crate::{
     batch::Router,
     env::{Engines, Transport},
     error::Result,
     keys,
-    message::{PeerMessage, PersistTask},
+    message::PeerMessage,
     metrics::Metrics,
     records::{clear_log, clear_region},
 };

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use raft_rules::{Entry, Look, Node, Numbers, Rules, Said, Violation, Voters};
+pub use raft_rules::Violation;
+use raft_rules::{Entry, Look, Node, Numbers, Rules, Said, Voters};
 
 use crate::view::{ClusterView, DiskProbe, PeerKey, PeerRole, PeerView};
 
@@ -23,6 +24,12 @@ struct Group {
 }
 
 impl Invariants {
+    /// All rules, with nothing observed yet.
+    #[deprecated(note = "use `Invariants::default`")]
+    pub fn all() -> Self {
+        Self::default()
+    }
+
     /// Checks the peers that a step has changed.
     ///
     /// # Errors

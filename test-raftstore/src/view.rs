@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use raft_rules::{LogMirror, Transfer, Voters};
 
+// The names under which an earlier release had these types.
+pub use raft_rules::{Entry as EntryId, Transfer as TransferView};
+
 /// Where a peer is: one peer a store and region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerKey {

@@ -9,4 +9,6 @@ mod round;
 mod router;
 
 pub use mailbox::{Full, Mailbox, Taken};
+/// The former name of [`ReadyMailbox`].
+pub use router::ReadyMailbox as Ready;
 pub use router::{PeerMailbox, ReadyMailbox, Router, Shortcut, StoreHandler};

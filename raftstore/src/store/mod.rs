@@ -21,6 +21,7 @@ pub use sender::check_sender;
 pub use tombstone::Tombstone;
 
 pub use crate::{
+    build::{StoreParts, build},
     config::Layout,
     meta::{SharedMeta, StoreMeta},
     records::{largest_id_in, region_states},

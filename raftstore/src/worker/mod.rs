@@ -21,7 +21,8 @@ use crossbeam_channel::Receiver;
 use slog::{Logger, warn};
 use storage::Engine;
 
-pub use crate::message::Task;
+pub use crate::message::{GenerateTask, LogGcTask, SplitCheckTask, Task};
+pub use crate::snapshot::{RestoreTask, Ticket};
 use crate::{batch::Router, config::Config, env::Engines, error::Result, snapshot::SnapshotStore};
 
 /// Tasks that are taken into one round, so that they can share a sync.

@@ -19,6 +19,7 @@ mod log_gc;
 mod lost_majority;
 mod one_region;
 mod pollers;
+mod released_api;
 mod replica_read;
 mod restore;
 mod sleep;
