@@ -43,7 +43,7 @@ pub use aside::show_aside;
 pub use error::{Error, Result};
 pub use gc::Collected;
 pub use operators::Order;
-pub use output::{Cell, Output};
+pub use output::{Cell, Output, print_pairs};
 #[cfg(feature = "rocksdb")]
 pub use recover::{recover_scheduler, recover_scheduler_with};
 pub use regions::SplitAt;

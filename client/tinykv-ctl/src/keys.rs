@@ -21,7 +21,13 @@ pub enum Raw {
     /// Removes a key.
     Delete { key: String },
     /// Prints keys and values in order.
-    Scan(Pairs),
+    Scan {
+        #[command(flatten)]
+        pairs: Pairs,
+        /// Print one line for each key, with a tab before the value and without a header.
+        #[arg(long)]
+        tsv: bool,
+    },
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -94,7 +100,7 @@ pub struct Pairs {
 
 impl Raw {
     pub fn only_looks(&self) -> bool {
-        matches!(self, Self::Get { .. } | Self::Scan(_))
+        matches!(self, Self::Get { .. } | Self::Scan { .. })
     }
 
     pub async fn run(self, ctl: &Ctl) -> Result<Option<Output>> {
@@ -108,9 +114,9 @@ impl Raw {
                 ctl.delete(unescape(&key)?).await?;
                 Some(Output::words("ok"))
             }
-            Self::Scan(Pairs { range: Range { start, end, limit }, keys_only }) => {
+            Self::Scan { pairs: Pairs { range: Range { start, end, limit }, keys_only }, tsv } => {
                 let pairs = ctl.scan(unescape(&start)?, unescape(&end)?, limit, keys_only).await?;
-                Some(Output::pairs(&pairs, keys_only))
+                Some(if tsv { Output::tab_separated(&pairs, keys_only) } else { Output::pairs(&pairs, keys_only) })
             }
         })
     }

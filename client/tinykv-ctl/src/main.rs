@@ -116,6 +116,11 @@ fn main() -> ExitCode {
         eprintln!("tinykv-ctl: --watch is for commands that only look, and this one changes something");
         return ExitCode::from(2);
     }
+    // clap's `conflicts_with` misses a global flag that precedes the subcommand.
+    if flags.json && matches!(flags.command, Command::Raw(keys::Raw::Scan { tsv: true, .. })) {
+        eprintln!("tinykv-ctl: --json and --tsv are different output formats; use one of them");
+        return ExitCode::from(2);
+    }
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => {

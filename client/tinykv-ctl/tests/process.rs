@@ -20,3 +20,11 @@ fn a_shell_learns_its_commands() {
     let (code, said) = ctl(&["completion", "bash"]);
     assert!(code == Some(0) && said.contains("transfer-leader"), "{code:?} {said}");
 }
+
+#[test]
+fn raw_scan_takes_one_output_format() {
+    let (code, said) = ctl(&["--scheduler", "nowhere", "--json", "raw", "scan", "--tsv"]);
+    assert!(code == Some(2) && said.contains("--json and --tsv"), "{code:?} {said}");
+    let (code, said) = ctl(&["--scheduler", "nowhere", "raw", "scan", "a", "z", "--keys-only", "--tsv"]);
+    assert!(code == Some(1) && said.contains("port is missing"), "{code:?} {said}");
+}

@@ -62,6 +62,14 @@ impl Output {
         }
     }
 
+    /// Like [`Output::pairs`], in the format of [`print_pairs`].
+    pub fn tab_separated(pairs: &[KvPair], keys_only: bool) -> Self {
+        match print_pairs(pairs, keys_only).strip_suffix('\n') {
+            Some(lines) => Self::words(lines),
+            None => Self::Page(Vec::new()),
+        }
+    }
+
     /// Regions by what they are, without what their leaders say.
     pub fn regions(regions: &[Region]) -> Self {
         let row = |region: &Region| [region.id.into(), Cell::epoch(region), Cell::range(region)];
@@ -105,6 +113,15 @@ impl List {
         }
         lines(&table)
     }
+}
+
+/// One line for each pair, without a header: the escaped key and, unless `keys_only`, a tab and the escaped value.
+pub fn print_pairs(pairs: &[KvPair], keys_only: bool) -> String {
+    let line = |pair: &KvPair| match keys_only {
+        true => format!("{}\n", escape(&pair.key)),
+        false => format!("{}\t{}\n", escape(&pair.key), escape(&pair.value)),
+    };
+    pairs.iter().map(line).collect()
 }
 
 fn lines(table: &Table) -> String {
@@ -239,6 +256,19 @@ mod tests {
         let expected =
             json!([{"region": 9, "damaged_on": [1, 2], "why": null}, {"region": 10, "damaged_on": [], "why": "x"}]);
         assert_eq!(serde_json::from_str::<Value>(&list.to_json()).unwrap(), expected);
+    }
+
+    #[test]
+    fn tab_separated_output_has_one_line_for_each_pair() {
+        let pair = |key: &'static str, value: &'static str| KvPair {
+            key: key.into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        let pairs = [pair("a", "1\t2"), pair("long key", "")];
+        assert_eq!(Output::tab_separated(&pairs, false).to_text(), "a\t1\\x092\nlong key\t\n");
+        assert_eq!(Output::tab_separated(&pairs, true).to_text(), "a\nlong key\n");
+        assert_eq!(Output::tab_separated(&[], false).to_text(), "");
     }
 
     #[test]
