@@ -61,7 +61,13 @@ struct Flags {
 impl Flags {
     fn config(&self) -> Result<Config> {
         let mut config = match &self.config {
-            Some(file) => Config::from_file(file)?,
+            Some(file) => {
+                let (config, warnings) = Config::from_file_with_warnings(file)?;
+                for warning in warnings {
+                    eprintln!("tinykv-server: warning: {}: {warning}", file.display());
+                }
+                config
+            }
             None => Config::default(),
         };
         let put = |flag: &Option<String>, field: &mut String| {

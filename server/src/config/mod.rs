@@ -4,6 +4,7 @@
 //! name that is silently ignored is found only when it hurts. [`Config::validate`] runs after the flags have been put on
 //! top and names the key and the remedy in each message.
 
+mod compat;
 mod units;
 mod validate;
 
@@ -134,6 +135,10 @@ pub struct StorageConfig {
     pub max_key_size: ByteSize,
     /// Most pairs that one scan may ask for.
     pub max_scan_limit: u32,
+    /// Most bytes of keys and values in the response to a raw scan or batch get; a larger response is an error.
+    /// 0 = only `server.answer-memory` limits it.
+    #[serde(skip_serializing_if = "compat::is_unlimited")]
+    pub max_response_size: ByteSize,
 }
 
 impl Default for StorageConfig {
@@ -145,6 +150,7 @@ impl Default for StorageConfig {
             reserve_space: ByteSize::mib(256),
             max_key_size: ByteSize::kib(8),
             max_scan_limit: 10_240,
+            max_response_size: ByteSize(0),
         }
     }
 }
@@ -277,9 +283,18 @@ impl Config {
     /// # Errors
     /// [`Error::Config`] naming the file and what is wrong with it (missing, not TOML, unknown field, wrong type).
     pub fn from_file(path: &Path) -> Result<Self> {
+        Self::from_file_with_warnings(path).map(|(config, _)| config)
+    }
+
+    /// Like [`Config::from_file`], and also returns one warning for each size that was adjusted because only an
+    /// earlier release accepted it.
+    ///
+    /// # Errors
+    /// Those of [`Config::from_file`].
+    pub fn from_file_with_warnings(path: &Path) -> Result<(Self, Vec<String>)> {
         let text = std::fs::read_to_string(path)
             .map_err(|e| Error::Config(format!("cannot read the configuration file {}: {e}", path.display())))?;
-        Self::from_toml(&text).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
+        Self::parse(&text).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
     }
 
     /// Reads a configuration from TOML text.
@@ -287,10 +302,17 @@ impl Config {
     /// # Errors
     /// [`Error::Config`] with the position of the first problem.
     pub fn from_toml(text: &str) -> Result<Self> {
-        toml::from_str(text).map_err(|e| Error::Config(e.to_string().trim_end().to_owned()))
+        Self::parse(text).map(|(config, _)| config)
     }
 
-    /// The configuration as TOML, every field included.
+    fn parse(text: &str) -> Result<(Self, Vec<String>)> {
+        let invalid = |e: toml::de::Error| Error::Config(e.to_string().trim_end().to_owned());
+        let mut config = toml::from_str(text).map_err(invalid)?;
+        let warnings = compat::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
+        Ok((config, warnings))
+    }
+
+    /// The configuration as TOML, every field included except an unlimited `storage.max-response-size`.
     pub fn to_toml(&self) -> String {
         toml::to_string_pretty(self).expect("invariant: a configuration is plain tables, strings and numbers")
     }

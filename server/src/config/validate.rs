@@ -7,7 +7,16 @@ use crate::{Error, Result};
 
 const MIB: u64 = 1 << 20;
 /// What a message holds beside its entries: their framing, the region's range, who sends and who receives.
-const MESSAGE_ROOM: u64 = MIB;
+pub(super) const MESSAGE_ROOM: u64 = MIB;
+/// The smallest `server.grpc-max-message-size`.
+pub(super) const MIN_MESSAGE: u64 = 2 * MIB;
+/// How many entries of the largest size each memory quota must hold.
+pub(super) const ENTRIES_PER_QUOTA: u64 = 4;
+
+/// The largest `raftstore.max-entry-size`: two such entries fit into each queue on the way to a follower.
+pub(super) fn largest_entry() -> u64 {
+    raftstore::Config::default().max_uncommitted_bytes.min(QUEUE_BYTES as u64) / 2
+}
 
 impl Config {
     /// Checks every value; call it once the flags have been put on top of the file.
@@ -52,7 +61,7 @@ impl Config {
         }
         range("server.grpc-threads", server.grpc_threads as u64, 1, 1024)?;
         range("server.grpc-concurrent-streams", u64::from(server.grpc_concurrent_streams), 1, 1 << 20)?;
-        size("server.grpc-max-message-size", server.grpc_max_message_size, 2 * MIB, 1 << 30)?;
+        size("server.grpc-max-message-size", server.grpc_max_message_size, MIN_MESSAGE, 1 << 30)?;
         size("server.grpc-stream-window", server.grpc_stream_window, 64 << 10, (1 << 31) - 1)?;
         size("server.grpc-connection-window", server.grpc_connection_window, 64 << 10, (1 << 31) - 1)?;
         range("server.batch-concurrency", server.batch_concurrency as u64, 1, 1 << 20)?;
@@ -81,6 +90,9 @@ impl Config {
         size("storage.write-buffer", storage.write_buffer, MIB, 1 << 32)?;
         size("storage.reserve-space", storage.reserve_space, 0, 1 << 50)?;
         size("storage.max-key-size", storage.max_key_size, 1, 64 << 10)?;
+        if storage.max_response_size.0 != 0 {
+            size("storage.max-response-size", storage.max_response_size, 64 << 10, 1 << 30)?;
+        }
         range("storage.max-scan-limit", u64::from(storage.max_scan_limit), 1, 1 << 20)
     }
 
@@ -132,8 +144,7 @@ impl Config {
     /// An entry has to get everywhere: from the client into the log, to the other stores, and back to clients as an answer.
     fn validate_entry_size(&self) -> Result<()> {
         let entry = self.raftstore.max_entry_size;
-        let waiting = raftstore::Config::default().max_uncommitted_bytes.min(QUEUE_BYTES as u64);
-        size("raftstore.max-entry-size", entry, 1 << 10, waiting / 2)?;
+        size("raftstore.max-entry-size", entry, 1 << 10, largest_entry())?;
         let message = self.server.grpc_max_message_size;
         if entry.0 + MESSAGE_ROOM > message.0 {
             let needed = ByteSize(entry.0 + MESSAGE_ROOM);
@@ -151,7 +162,7 @@ impl Config {
             ("server.feed-memory", self.server.feed_memory),
         ];
         for (key, memory) in shared {
-            if entry.0 * 4 > memory.0 {
+            if entry.0 * ENTRIES_PER_QUOTA > memory.0 {
                 return wrong(
                     key,
                     &format!("{memory} is not enough; use at least four times raftstore.max-entry-size ({entry})"),

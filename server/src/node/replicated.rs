@@ -108,7 +108,8 @@ pub async fn serve<E: Engine>(
     let space =
         DiskSpace::watch(&storage.data_dir, storage.reserve_space.0, metrics.clone(), servers_stop.clone(), log);
     let storage = Roomy::new(NodeStorage::replicated(router.clone()), space.clone());
-    let raw = RawCommands::new(storage, limits, Arc::new(SystemClock), ident.cluster_id, metrics.clone());
+    let raw = RawCommands::new(storage, limits, Arc::new(SystemClock), ident.cluster_id, metrics.clone())
+        .with_max_response_bytes(config.storage.max_response_size.as_usize());
     let inbox = Inbox { identity, router: router.clone(), transport: transport.clone(), space, log: log.clone() };
     let answers = AnswerMemory::new(config.server.answer_memory.as_usize(), &metrics);
     let concurrency = config.server.batch_concurrency;

@@ -46,7 +46,8 @@ pub async fn serve<E: Engine>(
     let (reserve, data_dir) = (config.storage.reserve_space.0, &config.storage.data_dir);
     let space = DiskSpace::watch(data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
     let storage = Roomy::new(NodeStorage::standalone(engine), space);
-    let raw = RawCommands::new(storage, limits(config), clock, 0, metrics.clone());
+    let raw = RawCommands::new(storage, limits(config), clock, 0, metrics.clone())
+        .with_max_response_bytes(config.storage.max_response_size.as_usize());
     let answers = AnswerMemory::new(config.server.answer_memory.as_usize(), &metrics);
     let concurrency = config.server.batch_concurrency;
     let service = TikvService::new(raw, answers, NoRaft, concurrency, metrics.clone(), servers_stop.clone());

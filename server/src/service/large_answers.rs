@@ -87,6 +87,26 @@ async fn large_answers_are_whole() {
     node.stop().await.unwrap();
 }
 
+#[tokio::test]
+async fn max_response_size_limits_each_scan_and_batch_get() {
+    let mut config = config();
+    config.storage.max_response_size = ByteSize::kib(128);
+    let (node, mut client) = start_with(config).await;
+    fill(&mut client).await;
+    let too_large = |error: Option<errorpb::Error>| error.is_some_and(|error| error.message.contains("131072 bytes"));
+    // Two values fit and three do not. A batch get of 100 keys takes another path than a small one.
+    for (count, fits) in [(2, true), (3, false), (PAIRS, false), (2, true)] {
+        let expected = (if fits { count } else { 0 }, !fits);
+        let scan = RawScanRequest { limit: count as u32, ..Default::default() };
+        let response = client.raw_scan(scan).await.unwrap().into_inner();
+        assert_eq!((response.kvs.len(), too_large(response.region_error)), expected, "scan of {count}");
+        let batch_get = RawBatchGetRequest { keys: (0..count).map(key).collect(), ..Default::default() };
+        let response = client.raw_batch_get(batch_get).await.unwrap().into_inner();
+        assert_eq!((response.pairs.len(), too_large(response.region_error)), expected, "batch get of {count}");
+    }
+    node.stop().await.unwrap();
+}
+
 /// What the status port says of a metric.
 async fn metric(status: SocketAddr, name: &str) -> u64 {
     let metrics = http_get(status, "/metrics").await;

@@ -12,7 +12,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use proto::kvrpcpb::*;
-use storage::raw::{Checksum, Limits, Pair, RawStore, Room, Scan, WallClock};
+use storage::raw::{Checksum, Limits, Pair, RawStore, ResponseLimit, Room, Scan, WallClock};
 use storage::{CasOutcome, CompareAndSwap, Held, Modify, Reader, RegionReader, Storage};
 
 use super::answers::AnswerRoom;
@@ -32,6 +32,8 @@ pub struct RawCommands<S> {
     clock: Arc<dyn WallClock>,
     /// Id of the cluster that requests may name; 0 = not known, not checked.
     cluster_id: u64,
+    /// Most bytes of keys and values in the response to a scan or batch get; 0 = no limit.
+    max_response_bytes: usize,
     walks: Walks,
     metrics: Arc<Metrics>,
 }
@@ -40,7 +42,20 @@ impl<S: Storage> RawCommands<S> {
     /// Commands over `storage`.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>, cluster_id: u64, metrics: Arc<Metrics>) -> Self {
         let store = RawStore::new(storage, limits, clock.clone());
-        Self { store, clock, cluster_id, walks: Walks::default(), metrics }
+        Self { store, clock, cluster_id, max_response_bytes: 0, walks: Walks::default(), metrics }
+    }
+
+    /// Makes a scan or batch get fail if its keys and values exceed `max_response_bytes`; 0 = no limit.
+    pub fn with_max_response_bytes(self, max_response_bytes: usize) -> Self {
+        Self { max_response_bytes, ..self }
+    }
+
+    /// The memory quota of one response, with the response limit applied.
+    fn limited(&self, room: &Arc<AnswerRoom>) -> Arc<dyn Room> {
+        match self.max_response_bytes {
+            0 => room.clone(),
+            max => Arc::new(ResponseLimit::new(max, room.clone())),
+        }
     }
 
     /// The same for commands that have all come by now: they share what can be shared.
@@ -75,7 +90,7 @@ impl<S: Storage> RawCommands<S> {
     pub async fn batch_get(&self, request: RawBatchGetRequest, room: &Arc<AnswerRoom>) -> RawBatchGetResponse {
         let RawBatchGetRequest { context, keys, cf } = request;
         let result = if keys.len() <= INLINE_KEYS {
-            let store = self.store.with_room(room.clone());
+            let store = self.store.with_room(self.limited(room));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
             self.run(Command::RawBatchGet, context, command).await
         } else {
@@ -264,7 +279,7 @@ impl<S: Storage> RawCommands<S> {
             let view = SnapshotStorage { reader: Arc::new(reader), start_key, end_key };
             let mut store = RawStore::new(view, self.store.limits().clone(), self.clock.clone());
             if let Some(room) = room {
-                store = store.with_room(room.clone());
+                store = store.with_room(self.limited(room));
             }
             let walk = move || command(store, ctx).expect("invariant: a snapshot is there, nothing is waited for");
             turn.walk(walk).await?
