@@ -21,6 +21,7 @@
 pub mod blocking;
 pub mod change_feed;
 pub mod clock;
+mod compat;
 pub mod config;
 pub mod ctl;
 pub mod data_dir;
@@ -39,4 +40,5 @@ pub mod status;
 pub mod stop;
 pub mod transport;
 
+pub use compat::raft_storage;
 pub use error::{Error, Result};

@@ -195,7 +195,7 @@ pub(super) async fn find_scheduler(
     log: &Logger,
 ) -> Result<(SchedulerClient, bool)> {
     let Some(owner) = dir.owner().filter(|_| addresses::has_joined(dir.path(), log)) else {
-        return Ok((connect(endpoints, log).await?, false));
+        return Ok((wait_for_scheduler(endpoints, log).await?, false));
     };
     match SchedulerClient::connect(endpoints.clone(), log.clone()).await {
         Ok(scheduler) => Ok((scheduler, false)),
@@ -208,11 +208,21 @@ pub(super) async fn find_scheduler(
     }
 }
 
+/// Connects to the scheduler that `config` names, and waits for it as long as it takes.
+///
+/// # Errors
+/// The certificates are invalid, or something other than a scheduler responds at the address.
+#[deprecated(note = "use `client::SchedulerClient::connect_within`")]
+pub async fn connect(config: &Config, log: &Logger) -> Result<SchedulerClient> {
+    let security = security::Security::open(&config.security, log)?;
+    wait_for_scheduler(Endpoints::new(config.scheduler.endpoints.clone(), security), log).await
+}
+
 /// Connects to the scheduler, waiting for it as long as it takes.
 ///
 /// # Errors
 /// Something else answers at its address.
-async fn connect(endpoints: Endpoints, log: &Logger) -> Result<SchedulerClient> {
+async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> Result<SchedulerClient> {
     loop {
         match SchedulerClient::connect_within(endpoints.clone(), SCHEDULER_PATIENCE, log.clone()).await {
             Ok(scheduler) => return Ok(scheduler),

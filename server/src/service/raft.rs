@@ -23,6 +23,11 @@ use crate::stop::StopSignal;
 pub trait RaftInbox: Send + Sync + 'static {
     /// Which store this is; `None` = this node does not replicate and takes no messages.
     fn identity(&self) -> Option<Identity>;
+    /// The id of this store; 0 if the node does not replicate.
+    #[deprecated(note = "use `identity`")]
+    fn store_id(&self) -> u64 {
+        self.identity().map_or(0, |identity| identity.store_id)
+    }
     /// A message for a peer of this store. May be dropped; the implementation counts what it drops.
     fn deliver(&self, message: RaftMessage);
     /// A snapshot for a peer of this store, with its message. May be dropped, too.

@@ -14,6 +14,7 @@ use listener::{Http2, Listener};
 use security::Security;
 use security::expiry::Expiry;
 use serde::{Deserialize, Serialize};
+pub use storage::hex::hex;
 
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
