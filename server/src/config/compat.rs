@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn the_file_that_the_first_release_printed_keeps_every_value() {
-        let printed = include_str!("printed-by-97be2a8.toml");
+        let printed = include_str!("../../../tests/released/97be2a8/tinykv-server.toml");
         let (config, warnings) = Config::parse(printed).unwrap();
         config.validate().unwrap();
         assert_eq!(warnings, [""; 0]);

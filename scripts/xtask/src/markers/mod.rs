@@ -173,6 +173,7 @@ mod tests {
             id: (*id).to_owned(),
             title: String::new(),
             cargo: Vec::new(),
+            cluster: Vec::new(),
             rocksdb: Vec::new(),
             seconds: 0,
             tests: Vec::new(),

@@ -248,7 +248,8 @@ mod tests {
     /// Names of the functions of a crate.
     fn functions(package: &str) -> Vec<String> {
         let files = crate::tree::files().unwrap();
-        let sources = files.iter().filter(|file| file.starts_with(&format!("{package}/")) && file.ends_with(".rs"));
+        let directory = ZOOS.iter().find(|zoo| zoo.package == package).map_or(package, |zoo| zoo.directory);
+        let sources = files.iter().filter(|file| file.starts_with(&format!("{directory}/")) && file.ends_with(".rs"));
         let texts = sources.map(|file| std::fs::read_to_string(crate::tree::root().join(file)).unwrap());
         let name = |line: &str| Some(line.split_once("fn ")?.1.split_once('(')?.0.to_owned());
         texts.flat_map(|text| text.lines().filter_map(name).collect::<Vec<_>>()).collect()

@@ -47,6 +47,7 @@ async fn data_of_97be2a8_opens() {
     opens("97be2a8").await;
 }
 
+/// Idles for 30 s: the stores were killed and come back on other ports, so the scheduler first rules out that they are copies.
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_a417eff_opens() {
     opens("a417eff").await;

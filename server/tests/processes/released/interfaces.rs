@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use super::{RELEASES, read, record, root};
-use crate::cluster::Cluster;
 use crate::cluster::process::program;
 use crate::cluster::status::http_get;
+use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
 
 const NONE: [&str; 0] = [];
 
@@ -78,21 +78,24 @@ async fn routes_and_metrics_are_served() {
         let path = path.replace("{region}", &located.region.id.to_string());
         missing.extend(http_get(address(&entry[0]), &path).await.err());
     }
+    assert_eq!(missing, NONE, "released routes that are gone");
+
     for (process, source) in [("store", "server/src/metrics.rs"), ("scheduler", "scheduler/src/shell/http/metrics.rs")]
     {
-        let exported = http_get(address(process), "/metrics").await.expect("metrics");
         let source = read(&root().join(source));
-        for entry in entries("metrics.txt").into_iter().filter(|entry| entry[0] == process) {
-            let exists = match (&entry[1], entry[2].as_str()) {
-                (name, "lazy") => source.contains(&format!("\"{name}\"")),
-                (name, kind) => exported.contains(&format!("# TYPE {name} {kind}\n")),
+        // Some gauges appear with the first heartbeat.
+        wait_until("every released metric", START_BOUND, || async {
+            let exported = http_get(address(process), "/metrics").await?;
+            let is_missing = |entry: &Vec<String>| match (&entry[1], entry[2].as_str()) {
+                (name, "lazy") => !source.contains(&format!("\"{name}\"")),
+                (name, kind) => !exported.contains(&format!("# TYPE {name} {kind}\n")),
             };
-            if !exists {
-                missing.push(entry.join(" "));
-            }
-        }
+            let missing: Vec<_> =
+                entries("metrics.txt").into_iter().filter(|entry| entry[0] == process && is_missing(entry)).collect();
+            if missing.is_empty() { Ok(()) } else { Err(format!("missing: {missing:?}")) }
+        })
+        .await;
     }
-    assert_eq!(missing, NONE, "released routes and metrics that are gone");
 }
 
 #[test]
