@@ -25,13 +25,19 @@ struct AnyMethod(Option<Box<dyn FnOnce(Request<Bytes>) -> AnyAnswer + Send>>);
 /// A call that has come, for the method that its path names.
 pub struct Call {
     request: http::Request<Body>,
-    /// Most bytes of a message; `None` leaves it to tonic, which takes 4 MiB.
-    most: Option<usize>,
+    limits: Limits,
+}
+
+/// Message size limits in bytes. `None` is tonic's default: 4 MiB for a request, no limit for a response.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Limits {
+    pub(crate) request: Option<usize>,
+    pub(crate) response: Option<usize>,
 }
 
 impl Call {
-    pub(crate) fn new(request: http::Request<Body>, most: Option<usize>) -> Self {
-        Self { request, most }
+    pub(crate) fn new(request: http::Request<Body>, limits: Limits) -> Self {
+        Self { request, limits }
     }
 
     pub(crate) fn path(&self) -> &str {
@@ -58,7 +64,7 @@ impl Call {
     }
 
     fn any(self, method: AnyMethod) -> Reply {
-        Box::pin(async move { Ok(grpc(AnyCodec, self.most).unary(method, self.request).await) })
+        Box::pin(async move { Ok(grpc(AnyCodec, self.limits).unary(method, self.request).await) })
     }
 
     /// A stream of messages in, one out.
@@ -72,7 +78,7 @@ impl Call {
         F: Future<Output = Result<Response<A>, Status>> + Send + 'static,
     {
         let codec = Codec::<A, Q>::default();
-        Box::pin(async move { Ok(grpc(codec, self.most).client_streaming(Once(Some(method)), self.request).await) })
+        Box::pin(async move { Ok(grpc(codec, self.limits).client_streaming(Once(Some(method)), self.request).await) })
     }
 
     /// One message in, a stream of them out.
@@ -84,7 +90,7 @@ impl Call {
         F: Future<Output = Result<Response<S>, Status>> + Send + 'static,
     {
         let codec = Codec::<A, Q>::default();
-        Box::pin(async move { Ok(grpc(codec, self.most).server_streaming(Once(Some(method)), self.request).await) })
+        Box::pin(async move { Ok(grpc(codec, self.limits).server_streaming(Once(Some(method)), self.request).await) })
     }
 
     /// A stream of messages each way.
@@ -96,7 +102,7 @@ impl Call {
         F: Future<Output = Result<Response<S>, Status>> + Send + 'static,
     {
         let codec = Codec::<A, Q>::default();
-        Box::pin(async move { Ok(grpc(codec, self.most).streaming(Once(Some(method)), self.request).await) })
+        Box::pin(async move { Ok(grpc(codec, self.limits).streaming(Once(Some(method)), self.request).await) })
     }
 
     /// The service has no such method.
@@ -105,12 +111,8 @@ impl Call {
     }
 }
 
-fn grpc<C: tonic::codec::Codec>(codec: C, most: Option<usize>) -> Grpc<C> {
-    let grpc = Grpc::new(codec);
-    match most {
-        Some(most) => grpc.max_decoding_message_size(most),
-        None => grpc,
-    }
+fn grpc<C: tonic::codec::Codec>(codec: C, limits: Limits) -> Grpc<C> {
+    Grpc::new(codec).apply_max_message_size_config(limits.request, limits.response)
 }
 
 /// A method that is called at most once, as tonic wants to have it.

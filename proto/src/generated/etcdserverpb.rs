@@ -770,6 +770,10 @@ pub mod kv_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -823,6 +827,9 @@ pub mod kv_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "etcdserverpb.KV";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Kv: Send + Sync + 'static {
@@ -856,26 +863,41 @@ pub mod kv_server {
     #[derive(Debug)]
     pub struct KvServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> KvServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for KvServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for KvServer<T> {
-        const NAME: &'static str = "etcdserverpb.KV";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for KvServer<T>
     where
@@ -890,7 +912,7 @@ pub mod kv_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/etcdserverpb.KV/Range" => call.unary(|request| async move { service.range(request).await }),
                 "/etcdserverpb.KV/Put" => call.unary(|request| async move { service.put(request).await }),
@@ -948,6 +970,10 @@ pub mod watch_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -973,6 +999,9 @@ pub mod watch_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "etcdserverpb.Watch";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Watch: Send + Sync + 'static {
@@ -990,26 +1019,41 @@ pub mod watch_server {
     #[derive(Debug)]
     pub struct WatchServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> WatchServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for WatchServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for WatchServer<T> {
-        const NAME: &'static str = "etcdserverpb.Watch";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for WatchServer<T>
     where
@@ -1024,7 +1068,7 @@ pub mod watch_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/etcdserverpb.Watch/Watch" => call.streaming(|request| async move { service.watch(request).await }),
                 _ => call.unknown(),
@@ -1087,6 +1131,10 @@ pub mod lease_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -1140,6 +1188,9 @@ pub mod lease_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "etcdserverpb.Lease";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Lease: Send + Sync + 'static {
@@ -1177,26 +1228,41 @@ pub mod lease_server {
     #[derive(Debug)]
     pub struct LeaseServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> LeaseServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for LeaseServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for LeaseServer<T> {
-        const NAME: &'static str = "etcdserverpb.Lease";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for LeaseServer<T>
     where
@@ -1211,7 +1277,7 @@ pub mod lease_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/etcdserverpb.Lease/LeaseGrant" => {
                     call.unary(|request| async move { service.lease_grant(request).await })
@@ -1277,6 +1343,10 @@ pub mod cluster_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -1302,6 +1372,9 @@ pub mod cluster_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "etcdserverpb.Cluster";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Cluster: Send + Sync + 'static {
@@ -1315,26 +1388,41 @@ pub mod cluster_server {
     #[derive(Debug)]
     pub struct ClusterServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> ClusterServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for ClusterServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for ClusterServer<T> {
-        const NAME: &'static str = "etcdserverpb.Cluster";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for ClusterServer<T>
     where
@@ -1349,7 +1437,7 @@ pub mod cluster_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/etcdserverpb.Cluster/MemberList" => {
                     call.unary(|request| async move { service.member_list(request).await })
@@ -1406,6 +1494,10 @@ pub mod maintenance_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -1438,6 +1530,9 @@ pub mod maintenance_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "etcdserverpb.Maintenance";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Maintenance: Send + Sync + 'static {
@@ -1456,26 +1551,41 @@ pub mod maintenance_server {
     #[derive(Debug)]
     pub struct MaintenanceServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> MaintenanceServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for MaintenanceServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for MaintenanceServer<T> {
-        const NAME: &'static str = "etcdserverpb.Maintenance";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for MaintenanceServer<T>
     where
@@ -1490,7 +1600,7 @@ pub mod maintenance_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/etcdserverpb.Maintenance/Alarm" => call.unary(|request| async move { service.alarm(request).await }),
                 "/etcdserverpb.Maintenance/Status" => {
@@ -1545,6 +1655,10 @@ pub mod auth_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -1577,6 +1691,9 @@ pub mod auth_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "etcdserverpb.Auth";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Auth: Send + Sync + 'static {
@@ -1595,26 +1712,41 @@ pub mod auth_server {
     #[derive(Debug)]
     pub struct AuthServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> AuthServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for AuthServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for AuthServer<T> {
-        const NAME: &'static str = "etcdserverpb.Auth";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for AuthServer<T>
     where
@@ -1629,7 +1761,7 @@ pub mod auth_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/etcdserverpb.Auth/AuthStatus" => {
                     call.unary(|request| async move { service.auth_status(request).await })

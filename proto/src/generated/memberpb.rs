@@ -83,6 +83,10 @@ pub mod members_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -122,6 +126,9 @@ pub mod members_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "memberpb.Members";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Members: Send + Sync + 'static {
@@ -145,26 +152,41 @@ pub mod members_server {
     #[derive(Debug)]
     pub struct MembersServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> MembersServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for MembersServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for MembersServer<T> {
-        const NAME: &'static str = "memberpb.Members";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for MembersServer<T>
     where
@@ -179,7 +201,7 @@ pub mod members_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/memberpb.Members/Raft" => call.client_streaming(|request| async move { service.raft(request).await }),
                 "/memberpb.Members/Join" => call.unary(|request| async move { service.join(request).await }),

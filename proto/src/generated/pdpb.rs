@@ -1098,6 +1098,10 @@ pub mod pd_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -1312,6 +1316,9 @@ pub mod pd_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "pdpb.PD";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Pd: Send + Sync + 'static {
@@ -1468,26 +1475,41 @@ pub mod pd_server {
     #[derive(Debug)]
     pub struct PdServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> PdServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for PdServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for PdServer<T> {
-        const NAME: &'static str = "pdpb.PD";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for PdServer<T>
     where
@@ -1502,7 +1524,7 @@ pub mod pd_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/pdpb.PD/GetClusterInfo" => {
                     call.unary(|request| async move { service.get_cluster_info(request).await })

@@ -115,6 +115,10 @@ pub mod election_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {
@@ -168,6 +172,9 @@ pub mod election_server {
         task::{Context, Poll},
     };
     use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "v3electionpb.Election";
     /// What a server of the service does.
     #[tonic::async_trait]
     pub trait Election: Send + Sync + 'static {
@@ -205,26 +212,41 @@ pub mod election_server {
     #[derive(Debug)]
     pub struct ElectionServer<T> {
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }
     impl<T> ElectionServer<T> {
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {
-            Self { service: Arc::new(service), most: None }
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
         }
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {
-            Self { most: Some(limit), ..self }
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
         }
     }
     impl<T> Clone for ElectionServer<T> {
         fn clone(&self) -> Self {
-            Self { service: self.service.clone(), most: self.most }
+            Self { service: self.service.clone(), limits: self.limits }
         }
     }
     impl<T> tonic::server::NamedService for ElectionServer<T> {
-        const NAME: &'static str = "v3electionpb.Election";
+        const NAME: &'static str = SERVICE_NAME;
     }
     impl<T, B> Service<http::Request<B>> for ElectionServer<T>
     where
@@ -239,7 +261,7 @@ pub mod election_server {
         }
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
             match call.path() {
                 "/v3electionpb.Election/Campaign" => {
                     call.unary(|request| async move { service.campaign(request).await })

@@ -99,6 +99,11 @@ pub mod {module}_client {{
             Self(self.0.max_decoding_message_size(limit))
         }}
 
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {{
+            Self(Grpc::with_origin(carrier, origin))
+        }}
+
         /// Sends messages of up to `limit` bytes; without this there is no limit.
         #[must_use]
         pub fn max_encoding_message_size(self, limit: usize) -> Self {{
@@ -149,6 +154,10 @@ pub mod {module}_server {{
     use std::{{convert::Infallible, sync::Arc, task::{{Context, Poll}}}};
 
     use tonic::codegen::{{Body, Service, StdError, http}};
+    use tonic::service::{{Interceptor, interceptor::InterceptedService}};
+
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "{package}.{proto_name}";
 
     /// What a server of the service does.
     #[tonic::async_trait]
@@ -198,30 +207,48 @@ pub mod {module}_server {{
     #[derive(Debug)]
     pub struct {name}Server<T> {{
         service: Arc<T>,
-        most: Option<usize>,
+        limits: crate::server::Limits,
     }}
 
     impl<T> {name}Server<T> {{
         /// A server that answers with `service`.
         pub fn new(service: T) -> Self {{
-            Self {{ service: Arc::new(service), most: None }}
+            Self::from_arc(Arc::new(service))
+        }}
+
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {{
+            Self {{ service, limits: crate::server::Limits::default() }}
+        }}
+
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {{
+            InterceptedService::new(Self::new(service), interceptor)
+        }}
+
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {{
+            self.limits.response = Some(limit);
+            self
         }}
 
         /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
         #[must_use]
-        pub fn max_decoding_message_size(self, limit: usize) -> Self {{
-            Self {{ most: Some(limit), ..self }}
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {{
+            self.limits.request = Some(limit);
+            self
         }}
     }}
 
     impl<T> Clone for {name}Server<T> {{
         fn clone(&self) -> Self {{
-            Self {{ service: self.service.clone(), most: self.most }}
+            Self {{ service: self.service.clone(), limits: self.limits }}
         }}
     }}
 
     impl<T> tonic::server::NamedService for {name}Server<T> {{
-        const NAME: &'static str = "{package}.{proto_name}";
+        const NAME: &'static str = SERVICE_NAME;
     }}
 
     impl<T, B> Service<http::Request<B>> for {name}Server<T>
@@ -239,10 +266,8 @@ pub mod {module}_server {{
 
         fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {{
             let service = self.service.clone();
-            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.most);
-            match call.path() {{"#,
-            package = service.package,
-            proto_name = service.proto_name,
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
+            match call.path() {{"#
         ),
     );
     for method in &service.methods {

@@ -2,6 +2,7 @@
 //! working, and its data opens.
 
 mod data;
+mod grpc;
 mod interfaces;
 
 use std::path::{Path, PathBuf};
