@@ -209,7 +209,7 @@ check-plain: setup-rust ## see that a second, plain solution of the lab passes t
 	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(PROJECTS)
 
 .PHONY: check-api
-check-api: setup-rocksdb ## check that the public Rust API of each release still exists
+check-api: ## check that the public Rust API of each release still exists
 	@bash scripts/check-api.sh
 
 .PHONY: check-msrv

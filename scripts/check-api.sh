@@ -34,15 +34,6 @@ require_releases() {
   done
 }
 
-install_jq() {
-  local as_root=()
-  if [[ $(id -u) != 0 ]]; then as_root=(sudo); fi
-  command -v apt-get >/dev/null || die "this check needs jq; install it with the system's package manager"
-  say "installing with apt-get: jq"
-  "${as_root[@]}" apt-get update -q
-  "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends jq
-}
-
 install_tool() {
   say "installing cargo-semver-checks $TOOL_VERSION into $TOOL_ROOT; this takes some minutes, once"
   cargo install --quiet --locked "${PROFILE[@]}" --root "$TOOL_ROOT" --target-dir "$WORK/tool" \
@@ -130,9 +121,8 @@ findings() {
 }
 
 require_releases
-scripts/setup.sh rocksdb
+scripts/setup.sh rocksdb api
 export PATH="$PATH:$HOME/.cargo/bin"
-if ! command -v jq >/dev/null; then install_jq; fi
 claim_target_folder
 WORK=$(target_folder)/api
 # The name depends on everything that determines the cached documents and results.

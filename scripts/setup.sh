@@ -12,6 +12,7 @@
 #   book        mdbook, which makes a book of docs/
 #   fixtures    xz, which unpacks the data directories of earlier releases
 #   browser     Chromium, for the tests of web pages
+#   api         jq, which prepares the input of the API check
 #   grading     bwrap, in which the code of students runs
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -100,10 +101,11 @@ missing_packages() {
         ;;
       fixtures) if ! has xz; then echo xz-utils; fi ;;
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
+      api) if ! has jq; then echo jq; fi ;;
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
       book) ;; # is no Debian package, see install_mdbook
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "scripts/setup.sh knows no '$task'; it knows: rocksdb cluster raft-peer etcd-client etcd book fixtures browser grading" ;;
+      *) die "scripts/setup.sh knows no '$task'; it knows: rocksdb cluster raft-peer etcd-client etcd book fixtures browser api grading" ;;
     esac
   done | sort -u
 }
