@@ -37,20 +37,23 @@ pub fn run(id: &str, only: &str) -> Result<()> {
     println!("project {id}: {}\n", project.title);
     let is_chosen = |name: &str| name.contains(only);
     let is_long = tests.len() > 1 && tests.iter().any(|test| test.cluster);
-    let (mut run, mut announce) = (Run::default(), is_long);
-    let mut record = |path: String, outcome: Outcome| {
-        if !outcome.passed && std::mem::take(&mut announce) {
+    let mut run = Run::default();
+    let record = |run: &mut Run, path: String, outcome: Outcome| {
+        if is_long && !outcome.passed && run.paths().all(|path| run.passed(path)) {
             report::first_failure(name_of(&path), &outcome);
         }
         run.add(path, outcome);
     };
     for stage in stages(project).iter().filter(|stage| stage.tests.iter().any(|test| is_chosen(&test.name))) {
+        if stage.cluster {
+            report::before_clusters(&run);
+        }
         let mut waiting = find_in(&Runner::here(), project, stage)?;
         waiting.retain(|(_, path)| is_chosen(name_of(path)));
         if stage.cluster && is_long && runs_default_seeds() {
-            waiting = try_first_seed(waiting, project.limit(), &mut record)?;
+            waiting = try_first_seed(waiting, project.limit(), |path, outcome| record(&mut run, path, outcome))?;
         }
-        run_each(waiting, limit_of(project), |_, path, outcome| record(path, outcome))?;
+        run_each(waiting, limit_of(project), |_, path, outcome| record(&mut run, path, outcome))?;
     }
     report::print(project, &tests, &run)
 }
@@ -68,7 +71,7 @@ fn runs_default_seeds() -> bool {
 fn try_first_seed(
     mut tests: Vec<(Program, String)>,
     limit: Duration,
-    record: &mut impl FnMut(String, Outcome),
+    mut record: impl FnMut(String, Outcome),
 ) -> Result<Vec<(Program, String)>> {
     let mut trials = tests.clone();
     trials.iter_mut().for_each(|(program, _)| program.variables.push(("SEEDS".to_owned(), "0".to_owned())));

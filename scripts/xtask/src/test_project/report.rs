@@ -46,6 +46,16 @@ pub fn first_failure(name: &str, outcome: &Outcome) {
     println!("That is the first failure. The other tests go on, for the points; Ctrl-C stops them.\n");
 }
 
+/// Prints the verdict of the tests that ran before the cluster tests, if any did.
+pub fn before_clusters(run: &Run) {
+    let (passed, all) = (run.paths().filter(|path| run.passed(path)).count(), run.paths().count());
+    if all > 0 {
+        println!(
+            "{passed} of {all} unit tests pass. Next: the cluster tests, which take minutes to compile the first time.\n"
+        );
+    }
+}
+
 /// Which failure is shown in full: the first that names a rule, as whole clusters do, which also leave a page of their run. Otherwise the first.
 pub fn most_telling(failed: &[(&str, Complaint)]) -> Option<usize> {
     let names_a_rule = |(_, complaint): &(&str, Complaint)| verdict::rule_of(&complaint.text).is_some();
