@@ -59,7 +59,7 @@ pub fn check(run: bool) -> Result<()> {
 
 fn carry_out(page: &str, lines: &str) -> Result<()> {
     println!("==> {page}\n{lines}");
-    let mut shell = Command::new("bash");
+    let mut shell = tree::command("bash");
     shell.current_dir(tree::root()).args(["-euo", "pipefail", "-c", lines]);
     match shell.status().map_err(at("bash"))?.success() {
         true => Ok(()),

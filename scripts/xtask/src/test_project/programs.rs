@@ -116,7 +116,7 @@ impl Runner {
     /// crates goes nowhere.
     pub fn build(&self, arguments: &[String]) -> Result<Vec<Program>> {
         let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut cargo = Command::new(if self.locked_in { "timeout".as_ref() } else { program.as_os_str() });
+        let mut cargo = tree::command(if self.locked_in { "timeout".as_ref() } else { program.as_os_str() });
         if self.locked_in {
             cargo.arg(COMPILING).arg(&program);
         }

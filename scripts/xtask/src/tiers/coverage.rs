@@ -95,8 +95,8 @@ fn collect(tokens: TokenStream, names: &mut Vec<String>) {
                 let path = attribute.stream().into_iter().take_while(|part| !matches!(part, TokenTree::Group(_)));
                 is_test |= path.last().is_some_and(|last| last.to_string() == "test");
             }
-            (TokenTree::Ident(word), next) if word == "fn" && std::mem::take(&mut is_test) => {
-                if let Some(TokenTree::Ident(name)) = next {
+            (TokenTree::Ident(word), next) if word == "fn" => {
+                if let (true, Some(TokenTree::Ident(name))) = (std::mem::take(&mut is_test), next) {
                     names.push(name.to_string());
                 }
             }

@@ -9,7 +9,6 @@ mod tally;
 
 use std::{
     env,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -72,7 +71,7 @@ pub fn list_parts() -> Result<()> {
 fn run_part(part: &Part) -> Result<()> {
     for line in &part.run {
         println!("==> {line}");
-        let mut shell = Command::new("bash");
+        let mut shell = tree::command("bash");
         shell.current_dir(tree::root()).args(["-euo", "pipefail", "-c", line]);
         // Variables on the command line of the calling make would override the defaults of the targets here.
         shell.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").env_remove("PARTS");
