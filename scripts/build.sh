@@ -26,7 +26,7 @@ if take_programs "$programs"; then
 fi
 take_crates debug
 if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; then
-  say "the first build takes about ten minutes on two cores; for a first look, make cluster OPTIMIZE=0 takes six"
+  say "the first build takes up to ten minutes on two cores; for a first look, make cluster OPTIMIZE=0 is ready sooner"
 fi
 with_progress "building" cargo build "${PROGRAM_PACKAGES[@]}" --bins
 if [[ -v TINYKV_UNOPTIMIZED ]]; then

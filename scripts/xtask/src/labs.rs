@@ -26,7 +26,7 @@ pub struct Labs {
 pub struct Handout {
     /// Files, and folders with a slash at the end: by their whole path, or by the last parts of it.
     pub files: Vec<String>,
-    /// Words: in the documentation and the Makefile, paragraphs and rows of tables with one of them.
+    /// Words: in the documentation, the Makefile and `tests/tiers.toml`, paragraphs and rows of tables with one of them.
     pub words: Vec<String>,
 }
 

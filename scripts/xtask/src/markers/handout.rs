@@ -49,7 +49,7 @@ fn handed_out(labs: &Labs, markers: &Markers, name: &str) -> Result<Copied> {
         let text = fs::read_to_string(&path).map_err(at(path))?;
         return Ok(Copied::As(text.replace("](../", "](")));
     }
-    if name.ends_with(".md") || name == "Makefile" {
+    if name.ends_with(".md") || name == "Makefile" || name == "tests/tiers.toml" {
         let path = tree::root().join(name);
         let text = fs::read_to_string(&path).map_err(at(path))?;
         return Ok(Copied::As(without_words(&text, &labs.handout.words)));

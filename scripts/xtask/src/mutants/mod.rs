@@ -227,7 +227,7 @@ mod tests {
 
     /// Whether this is the tree of a student, which has no bugs to put back.
     fn is_handout() -> bool {
-        ZOOS.iter().all(|zoo| !crate::tree::root().join(zoo.package).join("bugs").exists())
+        ZOOS.iter().all(|zoo| !crate::tree::root().join(zoo.directory).join("bugs").exists())
     }
 
     #[test]

@@ -8,6 +8,18 @@ use crate::cluster::status::http_get;
 use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
 
 const NONE: [&str; 0] = [];
+/// Make targets that `make handout` removes from the students' tree.
+const NOT_IN_HANDOUT: [&str; 9] = [
+    "bench-raft",
+    "blank",
+    "check-blanks",
+    "check-grading",
+    "check-plain",
+    "handout",
+    "interop",
+    "interop-replay",
+    "mutants",
+];
 
 /// The lines of a list, split into words.
 fn entries(list: &str) -> Vec<Vec<String>> {
@@ -103,8 +115,12 @@ fn make_targets_are_listed_with_their_variables() {
     let output =
         Command::new("make").args(["--no-print-directory", "help"]).current_dir(root()).output().expect("run make");
     let (help, labs) = (String::from_utf8_lossy(&output.stdout), read(&root().join("labs.toml")));
+    let is_handout = !root().join("lab/plain").exists();
     let mut missing = Vec::new();
     for entry in entries("make-targets.txt") {
+        if is_handout && NOT_IN_HANDOUT.contains(&entry[0].as_str()) {
+            continue;
+        }
         let rule = match entry[0].strip_prefix("test-project") {
             Some(id) if labs.contains(&format!("id = \"{id}\"")) => "test-project%",
             _ => &entry[0],
