@@ -31,7 +31,7 @@ say "lints"
 # The profile and the features of `make test`, whose macros and build scripts are then reused.
 with_progress linting cargo clippy --profile quick --workspace --features xtask/upkeep --all-targets -- -D warnings
 if [[ -d tests/raft-peer ]]; then
-  with_progress linting cargo clippy --manifest-path tests/raft-peer/Cargo.toml --all-targets -- -D warnings
+  with_progress linting cargo clippy --profile quick --manifest-path tests/raft-peer/Cargo.toml --all-targets -- -D warnings
 fi
 say "documentation"
 RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --profile quick --workspace --features xtask/upkeep --no-deps
