@@ -205,7 +205,7 @@ mod tests {
         for project in &labs.projects {
             let pieces = markers.regions().filter(|region| region.tag == tag_of(project)).count();
             let points = project.points();
-            missing.push(format!("| {} | {pieces} | {} | {points} | ", tag_of(project), project.tests.len()));
+            missing.push(format!("| {} | {pieces} | {} | {points} |\n", tag_of(project), project.tests.len()));
         }
         missing.retain(|row| !page.contains(row.as_str()));
         assert_eq!(missing, Vec::<String>::new(), "docs/instructors.md");
