@@ -34,7 +34,7 @@ struct Shown {
 pub fn check(run: bool) -> Result<()> {
     if PROGRAMS.iter().any(|name| !built(name).exists()) {
         return Err(Error::Commands {
-            wrong: vec!["the programs are not there to be asked: `cargo build --workspace --bins`".to_owned()],
+            wrong: vec!["the programs are not there to be asked: run `make build`".to_owned()],
         });
     }
     let makefile = tree::root().join("Makefile");

@@ -11,6 +11,7 @@ mod programs;
 mod progress;
 pub mod report;
 mod runner;
+mod settings;
 mod single;
 
 use std::{collections::BTreeSet, env, time::Duration};
@@ -32,7 +33,9 @@ pub fn run(id: &str, only: &str) -> Result<()> {
     let project = labs.project(id)?;
     let tests: Vec<&Test> = project.tests.iter().filter(|test| test.name.contains(only)).collect();
     if tests.is_empty() {
-        return Err(Error::UnknownTest(only.to_owned()));
+        return Err(Error::TestsFailed(format!(
+            "no test of project {id} has `{only}` in its name; labs.toml lists them"
+        )));
     }
     println!("project {id}: {}\n", project.title);
     let is_chosen = |name: &str| name.contains(only);
@@ -44,24 +47,18 @@ pub fn run(id: &str, only: &str) -> Result<()> {
         }
         run.add(path, outcome);
     };
-    for stage in stages(project).iter().filter(|stage| stage.tests.iter().any(|test| is_chosen(&test.name))) {
+    for stage in stages(project)?.iter().filter(|stage| stage.tests.iter().any(|test| is_chosen(&test.name))) {
         if stage.cluster {
             report::before_clusters(&run);
         }
         let mut waiting = find_in(&Runner::here(), project, stage)?;
         waiting.retain(|(_, path)| is_chosen(name_of(path)));
-        if stage.cluster && is_long && runs_default_seeds() {
+        if stage.cluster && is_long && settings::are_default() {
             waiting = try_first_seed(waiting, project.limit(), |path, outcome| record(&mut run, path, outcome))?;
         }
         run_each(waiting, limit_of(project), |_, path, outcome| record(&mut run, path, outcome))?;
     }
     report::print(project, &tests, &run)
-}
-
-/// Whether cluster tests run in the simulator, from seed 0.
-fn runs_default_seeds() -> bool {
-    let is_default = |name, default: &str| env::var_os(name).is_none_or(|value| value == default);
-    env::var_os("SEEDS").is_none() && is_default("DRIVER", "sim") && is_default("ENGINE", "mem")
 }
 
 /// Runs every test with seed 0 alone, records the failures, and returns the tests that passed.
@@ -99,7 +96,7 @@ pub fn replay(name: &str) -> Result<()> {
     let labs = Labs::load()?;
     let project = labs.project_of_test(name)?;
     let mut failed = false;
-    let stage = stages(project).into_iter().find(|stage| stage.tests.iter().any(|test| test.name == name));
+    let stage = stages(project)?.into_iter().find(|stage| stage.tests.iter().any(|test| test.name == name));
     let tests = find_in(&Runner::here(), project, &stage.expect("invariant: every test is in a stage"))?;
     for (program, path) in tests.into_iter().filter(|(_, path)| name_of(path) == name) {
         let status = program.command().args(["--exact", &path, "--nocapture", "--test-threads", "2"]).status();
@@ -110,7 +107,7 @@ pub fn replay(name: &str) -> Result<()> {
 
 /// Compiles the graded tests of a project and finds them, each with its path.
 pub fn find(runner: &Runner, project: &Project) -> Result<Vec<(Program, String)>> {
-    let found: Result<Vec<_>> = stages(project).iter().map(|stage| find_in(runner, project, stage)).collect();
+    let found: Result<Vec<_>> = stages(project)?.iter().map(|stage| find_in(runner, project, stage)).collect();
     Ok(found?.concat())
 }
 
@@ -125,8 +122,9 @@ fn find_in(runner: &Runner, project: &Project, stage: &Stage) -> Result<Vec<(Pro
     Ok(tests)
 }
 
-fn stages(project: &Project) -> Vec<Stage<'_>> {
-    project.stages(env::var_os("ENGINE").is_some_and(|engine| engine == "rocksdb"))
+fn stages(project: &Project) -> Result<Vec<Stage<'_>>> {
+    settings::check()?;
+    Ok(project.stages(env::var_os("ENGINE").is_some_and(|engine| engine == "rocksdb")))
 }
 
 /// The function's name in the path of a test.

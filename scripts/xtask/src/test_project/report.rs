@@ -50,9 +50,7 @@ pub fn first_failure(name: &str, outcome: &Outcome) {
 pub fn before_clusters(run: &Run) {
     let (passed, all) = (run.paths().filter(|path| run.passed(path)).count(), run.paths().count());
     if all > 0 {
-        println!(
-            "{passed} of {all} unit tests pass. Next: the cluster tests, which take minutes to compile the first time.\n"
-        );
+        println!("{passed} of {all} unit tests pass. Compiling and running the cluster tests.\n");
     }
 }
 
@@ -79,14 +77,17 @@ fn screen(name: &str, complaint: &Complaint) -> String {
 
 /// A line for each further failure; those of one cause share it.
 fn others_in_short(failed: &[(&str, Complaint)]) -> Vec<String> {
-    let mut causes: Vec<(&str, Vec<&str>)> = Vec::new();
+    let mut causes: Vec<(String, Vec<&str>)> = Vec::new();
     for (name, complaint) in failed {
-        match causes.iter_mut().find(|(cause, _)| *cause == complaint.cause) {
+        // A cluster test does not panic: its cause is the invariant that its verdict names.
+        let rule = verdict::rule_of(&complaint.text);
+        let cause = rule.map_or_else(|| complaint.cause.clone(), |rule| format!("{rule} is violated"));
+        match causes.iter_mut().find(|(known, _)| *known == cause) {
             Some((_, names)) => names.push(name),
-            None => causes.push((&complaint.cause, vec![name])),
+            None => causes.push((cause, vec![name])),
         }
     }
-    let line = |(cause, names): &(&str, Vec<&str>)| match names.as_slice() {
+    let line = |(cause, names): &(String, Vec<&str>)| match names.as_slice() {
         [name] => format!("{name} fails: {cause}"),
         names => format!("{} more fail: {cause}", names.len()),
     };
@@ -121,6 +122,16 @@ mod tests {
             ("basic_2b", complaint("x", "FAIL basic_2b  seed 0  step 9  R-ORDER  (safety)\n  x\n".to_owned()));
         assert_eq!(most_telling(&[step(), step(), cluster]), Some(2));
         assert_eq!((most_telling(&[step(), step()]), most_telling(&[])), (Some(0), None));
+    }
+
+    #[test]
+    fn cluster_failures_are_grouped_by_their_invariant() {
+        let failed = ["a_2b", "b_2b"].map(|name| {
+            let output =
+                format!("{name}  seed 0  DRIVER=sim ENGINE=mem\nFAIL {name}  seed 0  step 9  R-ORDER  (safety)\n");
+            (name, complaint::read(&output))
+        });
+        assert_eq!(others_in_short(&failed), ["2 more fail: R-ORDER is violated"]);
     }
 
     #[test]

@@ -1,0 +1,58 @@
+//! Checks `SEEDS`, `DRIVER` and `ENGINE` before anything is compiled.
+//!
+//! The cluster tests read these variables themselves (`test-raftstore/src/cluster/setup.rs`). There a typo would fail every
+//! test, and look like a bug in the student's code.
+
+use std::env;
+
+use crate::error::{Error, Result};
+
+/// Fails if one of the variables has a value that no test accepts.
+pub fn check() -> Result<()> {
+    for name in ["SEEDS", "DRIVER", "ENGINE"] {
+        let Some(value) = env::var_os(name).map(|value| value.to_string_lossy().into_owned()) else { continue };
+        if let Some(expected) = expected_instead(name, &value) {
+            return Err(Error::TestsFailed(format!("{name}={value} is not valid; use {expected}")));
+        }
+    }
+    Ok(())
+}
+
+/// Whether cluster tests run in the simulator, from seed 0.
+pub fn are_default() -> bool {
+    let is_default = |name, default: &str| env::var_os(name).is_none_or(|value| value == default);
+    env::var_os("SEEDS").is_none() && is_default("DRIVER", "sim") && is_default("ENGINE", "mem")
+}
+
+fn expected_instead(name: &str, value: &str) -> Option<&'static str> {
+    let (is_valid, expected) = match name {
+        "DRIVER" => (["sim", "threads"].contains(&value), "sim or threads"),
+        "ENGINE" => (["mem", "rocksdb"].contains(&value), "mem or rocksdb"),
+        _ => (are_seeds(value), "one seed such as 7, or a range such as 0..50, whose end is excluded"),
+    };
+    (!is_valid).then_some(expected)
+}
+
+fn are_seeds(text: &str) -> bool {
+    match text.split_once("..") {
+        Some((first, end)) => matches!((first.parse::<u64>(), end.parse()), (Ok(first), Ok(end)) if first < end),
+        None => text.parse::<u64>().is_ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn typos_are_rejected_and_valid_values_are_not() {
+        for (name, value) in [("SEEDS", "7"), ("SEEDS", "0..50"), ("DRIVER", "threads"), ("ENGINE", "rocksdb")] {
+            assert_eq!(expected_instead(name, value), None, "{name}={value}");
+        }
+        for (name, value) in
+            [("SEEDS", "abc"), ("SEEDS", "5..5"), ("SEEDS", "0.."), ("DRIVER", "thread"), ("ENGINE", "")]
+        {
+            assert!(expected_instead(name, value).is_some(), "{name}={value}");
+        }
+    }
+}
