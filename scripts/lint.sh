@@ -53,9 +53,11 @@ features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format 
 if grep -E ',(test|test-util),' <<<"$features"; then die "the programs are built with these test features"; fi
 keep_crates quick lint
 say "scripts"
-for script in scripts/*.sh .ci/run; do bash -n "$script"; done
+scripts=(scripts/*.sh)
+if [[ -f .ci/run ]]; then scripts+=(.ci/run); fi # The handout has none.
+for script in "${scripts[@]}"; do bash -n "$script"; done
 if command -v shellcheck >/dev/null; then
-  shellcheck -x scripts/*.sh .ci/run
+  shellcheck -x "${scripts[@]}"
 else
   echo "    shellcheck is not installed: the scripts are only parsed"
 fi
