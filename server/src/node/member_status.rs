@@ -54,7 +54,7 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
         for (engine, extras) in &self.extras {
             for (part, bytes) in extras.memory() {
                 let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-                metrics.engine_memory.with_label_values(&[engine, part]).set(bytes);
+                metrics.engine_memory.with_label_values(&[*engine, part]).set(bytes);
             }
         }
         metrics.copy_raftstore(&self.router.metrics().all());
