@@ -10,7 +10,7 @@ crates_folder() {
   local key
   key=$({
     rustc -vV
-    cat Cargo.lock Cargo.toml .cargo/config.toml
+    cat Cargo.lock Cargo.toml .cargo/config.toml scripts/crates.sh
     printf '%s' "${RUSTFLAGS:-} ${CARGO_PROFILE_DEV_OPT_LEVEL:-}"
   } | sha256sum)
   printf '%s/tinykv/crates-%s' "${XDG_CACHE_HOME:-$HOME/.cache}" "${key:0:16}"
@@ -48,7 +48,9 @@ keep_crates() (
   find "$(dirname "$cache")" -maxdepth 1 -name 'crates-*' ! -name "$(basename "$cache")" -exec rm -rf {} +
   rm -rf "$kept.making"
   mkdir -p "$kept.making"
-  tar -C "$target" "${own[@]}" -cf - ./.fingerprint ./build ./deps | tar -C "$kept.making" -xf -
+  # The patterns must not match inside other packages' directories: every build script has the same name. The posix format
+  # keeps the fractions of seconds that cargo compares.
+  tar -C "$target" --format=posix --no-wildcards-match-slash "${own[@]}" -cf - ./.fingerprint ./build ./deps | tar -C "$kept.making" -xf -
   rm -rf "$kept"
   mv -T "$kept.making" "$kept"
   touch "$cache/for-$purpose"
