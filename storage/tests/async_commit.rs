@@ -294,3 +294,16 @@ fn a_promise_is_larger_than_what_was_locked() {
     assert_eq!(leaders.run(lock).errors, []);
     assert_eq!(leaders.run(one_phase(second, &["a"])).one_pc_commit_ts, written + 1);
 }
+
+/// Recovery commits at the largest lock, and the client at the largest response. They must agree.
+#[test]
+fn a_request_that_leaves_no_lock_does_not_raise_the_commit_ts() {
+    let leaders = Leaders::new();
+    let (start_ts, min_commit_ts) = (leaders.tick(), leaders.tick());
+    let request = PrewriteRequest { min_commit_ts, ..async_commit(start_ts, &["a"]) };
+    let of_locks = leaders.run(request.clone()).min_commit_ts;
+    assert!(leaders.run(get("z", leaders.pass(9))).not_found);
+    let check = leaders.run(PrewriteRequest { mutations: vec![mutation(Op::CheckNotExists, "b", "")], ..request });
+    assert_eq!(check, PrewriteResponse { min_commit_ts, ..Default::default() });
+    assert!(min_commit_ts <= of_locks);
+}

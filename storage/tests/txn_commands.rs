@@ -4,9 +4,9 @@
 mod txn_fixture;
 
 use proto::kvrpcpb::{
-    Action, BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CleanupRequest, CommitRequest,
-    GetRequest, KeyError, Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, PrewriteRequest,
-    ScanRequest, TxnHeartBeatRequest, prewrite_request::PessimisticAction,
+    BatchRollbackRequest, CheckSecondaryLocksRequest, CleanupRequest, CommitRequest, GetRequest, KeyError, Mutation,
+    Op, PessimisticLockRequest, PessimisticRollbackRequest, PrewriteRequest, ScanRequest, TxnHeartBeatRequest,
+    prewrite_request::PessimisticAction,
 };
 use storage::mvcc::{Lock, LockKind, WriteKind};
 use txn_fixture::{Fixture, at_ms, keys, long, mutation};
@@ -213,26 +213,4 @@ fn a_cleanup_leaves_who_is_alive() {
     assert!(clean_up(149).error.and_then(|error| error.locked).is_some());
     assert_eq!(clean_up(150).error, None);
     assert_eq!(fixture.records(), (0, 0, 1));
-}
-
-/// Its primary key was never locked, or only in the memory of a leader that is gone. Not every client says that the lock it has found is over.
-#[test]
-fn nobody_waits_for_ever_for_who_has_left_nothing_at_its_primary_key() {
-    let fixture = Fixture::new();
-    let check = |now_ms, resolving_pessimistic_lock| {
-        let (lock_ts, current_ts) = (at_ms(100), at_ms(now_ms));
-        let primary_key = "a".into();
-        fixture.run(CheckTxnStatusRequest {
-            primary_key,
-            lock_ts,
-            current_ts,
-            resolving_pessimistic_lock,
-            ..Default::default()
-        })
-    };
-    for is_pessimistic in [true, false] {
-        assert!(check(20_100, is_pessimistic).error.expect("it may still come").txn_not_found.is_some());
-    }
-    assert_eq!(check(20_101, true).action(), Action::LockNotExistDoNothing);
-    assert_eq!((check(20_101, false).action(), fixture.records()), (Action::LockNotExistRollback, (0, 0, 1)));
 }

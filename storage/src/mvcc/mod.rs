@@ -16,6 +16,7 @@
 mod garbage;
 mod key;
 mod patience;
+mod rc_check_ts;
 mod records;
 mod scanner;
 mod transaction;

@@ -161,6 +161,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             return Ok(None);
         }
         let lock = Lock::parse(self.locks.value())?;
+        self.view.check_lock(&self.user_key, &lock)?;
         if self.reverse {
             self.locks.prev();
         } else {
@@ -171,6 +172,10 @@ impl<'a, R: Reader> Scanner<'a, R> {
 
     /// The version of the present key that the reader sees, and moves past all versions.
     fn take_version(&mut self) -> Result<Option<Version>> {
+        // A forward scan stands at the key's newest record.
+        if self.view.rejects_newer && self.at.is_some_and(|ts| self.reverse || ts > self.view.ts) {
+            self.view.check_versions(self.reader, &self.user_key)?;
+        }
         self.keys += 1;
         if self.keys.is_multiple_of(TRIED) {
             self.steps = STEPS;

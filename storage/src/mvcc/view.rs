@@ -13,6 +13,8 @@ pub struct View {
     pub ts: u64,
     /// Locks are not looked at: isolation level "read committed", or those of earlier transactions are gone (see [`crate::txn::stale`]).
     ignores_locks: bool,
+    /// The isolation level is `RCCheckTS`: anything newer than `ts` is a write conflict.
+    pub(super) rejects_newer: bool,
     /// Transactions that were rolled back, or will be committed after `ts`: their locks do not matter.
     resolved: BTreeSet<u64>,
     /// Transactions that were committed up to `ts` and still have locks: their values are read from the locks.
@@ -41,9 +43,20 @@ impl View {
         Self {
             ts,
             ignores_locks: ctx.stale_read || ctx.isolation_level == IsolationLevel::Rc as i32,
+            rejects_newer: ctx.isolation_level == IsolationLevel::RcCheckTs as i32,
             resolved: ctx.resolved_locks.iter().copied().collect(),
             committed: ctx.committed_locks.iter().copied().collect(),
         }
+    }
+
+    /// The same view for a reader that reads no value from a lock.
+    pub(crate) fn without_committed_locks(self) -> Self {
+        Self { committed: BTreeSet::new(), ..self }
+    }
+
+    /// Whether the reader knows the outcome of this transaction.
+    pub(super) fn knows(&self, start_ts: u64) -> bool {
+        self.resolved.contains(&start_ts) || self.committed.contains(&start_ts)
     }
 
     /// What `lock` on `user_key` means for this reader.

@@ -104,7 +104,12 @@ impl Answer for proto::coprocessor::Response {
 }
 
 fn text(error: KeyError) -> String {
-    if error.abort.is_empty() { format!("{error:?}") } else { error.abort }
+    match error.conflict {
+        // TiDB recognises the failure of an `RCCheckTS` query by these words.
+        Some(conflict) => format!("write conflict: {conflict:?}"),
+        None if error.abort.is_empty() => format!("{error:?}"),
+        None => error.abort,
+    }
 }
 
 fn one(error: KeyError) -> Vec<KeyError> {

@@ -44,7 +44,7 @@
 //!
 //! `max_ts` holds only what the scheduler has given out, so a promise is at most one larger than that, and whoever asks the scheduler after
 //! the commit gets a timestamp that sees it. Therefore promises themselves never raise `max_ts`, and timestamps that clients make up are
-//! refused: see `Concurrency::check`.
+//! refused: see `Concurrency::check`. A timestamp that bypasses that check still cannot raise `max_ts`: see `max_ts.rs`.
 //!
 //! A rollback stands at the start timestamp of its transaction, where a promised commit could take its place. So whoever rolls back raises
 //! `max_ts`, too; promises that exist already take a note ([`Lock::rollback_ts`](crate::mvcc::Lock)).
@@ -53,20 +53,14 @@ use std::{
     collections::BTreeMap,
     future::{Future, ready},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
-use super::refusals;
-use kv_types::timestamp::LOGICAL_BITS;
-
+use super::{max_ts::MaxTs, refusals};
 use crate::{Error, Result};
-
-/// Timestamps may be this much ahead of the last one that the store has taken itself (3 seconds): they are younger, and the scheduler gives
-/// them out from a window that may begin as far ahead after a restart.
-const AHEAD: u64 = 3000 << LOGICAL_BITS;
 
 /// A timestamp for [`newest_ts`](super::Command::newest_ts), of a field in which `u64::MAX` means the newest data.
 pub(super) fn known(ts: u64) -> u64 {
@@ -95,9 +89,7 @@ pub struct Concurrency {
 
 #[derive(Default)]
 struct State {
-    max_ts: u64,
-    /// The newest timestamp that the store has taken itself.
-    taken: u64,
+    max_ts: MaxTs,
     /// The promises under way, by the encoded key, with the region that the key is written in.
     under_way: BTreeMap<Bytes, (u64, u64)>,
     /// Term and version of the regions for which a timestamp was taken.
@@ -119,19 +111,19 @@ impl Concurrency {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("invariant: nobody panics while holding the promises")
+        // Only a command's `covers` can panic under this lock, and it runs after the state has changed.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Refuses a timestamp that the scheduler cannot have given out yet. Readers would make all later promises as large, and nobody would see
     /// what is committed until time has caught up.
     pub(super) async fn check(&self, ts: u64) -> Result<()> {
-        let Some(timestamps) = &self.timestamps else { return Ok(()) };
-        let is_ahead = |state: &State| ts > state.taken.saturating_add(AHEAD);
-        if !is_ahead(&self.state()) {
+        let is_ahead = || !self.state().max_ts.is_plausible(ts);
+        if self.timestamps.is_none() || !is_ahead() {
             return Ok(());
         }
-        self.took(timestamps.take().await?);
-        match is_ahead(&self.state()) {
+        self.new_timestamp().await?;
+        match is_ahead() {
             true => Err(refusals::abort(format!("timestamp {ts} is from the future: take one from the scheduler"))),
             false => Ok(()),
         }
@@ -139,7 +131,7 @@ impl Concurrency {
 
     /// The newest timestamp that this store has taken itself. A scheduler that was set back to an older state learns from it what was given out.
     pub fn newest(&self) -> u64 {
-        self.state().taken
+        self.state().max_ts.taken()
     }
 
     /// A timestamp behind all that were given out.
@@ -147,23 +139,22 @@ impl Concurrency {
         let Some(timestamps) = &self.timestamps else {
             return Err(Error::Engine { message: "there is nobody to take timestamps from".to_owned() });
         };
+        let earlier = self.state().max_ts.earlier_reads();
         let ts = timestamps.take().await?;
-        self.took(ts);
+        self.state().max_ts.cover(earlier, ts);
         Ok(ts)
     }
 
-    /// The store has taken this timestamp, now or before its last start.
+    /// The store has taken this timestamp, now or before its last start. Never pass a timestamp from a request.
     pub fn took(&self, ts: u64) {
-        let mut state = self.state();
-        state.taken = state.taken.max(ts);
-        state.max_ts = state.max_ts.max(ts);
+        self.state().max_ts.took(ts);
     }
 
     /// The reader's step, for `keys`, or for all keys of the region that it `covers` if none are named. Returns those whose latches it has to
     /// wait for.
     pub(super) fn read(&self, ts: u64, region_id: u64, keys: &[Bytes], covers: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
         let mut state = self.state();
-        state.max_ts = state.max_ts.max(ts);
+        state.max_ts.read_at(ts);
         let is_visible = |(region, promised): &(u64, u64)| *region == region_id && *promised <= ts;
         if state.under_way.is_empty() {
             Vec::new()
@@ -190,14 +181,18 @@ impl Concurrency {
         keys: &[Bytes],
         least: u64,
     ) -> Result<Option<Promise>> {
-        let Some(timestamps) = &self.timestamps else { return Ok(None) };
+        if self.timestamps.is_none() {
+            return Ok(None);
+        }
         let leads = (term, ctx.region_epoch.unwrap_or_default().version);
-        if self.state().led.get(&ctx.region_id) != Some(&leads) {
-            self.took(timestamps.take().await?);
+        let is_current = |state: &State| state.led.get(&ctx.region_id) == Some(&leads) && state.max_ts.get().is_some();
+        if !is_current(&self.state()) {
+            self.new_timestamp().await?;
             self.state().led.insert(ctx.region_id, leads);
         }
         let mut state = self.state();
-        let ts = least.max(state.max_ts + 1);
+        let Some(max_ts) = state.max_ts.get() else { return Ok(None) };
+        let ts = least.max(max_ts + 1);
         state.under_way.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
         Ok(Some(Promise { ts, keys: keys.to_vec(), concurrency: self.clone() }))
     }

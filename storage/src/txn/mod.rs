@@ -30,9 +30,12 @@ pub mod gc;
 pub mod in_memory_locks;
 pub mod latches;
 pub mod lock_waits;
+mod max_ts;
+pub mod orphans;
 mod refusals;
 pub mod stale;
 mod steps;
+mod unsupported;
 pub mod wait_graph;
 
 use std::sync::Arc;
@@ -51,6 +54,7 @@ use self::{
     in_memory_locks::InMemoryLocks,
     latches::Latches,
     lock_waits::{LockWaits, Patience, Timer},
+    orphans::Orphans,
     stale::Resolved,
     steps::{Needs, Waiting, give_way},
 };
@@ -115,7 +119,8 @@ pub trait Command: Clone + Send + Sync + 'static {
         &[]
     }
 
-    /// The newest timestamp that it names, which the scheduler has to have given out; 0 if it names none.
+    /// The newest timestamp that it names, which the scheduler has to have given out; 0 if it names none. The store checks
+    /// [`settles_ts`](Self::settles_ts) in any case.
     fn newest_ts(&self) -> u64 {
         0
     }
@@ -154,6 +159,27 @@ pub trait Command: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Rejects a request that asks for something that stores do not implement, before anything else happens.
+    ///
+    /// # Errors
+    /// [`Error::Key`], which names the field.
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
+    }
+
+    /// Builds the response to a key error, if [`Answer::refused`] is not enough for this request.
+    fn rejection(&self) -> Option<fn(KeyError) -> Self::Answer> {
+        None
+    }
+
+    /// Lets a status check find out, just before it executes, that it must roll back an abandoned transaction.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    fn detect_orphan<R: Reader>(&mut self, _orphans: &Orphans, _input: &Input<'_, R>) -> Result<()> {
+        Ok(())
+    }
+
     /// Decides.
     ///
     /// # Errors
@@ -174,14 +200,26 @@ pub struct TxnStore<S> {
     timer: Option<Arc<dyn Timer>>,
     safe_point: SafePoint,
     resolved: Resolved,
+    orphans: Orphans,
 }
 
 impl<S: Storage> TxnStore<S> {
     /// Commands over `storage`. Nothing else may read or write transactional data there.
     pub fn new(storage: S, limits: Limits) -> Self {
-        let (latches, waits, safe_point, resolved) = Default::default();
+        let (latches, waits, safe_point, resolved, orphans) = Default::default();
         let (in_memory_locks, concurrency) = (storage.in_memory_locks(), storage.concurrency());
-        Self { storage, limits, latches, in_memory_locks, concurrency, waits, timer: None, safe_point, resolved }
+        Self {
+            storage,
+            limits,
+            latches,
+            in_memory_locks,
+            concurrency,
+            waits,
+            timer: None,
+            safe_point,
+            resolved,
+            orphans,
+        }
     }
 
     /// The same with async commit and one-phase commit, for which the store needs timestamps itself. Without them clients that ask for
@@ -210,12 +248,18 @@ impl<S: Storage> TxnStore<S> {
     /// # Errors
     /// Those of [`Command::execute`], and of the storage.
     pub async fn try_run<C: Command>(&self, ctx: &Context, command: C, room: &dyn Room) -> Result<C::Answer> {
-        match command.keys().is_empty() && command.narrowed(Vec::new()).is_some() {
+        command.validate(ctx)?;
+        let rejection = command.rejection();
+        let ran = match command.keys().is_empty() && command.narrowed(Vec::new()).is_some() {
             true => self.run_for_locks(ctx, &command, room).await,
             false => match (command.patience(), &self.timer) {
                 (Some(patience), Some(timer)) => self.run_patiently(ctx, &command, room, patience, &**timer).await,
                 _ => self.run_once(ctx, command, room, &mut |_| {}).await,
             },
+        };
+        match (ran, rejection) {
+            (Err(Error::Key(error)), Some(reject)) => Ok(reject(*error)),
+            (ran, _) => ran,
         }
     }
 
@@ -254,14 +298,17 @@ impl<S: Storage> TxnStore<S> {
     async fn run_once<C: Command>(
         &self,
         ctx: &Context,
-        command: C,
+        mut command: C,
         room: &dyn Room,
         in_the_way: &mut (dyn FnMut(&LockInfo) + Send),
     ) -> Result<C::Answer> {
         let needs = self.needs(&command)?;
         let entered = self.enter(ctx, &needs, &|key| command.covers(key)).await?;
         let promise = entered.promise.as_ref().map(|made| made.ts);
-        let executed = execute((&entered.region, &entered.locks), ctx, &needs.keys, command, promise, room);
+        let input = Input { region: &entered.region, locks: &entered.locks, ctx, room, promise };
+        let executed = check_keys(&input, &needs.keys)
+            .and_then(|()| command.detect_orphan(&self.orphans, &input))
+            .and_then(|()| command.execute(&input));
         if let Err(Error::Key(refusal)) = &executed
             && let Some(lock) = &refusal.locked
         {
@@ -297,6 +344,7 @@ impl<S: Storage> TxnStore<S> {
     /// For [`answer`](Self::answer), here and from [`Prepared::execute`].
     pub async fn prepare<C: Command>(&self, ctx: &Context, command: C) -> Result<Prepared<C, S::Reader>> {
         assert!(!C::WRITES, "a command that writes needs its latches");
+        command.validate(ctx)?;
         let needs = self.needs(&command)?;
         self.settle(ctx, &needs, &|key| command.covers(key)).await?;
         let (region, locks) = self.look(ctx, &needs).await?;
@@ -329,20 +377,14 @@ impl<C: Command, R: Reader> Prepared<C, R> {
     /// Those of [`Command::execute`].
     pub fn execute(self, room: &dyn Room) -> Result<C::Answer> {
         let Self { command, ctx, keys, region, locks } = self;
-        execute((&region, &locks), &ctx, &keys, command, None, room).map(|(answer, _)| answer)
+        let input = Input { region: &region, locks: &locks, ctx: &ctx, room, promise: None };
+        check_keys(&input, &keys)?;
+        command.execute(&input).map(|(answer, _)| answer)
     }
 }
 
-fn execute<C: Command, R: Reader>(
-    (region, locks): (&RegionReader<R>, &LockRecords),
-    ctx: &Context,
-    keys: &[Bytes],
-    command: C,
-    promise: Option<u64>,
-    room: &dyn Room,
-) -> Executed<C::Answer> {
-    keys.iter().try_for_each(|key| region.check_key(ctx, key))?;
-    command.execute(&Input { region, locks, ctx, room, promise })
+fn check_keys<R: Reader>(input: &Input<'_, R>, keys: &[Bytes]) -> Result<()> {
+    keys.iter().try_for_each(|key| input.region.check_key(input.ctx, key))
 }
 
 /// What an error takes that is one of many in an answer.

@@ -46,7 +46,7 @@ impl Needs {
             writes: C::WRITES,
             may_be_lost: C::MAY_BE_LOST,
             range: command.range(),
-            newest_ts: command.newest_ts(),
+            newest_ts: command.newest_ts().max(known(command.settles_ts())),
             settles_ts: command.settles_ts(),
             least_promise: command.least_promise(),
         }

@@ -33,11 +33,12 @@ pub(super) fn grant(request: PrewriteRequest, promise: Option<u64>) -> PrewriteR
 }
 
 /// What to answer, and to write, when `txn` has locked all keys of a granted request; `None` if the client has to commit in two phases.
-/// `before` are locks that an earlier copy of the request has left.
+/// `before` are locks that an earlier copy of the request has left. `least` is the client's own [`least_promise`].
 pub(super) fn promise<R: Reader>(
     request: &PrewriteRequest,
     txn: MvccTxn<'_, R>,
     before: &[Lock],
+    least: u64,
 ) -> Result<Option<(PrewriteResponse, Vec<Modify>)>> {
     let mut locks = Vec::new();
     for change in txn.changes() {
@@ -53,7 +54,9 @@ pub(super) fn promise<R: Reader>(
     if !request.try_one_pc {
         let in_two_phases = before.iter().any(|lock| !lock.use_async_commit);
         let all = before.iter().map(|lock| lock.min_commit_ts).chain(newest);
-        let min_commit_ts = if in_two_phases { 0 } else { all.max().unwrap_or(request.min_commit_ts) };
+        // The client commits at the largest response, and recovery at the largest lock. A request that leaves no lock
+        // (`CheckNotExists`) must therefore not raise the commit timestamp.
+        let min_commit_ts = if in_two_phases { 0 } else { all.max().unwrap_or(least) };
         return Ok(Some((PrewriteResponse { min_commit_ts, ..Default::default() }, txn.into_changes())));
     }
     if !before.is_empty() || !is_whole(request) {

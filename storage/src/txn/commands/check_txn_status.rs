@@ -3,15 +3,18 @@
 //!
 //! | at the primary key | answer | what is written |
 //! |---|---|---|
-//! | its lock, alive | the lock and its time to live | the least commit timestamp, if the asker reads later than that |
+//! | its lock, alive | the lock and its time to live, and `MinCommitTSPushed` if the caller may read past it | the least commit timestamp, if the asker reads later than that |
 //! | its lock, expired | rolled back | the rollback |
 //! | its lock, with async commit | the lock and its time to live | |
 //! | committed | the commit timestamp | |
 //! | rolled back | rolled back | |
-//! | nothing | rolled back if the asker wants that or the transaction is old, else `TxnNotFound` | the rollback |
+//! | nothing | rolled back if the asker wants that or the transaction is abandoned, else `TxnNotFound` | the rollback |
 //!
-//! An old transaction need not be dead: one that has read for long may lock its primary key last. It is rolled back all the same, because the
-//! official Rust client cannot make anything of `TxnNotFound`, and would never get past the lock that has made it ask.
+//! A caller may read past the transaction's locks if the lock's `min_commit_ts` is above `caller_start_ts`, whoever has pushed it there. So may
+//! one that reads the newest version (`u64::MAX`). A writer sends 0, and never may.
+//!
+//! Clients prewrite regions concurrently, so a live transaction may lock its primary key last. [`orphans`](crate::txn::orphans) tells it from an
+//! abandoned one.
 //!
 //! A pessimistic transaction may be alive and not have come to its primary key yet; who asks for one of its locks alone writes no rollback. A pessimistic lock
 //! that names another primary key was taken before the transaction chose this one: to who asks for a prewritten lock it counts as nothing.
@@ -20,19 +23,16 @@ use bytes::Bytes;
 use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse, Context};
 
 use crate::{
-    Reader,
-    mvcc::{Key, Lock, MvccTxn, physical},
+    Reader, Result,
+    mvcc::{Key, Lock, MvccTxn},
     txn::{
         Command, Executed, Input,
         concurrency::known,
         decide::{self, Fate},
+        orphans::Orphans,
         refusals,
     },
 };
-
-/// Milliseconds after which nobody waits for a transaction that has left nothing at its primary key. No client's locks live longer without being
-/// renewed.
-const PATIENCE: u64 = 20_000;
 
 impl Command for CheckTxnStatusRequest {
     type Answer = CheckTxnStatusResponse;
@@ -54,15 +54,25 @@ impl Command for CheckTxnStatusRequest {
         self.lock_ts
     }
 
-    fn execute<R: Reader>(mut self, input: &Input<'_, R>) -> Executed<CheckTxnStatusResponse> {
-        let age = physical(known(self.current_ts)).saturating_sub(physical(self.lock_ts));
-        self.rollback_if_not_exist |= age > PATIENCE;
+    fn detect_orphan<R: Reader>(&mut self, orphans: &Orphans, input: &Input<'_, R>) -> Result<()> {
         let (key, txn) = (Key::new(&self.primary_key), input.txn(self.lock_ts));
-        match txn.lock(&key)?.filter(|lock| lock.start_ts == self.lock_ts && !is_from_before(lock, &self)) {
+        if !self.rollback_if_not_exist && own_lock(self, &txn, &key)?.is_none() && decide::fate(&txn, &key)?.is_none() {
+            self.rollback_if_not_exist = orphans.is_abandoned(&input.region.reader, self);
+        }
+        Ok(())
+    }
+
+    fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CheckTxnStatusResponse> {
+        let (key, txn) = (Key::new(&self.primary_key), input.txn(self.lock_ts));
+        match own_lock(&self, &txn, &key)? {
             Some(lock) => with_lock(&self, txn, &key, lock),
             None => without_lock(&self, txn, &key),
         }
     }
+}
+
+fn own_lock<R: Reader>(request: &CheckTxnStatusRequest, txn: &MvccTxn<'_, R>, key: &Key) -> Result<Option<Lock>> {
+    Ok(txn.lock(key)?.filter(|lock| lock.start_ts == request.lock_ts && !is_from_before(lock, request)))
 }
 
 /// Whether the primary key is locked only as one of the other keys, from a time when the transaction had another primary key.
@@ -100,14 +110,14 @@ fn with_lock<R: Reader>(
         decide::roll_back(&mut txn, key)?;
         return Ok((ended(Action::TtlExpireRollback), txn.into_changes()));
     }
-    let mut action = Action::NoAction;
     // Only a transaction that has named a least commit timestamp lets it be moved.
     let reads_later = request.caller_start_ts != u64::MAX && request.caller_start_ts >= lock.min_commit_ts;
     if lock.min_commit_ts != 0 && reads_later {
         lock.min_commit_ts = request.caller_start_ts + 1;
         txn.put_lock(key, &lock);
-        action = Action::MinCommitTsPushed;
     }
+    let may_pass = request.caller_start_ts == u64::MAX || (1..lock.min_commit_ts).contains(&request.caller_start_ts);
+    let action = if may_pass { Action::MinCommitTsPushed } else { Action::NoAction };
     let (lock_ttl, lock_info) = (lock.ttl, Some(lock.info(request.primary_key.clone())));
     let answer = CheckTxnStatusResponse { lock_ttl, lock_info, action: action as i32, ..Default::default() };
     Ok((answer, txn.into_changes()))

@@ -12,7 +12,7 @@ use crate::{
     txn::{
         Command, Executed, Input,
         decide::{self, Fate},
-        refusals,
+        refusals, unsupported,
     },
 };
 
@@ -30,6 +30,10 @@ impl Command for CommitRequest {
 
     fn newest_ts(&self) -> u64 {
         self.commit_version
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        if self.is_txn_file { Err(unsupported::txn_file("CommitRequest.is_txn_file")) } else { Ok(()) }
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CommitResponse> {

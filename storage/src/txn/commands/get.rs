@@ -34,7 +34,7 @@ impl Command for GetRequest {
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<GetResponse> {
-        let found = read_key(&input.region.reader, &View::of(input.ctx, self.version), &self.key)?;
+        let found = read_key(&input.region.reader, &view(input.ctx, self.version, self.need_commit_ts), &self.key)?;
         let answer = match found {
             Some((commit_ts, value)) => {
                 input.room.take(value.len())?;
@@ -72,7 +72,7 @@ impl Command for BatchGetRequest {
 
     /// Absent keys are left out. A locked one is a pair with an error, which clients settle for this key alone.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<BatchGetResponse> {
-        let view = View::of(input.ctx, self.version);
+        let view = view(input.ctx, self.version, self.need_commit_ts);
         let mut pairs = Vec::with_capacity(self.keys.len());
         for key in self.keys {
             let pair = match read_key(&input.region.reader, &view, &key) {
@@ -94,11 +94,18 @@ impl Command for BatchGetRequest {
     }
 }
 
+/// A lock has no commit timestamp, so a reader that needs one must resolve the lock instead of reading through it.
+fn view(ctx: &Context, ts: u64, needs_commit_ts: bool) -> View {
+    let view = View::of(ctx, ts);
+    if needs_commit_ts { view.without_committed_locks() } else { view }
+}
+
 /// The value of a key as `view` sees it, with its commit timestamp.
 ///
 /// # Errors
-/// [`Error::Key`] with the lock that is in the way; those of the engine.
+/// [`Error::Key`] with the lock that is in the way, or with a write conflict under `RCCheckTS`; those of the engine.
 pub fn read_key<R: Reader>(reader: &R, view: &View, user_key: &Bytes) -> Result<Option<(u64, Bytes)>> {
+    view.check_key_is_current(reader, user_key)?;
     // lab:begin 4B get::read  hint="a lock first: whose value could still appear in front of yours? then the newest version that is not too new"
     let (key, txn) = (Key::new(user_key), MvccTxn::new(reader, view.ts));
     if let Some(lock) = txn.lock(&key)? {

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
-    Assertion, Context, Mutation, PessimisticLockKeyResult, PessimisticLockKeyResultType, PessimisticLockRequest,
-    PessimisticLockResponse, PessimisticLockWakeUpMode, PessimisticRollbackRequest, PessimisticRollbackResponse,
-    write_conflict::Reason,
+    Assertion, Context, KeyError, Mutation, PessimisticLockKeyResult, PessimisticLockKeyResultType,
+    PessimisticLockRequest, PessimisticLockResponse, PessimisticLockWakeUpMode, PessimisticRollbackRequest,
+    PessimisticRollbackResponse, write_conflict::Reason,
 };
 
 use crate::{
     Reader, Result,
     mvcc::{Key, Lock, LockKind, MvccTxn, WriteKind},
-    txn::{Command, Executed, Input, lock_waits::Patience, refusals},
+    txn::{Command, Executed, Input, lock_waits::Patience, refusals, unsupported},
 };
 
 /// The longest time for which a request waits, in milliseconds, and the one for those that name none. The official Rust client hangs up after
@@ -47,7 +47,7 @@ impl Command for PessimisticLockRequest {
     }
 
     fn newest_ts(&self) -> u64 {
-        self.start_version.max(self.for_update_ts)
+        self.start_version.max(self.for_update_ts).max(self.min_commit_ts)
     }
 
     /// What the answer tells of a key has been read, and has to stay so even if the lock gets lost.
@@ -65,6 +65,19 @@ impl Command for PessimisticLockRequest {
         };
         let seen = if is_forced(self) { u64::MAX } else { self.for_update_ts };
         Some(Patience { txn: self.start_version, seen, millis })
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        unsupported::check_pessimistic_lock(self)
+    }
+
+    /// In the mode `ForceLock`, client-go takes a response without a result for corrupted.
+    fn rejection(&self) -> Option<fn(KeyError) -> PessimisticLockResponse> {
+        is_forced(self).then_some(|error| {
+            let r#type = PessimisticLockKeyResultType::LockResultFailed as i32;
+            let results = vec![PessimisticLockKeyResult { r#type, ..Default::default() }];
+            PessimisticLockResponse { errors: vec![error], results, ..Default::default() }
+        })
     }
 
     /// All keys are locked, or none. Values are told only to who asks for them; the official Rust client accepts no others.
@@ -134,10 +147,19 @@ fn lock<R: Reader>(
         None => check_newer(txn, request, &key, &mutation.key)?,
     };
     let version = txn.version(&key, as_of)?;
-    if mutation.assertion() == Assertion::NotExist && version.is_some() {
+    let is_duplicate = mutation.assertion() == Assertion::NotExist && version.is_some();
+    let wanted = version.is_some() || !request.lock_only_if_exists;
+    // A forced request that takes no lock has an ordinary conflict with what was committed since `for_update_ts`.
+    if (is_duplicate || !wanted)
+        && as_of > request.for_update_ts
+        && let Some((commit_ts, write)) = txn.committed_since(&key, request.for_update_ts)?
+    {
+        let (key, primary) = (mutation.key.clone(), request.primary_lock.clone());
+        return Err(refusals::conflict(start_ts, key, primary, (commit_ts, &write), Reason::PessimisticRetry));
+    }
+    if is_duplicate {
         return Err(refusals::already_exists(mutation.key.clone()));
     }
-    let wanted = version.is_some() || !request.lock_only_if_exists;
     let own = own.unwrap_or_default();
     if wanted && as_of > own.for_update_ts {
         let lock = Lock {

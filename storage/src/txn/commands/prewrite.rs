@@ -17,7 +17,7 @@ use crate::{
     Error, Reader, Result,
     mvcc::{Key, Lock, LockKind, MvccTxn, Write, place_value},
     raw::Room,
-    txn::{Command, Executed, Input, decide, refusals, size_of_error},
+    txn::{Command, Executed, Input, decide, refusals, size_of_error, unsupported},
 };
 
 use super::async_commit;
@@ -55,12 +55,16 @@ impl Command for PrewriteRequest {
         async_commit::least_promise(self)
     }
 
+    fn validate(&self, ctx: &Context) -> Result<()> {
+        unsupported::check_prewrite(ctx, self)
+    }
+
     /// All keys are locked, or none. The answer names every lock that is in the way, so that the client can settle all of them at once.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PrewriteResponse> {
         if self.start_version == 0 {
             return Err(refusals::abort("a transaction cannot begin at timestamp 0"));
         }
-        let min_commit_ts = self.min_commit_ts;
+        let (min_commit_ts, least) = (self.min_commit_ts, self.least_promise().unwrap_or_default());
         let request = async_commit::grant(self, input.promise);
         let mut txn = input.txn(request.start_version);
         let Locked { errors, before, has_lost_locks } = match lock_all(&mut txn, &request, input.room) {
@@ -79,7 +83,7 @@ impl Command for PrewriteRequest {
         if !(request.use_async_commit || request.try_one_pc) {
             return Ok((PrewriteResponse::default(), txn.into_changes()));
         }
-        let promised = if has_lost_locks { None } else { async_commit::promise(&request, txn, &before)? };
+        let promised = if has_lost_locks { None } else { async_commit::promise(&request, txn, &before, least)? };
         match promised {
             Some(done) => Ok(done),
             None => PrewriteRequest { min_commit_ts, ..request }.execute(&Input { promise: None, ..*input }),
@@ -122,6 +126,12 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room
             Err(Error::Key(error)) if error.locked.is_some() => {
                 room.take(size_of_error(&error))?;
                 locked.errors.push(*error);
+            }
+            Err(Error::Key(mut error)) if action == PessimisticAction::DoConstraintCheck => {
+                if let Some(conflict) = error.conflict.as_mut().filter(|found| found.reason() == Reason::Optimistic) {
+                    conflict.set_reason(Reason::LazyUniquenessCheck);
+                }
+                return Err(Error::Key(error));
             }
             Err(error) => return Err(error),
         }

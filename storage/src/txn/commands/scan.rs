@@ -66,6 +66,9 @@ impl Pairs for ScanRequest {
         let (lower, upper) = (Key::bound(lower), Key::bound(upper));
         let Some(range) = input.region.clamp(&lower, &upper) else { return Ok(Vec::new()) };
         let view = View::of(input.ctx, self.version);
+        if self.sample_step > 1 {
+            return sample(self, Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?, input);
+        }
         // lab:begin 4C scan::pairs  hint="the scanner has done the work; the limit counts locked keys, too; input.room.take() is asked for each pair, and for an error (size_of_error), before it is kept"
         let mut scanner = Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?;
         let mut pairs = Vec::with_capacity(ROWS.min(self.limit as usize));
@@ -87,4 +90,28 @@ impl Pairs for ScanRequest {
         Ok(pairs)
         // lab:end
     }
+}
+
+/// Returns the first of every `sample_step` pairs, and every lock.
+fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: &Input<'_, R>) -> Result<Vec<KvPair>> {
+    let (mut pairs, mut to_skip) = (Vec::new(), 0);
+    while pairs.len() < request.limit as usize
+        && let Some(Row { key, found }) = scanner.next_row()?
+    {
+        let (value, error) = match found {
+            Ok(_) if to_skip > 0 => {
+                to_skip -= 1;
+                input.room.check_wanted()?;
+                continue;
+            }
+            Ok((_, value)) => {
+                to_skip = request.sample_step - 1;
+                (value.into_owned().into(), None)
+            }
+            Err(lock) => (Bytes::new(), Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() }))),
+        };
+        input.room.take(key.len() + value.len() + error.as_deref().map_or(0, size_of_error))?;
+        pairs.push(KvPair { key: Bytes::copy_from_slice(key), value, error, ..Default::default() });
+    }
+    Ok(pairs)
 }
