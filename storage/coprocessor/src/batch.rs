@@ -6,6 +6,7 @@ use proto::tipb::{ColumnInfo, FieldType};
 use crate::datum::Datum;
 use crate::decimal::Decimal;
 use crate::error::{Error, Result};
+use crate::text;
 
 /// Rows that a scan gathers before it hands them on, at the most.
 pub const ROWS: usize = 1024;
@@ -201,13 +202,13 @@ impl Column {
         }
     }
 
-    /// Whether a condition holds: neither null nor zero.
+    /// Whether a condition holds: neither null nor zero. Text counts as the number that it begins with.
     pub fn is_true(&self, row: usize) -> bool {
         match self {
             Self::Int(values) => values[row].is_some_and(|value| value != 0),
             Self::Real(values) => values[row].is_some_and(|value| value != 0.0),
             Self::Decimal(values) => values[row].is_some_and(|value| !value.is_zero()),
-            Self::Text(_) => false,
+            Self::Text(values) => values[row].as_ref().is_some_and(|value| text::to_number(value).0 != 0.0),
         }
     }
 

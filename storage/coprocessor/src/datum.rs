@@ -91,6 +91,33 @@ fn short_int(rest: &mut &[u8]) -> Result<i64> {
     Ok((folded >> 1) as i64 ^ -((folded & 1) as i64))
 }
 
+/// The length of the JSON document at the beginning of `data`. Its first byte, the type, says how to find the end.
+fn json_length(data: &[u8]) -> Result<usize> {
+    let too_short = || Error::malformed("a JSON document ends too early");
+    let (kind, body) = data.split_first().ok_or_else(too_short)?;
+    let counted_after = |skipped: usize| {
+        let mut rest = body.get(skipped..).ok_or_else(too_short)?;
+        let count = usize::try_from(short_uint(&mut rest)?).unwrap_or(usize::MAX);
+        Ok::<_, Error>((body.len() - rest.len()).saturating_add(count))
+    };
+    let length = match kind {
+        // An object or an array: the number of its elements, then the size of the whole body.
+        0x01 | 0x03 => u32::from_le_bytes(*body.get(4..).and_then(<[u8]>::first_chunk).ok_or_else(too_short)?) as usize,
+        // null, true or false.
+        0x04 => 1,
+        // Numbers and dates.
+        0x09..=0x0b | 0x0e..=0x10 => 8,
+        // A string.
+        0x0c => counted_after(0)?,
+        // An opaque value, after its MySQL type.
+        0x0d => counted_after(1)?,
+        // A duration and its precision.
+        0x11 => 12,
+        other => return Err(Error::Unsupported(format!("JSON values of type {other} are not supported"))),
+    };
+    if length <= body.len() { Ok(1 + length) } else { Err(too_short()) }
+}
+
 /// The value at the beginning of `rest`, which is taken from there.
 ///
 /// # Errors
@@ -116,6 +143,11 @@ pub fn decode(rest: &mut &[u8]) -> Result<Datum> {
             let (text, behind) = rest.split_at(length.ok_or_else(|| Error::malformed("a text ends too early"))?);
             *rest = behind;
             Datum::Text(Bytes::copy_from_slice(text))
+        }
+        JSON => {
+            let (document, behind) = rest.split_at(json_length(rest)?);
+            *rest = behind;
+            Datum::Json(Bytes::copy_from_slice(document))
         }
         other => return Err(Error::Unsupported(format!("values of kind {other} are not supported"))),
     })

@@ -14,10 +14,11 @@ const WIDTH: usize = 9;
 /// What a group stays below.
 const BASE: u32 = 1_000_000_000;
 /// Groups before the point, and all.
-const WHOLE: usize = 8;
+const WHOLE: usize = MOST_GROUPS;
 const GROUPS: usize = WHOLE + 4;
-/// What MySQL gives a number: digits before the point, those behind it, and groups.
-const MOST_DIGITS: usize = 65;
+/// What MySQL gives a number: digits before the point, those behind it, and groups. A column has at most 65 digits, but
+/// a result may fill all groups.
+const MOST_DIGITS: usize = WIDTH * MOST_GROUPS;
 const MOST_PLACES: usize = 30;
 const MOST_GROUPS: usize = 9;
 /// Bytes that so many digits take.
@@ -36,7 +37,7 @@ pub struct Decimal {
 
 /// The groups that so many digits before the point and behind it fill, and how many digits each has.
 fn layout(whole: usize, places: usize) -> impl Iterator<Item = (usize, usize)> {
-    let first = (!whole.is_multiple_of(WIDTH)).then_some((WHOLE - 1 - whole / WIDTH, whole % WIDTH));
+    let first = (!whole.is_multiple_of(WIDTH)).then(|| (WHOLE - 1 - whole / WIDTH, whole % WIDTH));
     let full = (WHOLE - whole / WIDTH..WHOLE + places / WIDTH).map(|group| (group, WIDTH));
     let last = (!places.is_multiple_of(WIDTH)).then_some((WHOLE + places / WIDTH, places % WIDTH));
     first.into_iter().chain(full).chain(last)
@@ -123,9 +124,18 @@ impl Decimal {
         first.map_or(0, |first| WIDTH * (WHOLE - 1 - first) + self.groups[first].ilog10() as usize + 1)
     }
 
-    /// `None` if it has more digits than MySQL lets a number have.
-    fn fitting(self) -> Option<Self> {
-        (self.digits() <= MOST_DIGITS).then_some(self)
+    /// A result with as many of `places` as fit beside its digits before the point. The rest is cut off.
+    fn truncated(is_negative: bool, places: u8, mut groups: [u32; GROUPS]) -> Self {
+        let whole = WHOLE - groups[..WHOLE].iter().take_while(|group| **group == 0).count();
+        let room = MOST_PLACES.min(WIDTH * (MOST_GROUPS - whole));
+        if usize::from(places) <= room {
+            return Self::with(is_negative, places, groups);
+        }
+        for (at, group) in groups[WHOLE..].iter_mut().enumerate() {
+            let kept = room.saturating_sub(WIDTH * at).min(WIDTH);
+            *group -= *group % 10u32.pow((WIDTH - kept) as u32);
+        }
+        Self::with(is_negative, room as u8, groups)
     }
 
     /// Their sum, if it is not too large.
@@ -138,7 +148,7 @@ impl Decimal {
             groups[at] = sum.rem_euclid(BASE.into()) as u32;
             carry = sum.div_euclid(BASE.into());
         }
-        Self::with(larger.is_negative, self.places.max(other.places), groups).fitting()
+        (carry == 0).then(|| Self::truncated(larger.is_negative, self.places.max(other.places), groups))
     }
 
     /// Their product, if it is not too large. It has the places of both together as far as there is room for them, and the rest is cut off.
@@ -155,17 +165,11 @@ impl Decimal {
         }
         // The point stands behind twice as many groups as in a factor.
         let (above, product) = product.split_at(WHOLE);
-        let mut groups: [u32; GROUPS] = std::array::from_fn(|at| product[at] as u32);
+        let groups: [u32; GROUPS] = std::array::from_fn(|at| product[at] as u32);
         if above.iter().any(|group| *group > 0) {
             return None;
         }
-        let whole = Self::with(false, 0, groups).fitting()?.digits().div_ceil(WIDTH);
-        let places = usize::from(self.places + other.places).min(MOST_PLACES).min(WIDTH * (MOST_GROUPS - whole));
-        for (at, group) in groups[WHOLE..].iter_mut().enumerate() {
-            let kept = places.saturating_sub(WIDTH * at).min(WIDTH);
-            *group -= *group % 10u32.pow((WIDTH - kept) as u32);
-        }
-        Some(Self::with(self.is_negative != other.is_negative, places as u8, groups))
+        Some(Self::truncated(self.is_negative != other.is_negative, self.places + other.places, groups))
     }
 }
 
@@ -253,7 +257,7 @@ mod tests {
         }
 
         #[test]
-        fn noise_is_an_error_and_no_panic(noise in prop::collection::vec(any::<u8>(), 0..40), digits in 0u8..70, places in 0u8..32) {
+        fn noise_is_an_error_and_no_panic(noise in prop::collection::vec(any::<u8>(), 0..60), digits in 0u8..120, places in 0u8..32) {
             for noise in [&noise[..], &[&[digits, places], &noise[..]].concat()] {
                 if let Ok(decimal) = Decimal::read(&mut &noise[..]) {
                     let _all = (decimal.to_string(), decimal.plus(&decimal), decimal.times(&decimal));
@@ -281,10 +285,14 @@ mod tests {
     #[test]
     fn what_is_too_large_is_none() {
         let large =
-            (0..6).try_fold(Decimal::new(10i128.pow(10), 0), |large, _| large.times(&Decimal::new(10i128.pow(9), 0)));
-        assert_eq!(large.unwrap().digits(), 65);
+            (0..7).try_fold(Decimal::new(10i128.pow(17), 0), |large, _| large.times(&Decimal::new(10i128.pow(9), 0)));
+        assert_eq!(large.unwrap().digits(), 81);
         assert_eq!(large.unwrap().times(&Decimal::new(10, 0)), None);
         let sum = (0..9).try_fold(large.unwrap(), |sum, _| sum.plus(&large.unwrap()));
         assert_eq!(sum, None);
+        let mut written = Vec::new();
+        large.unwrap().write(&mut written);
+        assert_eq!(Decimal::read(&mut &written[..]).ok(), large);
+        assert_eq!(large.unwrap().plus(&Decimal::new(5, 1)).map(|sum| (sum, sum.places)), large.zip(Some(0)));
     }
 }

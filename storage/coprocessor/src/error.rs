@@ -36,6 +36,13 @@ impl Error {
         Self::Statement { code: 1690, message: format!("{kind} value is out of range in '{what}'") }
     }
 
+    /// Text that is used as a number and is not entirely one.
+    pub(crate) fn truncated(text: &[u8]) -> Self {
+        const SHOWN_BYTES: usize = 128;
+        let text = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)]);
+        Self::Statement { code: 1292, message: format!("Truncated incorrect DOUBLE value: '{text}'") }
+    }
+
     pub(crate) fn malformed(what: impl Into<String>) -> Self {
         Self::Malformed(what.into())
     }

@@ -14,12 +14,15 @@
 //! |---|---|
 //! | `datum.rs` | how single values are written in keys, plans and answers |
 //! | `decimal.rs` | exact numbers |
+//! | `text.rs` | text as a number |
 //! | `row.rs` | how a row is written |
 //! | `zone.rs` | what a user's clock shows |
 //! | `batch.rs` | columns |
 //! | `scan.rs` | which keys and values belong to a table or an index |
 //! | `expression/` | functions of columns |
 //! | `operators/` | what follows a scan |
+//! | `wire/` | which fields of a request are honoured, ignored or refused |
+//! | `flags.rs` | whether a statement fails or only warns |
 //! | `plan.rs` | a request becomes a chain of them |
 //! | `statistics/` | what values a table has |
 //! | `command.rs` | the request as a command of a store |
@@ -30,11 +33,14 @@ pub mod datum;
 pub mod decimal;
 mod error;
 pub mod expression;
+mod flags;
 pub mod operators;
 mod plan;
 pub mod row;
 pub mod scan;
 pub mod statistics;
+mod text;
+pub mod wire;
 pub mod zone;
 
 pub use command::Dag;

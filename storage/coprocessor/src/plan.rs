@@ -23,6 +23,9 @@ type Chain<'a> = (Box<dyn Operator + 'a>, Vec<Type>);
 
 /// Carries a plan out over ranges of `source`. `take` is asked for room before much more of the answer is kept.
 ///
+/// A plan from a client must be decoded with [`decode_plan`](crate::wire::decode_plan), which refuses the fields that
+/// [`DagRequest`] lacks.
+///
 /// # Errors
 /// Those of [`Error`], except that a statement's failure is an answer as well.
 pub fn run<S: Source>(
@@ -109,7 +112,7 @@ fn chain<'a, S: Source>(plan: &DagRequest, ranges: Vec<KeyRange>, source: &'a S)
     };
     let scan = counted((Box::new(scan), types));
     let zone = Zone::of(plan);
-    let last = others.iter().try_fold(scan, |chain, next| follow(chain, next, zone).map(&mut counted))?;
+    let last = others.iter().try_fold(scan, |chain, next| follow(chain, next, zone, plan.flags).map(&mut counted))?;
     Ok((last, all))
 }
 
@@ -129,7 +132,7 @@ fn columns(step: &Executor) -> usize {
     read.sum::<usize>() + expressions(step).map(all).sum::<usize>()
 }
 
-fn expressions(step: &Executor) -> impl Iterator<Item = &Expr> {
+pub(crate) fn expressions(step: &Executor) -> impl Iterator<Item = &Expr> {
     let conditions = step.selection.iter().flat_map(|selection| &selection.conditions);
     let groups =
         step.aggregation.iter().flat_map(|aggregation| aggregation.agg_func.iter().chain(&aggregation.group_by));
@@ -137,14 +140,14 @@ fn expressions(step: &Executor) -> impl Iterator<Item = &Expr> {
     conditions.chain(groups).chain(order)
 }
 
-fn follow<'a>((from, types): Chain<'a>, next: &Executor, zone: Option<Zone>) -> Result<Chain<'a>> {
+fn follow<'a>((from, types): Chain<'a>, next: &Executor, zone: Option<Zone>, flags: u64) -> Result<Chain<'a>> {
     let scope = Scope { columns: &types, zone };
     let missing = || Error::malformed("a part of the plan is missing");
     Ok(match ExecType::try_from(next.tp) {
         Ok(ExecType::TypeSelection) => {
             let conditions = &next.selection.as_ref().ok_or_else(missing)?.conditions;
-            let conditions =
-                conditions.iter().map(|condition| Expression::new(condition, scope)).collect::<Result<_>>()?;
+            let condition = |condition| Expression::new(condition, scope)?.into_condition(flags);
+            let conditions = conditions.iter().map(condition).collect::<Result<_>>()?;
             (Box::new(Selection { from, conditions }), types)
         }
         Ok(ExecType::TypeLimit) => {

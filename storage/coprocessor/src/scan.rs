@@ -25,6 +25,21 @@ use crate::row::{Found, Row};
 const PREFIX: usize = 1 + 8 + 2;
 /// The id of the column that stands for the handle.
 const HANDLE: i64 = -1;
+/// The longest index value in the original format. Longer ones do not begin with the handle.
+const PLAIN_INDEX_VALUE: usize = 9;
+
+/// Whether a column is the row's handle.
+///
+/// # Errors
+/// [`Error::Unsupported`] for the other negative ids: they stand for values outside the row, such as a partition id.
+fn is_handle(column: &ColumnInfo) -> Result<bool> {
+    match column.column_id {
+        id if id < HANDLE => Err(Error::Unsupported(format!(
+            "ColumnInfo.column_id = {id} is not supported: the only virtual column here is -1, the handle"
+        ))),
+        id => Ok(column.pk_handle || id == HANDLE),
+    }
+}
 
 /// The part of an index's key that has the columns, and the handle if there is one.
 ///
@@ -115,8 +130,7 @@ impl<'a, S: Source> Scan<'a, S> {
                 [] => Datum::Null,
                 mut written => datum::decode(&mut written)?,
             };
-            let is_handle = column.pk_handle || column.column_id == HANDLE;
-            Ok((if is_handle { From::Handle } else { From::Row(column.column_id, default) }, of))
+            Ok((if is_handle(column)? { From::Handle } else { From::Row(column.column_id, default) }, of))
         };
         Ok(Self::new(source, ranges, scan.desc, scan.columns.iter().map(column).collect::<Result<_>>()?))
     }
@@ -127,9 +141,8 @@ impl<'a, S: Source> Scan<'a, S> {
     /// [`Error::Unsupported`] for columns of types that this store does not know, and texts of which the key has only what orders them.
     pub fn index(source: &'a S, ranges: Vec<KeyRange>, scan: &IndexScan) -> Result<Self> {
         let column = |column: &ColumnInfo| {
-            let is_handle = column.pk_handle || column.column_id == HANDLE;
             let of = Type::of_column(column)?.bytewise(column.collation)?;
-            Ok((if is_handle { From::Handle } else { From::Key }, of))
+            Ok((if is_handle(column)? { From::Handle } else { From::Key }, of))
         };
         let columns = scan.columns.iter().map(column).collect::<Result<_>>()?;
         Ok(Self { is_unique: scan.unique, ..Self::new(source, ranges, scan.desc, columns) })
@@ -169,7 +182,12 @@ impl<'a, S: Source> Scan<'a, S> {
 /// Adds what a pair says to the columns of a batch.
 fn read(columns: &[(From, Type)], key: &[u8], value: &[u8], batch: &mut Batch) -> Result<()> {
     let (row, mut rest) = match key.get(PREFIX - 1..) {
-        Some([b'r', handle @ ..]) => (Some(Row::parse(value)?), handle),
+        Some([b'r', handle @ ..]) if handle.len() == 8 => (Some(Row::parse(value)?), handle),
+        Some([b'r', ..]) => {
+            return Err(Error::Unsupported(
+                "rows with a clustered key that is not one integer are not supported".into(),
+            ));
+        }
         _ => (None, index_columns(key)?),
     };
     for ((from, of), column) in columns.iter().zip(&mut batch.columns) {
@@ -181,6 +199,9 @@ fn read(columns: &[(From, Type)], key: &[u8], value: &[u8], batch: &mut Batch) -
             (From::Handle, Some(_)) => Datum::Int(ordered_int(datum::eight(&mut rest)?)),
             // Behind the columns; in a unique index it is the value.
             (From::Handle, None) if rest.is_empty() => {
+                if value.len() > PLAIN_INDEX_VALUE {
+                    return Err(Error::Unsupported("index values in the extended format are not supported".into()));
+                }
                 Datum::Int(u64::from_be_bytes(datum::eight(&mut &*value)?) as i64)
             }
             (From::Handle | From::Key, None) => datum::decode(&mut rest)?,

@@ -99,6 +99,28 @@ impl Function {
         }
     }
 
+    /// The type of its result. Integer arithmetic on an unsigned argument is unsigned, as in TiKV.
+    pub(super) fn result_type(self, declared: Option<Type>, mut arguments: impl Iterator<Item = Type>) -> Type {
+        let inherits = matches!(self, Self::Arithmetic(_, Kind::Int));
+        let is_unsigned = declared.is_some_and(|of| of.is_unsigned) || inherits && arguments.any(|of| of.is_unsigned);
+        Type { kind: self.gives(), is_unsigned }
+    }
+
+    /// Whether it compares text, or gives text that a later step may compare.
+    pub(super) fn uses_collation(self) -> bool {
+        use Kind::Text;
+        matches!(self, Self::Compare(_, Text) | Self::Same(Text) | Self::In(Text) | Self::Order) || self.gives() == Text
+    }
+
+    /// Whether it uses an argument as a truth value.
+    pub(super) fn is_condition(self, place: usize, arguments: usize) -> bool {
+        match self {
+            Self::And | Self::Or | Self::Xor | Self::Not | Self::Is { .. } => true,
+            Self::If(_) | Self::Case(_) => place.is_multiple_of(2) && place + 1 < arguments,
+            _ => false,
+        }
+    }
+
     pub(super) fn compute(self, given: &[Given<'_>], gives: Type, rows: usize) -> Result<Column> {
         let is_null = |place: usize, row: usize| given[place].0.is_null(row);
         let is_true = |place: usize, row: usize| given[place].0.is_true(row);

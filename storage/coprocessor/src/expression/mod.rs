@@ -10,6 +10,7 @@ use std::borrow::Cow;
 
 use proto::tipb::{Expr, ExprType};
 
+use self::comparisons::texts;
 use self::functions::Function;
 use self::numbers::ints;
 use crate::batch::{Batch, Column, Kind, TIMESTAMP, Type};
@@ -17,6 +18,7 @@ use crate::datum::{self, Datum};
 use crate::decimal::Decimal;
 use crate::error::{Error, Result};
 use crate::zone::Zone;
+use crate::{flags, text};
 
 /// What an expression can refer to.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +44,8 @@ enum Node {
     Function(Function, Vec<Expression>),
     /// A timestamp as the user's clock shows it.
     Local(Zone, Box<Expression>),
+    /// Text that fails the statement unless all of it is a number.
+    NumericText(Box<Expression>),
 }
 
 impl Expression {
@@ -82,7 +86,12 @@ impl Expression {
                 let inner = if mixes_clocks(expr) { on_one_clock(expr, inner, scope)? } else { inner };
                 let function = Function::new(expr.sig, inner.len()).ok_or_else(|| unsupported(expr))?;
                 let wanted = expr.field_type.as_ref().and_then(|field| Type::of_field(field).ok());
-                let of = Type { kind: function.gives(), is_unsigned: wanted.is_some_and(|wanted| wanted.is_unsigned) };
+                let of = function.result_type(wanted, inner.iter().map(|inner| inner.of));
+                if function.uses_collation() {
+                    Type::TEXT.bytewise(expr.field_type.as_ref().map_or(0, |field| field.collate))?;
+                }
+                let is_condition = |place: &usize| function.is_condition(*place, inner.len());
+                (0..inner.len()).filter(is_condition).try_for_each(|place| inner[place].check_condition())?;
                 Ok(Self { node: Node::Function(function, inner), of })
             }
             ExprType::Count | ExprType::Sum | ExprType::Avg | ExprType::Min | ExprType::Max | ExprType::First => {
@@ -99,6 +108,22 @@ impl Expression {
         match self.of.kind {
             Kind::Json => Err(not_compared()),
             _ => Ok(self),
+        }
+    }
+
+    /// The same as a filter's condition, in a statement with these `DAGRequest.flags`.
+    pub(crate) fn into_condition(self, flags: u64) -> Result<Self> {
+        self.check_condition()?;
+        Ok(match self.of.kind == Kind::Text && flags::truncation_fails(flags) {
+            true => Self { of: self.of, node: Node::NumericText(Box::new(self)) },
+            false => self,
+        })
+    }
+
+    fn check_condition(&self) -> Result<()> {
+        match self.of.kind {
+            Kind::Json => Err(Error::Unsupported("a JSON document as a condition is not supported".to_owned())),
+            _ => Ok(()),
         }
     }
 
@@ -120,6 +145,13 @@ impl Expression {
                 let timestamps = timestamp.compute(batch)?;
                 let values = ints(&timestamps)?.iter().map(|value| value.map(local)).collect();
                 Ok(Cow::Owned(Column::Int(values)))
+            }
+            Node::NumericText(inner) => {
+                let column = inner.compute(batch)?;
+                if let Some(truncated) = texts(&column)?.iter().flatten().find(|value| !text::to_number(value).1) {
+                    return Err(Error::truncated(truncated));
+                }
+                Ok(column)
             }
         }
     }

@@ -21,8 +21,6 @@ impl Arithmetic {
         let ((one, of_one), (other, of_other)) = (one, other);
         Ok(match kind {
             Kind::Int => {
-                let is_unsigned = gives.is_unsigned || of_one.is_unsigned || of_other.is_unsigned;
-                let gives = Type { is_unsigned, ..gives };
                 let compute =
                     |one: &i64, other: &i64| self.whole(exact(*one, *of_one), exact(*other, *of_other), gives);
                 Column::Int(pairs(&ints(one)?, &ints(other)?, compute)?)
@@ -51,7 +49,8 @@ impl Arithmetic {
         let value = match self {
             Self::Plus => one + other,
             Self::Minus => one - other,
-            Self::Times => one * other,
+            // The product of two unsigned integers may exceed an i128. Saturated, it still fits no result type.
+            Self::Times => one.saturating_mul(other),
             Self::Divided => return Err(mismatch(Kind::Real)),
         };
         fitting(value, gives, || format!("({one} {} {other})", self.sign())).map(Some)

@@ -17,6 +17,9 @@ use crate::expression::{Expression, Scope};
 
 /// More than the groups of one batch take, unless a plan names a column again and again.
 const TOO_MUCH: usize = 8 * MEMORY;
+/// MySQL's numbers of these types.
+const ENUM: i32 = 247;
+const SET: i32 = 248;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kept {
@@ -81,6 +84,7 @@ fn aggregates(expr: &Expr, scope: Scope<'_>) -> Result<Vec<Aggregate>> {
         ));
     }
     let can_be_added = of.field_type.as_ref().is_none_or(|field| is_number(field.tp));
+    let is_enum_or_set = of.field_type.as_ref().is_some_and(|field| matches!(field.tp, ENUM | SET));
     let of = Expression::new(of, scope)?;
     let count = |of: Expression| Aggregate { kept: Kept::Count, of, gives: Type::INT };
     // TinySQL adds integers up to an integer, TiDB to a decimal.
@@ -96,6 +100,10 @@ fn aggregates(expr: &Expr, scope: Scope<'_>) -> Result<Vec<Aggregate>> {
     let same = |kept, of: Expression| Aggregate { kept, gives: of.of, of };
     Ok(match ExprType::try_from(expr.tp) {
         Ok(ExprType::Sum | ExprType::Avg) if !can_be_added => return Err(unsupported()),
+        // MySQL compares these by their names here, and the store has only their numbers.
+        Ok(ExprType::Min | ExprType::Max) if is_enum_or_set => {
+            return Err(Error::Unsupported("MIN and MAX of an ENUM or a SET are not supported".to_owned()));
+        }
         Ok(ExprType::Count) => vec![count(of)],
         Ok(ExprType::Sum) => vec![sum(of)],
         Ok(ExprType::Avg) => vec![count(of.clone()), sum(of)],
@@ -157,6 +165,7 @@ impl State {
             Self::Whole(Some(sum)) if of.kind == Kind::Decimal => Datum::Decimal(Box::new(Decimal::new(sum, 0))),
             Self::Whole(Some(sum)) if of.is_unsigned => Datum::Uint(u64::try_from(sum).map_err(does_not_fit)?),
             Self::Whole(Some(sum)) => Datum::Int(i64::try_from(sum).map_err(does_not_fit)?),
+            Self::Real(Some(sum)) if !sum.is_finite() => return Err(Error::out_of_range("DOUBLE", "sum")),
             Self::Real(Some(sum)) => Datum::Real(sum),
             Self::Decimal(Some(sum)) => Datum::Decimal(sum),
             Self::One(Some(value)) => value,

@@ -1,5 +1,6 @@
 //! Requests of SQL layers against tables in memory.
 
+mod edge_cases;
 mod memory;
 mod plans;
 mod project5;

@@ -108,7 +108,7 @@ fn functions_do_what_mysql_says() {
         (call(201, [decimal(15, 1), decimal(-225, 2)]), Ok(exact(-75, 2))),
         (call(205, [decimal(1, 0), int(3)]), Ok(exact(-2, 0))),
         (call(209, [decimal(15, 1), decimal(15, 1)]), Ok(exact(225, 2))),
-        (call(209, [largest(), largest()]), Err(1690)),
+        (call(209, [call(209, [largest(), largest()]), largest()]), Err(1690)),
         (call(3110, [decimal(15, 1)]), Ok(exact(-15, 1))),
         (call(3105, [decimal(0, 3)]), Ok(Datum::Int(1))),
         (call(3103, [int(1), null()]), Ok(Datum::Null)),
