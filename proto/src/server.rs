@@ -107,7 +107,8 @@ impl Call {
 
     /// The service has no such method.
     pub(crate) fn unknown(self) -> Reply {
-        Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http())))
+        let refusal = Status::unimplemented(format!("{} is not supported by this server", self.path()));
+        Box::pin(std::future::ready(Ok(refusal.into_http())))
     }
 }
 
