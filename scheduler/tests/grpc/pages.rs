@@ -99,6 +99,42 @@ async fn official_tools_find_what_they_look_for() {
 }
 
 #[tokio::test]
+async fn ticdc_scans_regions_by_binary_keys() {
+    let scheduler = with_reports().await;
+    // Regions 100 to 119 take the place of region 2. They end at "m", a space, and 0x80 to 0x92.
+    let bound = |at: u8| vec![b'm', b' ', 0x80 + at];
+    let part = |at: u8| Region {
+        start_key: if at == 0 { "m".into() } else { bound(at - 1).into() },
+        end_key: if at == 19 { "".into() } else { bound(at).into() },
+        ..region(100 + u64::from(at), ("", ""), 2)
+    };
+    scheduler.scheduler_client().await.report_batch_split((0..20).map(part).collect()).await.unwrap();
+    let ids = async |query: &str| {
+        let found = get(&scheduler, &format!("/pd/api/v1/regions/key?{query}")).await;
+        let ids: Vec<u64> = found["regions"].as_array().unwrap().iter().map(|at| at["id"].as_u64().unwrap()).collect();
+        assert_eq!(found["count"], ids.len());
+        ids
+    };
+    assert_eq!(ids("end_key=m+%83&key=m+%81%00&limit=1024").await, [102, 103]);
+    assert_eq!(ids("format=hex&key=6D2081&end_key=6d2083").await, [102, 103]);
+    assert_eq!(ids("key=a&end_key=&limit=2").await, [1, 100]);
+    assert_eq!((ids("").await.len(), ids("limit=-1").await.len()), (16, 21));
+    for (query, name) in [("limit=many", "limit"), ("end_key=%8", "end_key"), ("format=hex&key=m", "key")] {
+        let (head, why) = ask(&scheduler, &format!("GET /pd/api/v1/regions/key?{query}"), "").await;
+        assert!(head.contains(" 400 ") && why.contains(name), "{query}: {head} {why}");
+    }
+}
+
+#[tokio::test]
+async fn there_are_no_region_label_rules_and_none_can_be_set() {
+    let scheduler = with_reports().await;
+    let path = "/pd/api/v1/config/region-label/rules";
+    let (head, _) = ask(&scheduler, &format!("PATCH {path}"), "").await;
+    assert!(head.contains(" 405 "), "{head}");
+    assert_eq!(get(&scheduler, path).await, json!([]));
+}
+
+#[tokio::test]
 async fn prometheus_gets_numbers() {
     let scheduler = with_reports().await;
     let (_, text) = ask(&scheduler, "GET /metrics", "").await;

@@ -15,6 +15,7 @@ mod history;
 mod metrics;
 mod page;
 mod pd_api;
+mod region_scan;
 mod status;
 
 use std::sync::Arc;

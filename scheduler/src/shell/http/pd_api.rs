@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use storage::Engine;
 use storage::hex::hex;
 
+use super::region_scan::RegionScan;
 use super::{Shared, Site, from_cluster};
 use crate::shell::node::Cluster;
 use crate::shell::pd::CLUSTER_VERSION;
@@ -49,9 +50,12 @@ pub(super) fn routes<E: Engine>() -> Router<Arc<Site<E>>> {
         .route("/config/cluster-version", get(|| async { Json(CLUSTER_VERSION) }))
         // Placement rules are not known here; an SQL layer takes this for none.
         .route("/config/placement-rule", get(|| async { Json(json!([])) }))
+        // No label rule can be set, so there is none.
+        .route("/config/region-label/rules", get(|| async { Json(json!([])) }))
         .route("/stores", about(|cluster, _| Ok(stores(cluster))))
         .route("/store/{id}", about(|cluster, id| Ok(store(cluster, cluster.stores().get(id)?, name(cluster, id)))))
         .route("/regions", about(|cluster, _| Ok(regions(cluster.regions().iter()))))
+        .route("/regions/key", get(scan_regions::<E>))
         .route("/regions/count", about(|cluster, _| Ok(json!({ "count": cluster.regions().len() }))))
         .route(
             "/regions/store/{id}",
@@ -161,6 +165,13 @@ fn size(bytes: u64) -> String {
         (number, unit) = (number / 1024.0, units.next());
     }
     format!("{}{}", (number * 100.0).round() / 100.0, unit.copied().unwrap_or_default())
+}
+
+async fn scan_regions<E: Engine>(State(site): Shared<E>, OriginalUri(uri): OriginalUri) -> Response {
+    from_cluster(&site.node, &uri, |cluster| {
+        let RegionScan { key, end_key, limit } = RegionScan::parse(uri.query().unwrap_or_default())?;
+        Ok(Json(regions(cluster.regions().scan(&key, &end_key).take(limit))))
+    })
 }
 
 fn regions<'a>(found: impl Iterator<Item = &'a RegionInfo>) -> Value {
