@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use proto::metapb::Store;
 use proto::pdpb::pd_server::Pd;
 use proto::pdpb::*;
 use slog::{error, info, warn};
@@ -62,6 +63,7 @@ impl<E: Engine> Pd for PdService<E> {
         let BootstrapRequest { header, store, region, regions } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
             let store = store.ok_or_else(|| missing("store"))?;
+            check_engine(&store)?;
             // TiKV's stores bring one region; ours bring several in a field of their own.
             let regions = if regions.is_empty() { Vec::from_iter(region) } else { regions };
             cluster.bootstrap(&store, regions)?;
@@ -97,6 +99,7 @@ impl<E: Engine> Pd for PdService<E> {
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             let store = store.ok_or_else(|| missing("store"))?;
+            check_engine(&store)?;
             let is_known = cluster.stores().get(store.id).is_ok_and(|known| known.is_start_of(&store));
             cluster.start_store(&store, now_ms)?;
             if !is_known {
@@ -272,7 +275,8 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn scatter_region(&self, request: Request<ScatterRegionRequest>) -> Answer<ScatterRegionResponse> {
-        let ScatterRegionRequest { header, region_id, group, regions_id, .. } = request.into_inner();
+        let ScatterRegionRequest { header, region_id, region, group, regions_id, .. } = request.into_inner();
+        let region_id = region.filter(|_| region_id == 0).map_or(region_id, |region| region.id);
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             let regions = if regions_id.is_empty() { vec![region_id] } else { regions_id };
@@ -348,6 +352,9 @@ impl<E: Engine> PdService<E> {
 
 /// The regions of several ranges in order, each once, `limit` of them at most.
 fn scan_ranges(tree: &RegionTree, request: &BatchScanRegionsRequest) -> Result<Vec<Region>, Error> {
+    if request.ranges.windows(2).any(|pair| pair[1].start_key < pair[0].end_key) {
+        return Err(Error::invalid("the ranges overlap or are out of order: sort and merge them"));
+    }
     let limit = limit_of(request.limit);
     let mut regions: Vec<Region> = Vec::new();
     let mut last_id = 0;
@@ -376,6 +383,17 @@ fn scan_ranges(tree: &RegionTree, request: &BatchScanRegionsRequest) -> Result<V
         }
     }
     Ok(regions)
+}
+
+/// TiFlash holds learners only, and the scheduler would give it voters. PD without placement rules refuses it too.
+fn check_engine(store: &Store) -> Result<(), Error> {
+    match store.labels.iter().find(|label| label.key == "engine" && label.value.starts_with("tiflash")) {
+        Some(label) => Err(Error::invalid(format!(
+            "a store with the label engine={} is not supported: there are no placement rules",
+            label.value
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn hole(at: &[u8]) -> Error {

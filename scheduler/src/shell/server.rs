@@ -149,7 +149,7 @@ fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, security: &Securit
         .add_service(ToLeader::new(node.clone(), security.clone(), LeaseServer::new(service())))
         .add_service(ToLeader::new(node.clone(), security.clone(), LockServer::new(service())))
         .add_service(ToLeader::new(node.clone(), security.clone(), ElectionServer::new(service())))
-        .add_service(ClusterServer::new(service()))
+        .add_service(ToLeader::new(node.clone(), security.clone(), ClusterServer::new(service())))
         .add_service(MaintenanceServer::new(service()))
         .add_service(AuthServer::new(service()))
 }

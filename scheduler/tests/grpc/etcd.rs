@@ -158,6 +158,27 @@ async fn watches_of_a_stream_are_told_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn compaction_does_not_cancel_a_watch_that_has_missed_nothing() {
+    let scheduler = TestScheduler::start().await;
+    let mut kv = KvClient::new(channel(&scheduler).await);
+    let mut watches = Watches::open(&scheduler).await;
+    let quiet = watches.create(create("quiet")).await.watch_id;
+    // Its events fill the stream, which is not read meanwhile, so the compaction overtakes both watches.
+    watches.create(create("busy")).await;
+    let mut revision = 0;
+    for _ in 0..24 {
+        revision = kv.put(put("busy", vec![0; 1 << 20])).await.unwrap().into_inner().header.unwrap().revision;
+    }
+    kv.compact(CompactionRequest { revision, physical: false }).await.unwrap();
+    kv.put(put("quiet", "")).await.unwrap();
+    let mut response = watches.next().await;
+    while response.watch_id != quiet {
+        response = watches.next().await;
+    }
+    assert_eq!((response.canceled, response.events.len()), (false, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_news_come_in_parts_for_those_who_want_it() {
     let scheduler = TestScheduler::start().await;
     let mut kv = KvClient::new(channel(&scheduler).await);

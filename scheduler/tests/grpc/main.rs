@@ -6,6 +6,7 @@ mod certificates;
 mod client_calls;
 mod common;
 mod etcd;
+mod fields;
 mod pages;
 mod service;
 mod strangers;

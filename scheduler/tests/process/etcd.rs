@@ -1,10 +1,15 @@
 //! Etcd's clients do not look for the leader: any of three schedulers does, also while the one that leads is killed.
 
+use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
+use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest};
+use proto::etcdserverpb::{
+    LeaseGrantRequest, MemberListRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+    WatchRequest,
+};
 use tokio_stream::StreamExt;
 use tonic::Code;
 
@@ -82,4 +87,31 @@ async fn any_scheduler_serves_etcds_clients_while_leaders_are_killed() {
         let found = kv.range(all).await.unwrap().into_inner().kvs;
         assert!(found.len() == 120 && found.iter().all(|kv| kv.lease == lease), "{} keys", found.len());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_a_quorum_serves_serializable_reads_and_no_others() {
+    let mut group = Group::start().await;
+    let survivor = (group.leader().await + 1) % 3;
+    let url = format!("http://{}", group.addresses[survivor]);
+    let mut kv = KvClient::connect(url.clone()).await.unwrap();
+    let members = async |linearizable| {
+        let mut cluster = ClusterClient::connect(url.clone()).await.unwrap();
+        let list = cluster.member_list(MemberListRequest { linearizable }).await;
+        list.map(|list| list.into_inner().members.len()).map_err(|status| status.code())
+    };
+    let txn = |request| TxnRequest { success: vec![RequestOp { request: Some(request) }], ..Default::default() };
+    // Larger than an HTTP/2 frame, so that the follower reads it in parts before it forwards it.
+    let write = txn(Request::RequestPut(PutRequest { value: vec![7; 1 << 20].into(), ..put(1, 0) }));
+    wait_until("write", async || kv.txn(write.clone()).await.ok()).await;
+    assert_eq!(wait_until("member list", async || members(true).await.ok()).await, 3);
+    let read = RangeRequest { key: "k/1".into(), serializable: true, ..Default::default() };
+    wait_until("replication", async || kv.range(read.clone()).await.ok()?.into_inner().kvs.pop()).await;
+
+    (0..3).filter(|number| *number != survivor).for_each(|number| group.kill(number));
+    assert_eq!(kv.range(read.clone()).await.unwrap().into_inner().kvs[0].value.len(), 1 << 20);
+    assert_eq!(kv.txn(txn(Request::RequestRange(read.clone()))).await.unwrap().into_inner().responses.len(), 1);
+    assert_eq!(members(false).await, Ok(3));
+    let (read, listed) = tokio::join!(kv.range(RangeRequest { serializable: false, ..read }), members(true));
+    assert_eq!((read.unwrap_err().code(), listed), (Code::Unavailable, Err(Code::Unavailable)));
 }

@@ -34,7 +34,8 @@ impl AnswerMemory {
         self.0.available_permits().max(SMALL)
     }
 
-    /// Room for an answer that was no larger than that. Only one is put together at a time, so it is there.
+    /// Room for an answer that was no larger than that.
+    /// A serializable read may be built at the same time, and then the two share what is left.
     pub(super) fn take(&self, bytes: usize) -> Option<Taken> {
         let bytes =
             u32::try_from(bytes.min(self.0.available_permits())).ok().filter(|bytes| *bytes as usize > SMALL)?;

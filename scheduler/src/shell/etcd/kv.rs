@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status};
 
 use super::EtcdService;
 use crate::state::Error;
+use crate::state::etcd::SerializableReader;
 
 /// SQL layers read garbage collection's safe point under this key, as a decimal number, whoever collects the garbage. One of them may have written it, too.
 const SAVED_SAFE_POINT: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
@@ -18,9 +19,23 @@ const SAVED_SAFE_POINT: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 impl<E: Engine> Kv for EtcdService<E> {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let request = request.into_inner();
+        if request.serializable {
+            return self.0.answer_locally(|local, room| {
+                let mut answer = local.range(&request, room)?;
+                if reads_safe_point(&request) {
+                    add_safe_point(&request, &mut answer, local.gc_safe_point());
+                }
+                Ok(answer)
+            });
+        }
         let mut answer = self.0.answer_etcd(|etcd, _| etcd.range(&request))?;
-        if request.key == SAVED_SAFE_POINT && request.range_end.is_empty() {
-            self.add_safe_point(answer.get_mut())?;
+        if reads_safe_point(&request) {
+            let safe_point =
+                self.0.with_cluster(|cluster| Ok(cluster.gc_safe_point())).map_err(|error| match error {
+                    Error::Storage(cause) => self.0.broken(&cause),
+                    error => Status::internal(error.to_string()),
+                })?;
+            add_safe_point(&request, answer.get_mut(), safe_point);
         }
         Ok(answer)
     }
@@ -37,6 +52,9 @@ impl<E: Engine> Kv for EtcdService<E> {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+        if SerializableReader::serves(request.get_ref()) {
+            return self.0.answer_locally(|local, room| local.txn(request.get_ref(), room));
+        }
         self.0.answer_etcd(|etcd, _| etcd.txn(request.get_ref()))
     }
 
@@ -45,25 +63,25 @@ impl<E: Engine> Kv for EtcdService<E> {
     }
 }
 
-impl<E: Engine> EtcdService<E> {
-    /// Puts the scheduler's own safe point in the place of an older one, or of none.
-    fn add_safe_point(&self, answer: &mut RangeResponse) -> Result<(), Status> {
-        let safe_point = self.0.with_cluster(|cluster| Ok(cluster.gc_safe_point())).map_err(|error| match error {
-            Error::Storage(cause) => self.0.broken(&cause),
-            error => Status::internal(error.to_string()),
-        })?;
-        let written = answer.kvs.first().and_then(|kv| std::str::from_utf8(&kv.value).ok()?.parse().ok());
-        if safe_point > written.unwrap_or(0) {
-            let before = answer.kvs.pop().unwrap_or_else(|| KeyValue {
-                key: SAVED_SAFE_POINT.into(),
-                create_revision: 1,
-                mod_revision: 1,
-                version: 1,
-                ..KeyValue::default()
-            });
-            answer.kvs = vec![KeyValue { value: safe_point.to_string().into(), ..before }];
-            answer.count = 1;
-        }
-        Ok(())
+/// Whether the request reads the newest version of the safe point's key.
+fn reads_safe_point(request: &RangeRequest) -> bool {
+    request.key == SAVED_SAFE_POINT && request.range_end.is_empty() && request.revision <= 0
+}
+
+/// Puts the scheduler's own safe point in the place of an older one, or of none.
+fn add_safe_point(request: &RangeRequest, answer: &mut RangeResponse, safe_point: u64) {
+    let written = answer.kvs.first().and_then(|kv| std::str::from_utf8(&kv.value).ok()?.parse().ok());
+    if safe_point <= written.unwrap_or(0) {
+        return;
+    }
+    let is_written = std::mem::replace(&mut answer.count, 1) > 0;
+    // The made-up key has revision 1, so only a lower bound can filter it out.
+    let is_filtered = request.min_mod_revision.max(request.min_create_revision) > 1;
+    if !(is_written || is_filtered || request.count_only) {
+        let key = SAVED_SAFE_POINT.into();
+        answer.kvs = vec![KeyValue { key, create_revision: 1, mod_revision: 1, version: 1, ..KeyValue::default() }];
+    }
+    if let Some(kv) = answer.kvs.first_mut().filter(|_| !request.keys_only) {
+        kv.value = safe_point.to_string().into();
     }
 }

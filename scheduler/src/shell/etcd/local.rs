@@ -1,5 +1,6 @@
 //! What every scheduler answers by itself: `etcdserverpb.Cluster`, `Maintenance` and `Auth`.
 
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::auth_server::Auth;
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::maintenance_server::Maintenance;
@@ -31,7 +32,10 @@ impl<E: Engine> EtcdService<E> {
 
 #[tonic::async_trait]
 impl<E: Engine> Cluster for EtcdService<E> {
-    async fn member_list(&self, _: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
+    async fn member_list(&self, request: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
+        if request.get_ref().linearizable {
+            self.0.replica.session().map_err(|cause| self.0.refuse_etcd(cause.into()))?;
+        }
         let learners = self.0.replica.view().borrow().learners.clone();
         let to_etcd = |member: pdpb::Member| Member {
             id: member.member_id,
@@ -48,8 +52,12 @@ impl<E: Engine> Cluster for EtcdService<E> {
 #[tonic::async_trait]
 impl<E: Engine> Maintenance for EtcdService<E> {
     /// There are none: keys that take too much memory are refused, and nothing else is.
-    async fn alarm(&self, _: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
-        self.local(AlarmResponse::default())
+    async fn alarm(&self, request: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
+        match AlarmAction::try_from(request.get_ref().action) {
+            Ok(AlarmAction::Get | AlarmAction::Deactivate) => self.local(AlarmResponse::default()),
+            // In etcd an alarm stops writes, and the caller would rely on that.
+            _ => Err(Status::unimplemented("AlarmRequest.action must be GET or DEACTIVATE: there are no alarms here")),
+        }
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

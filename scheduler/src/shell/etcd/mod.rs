@@ -3,7 +3,7 @@
 //! | service | answered by |
 //! |---|---|
 //! | KV, Watch, Lease, Lock, Election | the scheduler that leads; the others pass calls and streams on to it (`to_leader.rs`) |
-//! | Cluster, Maintenance, Auth | whoever is asked |
+//! | serializable reads of KV; Cluster, Maintenance, Auth | whoever is asked, but a linearizable `MemberList` is for the leader (`route.rs`) |
 //!
 //! A task on every scheduler ends the leases whose time is over, while it leads.
 
@@ -12,10 +12,11 @@ mod kv;
 mod lease;
 mod local;
 mod queue;
+mod route;
 mod to_leader;
 mod watch;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use prost::Message;
 use proto::etcdserverpb::{self, ResponseHeader};
@@ -24,12 +25,13 @@ use storage::Engine;
 use tokio::sync::{Semaphore, watch as published};
 use tonic::{Response, Status};
 
-use self::answers::AnswerMemory;
+use self::answers::{AnswerMemory, Taken};
 pub(crate) use self::lease::end_leases;
 pub(crate) use self::to_leader::ToLeader;
 use super::node::{Loaded, Node};
+use super::replica::blocking;
 use crate::group::Replicated;
-use crate::state::etcd::{self, MAX_REQUEST_BYTES, Refusal};
+use crate::state::etcd::{self, MAX_REQUEST_BYTES, Refusal, SerializableReader};
 use crate::state::{Error, Result};
 
 /// Most bytes of a message: those of a request, and some around it.
@@ -45,6 +47,8 @@ pub(crate) struct EtcdService<E: Engine>(pub(crate) Arc<Node<E>>);
 /// What a scheduler has in memory of it.
 pub(crate) struct EtcdState<E> {
     loaded: Loaded<Etcd<E>>,
+    /// Apart from `loaded`, which a write holds while it waits for a quorum.
+    local: Mutex<SerializableReader>,
     /// The newest revision, for those who follow keys.
     revision: published::Sender<i64>,
     /// Room for watches, in bytes.
@@ -56,6 +60,7 @@ impl<E> Default for EtcdState<E> {
     fn default() -> Self {
         Self {
             loaded: Mutex::default(),
+            local: Mutex::default(),
             revision: published::Sender::new(0),
             watch_room: Arc::new(Semaphore::new(WATCH_BYTES)),
             answers: AnswerMemory::default(),
@@ -124,6 +129,7 @@ impl<E: Engine> Node<E> {
             Error::Etcd(refusal) => refuse(refusal),
             Error::Storage(storage::Error::Region(_)) => Status::unavailable("etcdserver: leader changed"),
             Error::Storage(cause) => self.broken(&cause),
+            error @ Error::InvalidRequest { .. } => Status::invalid_argument(error.to_string()),
             error => Status::internal(error.to_string()),
         }
     }
@@ -155,9 +161,29 @@ impl<E: Engine> Node<E> {
             let taken = self.etcd.answers.take(answer.encoded_len());
             Ok((answer, taken))
         })?;
+        Ok(self.respond(answer, taken))
+    }
+
+    /// Answers from what this member has applied. `read` also gets the number of bytes that the response may take.
+    fn answer_locally<A: Answer>(
+        &self,
+        read: impl FnOnce(&mut SerializableReader, usize) -> Result<A>,
+    ) -> std::result::Result<Response<A>, Status> {
+        // The first read, and the first after a compaction, load the whole history.
+        let outcome = blocking(|| {
+            let mut local = self.etcd.local.lock().unwrap_or_else(PoisonError::into_inner);
+            local.catch_up(&self.replica.engine.snapshot())?;
+            let answer = read(&mut local, self.etcd.answers.largest())?;
+            let taken = self.etcd.answers.take(answer.encoded_len());
+            Ok(self.respond(answer, taken))
+        });
+        outcome.map_err(|error| self.refuse_etcd(error))
+    }
+
+    fn respond<A: Answer>(&self, answer: A, taken: Option<Taken>) -> Response<A> {
         let mut response = Response::new(self.complete(answer));
         taken.map(|taken| response.extensions_mut().insert(taken));
-        Ok(response)
+        response
     }
 }
 

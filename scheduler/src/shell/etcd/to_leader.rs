@@ -1,5 +1,5 @@
 //! Etcd's clients ask any member, and never look for the one that leads. So a scheduler that does not lead passes their calls and streams on, byte for
-//! byte, and those that come during an election wait for its outcome.
+//! byte, and those that come during an election wait for its outcome. `route.rs` names the exceptions.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -21,6 +21,7 @@ use tonic::server::NamedService;
 use tonic::transport::{Channel, Error};
 
 use super::answers::follow;
+use super::route;
 use crate::shell::node::Node;
 
 /// A call waits this long for somebody who leads. Elections take less.
@@ -109,6 +110,11 @@ where
         }
         let (node, link, mut service) = (self.node.clone(), self.link.clone(), self.service.clone());
         Box::pin(async move {
+            let request = match route::is_local(request).await {
+                Ok((request, true)) => return service.call(request).await.map(follow),
+                Ok((request, false)) => request,
+                Err(status) => return Ok(status.into_http()),
+            };
             let Some(leader) = find_leader(&node, &link).await else {
                 return Ok(Status::unavailable("etcdserver: no leader").into_http());
             };

@@ -140,8 +140,8 @@ impl<E: Engine> Stream<E> {
     }
 
     async fn create(&mut self, request: &WatchCreateRequest) -> Result<(), End> {
-        let revision = self.revision()?;
-        let (watch_id, cancel_reason) = match self.add(request, revision) {
+        let (watch, revision) = self.node.with_etcd(|etcd, _| Ok((etcd.watch(request), etcd.revision())))?;
+        let (watch_id, cancel_reason) = match self.add(request, watch) {
             Ok(watch_id) => (watch_id, String::new()),
             Err(reason) => (NO_WATCH, reason),
         };
@@ -151,8 +151,7 @@ impl<E: Engine> Stream<E> {
     }
 
     /// Returns the watch's id, or why there is none.
-    fn add(&mut self, request: &WatchCreateRequest, revision: i64) -> Result<i64, String> {
-        let watch = Watch::new(request, revision);
+    fn add(&mut self, request: &WatchCreateRequest, watch: Watch) -> Result<i64, String> {
         if request.start_revision < 0 {
             return Err(Refusal::Compacted.to_string());
         }

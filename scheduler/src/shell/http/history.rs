@@ -24,9 +24,10 @@ impl Load {
     pub(crate) fn of(stats: &StoreStats, now_ms: u64) -> Option<Self> {
         let (interval, queries) = (stats.interval?, stats.query_stats?);
         let seconds = interval.end_timestamp.saturating_sub(interval.start_timestamp).max(1) as f32;
-        let reads = queries.get + queries.scan + queries.coprocessor;
-        let writes = queries.put + queries.delete + queries.delete_range + queries.prewrite;
-        Some(Self { until_ms: now_ms, reads: reads as f32 / seconds, writes: writes as f32 / seconds })
+        let sum = |counts: &[u64]| counts.iter().map(|count| *count as f32).sum::<f32>();
+        let reads = sum(&[queries.get, queries.scan, queries.coprocessor]);
+        let writes = sum(&[queries.put, queries.delete, queries.delete_range, queries.prewrite]);
+        Some(Self { until_ms: now_ms, reads: reads / seconds, writes: writes / seconds })
     }
 }
 

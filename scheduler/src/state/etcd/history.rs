@@ -98,6 +98,15 @@ impl History {
         history
     }
 
+    /// Adds whole revisions that are durable already, in their order.
+    pub(super) fn append(&mut self, versions: Vec<Version>) {
+        for version in versions {
+            self.revision = version.kv.mod_revision;
+            self.push(version);
+        }
+        self.sealed_sizes = self.sizes;
+    }
+
     /// The newest revision that is sealed.
     pub(super) fn revision(&self) -> i64 {
         self.revision

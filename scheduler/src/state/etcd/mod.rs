@@ -5,14 +5,18 @@
 //!
 //! - `history.rs`: the keys with their versions, all of them in memory;
 //! - `transaction.rs`: what a request reads and changes;
-//! - `leases.rs`, `watch.rs`: these.
+//! - `leases.rs`, `watch.rs`: these;
+//! - `backlog.rs`: compacted changes that running watches may not have read yet;
+//! - `serializable.rs`: serializable reads on any member.
 //!
 //! A change is made in memory, written, and only then sealed; if it cannot be written it is taken back. Old versions are compacted as the history grows, so
 //! that memory and disk stay within [`MAX_BYTES`] and a little more.
 
+mod backlog;
 mod history;
 mod leases;
 mod refusal;
+mod serializable;
 mod transaction;
 mod watch;
 
@@ -22,10 +26,11 @@ use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
-    TxnResponse,
+    TxnResponse, WatchCreateRequest,
 };
 use storage::{Cf, Durability, Engine, WriteBatch};
 
+use self::backlog::Backlog;
 use self::history::{History, Position, Version};
 use self::leases::{Grant, Leases};
 use self::transaction::{Transaction, header};
@@ -33,6 +38,7 @@ use super::error::Result;
 use super::records::{ETCD_COMPACTED, ETCD_LEASES, ETCD_VERSIONS, Records, key_of, put_message, put_u64};
 
 pub use self::refusal::Refusal;
+pub use self::serializable::SerializableReader;
 pub use self::watch::{News, Watch};
 
 /// Most bytes of a request.
@@ -51,6 +57,7 @@ const KEPT_REVISIONS: i64 = 10_000;
 pub struct Etcd<E> {
     records: Records<E>,
     history: History,
+    backlog: Backlog,
     leases: Leases,
     /// Bytes of memory that an answer may take.
     largest_answer: usize,
@@ -70,7 +77,7 @@ impl<E: Engine> Etcd<E> {
         for kv in history.range(history::keys(&Bytes::new(), &Bytes::from_static(&[0])), i64::MAX) {
             leases.follow(None, kv);
         }
-        Ok(Self { records, history, leases, largest_answer: usize::MAX })
+        Ok(Self { records, history, backlog: Backlog::new(compacted), leases, largest_answer: usize::MAX })
     }
 
     /// From now on an answer takes no more than so many bytes of memory. A request that wants more is refused.
@@ -106,6 +113,7 @@ impl<E: Engine> Etcd<E> {
 
     /// Compares, and does one thing or the other, all of it in one revision.
     pub fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse> {
+        transaction::check_comparisons(request)?;
         transaction::check(request)?;
         self.change(request.encoded_len(), |transaction| transaction.txn(request))
     }
@@ -185,13 +193,20 @@ impl<E: Engine> Etcd<E> {
         obsolete.iter().for_each(|position| batch.delete(Cf::Default, version_key(*position)));
         put_u64(&mut batch, ETCD_COMPACTED, revision as u64);
         self.records.commit(batch, Durability::Sync)?;
+        let all = history::keys(&Bytes::new(), &Bytes::from_static(&[0]));
+        self.backlog.save(self.history.events(&all, self.history.compacted(), usize::MAX).0, revision);
         self.history.compact(revision, &obsolete);
         Ok(())
     }
 
+    /// Starts a watch. Later compactions do not cancel it as long as it keeps up.
+    pub fn watch(&self, request: &WatchCreateRequest) -> Watch {
+        Watch::start(request, &self.history)
+    }
+
     /// What a watcher has not been told yet.
     pub fn news(&self, watch: &mut Watch) -> News {
-        watch.news(&self.history)
+        watch.news(&self.history, &self.backlog)
     }
 
     /// Promises to keep keys for some time. The caller has chosen an id that nobody has had.

@@ -6,7 +6,7 @@ pub enum Refusal {
     /// A request without a key.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// `ignore_value` or `ignore_lease` for a key that does not exist.
+    /// `ignore_value` or `ignore_lease` for a key that does not exist, or an operation of an unknown kind.
     #[error("etcdserver: key not found")]
     KeyNotFound,
     /// `ignore_value` with a value.

@@ -17,6 +17,7 @@ use proto::etcdserverpb::{
 use super::history::{History, Keys, keys};
 use super::leases::Leases;
 use super::refusal::Refusal;
+use crate::state::Error;
 
 /// Most comparisons of a transaction, and most operations in each of its branches.
 const MAX_OPERATIONS: usize = 128;
@@ -171,14 +172,12 @@ fn compares(compare: &Compare, kv: &KeyValue) -> bool {
     else {
         return false;
     };
-    // What is not given is 0, or empty.
-    let number = match compare.target_union {
-        Some(
-            TargetUnion::Version(number)
-            | TargetUnion::CreateRevision(number)
-            | TargetUnion::ModRevision(number)
-            | TargetUnion::Lease(number),
-        ) => number,
+    // What is not given for this target is 0, or empty.
+    let number = match (target, &compare.target_union) {
+        (CompareTarget::Version, Some(TargetUnion::Version(number)))
+        | (CompareTarget::Create, Some(TargetUnion::CreateRevision(number)))
+        | (CompareTarget::Mod, Some(TargetUnion::ModRevision(number)))
+        | (CompareTarget::Lease, Some(TargetUnion::Lease(number))) => *number,
         _ => 0,
     };
     let ordering = match (target, &compare.target_union) {
@@ -197,7 +196,20 @@ fn compares(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// Refuses a transaction that is too long, or could change a key twice.
+/// Refuses a comparison whose operator or target is unknown: either branch could be the wrong one.
+pub(super) fn check_comparisons(request: &TxnRequest) -> crate::state::Result<()> {
+    let unknown = |field, value| Error::invalid(format!("Compare.{field} = {value} is not supported"));
+    for Compare { result, target, .. } in &request.compare {
+        CompareResult::try_from(*result).map_err(|_| unknown("result", *result))?;
+        CompareTarget::try_from(*target).map_err(|_| unknown("target", *target))?;
+    }
+    request.success.iter().chain(&request.failure).try_for_each(|operation| match &operation.request {
+        Some(Request::RequestTxn(inner)) => check_comparisons(inner),
+        _ => Ok(()),
+    })
+}
+
+/// Refuses a transaction that is too long, has an operation of an unknown kind, or could change a key twice.
 pub(super) fn check(request: &TxnRequest) -> Result<()> {
     count(request, &mut 0)?;
     claims(&request.success)?;
@@ -214,8 +226,11 @@ fn count(request: &TxnRequest, total: &mut usize) -> Result<()> {
         return Err(Refusal::EmptyKey);
     }
     for operation in success.iter().chain(failure) {
-        if let Some(Request::RequestTxn(inner)) = &operation.request {
-            count(inner, total)?;
+        match &operation.request {
+            Some(Request::RequestTxn(inner)) => count(inner, total)?,
+            Some(_) => {}
+            // etcd's own refusal of an operation that it does not know.
+            None => return Err(Refusal::KeyNotFound),
         }
     }
     Ok(())

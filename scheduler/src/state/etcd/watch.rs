@@ -7,6 +7,7 @@ use proto::etcdserverpb::event::EventType;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{Event, WatchCreateRequest};
 
+use super::backlog::Backlog;
 use super::history::{History, Keys, keys};
 
 /// Bytes of events that are told at a time, at least; a revision is never told in parts.
@@ -18,6 +19,8 @@ pub struct Watch {
     keys: Keys,
     /// The first revision that he has not been told.
     next: i64,
+    /// It began before the history lost that revision, so it may read the backlog.
+    is_running: bool,
     puts: bool,
     deletions: bool,
     previous: bool,
@@ -41,6 +44,7 @@ impl Watch {
         Self {
             keys: keys(first, &request.range_end),
             next: if request.start_revision > 0 { request.start_revision } else { now + 1 },
+            is_running: request.start_revision <= 0,
             puts: !has(FilterType::Noput),
             deletions: !has(FilterType::Nodelete),
             previous: request.prev_kv,
@@ -57,15 +61,25 @@ impl Watch {
         self.next > revision
     }
 
-    pub(super) fn news(&mut self, history: &History) -> News {
+    /// A watch that begins now, and is therefore entitled to every event that the history still has.
+    pub(super) fn start(request: &WatchCreateRequest, history: &History) -> Self {
+        let watch = Self::new(request, history.revision());
+        Self { is_running: watch.next >= history.compacted(), ..watch }
+    }
+
+    pub(super) fn news(&mut self, history: &History, backlog: &Backlog) -> News {
         if self.next > history.revision() {
             return News::Events(Vec::new());
         }
+        let mut events = Vec::new();
         if self.next < history.compacted() {
-            return News::Compacted(history.compacted());
+            let saved = self.is_running.then(|| backlog.events(&self.keys, self.next, BATCH_BYTES)).flatten();
+            let Some((saved, more)) = saved else { return News::Compacted(history.compacted()) };
+            (events, self.next) = (saved, more.unwrap_or(history.compacted()));
         }
-        let mut events;
-        (events, self.next) = history.events(&self.keys, self.next, BATCH_BYTES);
+        if events.is_empty() {
+            (events, self.next) = history.events(&self.keys, self.next, BATCH_BYTES);
+        }
         events.retain(|event| if event.r#type() == EventType::Put { self.puts } else { self.deletions });
         if !self.previous {
             events.iter_mut().for_each(|event| event.prev_kv = None);

@@ -6,12 +6,12 @@ use fuzz::proptest::prelude::*;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
-use storage::MemEngine;
+use storage::{Engine, MemEngine};
 
 use super::model::{self, Model};
 use super::{open, refusal};
 use crate::state::Error;
-use crate::state::etcd::{Etcd, News, Refusal, Watch};
+use crate::state::etcd::{Etcd, News, Refusal, SerializableReader, Watch};
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -138,7 +138,7 @@ proptest! {
     #[test]
     fn it_answers_as_the_model(steps in vec((step(), any::<prop::sample::Index>()), 1..40)) {
         let (mut engine, mut model, mut compacted) = (MemEngine::new(), Model::new(), 0);
-        let mut etcd = open(&engine);
+        let (mut etcd, mut local) = (open(&engine), SerializableReader::default());
         for (step, back) in steps {
             match step {
                 Step::Txn(request) => match carry_out(&mut etcd, &request) {
@@ -172,7 +172,14 @@ proptest! {
                 }
             }
             prop_assert_eq!(etcd.revision(), model.revision());
-            look_back(&etcd, &model, compacted, 1 + back.index(model.revision() as usize) as i64);
+            let revision = 1 + back.index(model.revision() as usize) as i64;
+            look_back(&etcd, &model, compacted, revision);
+            // Not after every step, so that the reader also falls several revisions and compactions behind.
+            if back.index(3) > 0 {
+                local.catch_up(&engine.snapshot()).unwrap();
+                let all = RangeRequest { key: "a".into(), range_end: "\0".into(), revision, ..Default::default() };
+                prop_assert_eq!(local.range(&all, usize::MAX).ok(), etcd.range(&all).ok());
+            }
         }
     }
 }

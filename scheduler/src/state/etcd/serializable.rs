@@ -1,0 +1,107 @@
+//! Serializable reads: any member answers them from what it has applied, with or without a leader.
+//!
+//! [`SerializableReader`] belongs to one member and never writes. Invariant: after [`SerializableReader::catch_up`] its
+//! history is the one in that snapshot. Between two compactions versions are only appended, so it reads only the new
+//! ones.
+
+use prost::Message;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse};
+use storage::{Cf, Cursor, Reader};
+
+use super::history::{History, Version};
+use super::leases::Leases;
+use super::transaction::{self, Transaction};
+use super::version_key;
+use crate::state::error::{Error, Result};
+use crate::state::records::{ETCD_COMPACTED, GC_SAFE_POINT};
+
+/// A member's own view of the keys. It takes no memory until the first serializable read.
+pub struct SerializableReader {
+    history: History,
+    gc_safe_point: u64,
+}
+
+impl Default for SerializableReader {
+    fn default() -> Self {
+        Self { history: History::load(Vec::new(), 0), gc_safe_point: 0 }
+    }
+}
+
+impl SerializableReader {
+    /// Whether a transaction consists of serializable reads alone.
+    pub fn serves(request: &TxnRequest) -> bool {
+        let is_serializable = |operation: &RequestOp| match &operation.request {
+            Some(Request::RequestRange(range)) => range.serializable,
+            _ => false,
+        };
+        let mut operations = request.success.iter().chain(&request.failure).peekable();
+        operations.peek().is_some() && operations.all(is_serializable)
+    }
+
+    /// Reads what the member has applied since the last call from a snapshot of its engine.
+    ///
+    /// # Errors
+    /// A disk that fails, or whose records cannot be read.
+    pub fn catch_up(&mut self, snapshot: &impl Reader) -> Result<()> {
+        let compacted = number(snapshot, ETCD_COMPACTED)? as i64;
+        if compacted == self.history.compacted() {
+            self.history.append(versions_from(snapshot, self.history.revision() + 1)?);
+        } else {
+            // Not both histories in memory at a time.
+            *self = Self::default();
+            self.history = History::load(versions_from(snapshot, 0)?, compacted);
+        }
+        self.gc_safe_point = number(snapshot, GC_SAFE_POINT)?;
+        Ok(())
+    }
+
+    /// The GC safe point that the member has applied. SQL layers read it as a key.
+    pub fn gc_safe_point(&self) -> u64 {
+        self.gc_safe_point
+    }
+
+    /// Reads keys. The response may take `room` bytes.
+    ///
+    /// # Errors
+    /// As [`Etcd::range`](super::Etcd::range).
+    pub fn range(&self, request: &RangeRequest, mut room: usize) -> Result<RangeResponse> {
+        Ok(transaction::range(&self.history, request, &mut room)?)
+    }
+
+    /// Runs a transaction that it [`serves`](Self::serves). The response may take `room` bytes.
+    ///
+    /// # Errors
+    /// As [`Etcd::txn`](super::Etcd::txn); [`Error::InvalidRequest`] for any other transaction.
+    pub fn txn(&mut self, request: &TxnRequest, room: usize) -> Result<TxnResponse> {
+        if !Self::serves(request) {
+            return Err(Error::invalid("only the leader runs a transaction that has more than serializable reads"));
+        }
+        transaction::check_comparisons(request)?;
+        transaction::check(request)?;
+        Ok(Transaction { history: &mut self.history, leases: &Leases::default(), room }.txn(request)?)
+    }
+}
+
+fn number(snapshot: &impl Reader, key: &[u8]) -> Result<u64> {
+    let Some(value) = snapshot.get(Cf::Default, key)? else { return Ok(0) };
+    Ok(u64::from_be_bytes(value.as_ref().try_into().map_err(|error| corrupted(key, error))?))
+}
+
+fn versions_from(snapshot: &impl Reader, revision: i64) -> Result<Vec<Version>> {
+    let (start, end) = (version_key((revision, 0)), version_key((i64::MAX, u32::MAX)));
+    let mut cursor = snapshot.cursor(Cf::Default, Some(&start), Some(&end))?;
+    cursor.seek_to_first();
+    let mut versions = Vec::new();
+    while cursor.valid() {
+        versions.push(Version::decode(cursor.value()).map_err(|error| corrupted(cursor.key(), error))?);
+        cursor.next();
+    }
+    cursor.status()?;
+    Ok(versions)
+}
+
+fn corrupted(key: &[u8], cause: impl std::fmt::Display) -> Error {
+    let message = format!("scheduler record {}: {cause}", key.escape_ascii());
+    Error::Storage(storage::Error::Corrupted { message })
+}
