@@ -20,6 +20,7 @@ mod changes;
 mod desk;
 mod events;
 mod finish;
+mod future;
 mod locks;
 mod own_client;
 mod port;

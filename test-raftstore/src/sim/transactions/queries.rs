@@ -14,6 +14,7 @@ use storage::mvcc::Key;
 use super::port::Step;
 use super::reads::{Values, span};
 use super::transaction::Transaction;
+use crate::rng::SeededRng;
 
 /// The table's id is a word, and its handles are digits, so that people can read the keys.
 const TABLE: &str = "tworkload_r";
@@ -25,6 +26,17 @@ const COLUMNS: [(i64, i32); 2] = [(-1, 8), (1, 253)];
 /// The key of a row.
 pub fn key(number: usize) -> Bytes {
     format!("{TABLE}{number:08x}").into()
+}
+
+/// One of the keys that a workload may have.
+pub(super) fn any_key(rng: &mut SeededRng) -> Bytes {
+    key(rng.below(12) as usize)
+}
+
+/// A query for all rows of a region, without a timestamp.
+pub(super) fn of_all_rows() -> Request {
+    let ranges = vec![KeyRange::default()];
+    Request { tp: PLAN, data: plan(false).encode_to_vec().into(), ranges, ..Default::default() }
 }
 
 /// A row with this text.

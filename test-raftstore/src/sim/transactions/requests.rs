@@ -18,6 +18,8 @@ pub enum Write {
     Delete,
     /// It stays as it is, and nobody else may write it.
     Lock,
+    /// It was inserted and deleted again: it must not exist, and gets no lock.
+    CheckNotExists,
 }
 
 /// What a transaction wants, and who it is.
@@ -46,6 +48,11 @@ pub fn commit(start_version: u64, commit_version: u64, keys: &[Bytes]) -> Commit
 }
 
 impl Plan {
+    /// The keys that its prewrite locks.
+    pub fn locked_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.writes.iter().filter(|(_, write)| **write != Write::CheckNotExists).map(|(key, _)| key)
+    }
+
     /// Locks keys that it may write.
     pub fn pessimistic_lock(&self, keys: &[Bytes]) -> PessimisticLockRequest {
         let mutation =
@@ -70,11 +77,12 @@ impl Plan {
                 Write::Put(value) => (Op::Put, value.clone()),
                 Write::Delete => (Op::Del, Bytes::new()),
                 Write::Lock => (Op::Lock, Bytes::new()),
+                Write::CheckNotExists => (Op::CheckNotExists, Bytes::new()),
             };
             Mutation { op: op as i32, key: key.clone(), value, ..Default::default() }
         };
         let is_pessimistic = self.for_update_ts > 0;
-        let others = self.writes.keys().filter(|key| **key != self.primary && self.asks_for_less);
+        let others = self.locked_keys().filter(|key| **key != self.primary && self.asks_for_less);
         let action = PessimisticAction::DoPessimisticCheck as i32;
         PrewriteRequest {
             mutations: keys.iter().map(mutation).collect(),

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proto::kvrpcpb::{Context, KeyError, TxnHeartBeatRequest};
+use proto::kvrpcpb::{Context, KeyError, LockInfo, TxnHeartBeatRequest};
 
 use super::locks::{Standing, lock_of};
 use super::port::{Port, Step, Stop};
+use super::queries;
 use super::requests::{Plan, Write, commit};
 use crate::snapshot_isolation::{Fate, Read, Transaction as Record};
 
@@ -38,6 +39,10 @@ pub struct Transaction<'a> {
 impl<'a> Transaction<'a> {
     /// Begins.
     pub async fn begin(port: &'a mut Port) -> Step<Self> {
+        if !port.desk().is_closed() && port.rng.chance(50) {
+            let now = port.timestamp().await?;
+            port.send_future_timestamp(now).await?;
+        }
         let began = port.history().stamp();
         let start_ts = port.timestamp().await?;
         port.history().begin(Record { client: port.client, start_ts, began, ..Record::default() });
@@ -174,9 +179,17 @@ impl<'a> Transaction<'a> {
             self.plan.min_commit_ts = self.port.timestamp().await? + 1;
         }
         let (start_ts, mut left) = (self.start_ts, keys.clone());
-        let commit_ts = match self.prewrite(keys).await? {
+        let absent = self.insert_and_delete();
+        let promise = self.prewrite(keys.into_iter().chain(absent.clone()).collect()).await?;
+        if let Some(key) = absent {
+            self.note_read(&key, None, start_ts);
+        }
+        let commit_ts = match promise {
             Promise::Committed(_) => return Ok(()),
-            Promise::Locked(commit_ts) => commit_ts,
+            Promise::Locked(commit_ts) => {
+                self.race_with_recovery().await?;
+                commit_ts
+            }
             Promise::Nothing => {
                 left.retain(|key| *key != self.plan.primary);
                 self.commit_primary().await?
@@ -185,6 +198,31 @@ impl<'a> Transaction<'a> {
         let answers = self.port.ask(&left, |keys| commit(start_ts, commit_ts, keys)).await?;
         if answers.iter().any(|(_, answer)| answer.error.is_some()) {
             self.port.history().tell(start_ts, Fate::RolledBack);
+        }
+        Ok(())
+    }
+
+    /// Sometimes inserts a key and deletes it again, which an optimistic transaction sends as `CheckNotExists`.
+    fn insert_and_delete(&mut self) -> Option<Bytes> {
+        if self.plan.for_update_ts > 0 || self.port.rng.chance(600) {
+            return None;
+        }
+        let mut key = queries::any_key(&mut self.port.rng);
+        // Most keys of the workload exist, and would end the transaction.
+        if self.plan.writes.contains_key(&key) || self.port.rng.chance(900) {
+            key = [&key[..], b"-"].concat().into();
+        }
+        self.plan.writes.insert(key.clone(), Write::CheckNotExists);
+        Some(key)
+    }
+
+    /// Sometimes derives the commit timestamp from the locks, as a resolver beside a slow client does. It must find the
+    /// one that the client was promised (T-FATE).
+    async fn race_with_recovery(&mut self) -> Step<()> {
+        if self.port.rng.chance(300) {
+            let (primary_lock, lock_version) = (self.plan.primary.clone(), self.start_ts);
+            let lock = LockInfo { primary_lock, lock_version, ..Default::default() };
+            self.port.ask_primary(&lock, 0, u64::MAX, true).await?;
         }
         Ok(())
     }
@@ -199,7 +237,7 @@ impl<'a> Transaction<'a> {
             match write {
                 Write::Put(value) => _ = record.writes.insert(key.clone(), Some(value.clone())),
                 Write::Delete => _ = record.writes.insert(key.clone(), None),
-                Write::Lock => {}
+                Write::Lock | Write::CheckNotExists => {}
             }
         }
     }
@@ -270,8 +308,10 @@ impl<'a> Transaction<'a> {
 
     /// Gives the transaction up, and sometimes leaves it to others to find out.
     async fn abort(&mut self) -> Step<Stop> {
-        let keys: Vec<Bytes> = self.plan.writes.keys().cloned().collect();
-        if self.port.rng.chance(200) {
+        let keys: Vec<Bytes> = self.plan.locked_keys().cloned().collect();
+        // If only a `CheckNotExists` has failed, an async commit has all its locks and a resolver may commit it.
+        let is_undetermined = self.plan.asks_for_less && keys.len() < self.plan.writes.len();
+        if is_undetermined || self.port.rng.chance(200) {
             return Ok(Stop::Aborted);
         }
         let plan = &self.plan;
