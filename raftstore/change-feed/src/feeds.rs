@@ -202,11 +202,15 @@ impl<H: History> Feeds<H> {
         }
     }
 
-    /// A client has enough of a region, or of all regions of a request if the region is 0.
+    /// A client has enough of a region, or of all regions of a request if the region is 0. As in TiKV, each
+    /// subscription ends with `region_not_found`.
     pub fn unsubscribe(&mut self, Address { stream, request_id, region_id }: Address) {
-        self.forget_those(|its| {
+        let ended = self.forget_those(|its| {
             its.stream == stream && its.request_id == request_id && (region_id == 0 || its.region_id == region_id)
         });
+        for address in ended {
+            self.tell(address, News::Ended(gone(address.region_id)));
+        }
     }
 
     /// A stream is gone.
@@ -214,12 +218,10 @@ impl<H: History> Feeds<H> {
         self.forget_those(|address| address.stream == stream);
     }
 
-    fn forget_those(&mut self, which: impl Fn(&Address) -> bool) {
+    fn forget_those(&mut self, which: impl Fn(&Address) -> bool) -> Vec<Address> {
         let numbers: Vec<u64> =
             self.by_address.iter().filter(|(address, _)| which(address)).map(|(_, number)| *number).collect();
-        for number in numbers {
-            self.forget(number);
-        }
+        numbers.into_iter().filter_map(|number| self.forget(number)).collect()
     }
 
     fn end_region(&mut self, region_id: u64, error: &Error) {

@@ -87,8 +87,7 @@ fn look_at(
         let cluster_id_mismatch = Some(ClusterIdMismatch { current: cluster_id, request: theirs });
         return refused(Error { cluster_id_mismatch, ..Default::default() });
     }
-    if request.kv_api() == KvApi::RawKv {
-        let required_version = "data of the raw API has no timestamps, and so no feed".to_owned();
+    if let Some(required_version) = unsupported(&request) {
         return refused(Error { compatibility: Some(Compatibility { required_version }), ..Default::default() });
     }
     match request.request {
@@ -102,6 +101,17 @@ fn look_at(
     match place() {
         Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place })),
         None => refused(congested(region_id)),
+    }
+}
+
+/// Why the store cannot serve the request, if it cannot. `filter_loop` needs nothing: stores accept no write that has a
+/// `txn_source`.
+fn unsupported(request: &ChangeDataRequest) -> Option<String> {
+    match (KvApi::try_from(request.kv_api), ExtraOp::try_from(request.extra_op)) {
+        (Ok(KvApi::RawKv), _) => Some("data of the raw API has no timestamps, and so no feed".to_owned()),
+        (Err(_), _) => Some(format!("kv_api {} is not supported by this server; use TiDB or TxnKV", request.kv_api)),
+        (_, Err(_)) => Some(format!("extra_op {} is not supported by this server; use ReadOldValue", request.extra_op)),
+        _ => None,
     }
 }
 
@@ -131,6 +141,15 @@ impl ChangeData for ChangeDataService {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unknown_enum_value_is_rejected_by_name() {
+        for (kv_api, extra_op, name) in [(9, 0, "kv_api 9"), (0, 9, "extra_op 9")] {
+            let request = ChangeDataRequest { kv_api, extra_op, ..Default::default() };
+            let refusal = look_at(request, 1, 1, || None).err().expect("it is rejected");
+            assert!(format!("{refusal:?}").contains(name), "{refusal:?}");
+        }
+    }
 
     #[test]
     fn a_client_leaves_places_for_others() {

@@ -84,3 +84,21 @@ fn who_asks_for_a_part_of_the_keys_is_held_up_by_no_others() {
     world.feeds.close(1);
     assert!(ticket.is_over() && world.feeds.is_empty() && world.feeds.take_abandoned() == [REGION].into());
 }
+
+#[test]
+fn deregistration_ends_each_region_with_region_not_found() {
+    let mut world = World::new();
+    let address = |request_id, region_id| Address { stream: 9, request_id, region_id };
+    for address in [address(1, 5), address(1, 6), address(2, 5), address(2, 6)] {
+        let wanted = Wanted { address, start: Default::default(), end: Default::default(), old_values: false };
+        world.feeds.subscribe(wanted, ()).unwrap();
+    }
+    let mut ended_by = |deregistered| {
+        world.feeds.unsubscribe(deregistered);
+        let is_gone = |told: &Told| matches!(&told.news, News::Ended(error) if error.region_not_found.is_some());
+        world.feeds.take_told().into_iter().filter(is_gone).map(|told| told.to).collect::<Vec<_>>()
+    };
+    assert_eq!(ended_by(address(1, 0)), [address(1, 5), address(1, 6)]);
+    assert_eq!(ended_by(address(2, 6)), [address(2, 6)]);
+    assert_eq!(ended_by(address(2, 6)), []);
+}
