@@ -67,7 +67,11 @@ macro_rules! travels {
 }
 pub(crate) use travels;
 
-pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
+/// Decodes a message within the bound of the thread, for an implementation of [`Incoming`].
+///
+/// # Errors
+/// Those of [`Incoming::read`].
+pub fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     let mut parts = Parts { bytes, left: LEFT.get() };
     let decoded = M::decode(&mut parts);
     let left = parts.left;

@@ -40,12 +40,17 @@ impl Call {
         Self { request, limits }
     }
 
+    /// A call that a hand-written router serves, with request messages of up to `max_request_bytes`.
+    pub fn with_limit(request: http::Request<Body>, max_request_bytes: usize) -> Self {
+        Self::new(request, Limits { request: Some(max_request_bytes), response: None })
+    }
+
     pub(crate) fn path(&self) -> &str {
         self.request.uri().path()
     }
 
     /// One message each way.
-    pub(crate) fn unary<Q, A, F>(self, method: impl FnOnce(Request<Q>) -> F + Send + 'static) -> Reply
+    pub fn unary<Q, A, F>(self, method: impl FnOnce(Request<Q>) -> F + Send + 'static) -> Reply
     where
         Q: Incoming,
         A: Outgoing,
@@ -94,7 +99,7 @@ impl Call {
     }
 
     /// A stream of messages each way.
-    pub(crate) fn streaming<Q, A, S, F>(self, method: impl FnOnce(Request<Streaming<Q>>) -> F + Send + 'static) -> Reply
+    pub fn streaming<Q, A, S, F>(self, method: impl FnOnce(Request<Streaming<Q>>) -> F + Send + 'static) -> Reply
     where
         Q: Incoming,
         A: Outgoing,

@@ -19,15 +19,17 @@ use std::task::{Context, Poll};
 use coprocessor::Dag;
 use futures_util::stream::{FuturesUnordered, Stream};
 use proto::kvrpcpb;
-use proto::tikvpb::batch_commands_request::request::Cmd as Request;
+use proto::tikvpb::batch_commands_request::{self, request::Cmd as Request};
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd as Answer};
-use proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse};
+use proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest};
 use tonic::{Status, Streaming};
 
 use super::answers::{AnswerMemory, AnswerRoom, Unsent};
 use super::raw::RawCommands;
 use super::requests::{RequestRoom, Taken};
 use super::txn::TxnCommands;
+use super::unsupported;
+use super::wire::{Batch, Entry, Requests, Responses};
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 use storage::Storage;
@@ -56,20 +58,20 @@ struct Message<S> {
 /// A command that waits for its turn.
 struct Waiting<S> {
     id: u64,
-    command: Option<Request>,
+    command: Entry<batch_commands_request::Request>,
     message: Arc<Message<S>>,
 }
 
 /// A command that has ended.
 struct Done {
     id: u64,
-    answer: Option<Answer>,
+    answer: Entry<Response>,
     room: Arc<AnswerRoom>,
 }
 
 /// The answers of one `BatchCommands` stream.
-pub struct BatchStream<S: Storage> {
-    requests: Streaming<BatchCommandsRequest>,
+pub struct BatchStream<S: Storage, Q: Batch = BatchCommandsRequest> {
+    requests: Streaming<Q>,
     /// The client has sent everything.
     finished: bool,
     /// Commands of the last message that wait until others have ended.
@@ -88,12 +90,12 @@ pub struct BatchStream<S: Storage> {
 }
 
 // Nothing in it is pinned in place: what has to be is boxed.
-impl<S: Storage> Unpin for BatchStream<S> {}
+impl<S: Storage, Q: Batch> Unpin for BatchStream<S, Q> {}
 
-impl<S: Storage> BatchStream<S> {
+impl<S: Storage, Q: Batch> BatchStream<S, Q> {
     /// Answers the commands of `request`, at most `limit` at a time, until the client ends the stream or the server stops.
     pub fn new(
-        request: tonic::Request<Streaming<BatchCommandsRequest>>,
+        request: tonic::Request<Streaming<Q>>,
         (raw, txn): (RawCommands<S>, TxnCommands<S>),
         answers: Arc<AnswerMemory>,
         limit: usize,
@@ -125,7 +127,7 @@ impl<S: Storage> BatchStream<S> {
     }
 
     /// Takes what one message of so many parts asks for.
-    fn accept(&mut self, batch: BatchCommandsRequest, parts: usize) -> Result<(), Status> {
+    fn accept(&mut self, batch: Requests, parts: usize) -> Result<(), Status> {
         if batch.requests.len() != batch.request_ids.len() {
             return Err(Status::invalid_argument(format!(
                 "{} requests with {} request ids; each request needs one",
@@ -138,22 +140,19 @@ impl<S: Storage> BatchStream<S> {
         let taken = self.room.as_ref().map(|room| room.next_message(parts)).transpose()?;
         let message = Arc::new(Message { raw: self.raw.together(), txn: self.txn.clone(), _taken: taken });
         let commands = batch.request_ids.into_iter().zip(batch.requests);
-        self.waiting.extend(commands.map(|(id, request)| Waiting {
-            id,
-            command: request.cmd,
-            message: message.clone(),
-        }));
+        self.waiting.extend(commands.map(|(id, command)| Waiting { id, command, message: message.clone() }));
         Ok(())
     }
 
     fn start(&mut self, Waiting { id, command, message }: Waiting<S>) {
         let room = self.answers.room(self.client);
         self.running.push(Box::pin(async move {
-            let answer = match command {
+            let cmd = match command.known.cmd {
                 Some(command) => Some(run(&message, command, &room).await),
-                // A command of a later protocol: there is no number to answer with.
                 None => None,
             };
+            let other = command.other.map(|other| Box::new((other.0, unsupported::reject_in_batch(other.0))));
+            let answer = Entry { known: Response { cmd }, other };
             drop(message);
             Done { id, answer, room }
         }));
@@ -171,7 +170,7 @@ impl<S: Storage> BatchStream<S> {
             }
             let (item, parts) = proto::codec::bounded(MOST_PARTS, || Pin::new(&mut self.requests).poll_next(cx));
             match item {
-                Poll::Ready(Some(Ok(batch))) => self.accept(batch, parts)?,
+                Poll::Ready(Some(Ok(batch))) => self.accept(batch.into(), parts)?,
                 Poll::Ready(Some(Err(status))) => return Err(status),
                 Poll::Ready(None) => self.finished = true,
                 Poll::Pending => break,
@@ -181,18 +180,18 @@ impl<S: Storage> BatchStream<S> {
     }
 }
 
-impl<S: Storage> Drop for BatchStream<S> {
+impl<S: Storage, Q: Batch> Drop for BatchStream<S, Q> {
     fn drop(&mut self) {
         self.metrics.batch_streams.dec();
     }
 }
 
-impl<S: Storage> Stream for BatchStream<S> {
-    type Item = Result<BatchCommandsResponse, Status>;
+impl<S: Storage, Q: Batch> Stream for BatchStream<S, Q> {
+    type Item = Result<Q::Responses, Status>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
-        let mut answers = BatchCommandsResponse::default();
+        let mut answers = Responses::default();
         let mut bytes = 0;
         while answers.request_ids.len() < MESSAGE_ANSWERS && bytes < MESSAGE_BYTES {
             if !this.finished && this.stop.as_mut().poll(cx).is_ready() {
@@ -207,7 +206,7 @@ impl<S: Storage> Stream for BatchStream<S> {
                 && let Poll::Ready(Some(Done { id, answer, room })) = Pin::new(&mut this.running).poll_next(cx)
             {
                 answers.request_ids.push(id);
-                answers.responses.push(Response { cmd: answer });
+                answers.responses.push(answer);
                 bytes += room.bytes();
                 this.unsent.add(room);
             }
@@ -217,7 +216,7 @@ impl<S: Storage> Stream for BatchStream<S> {
             }
         }
         if !answers.request_ids.is_empty() {
-            Poll::Ready(Some(Ok(answers)))
+            Poll::Ready(Some(Ok(answers.into())))
         } else if this.finished && this.running.is_empty() {
             Poll::Ready(None)
         } else {

@@ -1,6 +1,6 @@
 //! What the context of every request has to agree with before anything else is done.
 
-use proto::kvrpcpb::{ApiVersion, Context};
+use proto::kvrpcpb::{ApiVersion, Context, IsolationLevel};
 
 /// Refuses requests of another cluster, and key formats that this server does not have. `cluster_id` 0 = not known, not checked.
 ///
@@ -15,6 +15,10 @@ pub fn check(ctx: &Context, cluster_id: u64) -> Result<(), String> {
     }
     if ctx.api_version != ApiVersion::V1 as i32 && ctx.api_version != ApiVersion::V1ttl as i32 {
         return Err("only API version V1 is supported; connect without a keyspace".to_owned());
+    }
+    if IsolationLevel::try_from(ctx.isolation_level).is_err() {
+        let level = ctx.isolation_level;
+        return Err(format!("isolation_level {level} is not supported by this server; use SI, RC or RCCheckTS"));
     }
     Ok(())
 }

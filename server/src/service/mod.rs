@@ -5,6 +5,8 @@
 //! | [`raw`] | `Raw*` |
 //! | [`txn`] | `Kv*` |
 //! | [`batch`] | `BatchCommands` |
+//! | [`router`], [`wire`], `unsupported` | the commands of TiKV that stores reject |
+//! | `panics` | how a panic fails one command |
 //! | [`split`] | `SplitRegion` |
 //! | [`tinysql`] | what TinySQL calls by another name |
 //! | [`mod@raft`] | `Raft`, `BatchRaft`, `Snapshot` |
@@ -28,18 +30,24 @@ pub mod context;
 pub mod deadlock;
 pub mod health;
 pub mod incoming;
+mod panics;
 pub mod raft;
 pub mod raw;
 pub mod region_error;
 pub mod requests;
+pub mod router;
 pub mod shares;
 pub mod split;
 pub mod tinysql;
 pub mod txn;
+mod unsupported;
 pub mod walks;
+pub mod wire;
 
 #[cfg(test)]
 mod large_answers;
+#[cfg(test)]
+mod protocol_tests;
 #[cfg(test)]
 mod tests;
 
@@ -66,6 +74,7 @@ use raw::RawCommands;
 use split::RegionSplitter;
 use tinysql::TinySql;
 use txn::{LongRpc, Rpc, TxnCommands};
+use wire::Batch;
 
 /// Result of an RPC.
 type Answer<T> = Result<Response<T>, Status>;
@@ -133,6 +142,22 @@ impl<S: Storage> TikvService<S> {
     /// Its commands of transactions.
     pub fn transactions(&self) -> &TxnCommands<S> {
         &self.txn
+    }
+
+    /// Serves a `BatchCommands` stream.
+    fn batch_stream<Q: Batch>(&self, request: Request<Streaming<Q>>) -> Response<BatchStream<S, Q>> {
+        let stream = BatchStream::new(
+            request,
+            (self.raw.clone(), self.txn.clone()),
+            self.answers.clone(),
+            self.batch_concurrency,
+            self.metrics.clone(),
+            self.stop.clone(),
+        );
+        let unsent = stream.unsent().clone();
+        let mut response = Response::new(stream);
+        response.extensions_mut().insert(unsent);
+        response
     }
 
     /// Answers a command of a transaction.
@@ -210,18 +235,7 @@ impl<S: Storage> Tikv for TikvService<S> {
     }
 
     async fn batch_commands(&self, request: Request<Streaming<BatchCommandsRequest>>) -> Answer<BatchStream<S>> {
-        let stream = BatchStream::new(
-            request,
-            (self.raw.clone(), self.txn.clone()),
-            self.answers.clone(),
-            self.batch_concurrency,
-            self.metrics.clone(),
-            self.stop.clone(),
-        );
-        let unsent = stream.unsent().clone();
-        let mut response = Response::new(stream);
-        response.extensions_mut().insert(unsent);
-        Ok(response)
+        Ok(self.batch_stream(request))
     }
 
     async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Answer<Done> {
@@ -348,7 +362,12 @@ impl<S: Storage> Tikv for TikvService<S> {
     }
 
     async fn split_region(&self, request: Request<SplitRegionRequest>) -> Answer<SplitRegionResponse> {
-        Ok(Response::new(split::split_region(&*self.splitter, request.into_inner()).await))
+        let request = request.into_inner();
+        if let Some(Err(abort)) = request.context.as_ref().map(|ctx| self.txn.check_context(ctx)) {
+            let errors = vec![KeyError { abort, ..Default::default() }];
+            return Ok(Response::new(SplitRegionResponse { errors, ..Default::default() }));
+        }
+        Ok(Response::new(split::split_region(&*self.splitter, request).await))
     }
 
     async fn read_index(&self, _request: Request<ReadIndexRequest>) -> Answer<ReadIndexResponse> {

@@ -11,15 +11,16 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use proto::errorpb;
 use proto::kvrpcpb::*;
 use storage::raw::{Checksum, Limits, Pair, RawStore, ResponseLimit, Room, Scan, WallClock};
 use storage::{CasOutcome, CompareAndSwap, Held, Modify, Reader, RegionReader, Storage};
 
 use super::answers::AnswerRoom;
-use super::context;
 use super::region_error::Failure;
 use super::txn::TxnCommands;
 use super::walks::Walks;
+use super::{context, panics};
 use crate::metrics::{Command, Metrics};
 
 /// Batch gets up to this many keys are answered on the calling thread.
@@ -145,24 +146,28 @@ impl<S: Storage> RawCommands<S> {
         RawDeleteRangeResponse { region_error, error }
     }
 
-    /// `RawScan`, forward or reverse; the range is cut to the region.
+    /// `RawScan`, forward or reverse; the range is cut to the region, in which a reverse scan must start.
     pub async fn scan(&self, request: RawScanRequest, room: &Arc<AnswerRoom>) -> RawScanResponse {
         let RawScanRequest { context, start_key, limit, key_only, cf, reverse, end_key } = request;
         let scan = Scan { start_key, end_key, limit: limit as usize, key_only, reverse };
-        let command = move |store: View<S>, ctx| store.scan(&ctx, &cf, &scan).now_or_never();
+        let command = move |store: View<S>, ctx| match store.storage().check_start(&ctx, &scan) {
+            Ok(()) => store.scan(&ctx, &cf, &scan).now_or_never(),
+            Err(error) => Some(Err(error)),
+        };
         let result = self.run_on_snapshot(Command::RawScan, context, Some(room), command).await;
         let (region_error, kvs) = answer_pairs(result);
         RawScanResponse { region_error, kvs }
     }
 
-    /// `RawBatchScan`: the pairs of all ranges, one range after the other.
+    /// `RawBatchScan`: the pairs of all ranges, one range after the other. As in TiKV, a range without an end stops
+    /// where the next one starts.
     pub async fn batch_scan(&self, request: RawBatchScanRequest, room: &Arc<AnswerRoom>) -> RawBatchScanResponse {
         let RawBatchScanRequest { context, ranges, each_limit, key_only, cf, reverse } = request;
-        let scans: Vec<Scan> = ranges
-            .into_iter()
-            .map(|KeyRange { start_key, end_key }| Scan {
+        let next_starts = ranges.iter().skip(1).map(|range| range.start_key.clone()).chain([Bytes::new()]);
+        let scans: Vec<Scan> = (ranges.iter().cloned().zip(next_starts))
+            .map(|(KeyRange { start_key, end_key }, next_start)| Scan {
                 start_key,
-                end_key,
+                end_key: if end_key.is_empty() { next_start } else { end_key },
                 limit: each_limit as usize,
                 key_only,
                 reverse,
@@ -246,15 +251,14 @@ impl<S: Storage> RawCommands<S> {
         let ctx = ctx.unwrap_or_default();
         let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
         let result = match context::check(&ctx, self.cluster_id) {
-            Ok(()) => command(ctx).await.map_err(|error| {
-                let error = match error {
-                    storage::Error::Corrupted { .. } if !name.is_write() => {
-                        self.store.storage().on_damage(region_id, peer, error)
-                    }
-                    other => other,
-                };
-                Failure::new(error, name, region_id)
-            }),
+            Ok(()) => match panics::catch(name, command(ctx)).await {
+                Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => {
+                    Err(Failure::new(self.store.storage().on_damage(region_id, peer, error), name, region_id))
+                }
+                Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
+                Err(text) if name.is_write() => Err(Failure::Text(format!("{text}. The write may have taken effect"))),
+                Err(text) => Err(Failure::Text(text)),
+            },
             Err(text) => Err(Failure::Text(text)),
         };
         self.metrics.observe(name, start, result.is_err());
@@ -289,11 +293,11 @@ impl<S: Storage> RawCommands<S> {
     }
 }
 
-fn answer_nothing(result: Result<(), Failure>) -> (Option<proto::errorpb::Error>, String) {
+fn answer_nothing(result: Result<(), Failure>) -> (Option<errorpb::Error>, String) {
     result.err().map_or((None, String::new()), Failure::fields)
 }
 
-fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<proto::errorpb::Error>, Vec<KvPair>) {
+fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, Vec<KvPair>) {
     match result {
         Ok(pairs) => {
             (None, pairs.into_iter().map(|(key, value)| KvPair { key, value, ..Default::default() }).collect())
@@ -315,6 +319,22 @@ pub struct SnapshotStorage<R> {
 impl<R> Clone for SnapshotStorage<R> {
     fn clone(&self) -> Self {
         Self { reader: self.reader.clone(), start_key: self.start_key.clone(), end_key: self.end_key.clone() }
+    }
+}
+
+impl<R> SnapshotStorage<R> {
+    /// Rejects a reverse scan that starts above the region. The official Rust client (0.4) sends one to the region of its
+    /// lower bound, and would take that region's last keys for the last keys of the range.
+    fn check_start(&self, ctx: &Context, scan: &Scan) -> storage::Result<()> {
+        let (key, region_id, start_key, end_key) = (&scan.start_key, ctx.region_id, &self.start_key, &self.end_key);
+        if !scan.reverse || end_key.is_empty() || (!key.is_empty() && key <= end_key) {
+            return Ok(());
+        }
+        let message =
+            format!("a reverse scan starts above region {region_id}; send it to the region of its upper bound");
+        let (key, start_key, end_key) = (key.clone(), start_key.clone(), end_key.clone());
+        let key_not_in_region = Some(errorpb::KeyNotInRegion { key, region_id, start_key, end_key });
+        Err(storage::Error::Region(Box::new(errorpb::Error { message, key_not_in_region, ..Default::default() })))
     }
 }
 

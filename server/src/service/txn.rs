@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coprocessor::Dag;
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use proto::kvrpcpb::*;
 use storage::Storage;
@@ -18,8 +19,8 @@ use storage::txn::lock_waits::LockWaits;
 use storage::txn::{Answer, Chore, Command, Timestamps, TxnStore};
 
 use super::answers::{AnswerRoom, Awaited};
-use super::context;
 use super::walks::Walks;
+use super::{context, panics};
 use crate::clock::SystemClock;
 use crate::metrics::{self, Metrics};
 
@@ -118,7 +119,13 @@ impl<S: Storage> TxnCommands<S> {
     ///
     /// The future is boxed: some are large, and who serves all kinds of requests would move as much memory for the smallest.
     pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, C::Answer> {
-        Box::pin(self.answer(request, room))
+        let caught = panics::catch(C::NAME, self.answer(request, room));
+        Box::pin(caught.unwrap_or_else(|message| panics::response(C::NAME, message)))
+    }
+
+    /// See [`context::check`].
+    pub(super) fn check_context(&self, ctx: &Context) -> Result<(), String> {
+        context::check(ctx, self.cluster_id)
     }
 
     async fn answer<C: Rpc>(&self, mut request: C, room: &Arc<AnswerRoom>) -> C::Answer {
@@ -143,7 +150,10 @@ impl<S: Storage> TxnCommands<S> {
             Ok(()) => {
                 let store = self.store.clone();
                 let running = Box::pin(async move { store.carry_out(&ctx, request).await });
-                self.walks.run(room.client(), running).await.unwrap_or_else(C::Answer::failed)
+                match panics::catch(C::NAME, self.walks.run(room.client(), running)).await {
+                    Ok(ran) => ran.unwrap_or_else(C::Answer::failed),
+                    Err(message) => panics::response(C::NAME, message),
+                }
             }
         };
         self.metrics.observe(C::NAME, start, answer.is_misplaced());

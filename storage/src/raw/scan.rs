@@ -1,7 +1,7 @@
 //! Scans, forward and reverse, over one range or several.
 //!
-//! A range is cut to the region of the reader instead of being refused: the official Rust client sends a reverse scan over several
-//! regions to the region of its lower bound. Limits count live pairs only. A scan never returns fewer pairs than it found because
+//! A range is cut to the region of the reader instead of being refused; the service rejects only a reverse scan that starts above
+//! the region. Limits count live pairs only. A scan never returns fewer pairs than it found because
 //! they are large (see [`super::room`]).
 
 use bytes::Bytes;

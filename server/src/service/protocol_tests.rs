@@ -1,0 +1,207 @@
+//! What a client sees when a command panics or is not supported, over real sockets.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::{BufMut, Bytes};
+use prost::Message;
+use proto::codec::{Codec, Incoming, Outgoing};
+use proto::kvrpcpb::*;
+use proto::tikvpb::batch_commands_request::request::Cmd as Command;
+use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
+use proto::tikvpb::tikv_client::TikvClient;
+use storage::{CasOutcome, CompareAndSwap, Held, MemEngine, Modify, RegionReader, Standalone, Storage};
+use tonic::transport::{Channel, Server, server::TcpIncoming};
+
+use super::TikvService;
+use super::answers::AnswerMemory;
+use super::raft::NoRaft;
+use super::raw::RawCommands;
+use super::router::TikvRouter;
+use super::tests::commands;
+use crate::clock::SystemClock;
+use crate::metrics::Metrics;
+use crate::stop::StopTrigger;
+
+/// A region that ends at "m", and panics once when it is told to.
+#[derive(Clone)]
+struct Faulty(Standalone<MemEngine>, Arc<AtomicBool>);
+
+impl Storage for Faulty {
+    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+
+    async fn reader(&self, ctx: &Context) -> storage::Result<RegionReader<Self::Reader>> {
+        assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
+        Ok(RegionReader { end_key: "m".into(), ..self.0.reader(ctx).await? })
+    }
+
+    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
+        assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
+        self.0.write_holding(ctx, modifies, held).await
+    }
+
+    async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
+        self.0.compare_and_swap(ctx, cas).await
+    }
+}
+
+async fn serve() -> (Channel, Arc<AtomicBool>, StopTrigger) {
+    let (metrics, panics, (trigger, stop)) = (Arc::new(Metrics::new()), Arc::default(), crate::stop::pair());
+    let storage = Faulty(Standalone::new(MemEngine::new()), Arc::clone(&panics));
+    let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 7, metrics.clone());
+    let service = TikvService::new(raw, AnswerMemory::new(1 << 20, &metrics), NoRaft, 16, metrics, stop);
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", incoming.local_addr().unwrap());
+    tokio::spawn(Server::builder().add_service(TikvRouter::new(service, 1 << 20)).serve_with_incoming(incoming));
+    (Channel::from_shared(url).unwrap().connect().await.unwrap(), panics, trigger)
+}
+
+#[tokio::test]
+async fn a_panic_fails_its_command_and_neither_the_stream_nor_the_key() {
+    let (channel, panics, _trigger) = serve().await;
+    let (sender, receiver) = tokio::sync::mpsc::channel(1);
+    let requests = tokio_stream::wrappers::ReceiverStream::new(receiver);
+    let mut responses = TikvClient::new(channel).batch_commands(requests).await.unwrap().into_inner();
+    let mut run = async |command| {
+        sender.send(commands(vec![(1, command)])).await.unwrap();
+        let response = tokio::time::timeout(Duration::from_secs(20), responses.message()).await;
+        response.expect("no latch is left").expect("the stream lives").unwrap().responses.remove(0).cmd.unwrap()
+    };
+    let prewrite = |count: usize, start_version| {
+        let mutations = (0..count).map(|key| Mutation { key: key.to_string().into(), ..Default::default() }).collect();
+        Command::Prewrite(PrewriteRequest { mutations, start_version, ..Default::default() })
+    };
+    let rollback = BatchRollbackRequest { keys: vec!["0".into()], start_version: 1, ..Default::default() };
+    // On the calling thread and in the pool, with and without latches.
+    let table = [
+        (Command::Get(GetRequest::default()), "KvGet", false),
+        (Command::Scan(ScanRequest { limit: 1, ..Default::default() }), "KvScan", false),
+        (Command::Coprocessor(Default::default()), "Coprocessor", false),
+        (prewrite(1, 1), "KvPrewrite", true),
+        (Command::BatchRollback(rollback), "KvBatchRollback", false),
+        (prewrite(300, 2), "KvPrewrite", true),
+        (Command::RawPut(RawPutRequest::default()), "RawPut", false),
+        (Command::RawScan(RawScanRequest { limit: 1, ..Default::default() }), "RawScan", false),
+    ];
+    for (command, name, is_undetermined) in table {
+        panics.store(true, Ordering::SeqCst);
+        let failed = format!("{:?}", run(command.clone()).await);
+        assert!(failed.contains(&format!("{name} panicked: injected fault")), "{failed}");
+        assert_eq!(failed.contains("undetermined_result: Some"), is_undetermined, "{failed}");
+        match run(command).await {
+            Answer::Prewrite(response) => assert_eq!(response, PrewriteResponse::default()),
+            response => assert!(!format!("{response:?}").contains("panicked"), "{response:?}"),
+        }
+    }
+}
+
+/// A message as it is on the wire.
+struct Encoded(Bytes);
+
+impl Outgoing for Encoded {
+    fn write(&self, buffer: &mut tonic::codec::EncodeBuf<'_>) {
+        buffer.put_slice(&self.0);
+    }
+}
+
+impl Incoming for Encoded {
+    fn read(bytes: Bytes) -> Result<Self, tonic::Status> {
+        Ok(Self(bytes))
+    }
+}
+
+/// Sends one message to an RPC, and returns the first response.
+async fn call(channel: &Channel, rpc: &str, request: Vec<u8>) -> Bytes {
+    let mut client = tonic::client::Grpc::new(channel.clone());
+    client.ready().await.unwrap();
+    let (request, path) = (tonic::Request::new(Encoded(request.into())), format!("/tikvpb.Tikv/{rpc}"));
+    let responses = client.server_streaming(request, path.parse().unwrap(), Codec::<Encoded, Encoded>::default());
+    responses.await.unwrap().into_inner().message().await.unwrap().unwrap().0
+}
+
+fn field(number: u32, body: Vec<u8>) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    prost::encoding::bytes::encode(number, &body, &mut encoded);
+    encoded
+}
+
+/// Takes the body of the first field of a message, which must have this number.
+fn body_of(number: u32, mut message: Bytes) -> Bytes {
+    let (found, wire_type) = prost::encoding::decode_key(&mut message).unwrap();
+    assert_eq!(found, number);
+    let mut body = Bytes::new();
+    prost::encoding::bytes::merge(wire_type, &mut body, &mut message, Default::default()).unwrap();
+    body
+}
+
+async fn call_in_batch(channel: &Channel, number: u32) -> Bytes {
+    let request = [field(1, field(number, field(2, b"key".to_vec()))), field(2, vec![9])].concat();
+    body_of(number, body_of(1, call(channel, "BatchCommands", request).await))
+}
+
+#[tokio::test]
+async fn an_unsupported_command_fails_by_name_in_its_own_response() {
+    let (channel, _, _trigger) = serve().await;
+    for (rpc, number, is_key_error) in
+        [("KvFlush", 37, true), ("KvBufferBatchGet", 38, true), ("KvImport", 5, false), ("RawCoprocessor", 34, false)]
+    {
+        for response in [call(&channel, rpc, Vec::new()).await, call_in_batch(&channel, number).await] {
+            let error = body_of(2, response);
+            let text = if is_key_error { KeyError::decode(error).unwrap().abort.into() } else { error };
+            assert!(text.starts_with(format!("{rpc} is not supported").as_bytes()), "{text:?}");
+        }
+    }
+    let query = proto::coprocessor::Response::decode(call(&channel, "CoprocessorStream", Vec::new()).await).unwrap();
+    assert!(query.other_error.starts_with("CoprocessorStream is not supported"), "{query:?}");
+    assert_eq!(call_in_batch(&channel, 40).await, "", "BroadcastTxnStatus is acknowledged");
+    let error = proto::errorpb::Error::decode(body_of(1, call_in_batch(&channel, 99).await)).unwrap();
+    assert!(error.message.contains("command 99") && error.raft_entry_too_large.is_some(), "{error:?}");
+}
+
+async fn with_raw_keys(channel: Channel) -> TikvClient<Channel> {
+    let mut client = TikvClient::new(channel);
+    let pairs = ["a", "b", "c"].map(|key| KvPair { key: key.into(), ..Default::default() }).to_vec();
+    let response = client.raw_batch_put(RawBatchPutRequest { pairs, ..Default::default() }).await.unwrap();
+    assert_eq!(response.into_inner(), RawBatchPutResponse::default());
+    client
+}
+
+#[tokio::test]
+async fn a_reverse_raw_scan_must_start_in_its_region() {
+    let (channel, _, _trigger) = serve().await;
+    let mut client = with_raw_keys(channel).await;
+    for (upper, is_inside) in [("d", true), ("m", true), ("m\0", false), ("", false)] {
+        let scan = RawScanRequest { start_key: upper.into(), limit: 1, reverse: true, ..Default::default() };
+        let RawScanResponse { region_error, kvs } = client.raw_scan(scan).await.unwrap().into_inner();
+        assert_eq!(kvs.first().map(|pair| &pair.key[..]), is_inside.then_some(&b"c"[..]), "{upper:?}");
+        assert_eq!(region_error.map(|error| error.key_not_in_region.is_some()), (!is_inside).then_some(true));
+    }
+}
+
+#[tokio::test]
+async fn an_open_range_of_a_raw_batch_scan_ends_where_the_next_one_starts() {
+    let (channel, _, _trigger) = serve().await;
+    let ranges = ["a", "c"].map(|start| KeyRange { start_key: start.into(), ..Default::default() }).to_vec();
+    let scan = RawBatchScanRequest { ranges, each_limit: 9, ..Default::default() };
+    let found = with_raw_keys(channel).await.raw_batch_scan(scan).await.unwrap().into_inner().kvs;
+    assert_eq!(found.into_iter().map(|pair| pair.key).collect::<Vec<_>>(), ["a", "b", "c"]);
+}
+
+#[tokio::test]
+async fn a_context_that_the_store_cannot_honour_is_rejected_by_name() {
+    let (channel, _, _trigger) = serve().await;
+    let mut client = TikvClient::new(channel);
+    for (context, name) in [
+        (Context { isolation_level: 9, ..Default::default() }, "isolation_level 9"),
+        (Context { api_version: ApiVersion::V2 as i32, ..Default::default() }, "API version"),
+        (Context { cluster_id: 8, ..Default::default() }, "cluster 8"),
+    ] {
+        let get = GetRequest { context: Some(context.clone()), ..Default::default() };
+        let split = SplitRegionRequest { context: Some(context), ..Default::default() };
+        let get = client.kv_get(get).await.unwrap().into_inner().error;
+        for error in [get, client.split_region(split).await.unwrap().into_inner().errors.pop()] {
+            assert!(error.as_ref().is_some_and(|error| error.abort.contains(name)), "{name}: {error:?}");
+        }
+    }
+}

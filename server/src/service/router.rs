@@ -1,0 +1,63 @@
+//! Routes the RPCs of `tikvpb.Tikv`: the generated server takes all but those that carry unsupported commands.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use proto::server::{Call, Reply};
+use proto::tikvpb::tikv_server::TikvServer;
+use storage::Storage;
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::server::NamedService;
+use tonic::{Request, Response};
+
+use super::TikvService;
+use super::unsupported::{Unread, Unsupported};
+use super::wire::Requests;
+
+/// Serves a [`TikvService`] like the generated server, and also rejects TiKV's other commands by name.
+#[derive(Clone)]
+pub struct TikvRouter<S: Storage> {
+    service: Arc<TikvService<S>>,
+    generated: TikvServer<TikvService<S>>,
+    max_request_bytes: usize,
+}
+
+impl<S: Storage> TikvRouter<S> {
+    /// Serves `service` for request messages of up to `max_request_bytes`.
+    pub fn new(service: TikvService<S>, max_request_bytes: usize) -> Self {
+        let service = Arc::new(service);
+        let generated = TikvServer::from_arc(service.clone()).max_decoding_message_size(max_request_bytes);
+        Self { service, generated, max_request_bytes }
+    }
+}
+
+impl<S: Storage> NamedService for TikvRouter<S> {
+    const NAME: &'static str = "tikvpb.Tikv";
+}
+
+impl<S: Storage> Service<http::Request<Body>> for TikvRouter<S> {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Reply;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Reply {
+        let rpc = request.uri().path().strip_prefix("/tikvpb.Tikv/").unwrap_or_default();
+        if rpc == "BatchCommands" {
+            let (service, call) = (self.service.clone(), Call::with_limit(request, self.max_request_bytes));
+            return call.streaming(move |request| ready(Ok(service.batch_stream::<Requests>(request))));
+        }
+        match Unsupported::of_rpc(rpc) {
+            // On the wire, a stream of one response is the same as a unary response.
+            Some(command) => Call::with_limit(request, self.max_request_bytes)
+                .unary(move |_: Request<Unread>| ready(Ok(Response::new(command.reject())))),
+            None => self.generated.call(request),
+        }
+    }
+}
