@@ -116,3 +116,24 @@ async fn writers_and_readers_get_past_those_whose_time_is_over() {
     let found = snapshot.batch_get(["a", "b", "c", "d", "e", "f", "h", "i"].map(Bytes::from)).await.expect("batch get");
     assert_eq!(found.into_keys().collect::<Vec<_>>(), committed);
 }
+
+/// The official Rust client never sets `rollback_if_not_exist`, so the store must tell an orphan from a live transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_official_rust_client_clears_an_orphan_lock_and_spares_an_old_live_transaction() {
+    let cluster = Cluster::start().await;
+    let (mut dead, mut live) = (Doomed::begin(&cluster).await, Doomed::begin(&cluster).await);
+    let with_ttl = |lock_ttl| PrewriteRequest { lock_ttl, ..Default::default() };
+    for txn in [&mut dead, &mut live] {
+        txn.start_version -= storage::mvcc::timestamp(30_000, 0);
+    }
+    dead.prewrite(&["orphan"], "never prewritten", with_ttl(3000)).await;
+    live.prewrite(&["secondary"], "primary", with_ttl(3_600_000)).await;
+
+    let client = crate::transactions::connect(&cluster).await;
+    let read = async |key: &str| crate::transactions::begin(&client).await.get(key.to_owned()).await;
+    assert_eq!(read("orphan").await.expect("the orphan is rolled back"), None);
+    read("secondary").await.expect_err("the transaction is not decided");
+    live.prewrite(&["primary"], "primary", with_ttl(3_600_000)).await;
+    live.commit("primary").await;
+    assert_eq!(read("secondary").await.expect("it is committed"), Some(b"new".to_vec()));
+}
