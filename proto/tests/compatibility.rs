@@ -8,6 +8,8 @@ use std::path::Path;
 
 /// Each page, and the packages that it covers.
 const PAGES: &[(&str, &[&str])] = &[
+    ("stores.md", &["kvrpcpb", "errorpb", "tikvpb"]),
+    ("change-feeds.md", &["cdcpb"]),
     ("scheduler.md", &["pdpb", "metapb"]),
     ("queries.md", &["coprocessor", "tipb"]),
     ("etcd.md", &["etcdserverpb", "v3lockpb", "v3electionpb"]),
