@@ -21,6 +21,9 @@ pub mod server;
 #[doc(inline)]
 pub use ::eraftpb;
 
+/// The `caller_component` with which the cluster's own GC advances the safe point. Any other caller is an application that manages it.
+pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
+
 /// The change feed of a store.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/cdcpb.rs"]

@@ -229,7 +229,11 @@ impl<E: Engine> Pd for PdService<E> {
         let UpdateGcSafePointRequest { header, safe_point } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
             self.0.check_safe_point(safe_point)?;
-            let new_safe_point = cluster.advance_gc_safe_point(safe_point, self.0.now_ms())?;
+            let new_safe_point =
+                match header.as_ref().is_some_and(|it| it.caller_component == proto::GC_CALLER_COMPONENT) {
+                    true => cluster.advance_gc_safe_point(safe_point, self.0.now_ms())?,
+                    false => cluster.advance_gc_safe_point_for_application(safe_point, self.0.now_ms())?,
+                };
             Ok(UpdateGcSafePointResponse { new_safe_point, ..Default::default() })
         })
     }

@@ -48,7 +48,7 @@ pub struct Cluster<E> {
     pub(super) regions: RegionTree,
     admit: Admit,
     pub(super) bootstrapped: bool,
-    safe_points: SafePoints,
+    pub(super) safe_points: SafePoints,
     pub(super) operators: Operators,
     /// What is done by itself.
     pub(super) schedule: Schedule,

@@ -1,18 +1,19 @@
 //! Garbage collection's safe points: below the cluster's one, old versions may be removed; services can ask to keep more.
 //!
-//! Invariants: the cluster's safe point never goes back; a service's request is accepted only where nothing it needs can be gone.
-//! Both are on disk before the answer leaves.
+//! Invariants: the cluster's safe point never goes back; a service's request is accepted only where nothing it needs can be gone;
+//! the stores' own collection never passes an application that manages the safe point. All is on disk before the response leaves.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
+use super::cluster::Cluster;
 use super::error::{Error, Result};
 use super::limits::{MAX_SERVICE_NAME_BYTES, MAX_SERVICES};
 use super::records::{GC_SAFE_POINT, Records, SERVICES, put_message};
 
-/// The service of a SQL layer that drives garbage collection itself; its request never expires.
+/// The service of an application that drives garbage collection itself, such as TiDB or JuiceFS. It never expires.
 const GC_WORKER: &[u8] = b"gc_worker";
 
 /// What the stores do of their own accord.
@@ -81,7 +82,7 @@ impl SafePoints {
         now_seconds: u64,
     ) -> Result<u64> {
         // Whoever moves it has asked before. But several may do so at a time, and one withdraws the wish that held for both.
-        let needs = |service: &&ServiceSafePoint| !REMOVERS.contains(&service.service_id.as_ref());
+        let needs = |service: &&ServiceSafePoint| service.service_id != COLLECTOR;
         let needed = self.alive(now_seconds).filter(needs).map(|service| service.safe_point).min();
         let safe_point = safe_point.min(needed.unwrap_or(u64::MAX));
         if safe_point > self.safe_point {
@@ -89,6 +90,18 @@ impl SafePoints {
             self.safe_point = safe_point;
         }
         Ok(self.safe_point)
+    }
+
+    /// Records an application's own safe point as `gc_worker`, so that the stores do not pass it.
+    fn claim<E: Engine>(&mut self, records: &Records<E>, safe_point: u64, now_seconds: u64) -> Result<()> {
+        // Released stores do not mark their requests. They ask for a service's safe point, while `tinykv_gc` is set.
+        let is_from_a_store = self.alive(now_seconds).any(|service| service.service_id == COLLECTOR)
+            && self.alive(now_seconds).any(|service| service.safe_point == safe_point);
+        let claimed = self.services.get(GC_WORKER).map_or(0, |service| service.safe_point);
+        if safe_point > claimed && !is_from_a_store {
+            self.update_service(records, &Bytes::from_static(GC_WORKER), safe_point, i64::MAX, now_seconds)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn state(&self, now_seconds: u64) -> GcState {
@@ -119,7 +132,7 @@ impl SafePoints {
                 "a service id of {length} bytes, at most {MAX_SERVICE_NAME_BYTES} are allowed"
             )));
         }
-        if service_id == GC_WORKER && ttl != i64::MAX {
+        if service_id == GC_WORKER && (1..i64::MAX).contains(&ttl) {
             return Err(Error::invalid("the safe point of gc_worker must not expire"));
         }
         let key = Bytes::from([SERVICES, service_id].concat());
@@ -130,13 +143,12 @@ impl SafePoints {
             self.services.remove(service_id);
             return Ok(self.smallest(service_id, now_seconds));
         };
-        if safe_point < self.safe_point {
-            let reason = format!("versions below {} may be gone already, {safe_point} was asked for", self.safe_point);
-            return Err(Error::invalid(reason));
+        let oldest = self.oldest_kept(service_id, now_seconds);
+        if safe_point < oldest.safe_point && service_id != GC_WORKER {
+            return Ok(oldest);
         }
-        if let Some(promised) = self.promised(now_seconds).filter(|promised| safe_point < promised.safe_point) {
-            return Ok(promised);
-        }
+        // An application that wants more history than is left stops the stores where they are, until it catches up.
+        let safe_point = safe_point.max(oldest.safe_point);
         self.make_room(records, service_id, now_seconds)?;
         let expires_at = if ttl >= i64::MAX as u64 { u64::MAX } else { now_seconds.saturating_add(ttl) };
         let wish = ServiceSafePoint { service_id: service_id.clone(), safe_point, expires_at };
@@ -164,25 +176,44 @@ impl SafePoints {
         Ok(())
     }
 
-    /// What is older than this may be removed at any time: somebody who removes versions has been told so.
-    fn promised(&self, now_seconds: u64) -> Option<ServiceSafePoint> {
+    /// The lowest safe point that `service` can still get: a remover has been told that it may delete what is older.
+    /// The stores' collection does not limit `gc_worker`, because [`advance`](Self::advance) stops it there.
+    fn oldest_kept(&self, service: &[u8], now_seconds: u64) -> ServiceSafePoint {
         let is_alive = |name: &&[u8]| self.services.get(*name).is_some_and(|service| service.expires_at > now_seconds);
-        let told = REMOVERS.into_iter().filter(is_alive).map(|name| self.smallest(name, now_seconds));
-        told.max_by_key(|told| told.safe_point)
+        let limits = |name: &&[u8]| service != GC_WORKER || *name != COLLECTOR;
+        let told = REMOVERS.into_iter().filter(is_alive).filter(limits).map(|name| self.smallest(name, now_seconds));
+        told.fold(self.as_service(), |oldest, told| if told.safe_point > oldest.safe_point { told } else { oldest })
     }
 
-    /// As `asked_by` is told. Without any wish it is garbage collection's own, at the cluster's safe point.
+    /// The minimum safe point, as `asked_by` is told.
     ///
     /// A SQL layer takes the answer for its safe point and fails if the cluster's is a later one when it is done. So it is not held back by stores that
     /// are only on their way to the same place.
     fn smallest(&self, asked_by: &[u8], now_seconds: u64) -> ServiceSafePoint {
+        // PD always has a `gc_worker`. TiCDC relies on that: it wants a minimum below its own start timestamp.
+        if !REMOVERS.contains(&asked_by) && !self.services.contains_key(GC_WORKER) {
+            return self.as_service();
+        }
         let counts = |service: &&ServiceSafePoint| asked_by != GC_WORKER || service.service_id != COLLECTOR;
-        self.alive(now_seconds).filter(counts).min_by_key(|service| service.safe_point).cloned().unwrap_or_else(|| {
-            ServiceSafePoint {
-                service_id: Bytes::from_static(GC_WORKER),
-                safe_point: self.safe_point,
-                expires_at: u64::MAX,
-            }
-        })
+        let smallest = self.alive(now_seconds).filter(counts).min_by_key(|service| service.safe_point);
+        smallest.cloned().unwrap_or_else(|| self.as_service())
+    }
+
+    /// The cluster's safe point, under the name that PD gives it.
+    fn as_service(&self) -> ServiceSafePoint {
+        ServiceSafePoint {
+            service_id: Bytes::from_static(GC_WORKER),
+            safe_point: self.safe_point,
+            expires_at: u64::MAX,
+        }
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Like [`advance_gc_safe_point`](Self::advance_gc_safe_point), for an application that manages the safe point. The
+    /// stores' own collection does not pass its latest request, until an operator removes the service `gc_worker`.
+    pub fn advance_gc_safe_point_for_application(&mut self, safe_point: u64, now_ms: u64) -> Result<u64> {
+        self.safe_points.claim(&self.records, safe_point, now_ms / 1000)?;
+        self.advance_gc_safe_point(safe_point, now_ms)
     }
 }

@@ -269,7 +269,10 @@ async fn safe_points_and_service_wishes_show_in_the_gc_state() {
         UpdateServiceGcSafePointRequest { header: header(), service_id: "cdc".into(), ttl: 60, safe_point: 150 };
     let smallest = client.update_service_gc_safe_point(service).await.unwrap().into_inner();
     fine(smallest.header);
-    assert_eq!((smallest.service_id.as_ref(), smallest.ttl, smallest.min_safe_point), (&b"cdc"[..], 60, 150));
+    assert_eq!(
+        (smallest.service_id.as_ref(), smallest.ttl, smallest.min_safe_point),
+        (&b"gc_worker"[..], i64::MAX, 100)
+    );
 
     // It never goes back, so one from the future would end all transactions for ever.
     let future = client.update_gc_safe_point(update(u64::MAX)).await.unwrap().into_inner();

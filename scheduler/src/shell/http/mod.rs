@@ -16,6 +16,7 @@ mod metrics;
 mod page;
 mod pd_api;
 mod region_scan;
+mod safe_points;
 mod status;
 
 use std::sync::Arc;
@@ -54,7 +55,7 @@ pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security) -> Routes
         .route("/status", get(status::show::<E>))
         .route("/why/{what}/{id}", get(why::<E>))
         .route("/metrics", get(metrics::show::<E>))
-        .nest("/pd/api/v1", pd_api::routes())
+        .nest("/pd/api/v1", pd_api::routes().route("/gc/safepoint", get(safe_points::show::<E>)))
         .fallback(|| async { (StatusCode::NOT_FOUND, "not here: try /, /status, /metrics or /pd/api/v1/stores\n") })
         .layer(middleware::from_fn_with_state(site.clone(), let_neighbours_read))
         .with_state(site);
