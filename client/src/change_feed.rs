@@ -2,8 +2,8 @@
 //!
 //! What belongs together, and in which order, is decided in `client_core::feed`. Here are the sockets and the clock around it.
 //!
-//! Who does not take the changes stops the streams, and at last the stores end the subscriptions. They begin anew when he goes on, and nothing is missing then. If he
-//! sleeps for longer than old versions are kept, the feed ends with an error.
+//! A reader that stalls stops the streams, and the stores end its subscriptions. They resume with the reader, and nothing is missing: the feed holds a
+//! service safe point ([`FeedHold`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -17,14 +17,15 @@ use client_core::{Cluster, Error, Result, Sender, TxnClient};
 use kv_types::timestamp::timestamp;
 use proto::cdcpb::changedata_client::ChangeDataClient;
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 
 use crate::cluster::{Client, Stores};
+use crate::feed_hold::FeedHold;
 
 /// Batches of changes that wait for whoever takes them, and messages that wait to be looked at.
 const BATCHES: usize = 4;
@@ -33,37 +34,87 @@ const MESSAGES: usize = 64;
 const PAUSE: Duration = Duration::from_millis(200);
 /// A transaction that is open for so long may have lost its client.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The time for one update of the service safe point.
+const HOLD_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What has changed, batch by batch. The feed ends when this is dropped.
 pub struct ChangeFeed {
     batches: mpsc::Receiver<Result<Changes>>,
+    /// The resolved timestamp of the batch that the reader was given last.
+    delivered: u64,
+    /// That of the last batch that the reader is done with.
+    processed: watch::Sender<u64>,
+    task: JoinHandle<()>,
 }
 
 impl ChangeFeed {
-    /// The next changes, or just the word that up to a later timestamp there are none.
+    /// The next changes, or just the word that up to a later timestamp there are none. Calling it declares the previous batch processed, so
+    /// that GC may pass it.
     ///
     /// # Errors
     /// [`Error::Refused`] if it cannot go on: what has happened is forgotten, or the stores have no feeds. Nothing comes after it.
     pub async fn next(&mut self) -> Result<Changes> {
         let over = || Err(Error::Refused("the change feed is over".to_owned()));
-        self.batches.recv().await.unwrap_or_else(over)
+        self.processed.send_replace(self.delivered);
+        let changes = self.batches.recv().await.unwrap_or_else(over)?;
+        self.delivered = changes.resolved_ts;
+        Ok(changes)
+    }
+
+    /// Ends the feed as dropping it does, and waits until an unnamed feed has released its service safe point.
+    pub async fn close(self) {
+        drop(self.batches);
+        let _cancelled = self.task.await;
     }
 }
 
 impl Client {
     /// What is committed in a range of keys later than the timestamp `since`, in the order of the commits. `old_values`: with what was there before.
+    ///
+    /// While the feed runs, GC keeps the changes that its reader has not processed, for up to 24 hours.
     pub fn changes(&self, range: impl RangeBounds<Bytes>, since: u64, old_values: bool) -> ChangeFeed {
-        let (to, batches) = mpsc::channel(BATCHES);
-        if let Some(feed) = Feed::of_range(self.scheduler().cluster_id(), &range, since, old_values) {
-            let driver = Driver::new(self.sender().clone(), feed);
-            tokio::spawn(async move {
-                if let Err(error) = driver.run(&to).await {
-                    // Who has dropped the feed has no use for it.
-                    let _gone = to.send(Err(error)).await;
+        self.start_feed(None, &range, since, old_values)
+    }
+
+    /// The same for a reader that resumes after a restart. GC keeps its unprocessed changes, and the minute before
+    /// them, for 24 hours after the feed ends. Use each name for one reader at a time.
+    pub fn named_changes(
+        &self,
+        name: &str,
+        range: impl RangeBounds<Bytes>,
+        since: u64,
+        old_values: bool,
+    ) -> ChangeFeed {
+        self.start_feed(Some(name), &range, since, old_values)
+    }
+
+    fn start_feed(
+        &self,
+        name: Option<&str>,
+        range: &impl RangeBounds<Bytes>,
+        since: u64,
+        old_values: bool,
+    ) -> ChangeFeed {
+        let ((to, batches), (processed, progress)) = (mpsc::channel(BATCHES), watch::channel(since));
+        let feed = Feed::of_range(self.scheduler().cluster_id(), range, since, old_values);
+        let driver = feed.map(|feed| Driver::new(self.sender().clone(), feed));
+        let hold = FeedHold::new(self.maintenance_with(HOLD_PATIENCE), name, since);
+        let task = tokio::spawn(async move {
+            let Some(driver) = driver else { return };
+            let run = async {
+                hold.take().await?;
+                tokio::select! {
+                    ended = driver.run(&to) => ended,
+                    () = hold.follow(progress) => Ok(()),
                 }
-            });
-        }
-        ChangeFeed { batches }
+            };
+            if let Err(error) = run.await {
+                // Who has dropped the feed has no use for it.
+                let _gone = to.send(Err(error)).await;
+            }
+            hold.end().await;
+        });
+        ChangeFeed { batches, delivered: since, processed, task }
     }
 }
 

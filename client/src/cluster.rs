@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client_core::call::{Incoming, Outgoing};
 use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
-use proto::kvrpcpb::{RawCasRequest, RawCasResponse};
 use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
@@ -27,7 +26,7 @@ use crate::store_stream::{StoreStream, watched};
 /// The time for one call, unless a program wants another.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The time for an answer that does not come through the stream of a store.
-const SWAP_PATIENCE: Duration = Duration::from_secs(5);
+const UNARY_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The raw API: keys and values without transactions.
 pub type RawClient = client_core::RawClient<Stores>;
@@ -61,9 +60,14 @@ impl Client {
         let endpoints = endpoints.into();
         let security = endpoints.security().clone();
         let scheduler = SchedulerClient::connect(endpoints, logger).await?;
+        Ok(Self::with_scheduler(scheduler, security, patience))
+    }
+
+    /// The same over an existing connection to the scheduler. `security` is for the connections to stores.
+    pub fn with_scheduler(scheduler: SchedulerClient, security: Security, patience: Duration) -> Self {
         let (streams, directory, place) = Default::default();
         let stores = Stores { scheduler, security, streams, directory, place, began: Instant::now() };
-        Ok(Self { sender: Sender::new(Arc::new(stores), patience) })
+        Self { sender: Sender::new(Arc::new(stores), patience) }
     }
 
     /// Keys and values without transactions.
@@ -142,6 +146,10 @@ pub struct Stores {
 }
 
 impl Stores {
+    pub(crate) fn scheduler(&self) -> &SchedulerClient {
+        &self.scheduler
+    }
+
     /// Where a store is now. Without the scheduler, where it was: most do not move, and the leader of a region may have died together with it.
     async fn address(&self, id: u64) -> Result<String, Unreachable> {
         let reason = match self.load_directory().await {
@@ -198,15 +206,23 @@ impl Stores {
         channel.map_err(|error| Unreachable::unsent(crate::connection::with_sources(&error)))
     }
 
-    /// This has no place in `BatchCommands`.
-    async fn swap(&self, store: Known, request: RawCasRequest) -> Result<RawCasResponse, Unreachable> {
-        let dial = || self.dial(&store, |endpoint| endpoint.timeout(SWAP_PATIENCE));
+    /// Sends a request that has no place in `BatchCommands`, once.
+    pub(crate) async fn unary<A, F>(
+        &self,
+        store: u64,
+        call: impl FnOnce(TikvClient<Channel>) -> F,
+    ) -> Result<A, Unreachable>
+    where
+        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
+    {
+        let store = self.store(store).await?;
+        let dial = || self.dial(&store, |endpoint| endpoint.timeout(UNARY_PATIENCE));
         let channel = store.channel.get_or_try_init(dial).await?.clone();
-        let answer = TikvClient::new(channel).raw_compare_and_swap(request).await;
+        let answer = call(TikvClient::new(channel).max_decoding_message_size(usize::MAX)).await;
         answer.map(tonic::Response::into_inner).map_err(|status| Unreachable {
             reason: status.message().to_owned(),
             is_unsent: could_not_connect(&status),
-            is_final: status.code() == tonic::Code::OutOfRange,
+            is_final: matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::PermissionDenied),
         })
     }
 }
@@ -236,10 +252,12 @@ impl Cluster for Stores {
     }
 
     async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
-        let store = self.store(store).await?;
         let incoming = match call.into_outgoing() {
-            Outgoing::Batched(command) => Incoming::Batched(store.stream.send(command).await?),
-            Outgoing::Swap(request) => Incoming::Swap(self.swap(store, request).await?),
+            Outgoing::Batched(command) => Incoming::Batched(self.store(store).await?.stream.send(command).await?),
+            Outgoing::Swap(request) => {
+                let swap = self.unary(store, |mut rpc| async move { rpc.raw_compare_and_swap(request).await });
+                Incoming::Swap(swap.await?)
+            }
         };
         let other = "the answer belongs to another command".to_owned();
         C::Answer::from_incoming(incoming).ok_or(Unreachable { reason: other, is_unsent: false, is_final: true })

@@ -296,17 +296,25 @@ impl SchedulerClient {
 
     /// Allows the removal of old versions up to `safe_point`. All transactions that began by then must be decided at all of their keys. Returns
     /// the safe point that holds now, which never goes back.
+    ///
+    /// The caller manages the safe point from then on: the stores' own collection does not pass it.
     pub async fn update_gc_safe_point(&self, safe_point: u64) -> Result<u64> {
-        let request = pdpb::UpdateGcSafePointRequest { header: self.connection.header(), safe_point };
+        self.advance_gc_safe_point(safe_point, "").await
+    }
+
+    pub(crate) async fn advance_gc_safe_point(&self, safe_point: u64, caller_component: &str) -> Result<u64> {
+        let caller_component = caller_component.to_owned();
+        let header = self.connection.header().map(|header| pdpb::RequestHeader { caller_component, ..header });
+        let request = pdpb::UpdateGcSafePointRequest { header, safe_point };
         let send = |mut client: Client, request| async move { client.update_gc_safe_point(request).await };
         Ok(self.connection.call("UpdateGCSafePoint", request, send).await?.new_safe_point)
     }
 
-    /// Keeps versions from `safe_point` on for `seconds`, in the name of a service. Returns the smallest timestamp that any service needs; if it
-    /// is larger, it was too late for this one.
+    /// Keeps versions from `safe_point` on for `seconds`, in the name of a service. Returns the minimum safe point; if it
+    /// is larger, it was too late for this one. [`Maintenance::hold`](crate::Maintenance) turns that into an error.
     ///
     /// # Errors
-    /// [`Error::Refused`] if they may be gone already.
+    /// [`Error::Refused`] for a timestamp in the future, or a name that is empty or too long.
     pub async fn update_service_safe_point(&self, service: &str, safe_point: u64, seconds: i64) -> Result<u64> {
         let request = pdpb::UpdateServiceGcSafePointRequest {
             header: self.connection.header(),

@@ -38,6 +38,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(2);
 /// No command takes that long; a store that is asked for one has forgotten it.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Except a flashback, which may rewrite a whole region.
+const FLASHBACK_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Who waits for an answer.
 struct Reply {
@@ -112,13 +114,14 @@ impl StoreStream {
     pub(crate) async fn send(&self, command: Cmd) -> Result<Answer, Unreachable> {
         let (to, answer) = oneshot::channel();
         let reply = Reply { to, size: command.encoded_len() };
+        let patience = if matches!(command, Cmd::FlashbackToVersion(_)) { FLASHBACK_PATIENCE } else { PATIENCE };
         let closed = "the connection was closed";
         self.calls.send(Call { command, reply }).await.map_err(|_| Unreachable::unsent(closed))?;
         let lost = |reason: &str| Unreachable { reason: reason.to_owned(), is_unsent: false, is_final: false };
-        match tokio::time::timeout(PATIENCE, answer).await {
+        match tokio::time::timeout(patience, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(lost(closed)),
-            Err(_) => Err(lost("no answer for half a minute")),
+            Err(_) => Err(lost(&format!("no response within {} s", patience.as_secs()))),
         }
     }
 }

@@ -107,4 +107,8 @@ calls!(
     Batched(CheckTxnStatus): CheckTxnStatusRequest -> CheckTxnStatusResponse,
     Batched(CheckSecondaryLocks): CheckSecondaryLocksRequest -> CheckSecondaryLocksResponse,
     Batched(ResolveLock): ResolveLockRequest -> ResolveLockResponse,
+    Batched(ScanLock): ScanLockRequest -> ScanLockResponse,
+    Batched(DeleteRange): DeleteRangeRequest -> DeleteRangeResponse,
+    Batched(PrepareFlashbackToVersion): PrepareFlashbackToVersionRequest -> PrepareFlashbackToVersionResponse,
+    Batched(FlashbackToVersion): FlashbackToVersionRequest -> FlashbackToVersionResponse,
 );

@@ -63,8 +63,8 @@ pub enum Error {
         /// The key.
         key: Bytes,
     },
-    /// Others have rolled the transaction back, because it was silent for too long or held up a garbage collection.
-    #[error("transaction {txn} was rolled back by others: {reason}")]
+    /// The transaction was rolled back: its locks expired, it held up garbage collection, or a store stopped during its prewrite.
+    #[error("transaction {txn} was rolled back: {reason}")]
     RolledBack {
         /// Its start timestamp.
         txn: u64,

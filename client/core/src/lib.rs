@@ -13,6 +13,7 @@
 //! | `scan.rs` | which region has the next page of a range |
 //! | `raw.rs` | the raw API |
 //! | `txn/` | transactions as TiKV has them, and what to do about the locks of others |
+//! | `maintenance/` | lock resolution, the GC safe point, range deletion and flashback |
 //! | `feed/` | which changes a range of keys has had, in their order |
 //! | `call.rs` | which answer belongs to which command |
 
@@ -20,6 +21,7 @@ pub mod budget;
 pub mod call;
 mod error;
 pub mod feed;
+pub mod maintenance;
 mod raw;
 pub mod regions;
 mod replica;
@@ -35,6 +37,7 @@ use proto::metapb;
 
 pub use call::{Answer, Call};
 pub use error::{Error, Result, Unreachable};
+pub use maintenance::Maintenance;
 pub use raw::{RawClient, Swapped};
 pub use replica::Replica;
 pub use sender::Sender;

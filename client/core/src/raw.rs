@@ -1,10 +1,11 @@
 //! The raw API: keys and values without transactions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, TryStreamExt};
 use proto::kvrpcpb::*;
 
 use crate::budget::Budget;
@@ -69,8 +70,13 @@ impl<C: Cluster> RawClient<C> {
 
     /// Writes a value.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
+        self.put_with_ttl(key, value, 0).await
+    }
+
+    /// Writes a value that expires after `ttl` seconds, or never if that is 0.
+    pub async fn put_with_ttl(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: u64) -> Result<()> {
         let key = key.into();
-        let request = RawPutRequest { key: key.clone(), value: value.into(), ..Default::default() };
+        let request = RawPutRequest { key: key.clone(), value: value.into(), ttl, ..Default::default() };
         Error::refused(self.sender.ask(&key, &request, &mut self.sender.budget()).await?.error)
     }
 
@@ -84,9 +90,9 @@ impl<C: Cluster> RawClient<C> {
     /// The values of those keys that have one, in the order of keys.
     pub async fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<Vec<Pair>> {
         let request = |keys: &[Bytes]| RawBatchGetRequest { keys: keys.to_vec(), ..Default::default() };
-        let keys = keys.into_iter().map(Into::into).collect();
+        let keys: BTreeSet<Bytes> = keys.into_iter().map(Into::into).collect();
         let mut pairs = Vec::new();
-        for (_, answer) in self.sender.ask_all(keys, request, &mut self.sender.budget()).await? {
+        for (_, answer) in self.sender.ask_all(keys.into_iter().collect(), request, &mut self.sender.budget()).await? {
             for pair in answer.pairs {
                 pairs.push(checked(pair)?);
             }
@@ -101,8 +107,9 @@ impl<C: Cluster> RawClient<C> {
             let pair = |(key, value): &Pair| KvPair { key: key.clone(), value: value.clone(), ..Default::default() };
             RawBatchPutRequest { pairs: pairs.iter().map(pair).collect(), ..Default::default() }
         };
-        let pairs = pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        let answers = self.sender.ask_all(pairs, request, &mut self.sender.budget()).await?;
+        // The last value of a key wins. Sent in separate requests, either could.
+        let pairs: BTreeMap<Bytes, Bytes> = pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        let answers = self.sender.ask_all(pairs.into_iter().collect(), request, &mut self.sender.budget()).await?;
         answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
     }
 
@@ -123,6 +130,7 @@ impl<C: Cluster> RawClient<C> {
             let request = RawDeleteRangeRequest { start_key: start, end_key: end_key.clone(), ..Default::default() };
             let Some(answer) = self.sender.attempt(&region, request, &mut budget).await? else { continue };
             Error::refused(answer.error)?;
+            budget = self.sender.budget();
             rest = (!end_key.is_empty()).then_some(Range { start: end_key, end }).and_then(Range::checked);
         }
         Ok(())
@@ -162,7 +170,7 @@ impl<C: Cluster> RawClient<C> {
 
     /// All pairs of a range in the order of keys, fetched as they are taken. What is written meanwhile may be seen or not.
     pub fn scan<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
-        pairs(RawPairs(self.clone()), Range::of(&range), false)
+        pairs(RawPairs { client: self.clone(), key_only: false }, Range::of(&range), false)
     }
 
     /// The same from the last key to the first.
@@ -170,22 +178,30 @@ impl<C: Cluster> RawClient<C> {
         &self,
         range: R,
     ) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
-        pairs(RawPairs(self.clone()), Range::of(&range), true)
+        pairs(RawPairs { client: self.clone(), key_only: false }, Range::of(&range), true)
+    }
+
+    /// The keys of a range in order, without their values.
+    pub fn scan_keys<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Bytes>> + Send + use<C, R> {
+        pairs(RawPairs { client: self.clone(), key_only: true }, Range::of(&range), false).map_ok(|(key, _)| key)
     }
 }
 
 /// Raw keys are their own places.
-struct RawPairs<C>(RawClient<C>);
+struct RawPairs<C> {
+    client: RawClient<C>,
+    key_only: bool,
+}
 
 impl<C> Clone for RawPairs<C> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { client: self.client.clone(), key_only: self.key_only }
     }
 }
 
 impl<C: Cluster> Source<C> for RawPairs<C> {
     fn sender(&self) -> &Sender<C> {
-        &self.0.sender
+        &self.client.sender
     }
 
     fn encode(&self, key: &Bytes) -> Bytes {
@@ -205,8 +221,9 @@ impl<C: Cluster> Source<C> for RawPairs<C> {
         budget: &mut Budget,
     ) -> Result<Option<Page>> {
         let (start_key, end_key) = if reverse { (end, start) } else { (start, end) };
-        let request = RawScanRequest { start_key, end_key, limit, reverse, ..Default::default() };
-        let Some(answer) = self.0.sender.attempt(region, request, budget).await? else { return Ok(None) };
+        let request =
+            RawScanRequest { start_key, end_key, limit, reverse, key_only: self.key_only, ..Default::default() };
+        let Some(answer) = self.client.sender.attempt(region, request, budget).await? else { return Ok(None) };
         let pairs = answer.kvs.into_iter().map(checked).collect::<Result<Vec<Pair>>>()?;
         let stopped_at = pairs.last().filter(|_| pairs.len() >= limit as usize).map(|(key, _)| key.clone());
         Ok(Some(Page { pairs, stopped_at }))

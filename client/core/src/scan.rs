@@ -44,6 +44,18 @@ impl Range {
     pub(crate) fn checked(self) -> Option<Self> {
         (self.end.is_empty() || self.start < self.end).then_some(self)
     }
+
+    /// The smallest range that contains both.
+    pub(crate) fn hull(self, other: &Self) -> Self {
+        let is_unbounded = self.end.is_empty() || other.end.is_empty();
+        let end = if is_unbounded { Bytes::new() } else { self.end.max(other.end.clone()) };
+        Self { start: self.start.min(other.start.clone()), end }
+    }
+
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        let start = self.start.clone().max(other.start.clone());
+        Self { start, end: first_end(&self.end, &other.end) }.checked().is_some()
+    }
 }
 
 /// The smallest key behind a key.

@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use proto::errorpb;
 use proto::kvrpcpb::Context;
 use proto::metapb::Peer;
 
 use crate::budget::{Budget, Reason};
 use crate::call::{Answer, Call};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, Unreachable};
 use crate::regions::{Advice, Region, RegionCache};
 use crate::{Cluster, Located, Replica};
 
@@ -27,8 +28,11 @@ const AHEAD: u32 = 16;
 /// The same when all of them are wanted.
 const ALL_AHEAD: u32 = 1024;
 /// The bytes of keys and values of one request, and how many.
-const REQUEST_BYTES: usize = 512 << 10;
+pub(crate) const REQUEST_BYTES: usize = 512 << 10;
 const REQUEST_ITEMS: usize = 4096;
+
+/// The region error and the response of one request, if the store answered.
+type Sent<T> = Result<(Option<errorpb::Error>, T), Unreachable>;
 
 /// Something that belongs to the region of its key.
 pub(crate) trait Item: Clone + Send + Sync {
@@ -73,6 +77,11 @@ impl<C: Cluster> Sender<C> {
     /// The same with another choice for commands that any replica can answer. They say so themselves, by `replica_read` in their context.
     pub(crate) fn reading_from(self, replica: Replica) -> Self {
         Self { replica, ..self }
+    }
+
+    /// The same sender with another time limit for each call.
+    pub fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// The world outside.
@@ -197,13 +206,9 @@ impl<C: Cluster> Sender<C> {
         mut call: R,
         budget: &mut Budget,
     ) -> Result<Option<R::Answer>> {
-        let Some(peer) = region.leader() else {
-            self.regions.forget(region);
-            budget.wait(&*self.cluster, Reason::Moved, "the region has no peers").await?;
+        let Some((peer, mut context)) = self.target(region, call.take_context(), budget).await? else {
             return Ok(None);
         };
-        let mut context = call.take_context();
-        (context.is_retry_request, context.cluster_id) = (budget.is_retry, self.cluster.cluster_id());
         if std::mem::take(&mut context.replica_read)
             && !budget.needs_leader
             && let Some(replica) = self.replica.choose(region, &*self.cluster)
@@ -213,9 +218,83 @@ impl<C: Cluster> Sender<C> {
             return Ok(answer);
         }
         call.set_context(region.context(peer, context));
-        let (reason, last) = match self.cluster.send(peer.store_id, call).await {
-            Ok(mut answer) => {
-                let Some(error) = answer.take_region_error() else {
+        let sent = self.cluster.send(peer.store_id, call).await;
+        self.conclude(region, peer, sent.map(|mut answer| (answer.take_region_error(), answer)), budget).await
+    }
+
+    /// Like [`attempt`](Self::attempt), but returns a response whose region error the caller `accepts`.
+    pub(crate) async fn attempt_accepting<R: Call>(
+        &self,
+        region: &Arc<Region>,
+        mut call: R,
+        accepts: impl Fn(&errorpb::Error) -> bool,
+        budget: &mut Budget,
+    ) -> Result<Option<(R::Answer, Option<errorpb::Error>)>> {
+        let send = |store, context| async move {
+            call.set_context(context);
+            let mut answer = self.cluster.send(store, call).await?;
+            let mut error = answer.take_region_error();
+            let accepted = error.take_if(|error| accepts(error));
+            Ok((error, (answer, accepted)))
+        };
+        self.attempt_with(region, send, budget).await
+    }
+
+    /// Like [`ask`](Self::ask), for a request that is no [`Call`]. `send` sends it once to a store, with the given
+    /// context, and returns the region error beside the response.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], or what no other try would change.
+    pub async fn ask_with<T, F>(&self, key: &[u8], send: impl Fn(u64, Context) -> F, budget: &mut Budget) -> Result<T>
+    where
+        F: Future<Output = Sent<T>>,
+    {
+        loop {
+            let region = self.region_of(key, budget).await?;
+            if let Some(answer) = self.attempt_with(&region, &send, budget).await? {
+                return Ok(answer);
+            }
+        }
+    }
+
+    async fn attempt_with<T, F: Future<Output = Sent<T>>>(
+        &self,
+        region: &Arc<Region>,
+        send: impl FnOnce(u64, Context) -> F,
+        budget: &mut Budget,
+    ) -> Result<Option<T>> {
+        let Some((peer, context)) = self.target(region, Context::default(), budget).await? else { return Ok(None) };
+        let sent = send(peer.store_id, region.context(peer, context)).await;
+        self.conclude(region, peer, sent, budget).await
+    }
+
+    /// The presumed leader, and `context` with what every request says. `None`: the region must be looked up again.
+    async fn target(
+        &self,
+        region: &Arc<Region>,
+        mut context: Context,
+        budget: &mut Budget,
+    ) -> Result<Option<(Peer, Context)>> {
+        let Some(peer) = region.leader() else {
+            self.regions.forget(region);
+            budget.wait(&*self.cluster, Reason::Moved, "the region has no peers").await?;
+            return Ok(None);
+        };
+        (context.is_retry_request, context.cluster_id) = (budget.is_retry, self.cluster.cluster_id());
+        Ok(Some((peer, context)))
+    }
+
+    /// Returns the response of an attempt, or learns from its failure and waits for the next one.
+    async fn conclude<T>(
+        &self,
+        region: &Arc<Region>,
+        peer: Peer,
+        sent: Sent<T>,
+        budget: &mut Budget,
+    ) -> Result<Option<T>> {
+        let (reason, last) = match sent {
+            Ok((region_error, answer)) => {
+                let Some(error) = region_error else {
                     self.regions.confirm(region, self.cluster.now());
                     return Ok(Some(answer));
                 };

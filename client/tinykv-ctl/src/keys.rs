@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use server::config::Millis;
-use server::ctl::{Cell, Collected, Ctl, Error, Output, Result, escape, unescape};
+use server::ctl::{Cell, Ctl, Error, Output, Result, escape, unescape};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Raw {
@@ -41,8 +41,8 @@ pub enum Txn {
     /// Locks that transactions have, or have left behind.
     #[command(subcommand)]
     Lock(Lock),
-    /// Takes keys back to what they were at an earlier moment, and prints from which timestamp on. Nobody can use their regions meanwhile, and all
-    /// transactions that began before that moment are ended.
+    /// Takes keys back to what they were at an earlier moment, and prints from which timestamp on. Their regions are closed meanwhile, and
+    /// transactions with locks in the range are rolled back.
     Flashback {
         /// A timestamp, as `txn put` and `txn mvcc` print them, or how long ago, such as 10m.
         to: String,
@@ -73,6 +73,11 @@ pub enum Gc {
         /// Nobody will read what was replaced longer ago than this.
         #[arg(long, value_name = "TIME", default_value = "10m")]
         keep: Millis,
+    },
+    /// Removes the safe point of a service that is gone, gc_worker included. GC may then delete the versions that it kept.
+    Remove {
+        /// Its name in `gc status`.
+        service: String,
     },
 }
 
@@ -160,9 +165,21 @@ impl Gc {
         match self {
             Self::Status => ctl.gc_state().await,
             Self::Run { keep } => {
-                let Collected { safe_point, locks } = ctl.collect_garbage(keep.duration(), Duration::ZERO).await?;
-                let told = format!("safe point {safe_point}; {locks} locks of older transactions were removed");
-                Ok(Output::Words(told, vec![("safe point", safe_point.into()), ("removed locks", locks.into())]))
+                let done = ctl.advance_safe_point(keep.duration(), Duration::ZERO).await?;
+                let (safe_point, locks) = (done.safe_point, done.locks);
+                let mut told = format!("safe point {safe_point}; {locks} locks of older transactions were removed");
+                let mut facts = vec![("safe point", safe_point.into()), ("removed locks", locks.into())];
+                if let Some(service) = done.held_back_by {
+                    told += &format!(
+                        "\nthe service `{service}` holds the safe point back; if it is gone, use `tinykv-ctl gc remove`"
+                    );
+                    facts.push(("held back by", service.into()));
+                }
+                Ok(Output::Words(told, facts))
+            }
+            Self::Remove { service } => {
+                ctl.remove_service_safe_point(&service).await?;
+                Ok(Output::words("ok"))
             }
         }
     }

@@ -7,6 +7,7 @@ Everything behind the file's name is for `tinykv watch`, which has to be in the 
 up to which they are complete are written together, and the next start goes on from there. So no change is missed, and none is made twice.
 """
 
+import hashlib
 import json
 import os
 import sqlite3
@@ -20,6 +21,9 @@ def mirror(path, arguments):
     copy.execute("CREATE TABLE IF NOT EXISTS complete (id INTEGER PRIMARY KEY, up_to INTEGER NOT NULL)")
     known = copy.execute("SELECT up_to FROM complete").fetchone()
     begin = ["--from", str(known[0])] if known else ["--all"]
+    if not any(argument.startswith("--name") for argument in arguments):
+        # A name makes the cluster keep the changes for a day while the mirror is down.
+        begin += ["--name", "mirror_" + hashlib.sha256(os.fsencode(os.path.abspath(path))).hexdigest()[:12]]
     command = [os.environ.get("TINYKV", "tinykv"), "watch", "--json", *begin, *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as feed:
         copy.execute("BEGIN")

@@ -4,7 +4,8 @@ use std::io::Write;
 
 use bytes::Bytes;
 use clap::Args;
-use client::{CallError, Change, Changes, Client, Pair};
+use clap::builder::NonEmptyStringValueParser;
+use client::{CallError, Change, ChangeFeed, Changes, Client, Pair};
 use futures_util::{Stream, TryStreamExt};
 use kv_types::text::escape;
 use kv_types::timestamp::{physical, timestamp};
@@ -13,6 +14,9 @@ use serde::Serialize;
 use crate::error::{Error, Result};
 use crate::session::{bytes_of, range};
 use crate::time::{Moment, written};
+
+/// A named feed prints a resolved timestamp at least this often.
+const CHECKPOINT_MS: u64 = 10_000;
 
 #[derive(Args, Debug)]
 pub struct Watch {
@@ -34,6 +38,9 @@ pub struct Watch {
     /// One JSON object a line: changes, and behind some of them the timestamp up to which they are complete.
     #[arg(long)]
     json: bool,
+    /// Keeps the changes that were not shown yet for 24 hours after this command ends, so that it can resume with --from and the same name.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    name: Option<String>,
 }
 
 /// A line of JSON.
@@ -60,21 +67,30 @@ impl Watch {
     /// # Errors
     /// The feed cannot go on, or nobody reads what is shown.
     pub async fn run(self, client: &Client) -> Result<()> {
-        tokio::select! {
-            done = self.show(client) => done,
+        let now = client.transactions().snapshot().await?.ts();
+        let (since, range) = (self.from.timestamp(now), range(self.prefix.clone(), behind(&self.prefix)));
+        // Before the scan, so that the feed's safe point protects the scan too.
+        let mut feed = match &self.name {
+            Some(name) => client.named_changes(name, range.clone(), since, self.old),
+            None => client.changes(range.clone(), since, self.old),
+        };
+        let show = async {
+            if self.all {
+                self.show_all(client.transactions().snapshot_at(now).scan(range), now).await?;
+            }
+            self.show(&mut feed, now).await
+        };
+        let shown = tokio::select! {
+            shown = show => shown,
             _ = tokio::signal::ctrl_c() => Ok(()),
-        }
+        };
+        feed.close().await;
+        shown
     }
 
-    async fn show(&self, client: &Client) -> Result<()> {
-        let now = client.transactions().snapshot().await?.ts();
-        let since = self.from.timestamp(now);
+    async fn show(&self, feed: &mut ChangeFeed, now: u64) -> Result<()> {
         let until = self.until.as_ref().map(|until| until.timestamp(now));
-        let range = range(self.prefix.clone(), behind(&self.prefix));
-        if self.all {
-            self.show_all(client.transactions().snapshot_at(now).scan(range.clone()), now).await?;
-        }
-        let mut feed = client.changes(range, since, self.old);
+        let mut last_checkpoint = 0;
         loop {
             let Changes { changes, resolved_ts } = feed.next().await?;
             // Who goes on from the end of this call must not get anything twice.
@@ -84,7 +100,10 @@ impl Watch {
                 self.write(&mut text, change);
             }
             let is_over = until.is_some_and(|until| resolved_ts >= until);
-            if self.json && (is_over || !text.is_empty()) {
+            // The safe point of a named feed moves on while nothing changes, so its reader needs new checkpoints.
+            let is_due = self.name.is_some() && physical(resolved_ts) >= physical(last_checkpoint) + CHECKPOINT_MS;
+            if self.json && (is_over || is_due || !text.is_empty()) {
+                last_checkpoint = resolved_ts;
                 line(&mut text, &Line::Resolved { resolved_ts });
             }
             show(&text)?;

@@ -41,15 +41,25 @@ pub enum Error {
         how: &'static str,
     },
     /// Nobody could serve the key; the text says what the last try met.
-    #[error(
-        "no store could serve the key within {tries} tries; the last one: {last}. `tinykv-ctl status` shows which stores and leaders are there"
-    )]
+    #[error("the request timed out. {last}. `tinykv-ctl status` shows which stores and leaders are there")]
     Unavailable {
-        /// How often it was tried.
+        /// How many calls were made, each with retries of its own.
         tries: u32,
         /// What the last try met.
         last: String,
     },
+}
+
+impl From<client::CallError> for Error {
+    fn from(error: client::CallError) -> Self {
+        match error {
+            client::CallError::TimedOut { spent, last } => {
+                Self::Unavailable { tries: 1, last: format!("Waits: {spent}. Last response: {last}") }
+            }
+            client::CallError::Refused(reason) => Self::Refused(reason),
+            error => Self::Refused(error.to_string()),
+        }
+    }
 }
 
 impl Error {

@@ -1,18 +1,12 @@
-//! Garbage collection of old versions: who needs which, and a new safe point.
-//!
-//! Moving the safe point is all that has to be done for the whole cluster; each store then removes what lies behind it by itself.
+//! The GC commands: thin wrappers around [`client::Maintenance`], and the safe points as a table.
 
 use std::time::Duration;
 
+use client::Collection;
 use proto::pdpb::GcBarrierInfo;
 use storage::mvcc::{physical, timestamp};
 
-use super::{Cell, Ctl, Output, Result};
-
-/// In whose name this code keeps the versions that it is about to allow the removal of.
-const SERVICE: &str = "tinykv_gc";
-/// Seconds for which it does. If ending old transactions takes longer, services may come meanwhile, and the scheduler moves the safe point only as far as they allow.
-const SERVICE_TTL: i64 = 3600;
+use super::{Cell, Ctl, Error, Output, Result};
 
 /// What a new safe point has come to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,26 +33,28 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]. The safe point stays then.
     pub async fn collect_garbage(&self, keep: Duration, pause: Duration) -> Result<Collected> {
-        let wanted = self.ago(keep).await?;
-        let present = self.scheduler.get_gc_safe_point().await?;
-        if wanted <= present {
-            return Ok(Collected { safe_point: present, locks: 0 });
-        }
-        // From here on no service can ask for older versions.
-        let needed = self.scheduler.update_service_safe_point(SERVICE, wanted, SERVICE_TTL).await?;
-        let target = needed.min(wanted);
-        let collected = match target > present {
-            true => self.collect_up_to(target, pause).await,
-            false => Ok(Collected { safe_point: present, locks: 0 }),
-        };
-        // Older versions cannot be asked for any more, or nobody removes them now. So nothing has to be kept in this name.
-        self.scheduler.update_service_safe_point(SERVICE, 0, 0).await?;
-        collected
+        let Collection { safe_point, locks, .. } = self.advance_safe_point(keep, pause).await?;
+        Ok(Collected { safe_point, locks })
     }
 
-    async fn collect_up_to(&self, target: u64, pause: Duration) -> Result<Collected> {
-        let locks = self.end_transactions(target, pause).await?;
-        Ok(Collected { safe_point: self.scheduler.update_gc_safe_point(target).await?, locks })
+    /// The same, and names the service that held the safe point back.
+    ///
+    /// # Errors
+    /// See [`Ctl::collect_garbage`].
+    pub async fn advance_safe_point(&self, keep: Duration, pause: Duration) -> Result<Collection> {
+        Ok(self.maintenance(pause).collect_garbage(self.ago(keep).await?, pause).await?)
+    }
+
+    /// Removes a service safe point, `gc_worker` included.
+    ///
+    /// # Errors
+    /// The scheduler, or [`Error::Setting`] if there is no such service.
+    pub async fn remove_service_safe_point(&self, service: &str) -> Result<()> {
+        if !self.scheduler.get_gc_state().await?.gc_barriers.iter().any(|held| held.barrier_id == service) {
+            let unknown = format!("there is no service safe point `{service}`; `tinykv-ctl gc status` lists them");
+            return Err(Error::Setting(unknown));
+        }
+        Ok(self.client.maintenance().release(service).await?)
     }
 
     /// The safe point, and the services that need older versions.

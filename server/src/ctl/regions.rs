@@ -8,7 +8,7 @@ use proto::metapb::{PeerRole, Region, Store, StoreState};
 use proto::pdpb;
 
 use super::status_port::read_status;
-use super::{Cell, Ctl, Error, Outcome, Output, Result};
+use super::{Cell, Ctl, Error, Output, Result};
 use crate::blocking::in_pool;
 
 /// Where a region is to be split.
@@ -135,17 +135,8 @@ impl Ctl {
                 (known.ok_or(Error::UnknownRegion(id))?.start_key, Vec::new(), true)
             }
         };
-        let parts = self
-            .at_region(&key, |mut store, context, _| {
-                let (context, split_keys) = (Some(context), split_keys.clone());
-                let request = SplitRegionRequest { context, split_keys, is_raw_kv, ..Default::default() };
-                async move {
-                    let response = store.split_region(request).await?.into_inner();
-                    let error = response.errors.into_iter().next().unwrap_or_default().abort;
-                    Ok(Outcome::new(response.region_error, error, response.regions))
-                }
-            })
-            .await?;
+        let request = SplitRegionRequest { split_keys, is_raw_kv, ..Default::default() };
+        let parts = self.client.split_region(&key, &request).await?;
         Ok(Output::regions(&parts))
     }
 }

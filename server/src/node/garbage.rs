@@ -122,11 +122,19 @@ impl<S: Storage, E: Engine> Collector<S, E> {
 
     async fn keep_moving(&self) {
         let GcConfig { keep, interval, region_pause, .. } = self.config;
+        let mut held_back_by = None;
         loop {
             tokio::time::sleep(interval.duration()).await;
             if keep.0 > 0 && self.leads_first_region() {
-                match self.ctl.collect_garbage(keep.duration(), region_pause.duration()).await {
-                    Ok(collected) => debug!(self.log, "the safe point has moved"; "to" => ?collected),
+                match self.ctl.advance_safe_point(keep.duration(), region_pause.duration()).await {
+                    Ok(done) => {
+                        debug!(self.log, "GC round finished"; "safe_point" => done.safe_point, "locks" => done.locks);
+                        if let Some(service) = done.held_back_by.as_ref().filter(|_| done.held_back_by != held_back_by)
+                        {
+                            info!(self.log, "a service holds the GC safe point back; see `tinykv-ctl gc status`"; "service" => service);
+                        }
+                        held_back_by = done.held_back_by;
+                    }
                     Err(error) => info!(self.log, "the safe point does not move"; "error" => %error),
                 }
             }

@@ -59,13 +59,13 @@ async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     // It had asked for the old versions to be kept, as the tool does.
     let scheduler = SchedulerClient::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await;
     let hold = scheduler.expect("connect").update_service_safe_point("tinykv_flashback ..", version, 600).await;
-    assert_eq!(hold.expect("accepted"), version);
+    assert!(hold.expect("a response") <= version, "the service safe point is accepted");
     let version = &version.to_string();
     // Its region has keys on both sides of c.
     for other in [&[between.trim()][..], &["0s"], &[version, "", "b"], &[version, "", "c"]] {
         let refused = ctl(&cluster, &[&["txn", "flashback"], other].concat());
         let reason = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert!(!refused.status.success() && reason.contains("has not come to its end"), "{other:?}: {reason}");
+        assert!(!refused.status.success() && reason.contains("is incomplete"), "{other:?}: {reason}");
     }
 
     run(&cluster, &["txn", "flashback", version]);

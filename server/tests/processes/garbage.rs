@@ -5,11 +5,13 @@ use std::time::Duration;
 use client::SchedulerClient;
 use serde_json::json;
 use slog::{Discard, Logger, o};
+use storage::mvcc::timestamp;
 use tikv_client::TransactionOptions;
 
+use crate::cluster::status::http_get;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options};
-use crate::splits::{look, run};
+use crate::splits::{ctl, look, run};
 use crate::transactions::{begin, begin_pessimistic, connect, key, loose};
 
 const BOUND: Duration = Duration::from_secs(60);
@@ -81,5 +83,63 @@ async fn a_store_that_takes_long_to_move_the_safe_point_learns_that_somebody_els
         if answer.contains("GC life time is shorter") { Ok(()) } else { Err(answer) }
     })
     .await;
+    cluster.assert_running();
+}
+
+/// JuiceFS advances the safe point itself, three hours behind, and registers no service safe point.
+#[tokio::test(flavor = "multi_thread")]
+async fn stores_do_not_pass_an_application_until_an_operator_removes_its_safe_point() {
+    let store_config = Some("[gc]\ninterval = \"200ms\"\nkeep = \"1s\"\n".to_owned());
+    let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
+    let client = crate::own_client::connect(&cluster).await;
+    let (scheduler, dump) = (client.scheduler(), client.transactions().snapshot().await.expect("snapshot"));
+    scheduler.update_gc_safe_point(dump.ts() - timestamp(3 * 3_600_000, 0)).await.expect("the application's GC");
+    let stopped_at = scheduler.get_gc_safe_point().await.expect("the safe point");
+
+    let told = run(&cluster, &["gc", "run", "--keep", "0s"]);
+    assert!(told.contains("`gc_worker` holds the safe point back"), "{told}");
+    assert_eq!(scheduler.get_gc_safe_point().await.expect("the safe point"), stopped_at);
+    let listed = http_get(&cluster.scheduler_addrs()[0], "/pd/api/v1/gc/safepoint").await.expect("the route");
+    let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
+    assert_eq!(listed["gc_safe_point"], stopped_at);
+    assert_eq!(listed["service_gc_safe_points"][0]["service_id"], "gc_worker");
+
+    let unknown = ctl(&cluster, &["gc", "remove", "gc-worker"]);
+    let reason = String::from_utf8_lossy(&unknown.stderr);
+    assert!(!unknown.status.success() && reason.contains("no service safe point `gc-worker`"), "{reason}");
+    run(&cluster, &["gc", "remove", "gc_worker"]);
+    wait_until("the stores to advance the safe point", BOUND, || async {
+        let safe_point = scheduler.get_gc_safe_point().await.expect("the safe point");
+        if safe_point > dump.ts() { Ok(()) } else { Err(run(&cluster, &["gc", "status"])) }
+    })
+    .await;
+    assert!(!run(&cluster, &["gc", "status"]).contains("gc_worker"), "the stores are no application");
+    cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_feed_holds_the_safe_point_and_a_named_one_keeps_it() {
+    let mut cluster = Cluster::start().await;
+    let client = crate::own_client::connect(&cluster).await;
+    let since = client.transactions().snapshot().await.expect("snapshot").ts();
+    run(&cluster, &["txn", "put", "a", "first"]);
+    let collect = || look(&cluster, &["gc", "run", "--keep", "0s"])["safe_point"].as_u64().expect("a safe point");
+
+    let mut unnamed = client.changes(.., since, false);
+    unnamed.next().await.expect("a batch");
+    assert_eq!(collect(), since);
+    let mut mirror = client.named_changes("mirror", .., since, false);
+    mirror.next().await.expect("a batch");
+    unnamed.close().await;
+    mirror.close().await;
+    assert_eq!(collect(), since);
+
+    let mut resumed = client.named_changes("mirror", .., since, false);
+    while resumed.next().await.expect("the changes were kept").changes.is_empty() {}
+    resumed.close().await;
+    run(&cluster, &["gc", "remove", "tinykv_feed_mirror"]);
+    assert!(collect() > since, "the unnamed feed has released its safe point");
+    let error = client.named_changes("mirror", .., since, false).next().await.expect_err("too old");
+    assert!(error.to_string().contains("below the GC safe point"), "{error}");
     cluster.assert_running();
 }

@@ -1,5 +1,7 @@
 //! The project's own client: raw commands and transactions over several regions, also while these split, move, and lose their stores.
 
+mod commits;
+
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -1,147 +1,184 @@
-//! How a transaction takes effect: as a whole, or not at all.
+//! Two-phase commit: a transaction takes effect as a whole, or not at all.
 //!
-//! 1. All keys are locked, with their new values in the locks (prewrite). Whoever is in the way is waited for, or removed if it is decided.
-//! 2. The primary key is committed. That is the moment at which the transaction happens.
-//! 3. The other keys follow. If this client dies before, those who come upon the locks see to it.
+//! 1. Prewrite locks every key, with its new value in the lock.
+//! 2. The commit of the primary key commits the transaction.
+//! 3. The secondary keys follow in the background. If the client dies first, whoever meets a lock resolves it.
 //!
-//! Stores can promise more: with async commit the first step is the moment, with one-phase commit there are no others.
+//! With async commit the last prewrite commits the transaction. One-phase commit leaves no locks at all.
+//!
+//! Owned by the transaction. Invariant: every error but [`Error::Undetermined`] means that the transaction is not
+//! committed and never will be. Only then does the client roll its locks back.
 
 use bytes::Bytes;
 use proto::kvrpcpb::prewrite_request::PessimisticAction;
-use proto::kvrpcpb::{BatchRollbackRequest, CommitRequest, Mutation, Op, PrewriteRequest};
+use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, PrewriteRequest};
 
-use super::transaction::{Transaction, Write};
-use super::{Placed, keys};
+use super::locks::Fate;
+use super::{LOCK_LIFE, Placed, Transaction, WithPrimary, keys};
 use crate::Cluster;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
-use crate::sender::Item;
+use crate::sender::{Item, REQUEST_BYTES};
 
-/// Transactions with more keys, or bytes of them, are committed in two phases: the primary key would have to name all others.
+/// The most keys, and bytes of keys, of an async commit: the primary lock lists all of them.
 const MOST_PROMISED: (usize, usize) = (256, 4 << 10);
-/// Prewriting more keys may take longer than locks live without a sign.
+/// A prewrite of more keys may outlast the locks' time to live, and needs heartbeats.
 const MANY_KEYS: usize = 2_000;
 
-/// What the first phase has come to.
-enum Promise {
-    /// All keys are locked; the second phase decides.
-    Nothing,
-    /// The transaction is committed at this timestamp, and its keys are still locked.
-    Locked(u64),
-    /// It is committed at this timestamp, and nothing is left to be done.
-    Whole(u64),
+/// How a prewrite ended.
+enum Prewritten {
+    /// All keys are locked; the commit of the primary key decides.
+    Locked,
+    /// Async commit: committed at this timestamp, with the keys still locked.
+    Promised(u64),
+    /// One-phase commit: committed at this timestamp.
+    Committed(u64),
+    /// A store rejected a key, so the transaction can never commit.
+    Rejected(Error),
 }
 
 impl<C: Cluster> Transaction<C> {
-    /// Makes all writes take effect, or none. Returns the timestamp at which they do.
+    /// Makes all writes take effect, or none. Returns the commit timestamp.
     ///
     /// # Errors
-    /// [`Error::Conflict`], [`Error::Exists`], [`Error::RolledBack`]: nothing was written. [`Error::Undetermined`]: nobody has answered in time, and the
-    /// transaction may be committed or not.
+    /// After [`Error::Undetermined`] the transaction may or may not be committed. After any other error, such as
+    /// [`Error::Conflict`], [`Error::Exists`] or [`Error::TimedOut`], nothing is written.
     pub async fn commit(mut self) -> Result<u64> {
-        let Some(primary) = self.primary().filter(|_| !self.writes.is_empty()) else { return Ok(self.start_ts()) };
-        self.primary = Some(primary);
-        if self.writes.len() > MANY_KEYS {
+        self.release_unconfirmed();
+        let Some(primary) = self.primary() else { return Ok(self.start_ts()) };
+        self.primary = Some(primary.clone());
+        let committed = self.run_phases(&primary).await;
+        if committed.as_ref().is_err_and(|error| !matches!(error, Error::Undetermined(_))) {
+            self.undo().await;
+        }
+        committed
+    }
+
+    async fn run_phases(&mut self, primary: &Bytes) -> Result<u64> {
+        // Without a primary lock, a resolver would roll back a transaction that its client believes committed.
+        if !self.buffer.contains(primary) {
+            let key = primary.escape_ascii();
+            return Err(Error::Refused(format!("the primary key \"{key}\" is not among the transaction's writes")));
+        }
+        let mutations: Vec<_> = self.buffer.mutations().map(|mutation| WithPrimary::new(mutation, primary)).collect();
+        if mutations.len() > MANY_KEYS || mutations.iter().map(Item::size).sum::<usize>() > REQUEST_BYTES {
             self.stay_alive();
         }
         let mut budget = self.sender().budget();
         let may_promise = self.may_promise();
-        // Behind all that was acknowledged before, even if the stores of its keys have not heard of that.
-        let least_ts = if may_promise { self.sender().timestamp(&mut budget).await? + 1 } else { 0 };
-        match self.prewrite(least_ts, &mut budget).await {
-            Ok(Promise::Whole(commit_ts)) => Ok(commit_ts),
-            Ok(Promise::Locked(commit_ts)) => {
-                self.commit_rest(commit_ts, true);
+        let min_commit_ts = match may_promise {
+            // After every commit that was acknowledged before, even if the stores of these keys have not seen it.
+            true => self.sender().timestamp(&mut budget).await? + 1,
+            // Any value lets readers push the commit timestamp, and pass the locks instead of waiting.
+            false => self.start_ts().max(self.for_update_ts) + 1,
+        };
+        let prewritten = match self.prewrite(mutations, min_commit_ts, may_promise, &mut budget).await {
+            Ok(prewritten) => prewritten,
+            Err(error) if may_promise => self.settle_interrupted(error).await?,
+            Err(error) => Prewritten::Rejected(self.as_failure(error)),
+        };
+        match prewritten {
+            Prewritten::Rejected(error) => Err(error),
+            Prewritten::Committed(commit_ts) => Ok(commit_ts),
+            Prewritten::Promised(commit_ts) => {
+                self.commit_rest(commit_ts, None);
                 Ok(commit_ts)
             }
-            Ok(Promise::Nothing) => {
-                let commit_ts = self.commit_primary(&mut budget).await?;
-                self.commit_rest(commit_ts, false);
+            Prewritten::Locked => {
+                let commit_ts = self.commit_primary(primary, &mut budget).await?;
+                self.commit_rest(commit_ts, Some(primary));
                 Ok(commit_ts)
-            }
-            // All keys may be locked by now, and then it is committed.
-            Err(Error::TimedOut { spent, last }) if may_promise => {
-                Err(Error::Undetermined(format!("{spent}; the last answer: {last}")))
-            }
-            Err(error) => {
-                self.undo().await;
-                Err(error)
             }
         }
     }
 
     fn may_promise(&self) -> bool {
         let (most_keys, most_bytes) = MOST_PROMISED;
-        let bytes = || self.writes.keys().map(Bytes::len).sum::<usize>();
-        self.mode.may_promise && self.writes.len() <= most_keys && bytes() <= most_bytes
+        let bytes = || self.buffer.keys().map(Bytes::len).sum::<usize>();
+        self.mode.may_promise && self.buffer.len() <= most_keys && bytes() <= most_bytes
     }
 
-    async fn prewrite(&self, least_ts: u64, budget: &mut Budget) -> Result<Promise> {
-        let mut left = Placed::all(self.writes.keys().cloned());
-        // Of each request: whether it has committed everything, and from when on its keys may be committed.
-        let mut promises: Vec<(u64, u64)> = Vec::new();
+    /// After an error, any request may still reach its store.
+    async fn prewrite(
+        &self,
+        mut left: Vec<WithPrimary>,
+        min_commit_ts: u64,
+        may_promise: bool,
+        budget: &mut Budget,
+    ) -> Result<Prewritten> {
+        let (mut one_pc_commit_ts, mut promises) = (0, Vec::new());
         while !left.is_empty() {
-            let request = |part: &[Placed]| self.prewrite_request(part, least_ts);
+            let request = |part: &[WithPrimary]| self.prewrite_request(part, min_commit_ts, may_promise);
             for (part, answer) in self.sender().ask_all(std::mem::take(&mut left), request, budget).await? {
                 if answer.errors.is_empty() {
-                    promises.push((answer.one_pc_commit_ts, answer.min_commit_ts));
+                    one_pc_commit_ts = answer.one_pc_commit_ts.max(one_pc_commit_ts);
+                    promises.push(answer.min_commit_ts);
                     continue;
                 }
                 for error in answer.errors {
                     match &error.locked {
                         Some(lock) => self.sender().make_way(lock, budget).await?,
-                        None => return Err(Error::of_key(self.start_ts(), error)),
+                        None => return Ok(Prewritten::Rejected(Error::of_key(self.start_ts(), error))),
                     }
                 }
                 left.extend(part);
             }
         }
-        let whole = promises.iter().map(|(whole, _)| *whole).max().unwrap_or_default();
-        let are_all_promised = least_ts > 0 && promises.iter().all(|(_, least)| *least > 0);
-        Ok(match whole {
-            1.. => Promise::Whole(whole),
-            0 if are_all_promised => {
-                Promise::Locked(promises.iter().map(|(_, least)| *least).max().unwrap_or_default())
-            }
-            0 => Promise::Nothing,
+        Ok(match one_pc_commit_ts {
+            1.. => Prewritten::Committed(one_pc_commit_ts),
+            0 if may_promise && !promises.contains(&0) => Prewritten::Promised(promises.into_iter().fold(0, u64::max)),
+            0 => Prewritten::Locked,
         })
     }
 
-    fn prewrite_request(&self, part: &[Placed], least_ts: u64) -> PrewriteRequest {
-        let mutation = |key: &Placed| {
-            let (op, value) = match &self.writes[&key.key] {
-                Write::Put(value) => (Op::Put, value.clone()),
-                Write::Insert(value) => (Op::Insert, value.clone()),
-                Write::Delete => (Op::Del, Bytes::new()),
-                Write::Lock => (Op::Lock, Bytes::new()),
-            };
-            Mutation { op: op as i32, key: key.key.clone(), value, ..Default::default() }
-        };
+    fn prewrite_request(&self, part: &[WithPrimary], min_commit_ts: u64, may_promise: bool) -> PrewriteRequest {
         let primary = self.primary.clone().unwrap_or_default();
-        let may_promise = least_ts > 0;
-        // Only the primary key names the others.
-        let names_others = may_promise && part.iter().any(|key| key.key == primary);
-        let others = self.writes.keys().filter(|key| names_others && **key != primary);
+        let lists_secondaries = may_promise && part.iter().any(|item| item.mutation.key == primary);
+        let secondaries = match lists_secondaries {
+            true => self.buffer.keys().filter(|key| **key != primary).cloned().collect(),
+            false => Vec::new(),
+        };
+        let asserts = part.iter().any(|item| item.mutation.assertion() != Assertion::None);
         let check = PessimisticAction::DoPessimisticCheck as i32;
         PrewriteRequest {
-            mutations: part.iter().map(mutation).collect(),
-            secondaries: others.cloned().collect(),
+            mutations: part.iter().map(|item| item.mutation.clone()).collect(),
+            secondaries,
             primary_lock: primary,
             start_version: self.start_ts(),
             lock_ttl: self.lock_ttl(),
             pessimistic_actions: if self.for_update_ts > 0 { vec![check; part.len()] } else { Vec::new() },
-            txn_size: self.writes.len() as u64,
+            txn_size: self.buffer.len() as u64,
             for_update_ts: self.for_update_ts,
-            min_commit_ts: least_ts,
+            min_commit_ts,
             use_async_commit: may_promise,
-            try_one_pc: may_promise && part.len() == self.writes.len(),
+            try_one_pc: may_promise && part.len() == self.buffer.len(),
+            assertion_level: if asserts { AssertionLevel::Strict } else { AssertionLevel::Off } as i32,
             ..Default::default()
         }
     }
 
-    /// The transaction is committed as soon as its primary key is.
-    async fn commit_primary(&self, budget: &mut Budget) -> Result<u64> {
-        let primary = Placed::new(self.primary.clone().unwrap_or_default());
+    /// An interrupted async commit is committed if all its prewrites arrive. This decides it as a resolver would: the
+    /// check writes a rollback record for every key that is not locked yet.
+    async fn settle_interrupted(&self, error: Error) -> Result<Prewritten> {
+        let mut budget = Budget::new(&**self.sender().cluster(), LOCK_LIFE);
+        let all = self.buffer.keys().cloned().collect();
+        match self.sender().fate_by_keys(self.start_ts(), all, 0, &mut budget).await {
+            Ok(Some(Fate::Committed(commit_ts))) => Ok(Prewritten::Promised(commit_ts)),
+            Ok(_) => Ok(Prewritten::Rejected(self.as_failure(error))),
+            Err(_) => Err(undetermined(error)),
+        }
+    }
+
+    /// The error of a transaction that is certain not to commit, even if one of its requests is in doubt.
+    fn as_failure(&self, error: Error) -> Error {
+        match error {
+            Error::Undetermined(reason) => Error::RolledBack { txn: self.start_ts(), reason },
+            error => error,
+        }
+    }
+
+    async fn commit_primary(&self, primary: &Bytes, budget: &mut Budget) -> Result<u64> {
+        let primary = Placed::new(primary.clone());
         loop {
             let commit_ts = self.sender().timestamp(budget).await?;
             let request = CommitRequest {
@@ -150,28 +187,22 @@ impl<C: Cluster> Transaction<C> {
                 keys: vec![primary.key.clone()],
                 ..Default::default()
             };
-            match self.sender().ask(primary.place(), &request, budget).await {
-                Ok(answer) => match answer.error {
-                    None => return Ok(commit_ts),
-                    // Somebody has read past its locks.
-                    Some(error) if error.commit_ts_expired.is_some() => {}
-                    Some(error) => return Err(Error::of_key(self.start_ts(), error)),
-                },
-                Err(Error::TimedOut { spent, last }) => {
-                    return Err(Error::Undetermined(format!("{spent}; the last answer: {last}")));
+            match self.sender().ask(primary.place(), &request, budget).await.map_err(undetermined)?.error {
+                None => return Ok(commit_ts),
+                Some(error) if error.commit_ts_expired.is_some() => {
+                    budget.check(&**self.sender().cluster(), "readers keep pushing the commit timestamp")?;
                 }
-                Err(error) => return Err(error),
+                Some(error) => return Err(Error::of_key(self.start_ts(), error)),
             }
         }
     }
 
-    /// The other keys are committed meanwhile. Nobody waits for that: whoever comes upon a lock finds out what to do.
-    fn commit_rest(self, commit_version: u64, with_primary: bool) {
+    /// Commits the keys that are still locked, in the background.
+    fn commit_rest(&mut self, commit_version: u64, committed: Option<&Bytes>) {
         let (sender, start_version) = (self.sender().clone(), self.start_ts());
-        let is_left = |key: &Bytes| with_primary || Some(key) != self.primary.as_ref();
-        let rest = Placed::all(self.writes.keys().filter(|key| is_left(key)).cloned());
-        let cluster = sender.cluster().clone();
-        cluster.spawn(Box::pin(async move {
+        let rest = Placed::all(self.buffer.keys().filter(|key| Some(*key) != committed).cloned());
+        let sign_of_life = self.sign_of_life.take();
+        self.sender().cluster().spawn(Box::pin(async move {
             let request = |part: &[Placed]| CommitRequest {
                 start_version,
                 commit_version,
@@ -179,15 +210,24 @@ impl<C: Cluster> Transaction<C> {
                 ..Default::default()
             };
             let _left = sender.ask_all(rest, request, &mut sender.budget()).await;
-            drop(self);
+            drop(sign_of_life);
         }));
     }
 
-    /// Removes what the first phase has left.
-    async fn undo(self) {
-        let (sender, start_version) = (self.sender().clone(), self.start_ts());
-        let written = Placed::all(self.writes.into_keys());
+    /// Removes the transaction's locks. A lock that cannot be reached expires.
+    async fn undo(mut self) {
+        self.sign_of_life = None;
+        let (sender, start_version) = (self.sender(), self.start_ts());
+        let written = Placed::all(self.buffer.keys().cloned());
         let request = |part: &[Placed]| BatchRollbackRequest { start_version, keys: keys(part), ..Default::default() };
         let _left = sender.ask_all(written, request, &mut sender.budget()).await;
+    }
+}
+
+/// The error of a request that may have committed the transaction.
+fn undetermined(error: Error) -> Error {
+    match error {
+        Error::Undetermined(_) => error,
+        error => Error::Undetermined(error.to_string()),
     }
 }

@@ -15,7 +15,7 @@ use crate::sender::{Item, Sender};
 
 /// What has become of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(crate) enum Fate {
     /// It is under way.
     Open,
     /// It is under way, and will be committed behind the asker's timestamp, if at all.
@@ -26,9 +26,16 @@ pub(super) enum Fate {
     RolledBack,
 }
 
+/// As the current timestamp, it makes every lock count as expired.
+const END_OF_TIME: u64 = u64::MAX;
+
+pub(crate) fn is_pessimistic(lock: &LockInfo) -> bool {
+    lock.lock_type == Op::PessimisticLock as i32
+}
+
 /// Whether nobody has heard of the transaction of a lock for longer than it may be silent.
 fn is_expired(lock: &LockInfo, current_ts: u64) -> bool {
-    physical(current_ts).saturating_sub(physical(lock.lock_version)) >= lock.lock_ttl
+    current_ts == END_OF_TIME || physical(current_ts).saturating_sub(physical(lock.lock_version)) >= lock.lock_ttl
 }
 
 fn fate(status: &CheckTxnStatusResponse) -> Fate {
@@ -44,6 +51,20 @@ impl<C: Cluster> Sender<C> {
     /// Asks what has become of a lock's transaction. Readers say as of when they read, others 0.
     pub(super) async fn fate_of(&self, lock: &LockInfo, reader_ts: u64, budget: &mut Budget) -> Result<Fate> {
         let current_ts = self.timestamp(budget).await?;
+        self.fate_at(lock, reader_ts, current_ts, budget).await
+    }
+
+    /// Decides a lock's transaction now: it is rolled back unless it is committed.
+    pub(crate) async fn force_fate(&self, lock: &LockInfo, budget: &mut Budget) -> Result<Fate> {
+        match self.fate_at(lock, 0, END_OF_TIME, budget).await? {
+            Fate::Open | Fate::Later => {
+                Err(Error::Refused(format!("{}, which its store does not roll back", in_the_way(lock))))
+            }
+            decided => Ok(decided),
+        }
+    }
+
+    async fn fate_at(&self, lock: &LockInfo, reader_ts: u64, current_ts: u64, budget: &mut Budget) -> Result<Fate> {
         let primary = Placed::new(lock.primary_lock.clone());
         let mut request = CheckTxnStatusRequest {
             primary_key: lock.primary_lock.clone(),
@@ -52,7 +73,7 @@ impl<C: Cluster> Sender<C> {
             current_ts,
             // Its client may not have come to the primary key yet. When its time is over it will not be allowed to any more.
             rollback_if_not_exist: is_expired(lock, current_ts),
-            resolving_pessimistic_lock: lock.lock_type == Op::PessimisticLock as i32,
+            resolving_pessimistic_lock: is_pessimistic(lock),
             verify_is_primary: true,
             ..Default::default()
         };
@@ -83,11 +104,20 @@ impl<C: Cluster> Sender<C> {
 
     /// With async commit a transaction is committed as soon as all its keys are locked, and nobody has to say so. `None` if it went back to two phases.
     async fn fate_by_secondaries(&self, primary: &LockInfo, budget: &mut Budget) -> Result<Option<Fate>> {
-        let (start_version, mut commit_ts) = (primary.lock_version, primary.min_commit_ts);
+        self.fate_by_keys(primary.lock_version, primary.secondaries.clone(), primary.min_commit_ts, budget).await
+    }
+
+    /// The same for any keys of a transaction. `commit_ts` is the minimum commit timestamp of its other keys.
+    pub(super) async fn fate_by_keys(
+        &self,
+        start_version: u64,
+        checked: Vec<Bytes>,
+        mut commit_ts: u64,
+        budget: &mut Budget,
+    ) -> Result<Option<Fate>> {
         let request =
             |part: &[Placed]| CheckSecondaryLocksRequest { keys: keys(part), start_version, ..Default::default() };
-        let secondaries = Placed::all(primary.secondaries.iter().cloned());
-        for (part, answer) in self.ask_all(secondaries, request, budget).await? {
+        for (part, answer) in self.ask_all(Placed::all(checked), request, budget).await? {
             if let Some(error) = answer.error {
                 return Err(Error::of_key(start_version, error));
             }
@@ -103,32 +133,41 @@ impl<C: Cluster> Sender<C> {
         Ok(Some(Fate::Committed(commit_ts)))
     }
 
-    /// Removes a lock whose transaction is decided.
-    pub(super) async fn finish(&self, lock: &LockInfo, fate: Fate, budget: &mut Budget) -> Result<()> {
+    /// Removes locks of a decided transaction. They are all pessimistic, or none is.
+    pub(crate) async fn finish(&self, locks: &[LockInfo], fate: Fate, budget: &mut Budget) -> Result<()> {
         let commit_version = match fate {
             Fate::Open | Fate::Later => return Ok(()),
             Fate::Committed(commit_ts) => commit_ts,
             Fate::RolledBack => 0,
         };
-        let (start_version, keys) = (lock.lock_version, vec![lock.key.clone()]);
-        let key = Placed::new(lock.key.clone());
-        if lock.lock_type == Op::PessimisticLock as i32 {
-            let for_update_ts = lock.lock_for_update_ts;
-            let request = PessimisticRollbackRequest { start_version, for_update_ts, keys, ..Default::default() };
-            return self.ask(key.place(), &request, budget).await.map(drop);
-        }
-        let request = ResolveLockRequest { start_version, commit_version, keys, ..Default::default() };
-        match self.ask(key.place(), &request, budget).await?.error {
-            Some(error) => Err(Error::of_key(start_version, error)),
-            None => Ok(()),
-        }
+        let Some(first) = locks.first() else { return Ok(()) };
+        let (start_version, locked) = (first.lock_version, Placed::all(locks.iter().map(|lock| lock.key.clone())));
+        let error = if is_pessimistic(first) {
+            let for_update_ts = locks.iter().map(|lock| lock.lock_for_update_ts).fold(0, u64::max);
+            let request = |part: &[Placed]| PessimisticRollbackRequest {
+                start_version,
+                for_update_ts,
+                keys: keys(part),
+                ..Default::default()
+            };
+            self.ask_all(locked, request, budget).await?.into_iter().find_map(|(_, mut answer)| answer.errors.pop())
+        } else {
+            let request = |part: &[Placed]| ResolveLockRequest {
+                start_version,
+                commit_version,
+                keys: keys(part),
+                ..Default::default()
+            };
+            self.ask_all(locked, request, budget).await?.into_iter().find_map(|(_, answer)| answer.error)
+        };
+        error.map_or(Ok(()), |error| Err(Error::of_key(start_version, error)))
     }
 
     /// Removes a lock if its transaction is decided. Returns whether it was.
     pub(super) async fn settle(&self, lock: &LockInfo, budget: &mut Budget) -> Result<bool> {
         budget.check(&**self.cluster(), &in_the_way(lock))?;
         let fate = self.fate_of(lock, 0, budget).await?;
-        self.finish(lock, fate, budget).await?;
+        self.finish(std::slice::from_ref(lock), fate, budget).await?;
         Ok(matches!(fate, Fate::Committed(_) | Fate::RolledBack))
     }
 

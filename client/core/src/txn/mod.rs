@@ -9,12 +9,16 @@
 //! | file | what it decides |
 //! |---|---|
 //! | `snapshot.rs` | what a reader sees, and how it gets past locks |
-//! | `transaction.rs` | what a transaction wants, and its pessimistic locks |
+//! | `transaction.rs` | what each call of a transaction does |
+//! | `buffer.rs` | what a transaction has written, and which keys must be new |
+//! | `pessimistic.rs` | its pessimistic locks, and its primary key |
 //! | `commit.rs` | how it takes effect |
 //! | `locks.rs` | what has become of a transaction whose lock is in the way |
 
+mod buffer;
 mod commit;
-mod locks;
+pub(crate) mod locks;
+mod pessimistic;
 mod snapshot;
 mod transaction;
 
@@ -22,8 +26,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_types::codec::encode_bytes;
-use proto::kvrpcpb::KeyError;
+use kv_types::codec::{decode_bytes_exact, encode_bytes};
+use proto::kvrpcpb::{KeyError, Mutation};
 
 use crate::budget::Reason;
 use crate::error::{Error, Result};
@@ -153,6 +157,40 @@ impl Item for Placed {
     }
 }
 
+/// A mutation whose lock will name a primary key.
+#[derive(Clone, Debug)]
+struct WithPrimary {
+    place: Bytes,
+    mutation: Mutation,
+    primary_len: usize,
+}
+
+impl WithPrimary {
+    fn new(mutation: Mutation, primary: &[u8]) -> Self {
+        Self { place: encode_bytes(&mutation.key).into(), mutation, primary_len: primary.len() }
+    }
+}
+
+impl Item for WithPrimary {
+    fn place(&self) -> &[u8] {
+        &self.place
+    }
+
+    /// What it adds to a Raft entry, whose size is limited.
+    fn size(&self) -> usize {
+        self.mutation.key.len() + self.mutation.value.len() + self.primary_len
+    }
+}
+
+/// The user key of a region boundary. The empty boundary stays empty.
+pub(crate) fn user_key(bound: &Bytes) -> Result<Bytes> {
+    if bound.is_empty() {
+        return Ok(Bytes::new());
+    }
+    let wrong = |_| Error::Refused(format!("a region ends at \"{}\", which is no key", bound.escape_ascii()));
+    decode_bytes_exact(bound).map(Bytes::from).map_err(wrong)
+}
+
 fn keys(placed: &[Placed]) -> Vec<Bytes> {
     placed.iter().map(|placed| placed.key.clone()).collect()
 }
@@ -162,12 +200,16 @@ const LOCK_LIFE: Duration = Duration::from_secs(3);
 
 impl Error {
     /// What the data has against a command of a transaction. Locks are another matter, see [`locks`].
-    fn of_key(txn: u64, error: KeyError) -> Self {
+    pub(crate) fn of_key(txn: u64, error: KeyError) -> Self {
         if let Some(conflict) = error.conflict {
             return Self::Conflict { txn, key: conflict.key, written: conflict.conflict_commit_ts };
         }
         if let Some(there) = error.already_exist {
             return Self::Exists { key: there.key };
+        }
+        // The only assertion that this client makes is that a key does not exist.
+        if let Some(failed) = error.assertion_failed {
+            return Self::Exists { key: failed.key };
         }
         if let Some(deadlock) = error.deadlock {
             return Self::Deadlock { circle: deadlock.wait_chain.iter().map(|wait| wait.txn).collect() };

@@ -8,12 +8,12 @@ use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use futures_util::Stream;
-use kv_types::codec::{decode_bytes_exact, encode_bytes};
+use futures_util::{Stream, TryStreamExt};
+use kv_types::codec::encode_bytes;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KeyError, KvPair, ScanRequest};
 
 use super::locks::{Fate, in_the_way};
-use super::{Placed, keys};
+use super::{Placed, keys, user_key};
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
 use crate::regions::Region;
@@ -35,17 +35,19 @@ pub struct Snapshot<C> {
     sender: Sender<C>,
     ts: u64,
     passed: Arc<Mutex<Passed>>,
+    /// Its scans leave the values out.
+    key_only: bool,
 }
 
 impl<C> Clone for Snapshot<C> {
     fn clone(&self) -> Self {
-        Self { sender: self.sender.clone(), ts: self.ts, passed: self.passed.clone() }
+        Self { sender: self.sender.clone(), passed: self.passed.clone(), ..*self }
     }
 }
 
 impl<C: Cluster> Snapshot<C> {
     pub(super) fn new(sender: Sender<C>, ts: u64) -> Self {
-        Self { sender, ts, passed: Arc::default() }
+        Self { sender, ts, passed: Arc::default(), key_only: false }
     }
 
     /// The timestamp.
@@ -140,6 +142,11 @@ impl<C: Cluster> Snapshot<C> {
         pairs(self.clone(), Range::of(&range), true)
     }
 
+    /// The keys of a range in order, without their values.
+    pub fn scan_keys<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Bytes>> + Send + use<C, R> {
+        pairs(Self { key_only: true, ..self.clone() }, Range::of(&range), false).map_ok(|(key, _)| key)
+    }
+
     /// Gets past what stops a read, or waits a little.
     async fn pass(&self, error: KeyError, budget: &mut Budget) -> Result<()> {
         let Some(lock) = error.locked else { return Err(Error::of_key(self.ts, error)) };
@@ -153,7 +160,7 @@ impl<C: Cluster> Snapshot<C> {
         let (sender, mut budget) = (self.sender.clone(), self.sender.budget());
         self.sender.cluster().spawn(Box::pin(async move {
             // If that fails, somebody else comes upon the lock.
-            let _left = sender.finish(&lock, fate, &mut budget).await;
+            let _left = sender.finish(&[lock], fate, &mut budget).await;
         }));
         Ok(())
     }
@@ -169,8 +176,7 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
     }
 
     fn decode(&self, bound: &Bytes) -> Result<Bytes> {
-        let wrong = |_| Error::Refused(format!("a region ends at \"{}\", which is no key", bound.escape_ascii()));
-        decode_bytes_exact(bound).map(Bytes::from).map_err(wrong)
+        user_key(bound)
     }
 
     async fn fetch(
@@ -182,8 +188,9 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
         budget: &mut Budget,
     ) -> Result<Option<Page>> {
         let (start_key, end_key) = if reverse { (end, start) } else { (start, end) };
-        let (context, version) = (self.context(), self.ts);
-        let request = ScanRequest { context, start_key, end_key, limit, version, reverse, ..Default::default() };
+        let (context, version, key_only) = (self.context(), self.ts, self.key_only);
+        let request =
+            ScanRequest { context, start_key, end_key, limit, version, reverse, key_only, ..Default::default() };
         let Some(answer) = self.sender.attempt(region, request, budget).await? else { return Ok(None) };
         if let Some(error) = answer.error {
             self.pass(error, budget).await?;

@@ -1,57 +1,49 @@
-//! What a transaction wants: it gathers writes in memory, and a pessimistic one locks their keys meanwhile.
+//! The calls of a transaction. Writes are buffered in memory until the commit.
+//!
+//! Owned by the caller. Invariant: a call that fails or is cancelled leaves the transaction as it was, so the caller
+//! may go on with it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
-use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, TxnHeartBeatRequest};
 
-use super::{LOCK_LIFE, Mode, Placed, Snapshot, keys};
-use crate::budget::Budget;
+use super::buffer::{Buffer, Write};
+use super::{Mode, Snapshot};
 use crate::error::{Error, Result};
 use crate::scan::Range;
-use crate::sender::{Item, Sender};
+use crate::sender::Sender;
 use crate::{Cluster, Pair};
 
-/// For so long a store lets a transaction wait for a lock. Then the client finds out whether the other one still lives, and is back at once: the stores
-/// see circles only of transactions that wait.
-const LOCK_WAIT: Duration = Duration::from_millis(100);
-
-/// What is to become of a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Write {
-    /// This value.
-    Put(Bytes),
-    /// This value, if there is none.
-    Insert(Bytes),
-    /// Nothing.
-    Delete,
-    /// What it is, but nobody else may write it.
-    Lock,
-}
-
-/// See the module. One that is dropped leaves its locks to others, who wait for them for some seconds; [`rollback`](Self::rollback) is kinder.
+/// See the module. If it is dropped, other clients wait some seconds for its locks to expire;
+/// [`rollback`](Self::rollback) releases them at once.
 pub struct Transaction<C> {
-    pub(super) snapshot: Snapshot<C>,
+    snapshot: Snapshot<C>,
     pub(super) mode: Mode,
     /// The clock when it began.
-    began: Duration,
-    pub(super) writes: BTreeMap<Bytes, Write>,
-    /// The key at which the transaction is decided, once it has one.
+    pub(super) began: Duration,
+    /// A pessimistic transaction holds the lock of every key in here.
+    pub(super) buffer: Buffer,
+    /// The primary key, once it is fixed. Always in the buffer.
     pub(super) primary: Option<Bytes>,
-    /// As of when its pessimistic locks were taken; 0 without any.
+    /// The timestamp of the last pessimistic lock that it acquired; 0 without any.
     pub(super) for_update_ts: u64,
-    /// While it is there, the stores are told that the transaction lives.
-    sign_of_life: Option<Arc<()>>,
+    /// The timestamp of the last lock request, successful or not.
+    pub(super) requested_ts: u64,
+    /// Keys that a failed or cancelled call may have locked.
+    pub(super) unconfirmed: BTreeSet<Bytes>,
+    /// Heartbeats are sent while this exists.
+    pub(super) sign_of_life: Option<Arc<()>>,
 }
 
 impl<C: Cluster> Transaction<C> {
     pub(super) fn new(snapshot: Snapshot<C>, mode: Mode) -> Self {
         let began = snapshot.sender().cluster().now();
-        Self { snapshot, mode, began, writes: BTreeMap::new(), primary: None, for_update_ts: 0, sign_of_life: None }
+        let (buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life) = Default::default();
+        Self { snapshot, mode, began, buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life }
     }
 
     /// Its name, and as of when it reads.
@@ -71,7 +63,7 @@ impl<C: Cluster> Transaction<C> {
 
     /// The key at which it is decided, as soon as it has written or locked one.
     pub fn primary(&self) -> Option<Bytes> {
-        self.primary.clone().or_else(|| self.writes.keys().next().cloned())
+        self.primary.clone().or_else(|| self.buffer.keys().next().cloned())
     }
 
     pub(super) fn sender(&self) -> &Sender<C> {
@@ -84,7 +76,7 @@ impl<C: Cluster> Transaction<C> {
     /// As [`Snapshot::get`]; so are those of all that reads.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
         let key = key.into();
-        match self.writes.get(&key).and_then(written) {
+        match self.buffer.written(&key) {
             Some(value) => Ok(value),
             None => self.snapshot.get(key).await,
         }
@@ -97,7 +89,7 @@ impl<C: Cluster> Transaction<C> {
     ) -> Result<BTreeMap<Bytes, Bytes>> {
         let (mut own, mut others) = (BTreeMap::new(), Vec::new());
         for key in wanted.into_iter().map(Into::into) {
-            match self.writes.get(&key).and_then(written) {
+            match self.buffer.written(&key) {
                 Some(value) => own.extend(value.map(|value| (key, value))),
                 None => others.push(key),
             }
@@ -123,9 +115,7 @@ impl<C: Cluster> Transaction<C> {
 
     /// What this transaction has written in a range.
     fn own(&self, range: &impl RangeBounds<Bytes>) -> BTreeMap<Bytes, Option<Bytes>> {
-        let Some(Range { start, end }) = Range::of(range) else { return BTreeMap::new() };
-        let inside = self.writes.range(start..).take_while(|(key, _)| end.is_empty() || **key < end);
-        inside.filter_map(|(key, write)| Some((key.clone(), written(write)?))).collect()
+        Range::of(range).map(|range| self.buffer.written_in(range)).unwrap_or_default()
     }
 
     /// Writes a value.
@@ -133,151 +123,70 @@ impl<C: Cluster> Transaction<C> {
     /// # Errors
     /// A pessimistic transaction locks the key first, see [`lock`](Self::lock); so does everything here that writes.
     pub async fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
-        self.write(key.into(), Write::Put(value.into())).await
+        let key = key.into();
+        self.lock_for_write(&key).await?;
+        self.buffer.set(key, Write::Put(value.into()));
+        Ok(())
     }
 
-    /// Writes a value where there is none; otherwise the transaction fails, at the latest when it is committed.
+    /// Writes a key that has no value. The commit fails with [`Error::Exists`] if the key has a committed value that
+    /// this transaction did not delete before, even if the transaction puts or deletes the key afterwards.
+    ///
+    /// # Errors
+    /// [`Error::Exists`] if this transaction has written a value to the key.
     pub async fn insert(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
-        self.write(key.into(), Write::Insert(value.into())).await
+        let key = key.into();
+        if let Some(Some(_)) = self.buffer.written(&key) {
+            return Err(Error::Exists { key });
+        }
+        self.lock_for_write(&key).await?;
+        self.buffer.insert(key, value.into());
+        Ok(())
     }
 
     /// Removes a key.
     pub async fn delete(&mut self, key: impl Into<Bytes>) -> Result<()> {
-        self.write(key.into(), Write::Delete).await
-    }
-
-    async fn write(&mut self, key: Bytes, write: Write) -> Result<()> {
-        if self.mode.is_pessimistic && !self.writes.contains_key(&key) {
-            self.lock([key.clone()]).await?;
-        }
-        self.writes.insert(key, write);
+        let key = key.into();
+        self.lock_for_write(&key).await?;
+        self.buffer.set(key, Write::Delete);
         Ok(())
     }
 
-    /// Sees to it that nobody else writes these keys until the transaction is over. Returns the values that they have now, which are newer than what the
-    /// transaction reads otherwise. An optimistic one learns when it is committed whether somebody has; its values are those of its beginning.
+    async fn lock_for_write(&mut self, key: &Bytes) -> Result<()> {
+        match self.mode.is_pessimistic && !self.buffer.contains(key) {
+            true => self.acquire(vec![key.clone()], false).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Keeps other transactions from writing these keys until this one ends, and returns their values, with this
+    /// transaction's own writes applied.
+    ///
+    /// A pessimistic transaction locks them now and gets the latest values, which may be newer than its snapshot. An
+    /// optimistic one gets the values of its snapshot, and its commit fails if another transaction has written one.
     ///
     /// # Errors
-    /// [`Error::Deadlock`], [`Error::TimedOut`] if others do not give the keys up.
+    /// [`Error::Deadlock`], or [`Error::TimedOut`] if the keys stay locked. The call then locks none of them.
     pub async fn lock(&mut self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<BTreeMap<Bytes, Bytes>> {
-        let keys: Vec<Bytes> = keys.into_iter().map(Into::into).collect();
-        let values = match self.mode.is_pessimistic {
-            true => self.lock_now(&keys).await?,
-            false => self.snapshot.batch_get(keys.clone()).await?,
-        };
-        keys.into_iter().for_each(|key| _ = self.writes.entry(key).or_insert(Write::Lock));
-        Ok(values)
-    }
-
-    async fn lock_now(&mut self, wanted: &[Bytes]) -> Result<BTreeMap<Bytes, Bytes>> {
-        let Some(first) = wanted.first() else { return Ok(BTreeMap::new()) };
-        let primary = self.primary.get_or_insert_with(|| first.clone()).clone();
-        let (wanted, mut budget) = (Placed::all(wanted.to_vec()), self.sender().budget());
-        loop {
-            self.for_update_ts = self.sender().timestamp(&mut budget).await?;
-            let asked = self.sender().cluster().now();
-            let request = |part: &[Placed]| self.pessimistic_lock(&primary, part);
-            let answers = self.sender().ask_all(wanted.clone(), request, &mut budget).await?;
-            let (mut found, mut errors) = (BTreeMap::new(), Vec::new());
-            for (part, answer) in answers {
-                errors.extend(answer.errors);
-                let values = answer.values.into_iter().zip(answer.not_founds);
-                let present = part.into_iter().zip(values).filter(|(_, (_, absent))| !absent);
-                found.extend(present.map(|(key, (value, _))| (key.key, value)));
+        let keys: BTreeSet<Bytes> = keys.into_iter().map(Into::into).collect();
+        let new: Vec<Bytes> = keys.iter().filter(|key| !self.buffer.contains(key)).cloned().collect();
+        if self.mode.is_pessimistic {
+            self.acquire(new, true).await?;
+        } else {
+            let mut values = self.snapshot.batch_get(new.clone()).await?;
+            for key in new {
+                let value = values.remove(&key);
+                self.buffer.set(key, Write::Lock(value));
             }
-            if errors.is_empty() {
-                self.stay_alive();
-                return Ok(found);
-            }
-            let has_waited = self.sender().cluster().now() - asked >= LOCK_WAIT / 2;
-            for error in errors {
-                match &error.locked {
-                    Some(lock) if has_waited => _ = self.sender().settle(lock, &mut budget).await?,
-                    Some(lock) => self.sender().make_way(lock, &mut budget).await?,
-                    // Somebody was faster: what counts is the newest value, and the next try sees it.
-                    None if error.conflict.is_some() => {}
-                    None => return Err(Error::of_key(self.start_ts(), error)),
-                }
-            }
-            // All of them again: a lock of the first try may be lost by now, and then its value is not the newest any more.
         }
+        Ok(keys.into_iter().filter_map(|key| self.buffer.latest(&key).map(|value| (key, value))).collect())
     }
 
-    fn pessimistic_lock(&self, primary: &Bytes, part: &[Placed]) -> PessimisticLockRequest {
-        let mutation =
-            |key: &Placed| Mutation { op: Op::PessimisticLock as i32, key: key.key.clone(), ..Default::default() };
-        PessimisticLockRequest {
-            mutations: part.iter().map(mutation).collect(),
-            primary_lock: primary.clone(),
-            start_version: self.start_ts(),
-            lock_ttl: self.lock_ttl(),
-            for_update_ts: self.for_update_ts,
-            wait_timeout: LOCK_WAIT.as_millis() as i64,
-            return_values: true,
-            min_commit_ts: self.for_update_ts + 1,
-            ..Default::default()
-        }
-    }
-
-    /// Milliseconds from its start on for which its locks count.
-    pub(super) fn lock_ttl(&self) -> u64 {
-        ttl(self.began, &**self.sender().cluster())
-    }
-
-    /// From now on the stores are told again and again that the transaction lives.
-    pub(super) fn stay_alive(&mut self) {
-        let (Some(primary), None) = (&self.primary, &self.sign_of_life) else { return };
-        let sign = Arc::new(());
-        let (is_alive, sender, began) = (Arc::downgrade(&sign), self.sender().clone(), self.began);
-        let (primary, start_version) = (Placed::new(primary.clone()), self.start_ts());
-        self.sign_of_life = Some(sign);
-        let cluster = self.sender().cluster().clone();
-        cluster.clone().spawn(Box::pin(async move {
-            loop {
-                cluster.sleep(LOCK_LIFE / 3).await;
-                if is_alive.strong_count() == 0 {
-                    return;
-                }
-                let request = TxnHeartBeatRequest {
-                    primary_lock: primary.key.clone(),
-                    start_version,
-                    advise_lock_ttl: ttl(began, &*cluster),
-                    ..Default::default()
-                };
-                // If others have rolled it back, whatever comes next fails.
-                let _late = sender.ask(primary.place(), &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
-            }
-        }));
-    }
-
-    /// Gives the transaction up, and its locks with it. What cannot be reached now is found out by others.
+    /// Abandons the transaction and releases its locks. A lock that cannot be reached expires.
     pub async fn rollback(mut self) {
-        if self.for_update_ts == 0 {
-            return;
-        }
         self.sign_of_life = None;
-        let (start_version, for_update_ts) = (self.start_ts(), self.for_update_ts);
-        let request = |part: &[Placed]| PessimisticRollbackRequest {
-            start_version,
-            for_update_ts,
-            keys: keys(part),
-            ..Default::default()
-        };
-        let held = Placed::all(std::mem::take(&mut self.writes).into_keys());
-        let _left = self.sender().ask_all(held, request, &mut self.sender().budget()).await;
-    }
-}
-
-fn ttl(began: Duration, cluster: &impl Cluster) -> u64 {
-    (cluster.now() - began + LOCK_LIFE).as_millis() as u64
-}
-
-/// What a key has after a write; `None` if the write says nothing about that.
-fn written(write: &Write) -> Option<Option<Bytes>> {
-    match write {
-        Write::Put(value) | Write::Insert(value) => Some(Some(value.clone())),
-        Write::Delete => Some(None),
-        Write::Lock => None,
+        let locked: Vec<Bytes> = self.buffer.keys().chain(&self.unconfirmed).cloned().collect();
+        self.release(locked).await;
     }
 }
 

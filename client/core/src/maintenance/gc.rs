@@ -1,0 +1,132 @@
+//! Advancing the GC safe point, and holding it back. Stores then delete the versions below it by themselves.
+//!
+//! Invariant: the safe point reaches a timestamp only after every lock up to it is resolved. Otherwise GC could delete
+//! the commit record of a primary key that a secondary lock still depends on.
+
+use std::time::Duration;
+
+use proto::pdpb::GcState;
+
+use super::Maintenance;
+use crate::Cluster;
+use crate::budget::Reason;
+use crate::error::{Error, Result, Unreachable};
+
+/// The service name under which a collection announces its target.
+const COLLECTOR: &str = "tinykv_gc";
+/// If resolving locks takes longer, services can register below the target again, and the scheduler stops at them.
+const COLLECTOR_TTL: Duration = Duration::from_secs(3600);
+
+/// The scheduler's safe points.
+pub trait SafePoints: Cluster {
+    /// The cluster's safe point, and the service safe points.
+    fn gc_state(&self) -> impl Future<Output = Result<GcState, Unreachable>> + Send;
+
+    /// Advances the safe point as far as the services allow, without claiming it for an application. Returns it.
+    fn advance_safe_point(&self, ts: u64) -> impl Future<Output = Result<u64, Unreachable>> + Send;
+
+    /// Sets a service safe point, or removes it if `ttl_seconds` is 0. Returns the minimum safe point; if that is
+    /// above `ts`, the scheduler has rejected the request.
+    fn update_service_safe_point(
+        &self,
+        service: &str,
+        ts: u64,
+        ttl_seconds: i64,
+    ) -> impl Future<Output = Result<u64, Unreachable>> + Send;
+}
+
+/// The result of [`Maintenance::collect_garbage`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Collection {
+    /// The safe point now.
+    pub safe_point: u64,
+    /// The number of locks that were resolved.
+    pub locks: usize,
+    /// The service that kept the safe point below the requested one.
+    pub held_back_by: Option<String>,
+}
+
+impl<C: SafePoints> Maintenance<C> {
+    /// Advances the safe point to `wanted`, or as far as the services allow. Older transactions are resolved first, as
+    /// by [`resolve_locks`](Self::resolve_locks).
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`]. The call can be repeated.
+    pub async fn collect_garbage(&self, wanted: u64, pause: Duration) -> Result<Collection> {
+        let present = self.gc_state().await?.gc_safe_point;
+        if wanted <= present {
+            return Ok(Collection { safe_point: present, locks: 0, held_back_by: None });
+        }
+        // From here on, no service can register below the target.
+        let target = self.update_service(COLLECTOR, wanted, COLLECTOR_TTL).await?.min(wanted);
+        let advanced = if target > present { self.advance(target, pause).await } else { Ok((present, 0)) };
+        self.release(COLLECTOR).await?;
+        let (safe_point, locks) = advanced?;
+        let held_back_by = if safe_point < wanted { self.oldest_service_below(wanted).await? } else { None };
+        Ok(Collection { safe_point, locks, held_back_by })
+    }
+
+    async fn advance(&self, target: u64, pause: Duration) -> Result<(u64, usize)> {
+        let locks = self.resolve_locks(.., target, pause).await?;
+        let safe_point = self.ask_scheduler(|| self.sender.cluster().advance_safe_point(target)).await?;
+        Ok((safe_point, locks))
+    }
+
+    async fn oldest_service_below(&self, ts: u64) -> Result<Option<String>> {
+        let below = self.gc_state().await?.gc_barriers.into_iter().filter(|service| service.barrier_ts < ts);
+        Ok(below.min_by_key(|service| service.barrier_ts).map(|service| service.barrier_id))
+    }
+
+    /// The cluster's safe point, and the service safe points.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`].
+    pub async fn gc_state(&self) -> Result<GcState> {
+        self.ask_scheduler(|| self.sender.cluster().gc_state()).await
+    }
+
+    /// Keeps the data readable at `ts` and later, for `ttl`, under the name `service`. Call it again to renew or move
+    /// the hold. [`Duration::MAX`] never expires.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if GC has passed `ts`, or is about to. [`Error::TimedOut`].
+    pub async fn hold(&self, service: &str, ts: u64, ttl: Duration) -> Result<()> {
+        match self.update_service(service, ts, ttl.max(Duration::from_secs(1))).await? {
+            minimum if minimum > ts => Err(too_old(ts, minimum)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes a service safe point, if it exists.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`].
+    pub async fn release(&self, service: &str) -> Result<()> {
+        self.update_service(service, 0, Duration::ZERO).await.map(drop)
+    }
+
+    async fn update_service(&self, service: &str, ts: u64, ttl: Duration) -> Result<u64> {
+        let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
+        self.ask_scheduler(|| self.sender.cluster().update_service_safe_point(service, ts, seconds)).await
+    }
+
+    async fn ask_scheduler<T, F: Future<Output = Result<T, Unreachable>>>(&self, ask: impl Fn() -> F) -> Result<T> {
+        let mut budget = self.sender.budget();
+        loop {
+            match ask().await {
+                Ok(response) => return Ok(response),
+                Err(error) if error.is_final => return Err(Error::Refused(error.reason)),
+                Err(error) => budget.wait(&**self.sender.cluster(), Reason::Scheduler, &error.reason).await?,
+            }
+        }
+    }
+}
+
+/// The error for a timestamp that GC has passed.
+pub(super) fn too_old(ts: u64, safe_point: u64) -> Error {
+    Error::Refused(format!(
+        "timestamp {ts} is below the GC safe point {safe_point}, so its versions may be deleted; use a later \
+         timestamp, and raise gc.keep to keep more history"
+    ))
+}

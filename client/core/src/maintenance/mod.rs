@@ -1,0 +1,68 @@
+//! Maintenance of transactional data: lock resolution, the GC safe point, range deletion and flashback.
+//!
+//! Stores, `tinykv-ctl` and the simulator all run this code, on the lock resolver of ordinary transactions.
+//!
+//! | file | what it decides |
+//! |---|---|
+//! | `walk.rs` | which region gets the next request of a range |
+//! | `locks.rs` | which locks there are, and how all of them are resolved |
+//! | `gc.rs` | how far the safe point moves, and how a service holds it back |
+//! | `flashback.rs` | how a range returns to an earlier version |
+
+mod flashback;
+mod gc;
+mod locks;
+mod walk;
+
+use std::ops::RangeBounds;
+
+use bytes::Bytes;
+use proto::kvrpcpb::DeleteRangeRequest;
+
+pub use self::gc::{Collection, SafePoints};
+use self::walk::Walk;
+use crate::error::{Error, Result};
+use crate::scan::Range;
+use crate::{Cluster, Sender};
+
+/// See the module. The sender's time limit applies to each step, not to a whole call.
+pub struct Maintenance<C> {
+    sender: Sender<C>,
+}
+
+impl<C> Clone for Maintenance<C> {
+    fn clone(&self) -> Self {
+        Self { sender: self.sender.clone() }
+    }
+}
+
+impl<C: Cluster> Maintenance<C> {
+    /// Maintenance that sends with `sender`.
+    pub fn new(sender: Sender<C>) -> Self {
+        Self { sender }
+    }
+
+    /// Deletes every version and lock in a range at once, whoever is reading it.
+    ///
+    /// The range must not be written after the safe point, nor ever again: a secondary lock elsewhere may still need a
+    /// commit record in it, and a delayed request may delete it once more.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`]. Part of the range may be deleted then.
+    pub async fn destroy_range(&self, range: impl RangeBounds<Bytes>) -> Result<()> {
+        let mut walk = Walk::new(&self.sender, Range::of(&range));
+        while let Some((region, part)) = walk.next().await? {
+            let (start_key, end_key) = (part.start, part.end);
+            let request = DeleteRangeRequest { start_key, end_key, ..Default::default() };
+            if let Some(response) = self.sender.attempt(&region, request, walk.budget()).await? {
+                Error::refused(response.error)?;
+                walk.leave(&region)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn now(&self) -> Result<u64> {
+        self.sender.timestamp(&mut self.sender.budget()).await
+    }
+}

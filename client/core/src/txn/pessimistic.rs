@@ -1,0 +1,152 @@
+//! The pessimistic locks of a transaction: acquiring them, keeping them alive, and releasing them.
+//!
+//! Owned by the transaction. Invariants:
+//!
+//! - The primary key is one whose lock was acquired. A call that fails or is cancelled does not choose it.
+//! - A held key is never requested again. If its lock was lost, a second request would succeed and hide from the
+//!   prewrite that another transaction wrote the key in between.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, TxnHeartBeatRequest};
+
+use super::buffer::Write;
+use super::{LOCK_LIFE, Placed, Transaction, WithPrimary, keys};
+use crate::Cluster;
+use crate::budget::Budget;
+use crate::error::{Error, Result};
+use crate::sender::Item;
+
+/// How long a store queues a lock request. The client then checks whether the holder is alive, and asks again at once:
+/// stores detect deadlocks only among queued requests.
+const LOCK_WAIT: Duration = Duration::from_millis(100);
+
+impl<C: Cluster> Transaction<C> {
+    /// Locks keys that the transaction does not hold yet, and adds them to its buffer.
+    pub(super) async fn acquire(&mut self, wanted: Vec<Bytes>, return_values: bool) -> Result<()> {
+        let Some(first) = wanted.first() else { return Ok(()) };
+        let primary = self.primary.clone().unwrap_or_else(|| first.clone());
+        self.unconfirmed.extend(wanted.iter().cloned());
+        let requested = self.request_locks(&primary, &wanted, return_values).await;
+        let mut values = requested.inspect_err(|_| self.release_unconfirmed())?;
+        for key in wanted {
+            self.unconfirmed.remove(&key);
+            let value = values.remove(&key);
+            self.buffer.set(key, Write::Lock(value));
+        }
+        (self.primary, self.for_update_ts) = (Some(primary), self.requested_ts);
+        self.stay_alive();
+        Ok(())
+    }
+
+    async fn request_locks(
+        &mut self,
+        primary: &Bytes,
+        wanted: &[Bytes],
+        return_values: bool,
+    ) -> Result<BTreeMap<Bytes, Bytes>> {
+        let lock = |key: &Bytes| Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() };
+        let wanted: Vec<_> = wanted.iter().map(|key| WithPrimary::new(lock(key), primary)).collect();
+        let mut budget = self.sender().budget();
+        loop {
+            self.requested_ts = self.sender().timestamp(&mut budget).await?;
+            let asked = self.sender().cluster().now();
+            let request = |part: &[WithPrimary]| PessimisticLockRequest {
+                mutations: part.iter().map(|item| item.mutation.clone()).collect(),
+                primary_lock: primary.clone(),
+                start_version: self.start_ts(),
+                lock_ttl: self.lock_ttl(),
+                for_update_ts: self.requested_ts,
+                wait_timeout: LOCK_WAIT.as_millis() as i64,
+                return_values,
+                min_commit_ts: self.requested_ts + 1,
+                ..Default::default()
+            };
+            let answers = self.sender().ask_all(wanted.clone(), request, &mut budget).await?;
+            let (mut found, mut errors) = (BTreeMap::new(), Vec::new());
+            for (part, answer) in answers {
+                errors.extend(answer.errors);
+                let values = answer.values.into_iter().zip(answer.not_founds);
+                let present = part.into_iter().zip(values).filter(|(_, (_, absent))| !absent);
+                found.extend(present.map(|(item, (value, _))| (item.mutation.key, value)));
+            }
+            if errors.is_empty() {
+                return Ok(found);
+            }
+            let has_waited = self.sender().cluster().now() - asked >= LOCK_WAIT / 2;
+            for error in errors {
+                match &error.locked {
+                    Some(lock) if has_waited => _ = self.sender().settle(lock, &mut budget).await?,
+                    Some(lock) => self.sender().make_way(lock, &mut budget).await?,
+                    // The next attempt has a newer timestamp, and sees the conflicting write.
+                    None if error.conflict.is_some() => {
+                        budget.check(&**self.sender().cluster(), "other transactions keep writing the key")?;
+                    }
+                    None => return Err(Error::of_key(self.start_ts(), error)),
+                }
+            }
+            // Request all keys again: a lock of this attempt may be lost by now, and its value out of date.
+        }
+    }
+
+    /// Releases, in the background, the locks that failed or cancelled calls may have left.
+    pub(super) fn release_unconfirmed(&mut self) {
+        let unconfirmed = std::mem::take(&mut self.unconfirmed);
+        if !unconfirmed.is_empty() {
+            self.sender().cluster().spawn(Box::pin(self.release(unconfirmed)));
+        }
+    }
+
+    /// Releases pessimistic locks, but none that a later call acquires. A lock that cannot be reached expires.
+    pub(super) fn release<K: IntoIterator<Item = Bytes>>(&self, locked: K) -> impl Future<Output = ()> + use<C, K> {
+        let (sender, start_version, for_update_ts) = (self.sender().clone(), self.start_ts(), self.requested_ts);
+        let locked = if for_update_ts > 0 { Placed::all(locked) } else { Vec::new() };
+        async move {
+            let request = |part: &[Placed]| PessimisticRollbackRequest {
+                start_version,
+                for_update_ts,
+                keys: keys(part),
+                ..Default::default()
+            };
+            let _left = sender.ask_all(locked, request, &mut sender.budget()).await;
+        }
+    }
+
+    /// The time to live of its locks, in milliseconds from its start.
+    pub(super) fn lock_ttl(&self) -> u64 {
+        ttl(self.began, &**self.sender().cluster())
+    }
+
+    /// Sends heartbeats for the primary lock until the transaction is dropped.
+    pub(super) fn stay_alive(&mut self) {
+        let (Some(primary), None) = (&self.primary, &self.sign_of_life) else { return };
+        let sign = Arc::new(());
+        let (is_alive, sender, began) = (Arc::downgrade(&sign), self.sender().clone(), self.began);
+        let (primary, start_version) = (Placed::new(primary.clone()), self.start_ts());
+        self.sign_of_life = Some(sign);
+        let cluster = self.sender().cluster().clone();
+        cluster.clone().spawn(Box::pin(async move {
+            loop {
+                cluster.sleep(LOCK_LIFE / 3).await;
+                if is_alive.strong_count() == 0 {
+                    return;
+                }
+                let request = TxnHeartBeatRequest {
+                    primary_lock: primary.key.clone(),
+                    start_version,
+                    advise_lock_ttl: ttl(began, &*cluster),
+                    ..Default::default()
+                };
+                // If another client has rolled the transaction back, its commit fails.
+                let _late = sender.ask(primary.place(), &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
+            }
+        }));
+    }
+}
+
+fn ttl(began: Duration, cluster: &impl Cluster) -> u64 {
+    (cluster.now() - began + LOCK_LIFE).as_millis() as u64
+}
