@@ -10,6 +10,7 @@ use test_raftstore::faults::FaultMix;
 use test_raftstore::sim::campaign::{Totals, run_seed, run_seeds};
 use test_raftstore::sim::disk::DiskLie;
 use test_raftstore::sim::shrink::shrink;
+use test_raftstore::sim::transactions::CallCounts;
 use test_raftstore::sim::{HarnessLie, Lies, Options, Simulation};
 use test_raftstore::trace::default_folder;
 
@@ -157,6 +158,27 @@ fn transactions_are_isolated_for_three_hundred_seeds() {
     assert!(transactions.queried > 1000, "some have to ask as a SQL layer does: {transactions:?}");
     assert!(transactions.fed > 10_000, "somebody has to follow the changes: {transactions:?}");
     assert!(transactions.skewed > 0, "snapshot isolation allows write skew: {transactions:?}");
+}
+
+#[test]
+fn transactions_are_isolated_while_the_own_client_meets_every_outcome() {
+    let mut calls = CallCounts::new();
+    for seed in 300..400 {
+        let mut simulation = Simulation::new(seed, Options::transactions());
+        simulation.run().unwrap_or_else(|failure| panic!("{failure}"));
+        simulation.client_calls().into_iter().for_each(|(call, count)| *calls.entry(call).or_default() += count);
+    }
+    println!("{calls:#?}");
+    let transactional = "get batch_get scan scan_backwards scan_keys put insert delete lock commit rollback transact";
+    let maintenance = "locks resolve_locks hold collect_garbage flashback destroy_range";
+    let raw = ["raw get", "raw batch_get", "raw scan", "raw scan_backwards", "raw scan_keys", "raw put"];
+    let more_raw = ["raw batch_put", "raw delete", "raw batch_delete", "raw delete_range", "raw compare_and_swap"];
+    let succeeded = transactional.split(' ').chain(maintenance.split(' ')).chain(raw).chain(more_raw);
+    let commits = ["conflict", "exists", "rolled back", "timed out", "undetermined"].map(|error| ("commit", error));
+    let others = [("any", "cancelled"), ("lock", "timed out"), ("insert", "exists"), ("flashback", "timed out")];
+    for wanted in succeeded.map(|call| (call, "ok")).chain(commits).chain(others) {
+        assert!(calls.contains_key(&wanted), "no run had {wanted:?}: {calls:#?}");
+    }
 }
 
 #[test]

@@ -299,6 +299,7 @@ pub fn read_from(operation: &Operation, reader: &impl Reader) -> Answer {
             let upper = (!end.is_empty()).then_some(end.as_ref());
             let cursor = reader.cursor(Cf::Raw, Some(start), upper).expect("invariant: reading memory does not fail");
             let found = pairs(cursor).into_iter().filter_map(|(key, stored)| Some((key, plain(stored)?)));
+            let found = found.filter(|(key, _)| !super::transactions::is_own_raw_key(key));
             Answer::Pairs(found.take(*limit).collect())
         }
         other => {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, SplitRequest};
 use raftstore::AdminCommand;
+use raftstore::region::contains_key;
 use raftstore::split::bound_for_raw;
 
 use super::driver::{Broken, Simulation};
@@ -99,6 +100,11 @@ impl Simulation {
 
     /// Bounds near keys of the workload, inside the region or not; or none, which means the middle.
     fn draw_split_keys(&mut self, region: &Region) -> Vec<Bytes> {
+        if self.options.transactions && self.rng.chance(500) {
+            let mut keys = self.transactions.split_keys();
+            keys.retain(|key| *key > region.start_key && contains_key(region, key) && self.rng.chance(500));
+            return keys;
+        }
         let all: Vec<Bytes> = self.workload.keys.iter().flatten().cloned().collect();
         let wanted = self.rng.within(0..=2);
         let mut keys: Vec<Bytes> = (0..wanted)

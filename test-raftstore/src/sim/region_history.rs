@@ -209,7 +209,9 @@ fn key_of(request: &Request) -> Option<&[u8]> {
 /// Column family, key and value that a request writes.
 fn value_of(request: &Request) -> Option<(&str, &Bytes, &Bytes)> {
     let put = request.put.as_ref().map(|put| (&put.cf[..], &put.key, &put.value));
-    put.or_else(|| request.compare_and_swap.as_ref().map(|swap| (&swap.cf[..], &swap.key, &swap.value)))
+    let written = put.or_else(|| request.compare_and_swap.as_ref().map(|swap| (&swap.cf[..], &swap.key, &swap.value)));
+    // The own client repeats a write that got no response, so its values are not unique.
+    written.filter(|(_, key, _)| !super::transactions::is_own_raw_key(key))
 }
 
 /// Does a store hold what a request writes?

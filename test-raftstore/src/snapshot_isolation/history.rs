@@ -59,6 +59,8 @@ impl Transaction {
 pub struct History {
     transactions: BTreeMap<u64, Transaction>,
     stamp: u64,
+    /// The GC safe point.
+    forgotten_before: u64,
 }
 
 impl History {
@@ -83,9 +85,18 @@ impl History {
 
     /// Somebody was told how a transaction ended.
     pub fn tell(&mut self, start_ts: u64, fate: Fate) {
-        if let Some(transaction) = self.transactions.get_mut(&start_ts) {
+        let Some(transaction) = self.transactions.get_mut(&start_ts) else { return };
+        // GC may have deleted the commit record, and a resolver that comes late takes that for a rollback.
+        let is_forgotten =
+            matches!(transaction.told.first(), Some(Fate::Committed(ts)) if *ts <= self.forgotten_before);
+        if !(is_forgotten && fate == Fate::RolledBack) {
             transaction.told.insert(fate);
         }
+    }
+
+    /// GC may delete commit records up to this timestamp.
+    pub fn forget_before(&mut self, safe_point: u64) {
+        self.forgotten_before = safe_point;
     }
 
     /// All transactions in the order of their start timestamps.

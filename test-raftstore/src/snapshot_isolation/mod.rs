@@ -74,6 +74,9 @@ pub fn check(history: &History) -> Result<(), Violation> {
 
 /// T-FATE.
 fn one_fate(transaction: &Transaction) -> Result<(), Violation> {
+    if transaction.acknowledged.is_some() && transaction.told.iter().eq([&Fate::RolledBack]) {
+        return Err(broken("T-FATE", "its commit was acknowledged, and it is rolled back".to_owned(), &[transaction]));
+    }
     if transaction.told.len() < 2 {
         return Ok(());
     }

@@ -12,10 +12,11 @@ use proto::kvrpcpb::Context;
 use raftstore::RaftStorage;
 use storage::raw::Unlimited;
 use storage::txn::lock_waits::{Sleep, Timer};
-use storage::txn::{Command, Timestamps, TxnStore};
+use storage::txn::{Chore, Command, Timestamps, TxnStore};
 
 use super::super::disk::SimDisk;
 use super::changes::{ChangeService, Fetch};
+use super::own_client::GcWorld;
 use super::subscriber::Fed;
 use crate::snapshot_isolation::History;
 
@@ -55,6 +56,28 @@ impl Letter {
         let run = move |service: Service| -> Work {
             let (ctx, command) = (ctx.clone(), command.clone());
             Box::pin(async move { Box::new(service.commands.run(&ctx, command, &Unlimited).await) as Reply })
+        };
+        Self { name, region, run: Rc::new(run) }
+    }
+
+    /// A request that works its way through a region.
+    pub fn for_chore<C: Chore + Clone>(ctx: Context, chore: C) -> Self {
+        let name = std::any::type_name::<C>().rsplit("::").next().unwrap_or_default();
+        Self::for_work(name, ctx.region_id, move |service| {
+            let (ctx, chore) = (ctx.clone(), chore.clone());
+            async move { service.commands.carry_out(&ctx, chore).await }
+        })
+    }
+
+    /// Any work of a store, whose result is the reply.
+    pub fn for_work<F: Future<Output: Any> + 'static>(
+        name: &'static str,
+        region: u64,
+        work: impl Fn(Service) -> F + 'static,
+    ) -> Self {
+        let run = move |service: Service| -> Work {
+            let work = work(service);
+            Box::pin(async move { Box::new(work.await) as Reply })
         };
         Self { name, region, run: Rc::new(run) }
     }
@@ -193,6 +216,9 @@ impl TransactionCounters {
     }
 }
 
+/// How often each call of the own client had each outcome, such as `("lock", "timed out")`.
+pub type CallCounts = BTreeMap<(&'static str, &'static str), u64>;
+
 /// What the clients of a run share with the driver.
 #[derive(Default)]
 pub struct Desk {
@@ -202,6 +228,10 @@ pub struct Desk {
     history: RefCell<History>,
     counters: RefCell<TransactionCounters>,
     fed: RefCell<Fed>,
+    pub(super) gc: GcWorld,
+    calls: RefCell<CallCounts>,
+    /// The first invariant that a client found broken, and how.
+    pub(super) violation: RefCell<Option<(&'static str, String)>>,
     /// The command that each client has sent last, and the region it went to.
     last_sent: RefCell<BTreeMap<u64, (&'static str, u64)>>,
     /// No more transactions are to be begun.
@@ -233,6 +263,23 @@ impl Desk {
     /// What became of them.
     pub fn counters(&self) -> RefMut<'_, TransactionCounters> {
         self.counters.borrow_mut()
+    }
+
+    /// Ends the run after this turn, with the invariant `rule`, unless it `holds`.
+    pub fn require(&self, rule: &'static str, holds: bool, details: impl FnOnce() -> String) {
+        if !holds {
+            self.violation.borrow_mut().get_or_insert_with(|| (rule, details()));
+        }
+    }
+
+    /// Counts a call of the own client.
+    pub fn count_call(&self, call: &'static str, outcome: &'static str) {
+        *self.calls.borrow_mut().entry((call, outcome)).or_default() += 1;
+    }
+
+    /// What was counted.
+    pub fn calls(&self) -> CallCounts {
+        self.calls.borrow().clone()
     }
 
     /// What a subscriber was told.

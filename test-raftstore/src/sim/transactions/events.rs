@@ -12,6 +12,7 @@ use super::super::finish::Stage;
 use super::changes::ChangeService;
 use super::desk::{Letter, Reply, Service, Wish};
 use super::tasks::{Owner, TaskId};
+use crate::verdict::FailureKind;
 use storage::raw::Limits;
 use storage::txn::TxnStore;
 use storage::txn::lock_waits::LockWaits;
@@ -109,7 +110,17 @@ impl Simulation {
                 return Ok(());
             }
         };
+        // In production a store learns a safe point well before any store deletes below it.
+        if let Some((_, service)) = store.and_then(|store| self.transactions.services.get(&store)) {
+            let (known, safe_point) = (service.commands.safe_point(), self.transactions.desk.gc.safe_point());
+            known.advance(safe_point);
+            known.share(safe_point);
+        }
+        self.transactions.desk.history().forget_before(self.transactions.desk.gc.safe_point());
         self.transactions.tasks.poll(task);
+        if let Some((id, details)) = self.transactions.desk.violation.take() {
+            return Err(Broken { kind: FailureKind::Safety, id, details });
+        }
         for wish in self.transactions.desk.take() {
             self.carry_out(wish);
         }

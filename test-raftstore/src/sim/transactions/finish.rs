@@ -6,7 +6,7 @@ use proto::kvrpcpb::LockInfo;
 
 use super::super::driver::{Broken, Simulation};
 use super::tasks::Owner;
-use super::{AUDITOR, TransactionCounters, Transactions};
+use super::{AUDITOR, CallCounts, TransactionCounters, Transactions};
 use crate::snapshot_isolation::{Fate, Violation, check};
 use crate::verdict::FailureKind;
 
@@ -71,12 +71,17 @@ impl Transactions {
 }
 
 /// The lock that a transaction may have left at its primary key, if nobody knows how it ended.
-fn in_doubt(txn: &crate::snapshot_isolation::Transaction) -> Option<LockInfo> {
+pub(super) fn in_doubt(txn: &crate::snapshot_isolation::Transaction) -> Option<LockInfo> {
     let primary_lock = txn.primary.clone().filter(|_| txn.told.is_empty())?;
     Some(LockInfo { primary_lock, lock_version: txn.start_ts, ..Default::default() })
 }
 
 impl Simulation {
+    /// How often each call of the project's own client had each outcome.
+    pub fn client_calls(&self) -> CallCounts {
+        self.transactions.desk.calls()
+    }
+
     /// The history of all transactions is one of snapshot isolation.
     pub(in crate::sim) fn check_transactions(&self) -> Result<TransactionCounters, Broken> {
         let broken = |violation: Violation| Broken {

@@ -11,7 +11,7 @@
 //! | `port.rs` | a client finds the right store |
 //! | `transaction.rs`, `reads.rs`, `queries.rs`, `requests.rs` | one transaction |
 //! | `locks.rs` | what a client does about the locks of others |
-//! | `own_client.rs` | the client of this project, which is on trial here like the stores |
+//! | `own_client/` | programs that use this project's client, which is on trial here like the stores |
 //! | `subscriber.rs`, `changes.rs` | somebody who follows all changes, and the stores that tell them |
 //! | `workload.rs` | what clients do with transactions |
 //! | `finish.rs` | the last questions and checks |
@@ -37,15 +37,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use bytes::Bytes;
 use futures_channel::oneshot;
+use raftstore::split::{bound_for_raw, bound_for_transactional};
 use scheduler::state::TimestampOracle;
 use storage::MemEngine;
 
-pub use self::desk::TransactionCounters;
+pub use self::desk::{CallCounts, TransactionCounters};
 pub use self::events::TransactionEvent;
 
 use self::desk::{Desk, Reply, Service};
-use self::own_client::{OwnClient, World};
+pub(super) use self::own_client::is_own_raw_key;
+use self::own_client::{Process, World};
 use self::port::Port;
 use self::subscriber::Subscriber;
 use self::tasks::{Owner, Tasks};
@@ -97,35 +100,65 @@ impl Transactions {
         for client in AUDITOR + 1..=clients {
             let workload = transactions.workload.clone();
             if transactions.rng.chance(400) {
-                let own = OwnClient {
-                    client,
-                    rng: SeededRng::stream(seed, &format!("own client {client}")),
-                    desk: transactions.desk.clone(),
-                    scheduler: scheduler.clone(),
-                    clock: clock.clone(),
-                    death_permille,
-                };
-                transactions.tasks.spawn(Owner::Client(client), own.live(workload));
+                let process = transactions.process(client, death_permille, seed, clock);
+                transactions.tasks.spawn(Owner::Client(client), own_client::use_transactions(process, workload));
                 continue;
             }
             let port = transactions.port(client, death_permille, seed);
             transactions.tasks.spawn(Owner::Client(client), live(workload, port));
         }
-        transactions.subscribe(seed, clients, clock);
+        let has_feed = transactions.subscribe(seed, clients, clock);
+        if are_wanted {
+            transactions.start_operators(seed, clients, has_feed, clock);
+        }
         transactions
     }
 
-    /// In half of the runs somebody follows all changes.
-    fn subscribe(&mut self, seed: u64, clients: u64, clock: &Arc<AtomicU64>) {
+    /// Some runs also have a raw client, up to two garbage collectors, and an operator who flashes back and destroys keys.
+    fn start_operators(&mut self, seed: u64, clients: u64, has_feed: bool, clock: &Arc<AtomicU64>) {
+        let mut rng = SeededRng::stream(seed, "operators");
+        // The subscriber's number comes before these.
+        let [raw, archivist, collectors @ ..] = [2, 3, 4, 5].map(|offset| clients + offset);
+        let mut readers: Vec<u64> = (AUDITOR + 1..=clients).collect();
+        if rng.chance(300) {
+            self.tasks.spawn(Owner::Client(raw), own_client::use_raw_keys(self.process(raw, 0, seed, clock)));
+        }
+        if rng.chance(300) {
+            let (process, port) = (self.process(archivist, 0, seed, clock), self.port(archivist, 0, seed));
+            self.tasks.spawn(Owner::Client(archivist), own_client::keep_archive(process, port));
+            readers.push(archivist);
+        }
+        self.desk.gc.protect(readers, has_feed);
+        let service = if rng.chance(500) { "gc_worker" } else { "workload" };
+        for collector in collectors.into_iter().take(rng.within(0..=2) as usize) {
+            let (process, port) = (self.process(collector, 0, seed, clock), self.port(collector, 0, seed));
+            self.tasks.spawn(Owner::Client(collector), own_client::collect_garbage(process, port, service));
+        }
+    }
+
+    /// Region boundaries between the keys that the own client's random programs use.
+    pub(super) fn split_keys(&self) -> Vec<Bytes> {
+        let transactional = self.workload.free_keys().iter().map(|key| bound_for_transactional(key));
+        transactional.chain(own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2)).collect()
+    }
+
+    fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
+        let rng = SeededRng::stream(seed, &format!("own client {client}"));
+        Process::new(client, rng, (&self.desk, &self.scheduler, clock), death_permille)
+    }
+
+    /// In half of the runs somebody follows all changes. Returns whether in this one.
+    fn subscribe(&mut self, seed: u64, clients: u64, clock: &Arc<AtomicU64>) -> bool {
         let mut rng = SeededRng::stream(seed, "subscriber");
         if clients == 0 || rng.chance(500) {
-            return;
+            return false;
         }
         let client = clients + 1;
         let world = World::new(client, &self.desk, &self.scheduler, clock, rng.within(0..=u64::MAX - 1));
         let death_permille = *rng.pick(&[0, 10, 50]).unwrap_or(&0);
         let subscriber = Subscriber { rng, desk: self.desk.clone(), world: Arc::new(world), death_permille };
         self.tasks.spawn(Owner::Client(client), subscriber.live());
+        true
     }
 
     /// A timestamp for somebody who asks now. Now and then the scheduler has just been started again, and is ahead of its clock.

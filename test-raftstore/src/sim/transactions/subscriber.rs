@@ -15,7 +15,7 @@ use proto::cdcpb::ChangeDataEvent;
 use super::changes::Fetch;
 use super::compose;
 use super::desk::{Desk, Letter};
-use super::own_client::World;
+use super::own_client::{World, is_archived};
 use crate::rng::SeededRng;
 use crate::snapshot_isolation::{Fate, History, Violation, broken};
 
@@ -45,8 +45,14 @@ impl Fed {
             }
             last = place;
         }
-        self.changes.extend(changes);
+        // The history does not model what flashbacks write.
+        self.changes.extend(changes.into_iter().filter(|change| !is_archived(&change.key)));
         self.resolved = resolved_ts;
+    }
+
+    /// The timestamp up to which all changes were delivered.
+    pub fn resolved_ts(&self) -> u64 {
+        self.resolved
     }
 
     /// How many changes there were.

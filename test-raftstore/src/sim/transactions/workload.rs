@@ -6,7 +6,7 @@
 //! | a counter | add one | T-COUNT: it counts the transactions that were committed |
 //! | two on duty | one goes off duty if the other one stays; both are locked | T-DUTY: never are both off duty |
 //! | two on duty | the same without locks | that is write skew, and allowed |
-//! | others | write and remove what they like | |
+//! | others | write and remove what they like; they follow the keys above, so that scans meet no others | |
 
 use std::collections::BTreeMap;
 
@@ -36,9 +36,9 @@ pub struct Workload {
 impl Workload {
     /// Draws which key is for what, so that regions end anywhere among them.
     pub fn draw(rng: &mut SeededRng) -> Self {
-        let (accounts, others) = (rng.within(2..=4) as usize, rng.within(1..=3) as usize);
+        let (accounts, others) = (rng.within(2..=4) as usize, rng.within(2..=4) as usize);
         let mut all: Vec<Bytes> = (0..accounts + others + 5).map(queries::key).collect();
-        rng.shuffle(&mut all);
+        rng.shuffle(&mut all[..accounts + 5]);
         let mut keys = all.iter().cloned();
         let mut take = || keys.next().expect("invariant: they were counted");
         let (counter, duty, free_duty) = (take(), [take(), take()], [take(), take()]);
@@ -72,6 +72,11 @@ impl Workload {
     pub async fn read_all(&self, port: &mut Port) -> Step<()> {
         let mut txn = Transaction::begin(port).await?;
         txn.read(&self.all).await.map(drop)
+    }
+
+    /// The keys that no rule of the workload is about, in order and with no other key between them.
+    pub fn free_keys(&self) -> &[Bytes] {
+        &self.others
     }
 
     /// Two accounts.

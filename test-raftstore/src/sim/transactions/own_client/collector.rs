@@ -1,0 +1,140 @@
+//! Garbage collection with the production code: the client's [`Maintenance`], the scheduler's safe points and the
+//! stores' sweeps. A version that is deleted too early breaks snapshot isolation.
+//!
+//! The workload holds a service safe point at its oldest running transaction, as a SQL layer does.
+//!
+//! | invariant | |
+//! |---|---|
+//! | G-SAFE-POINT | the safe point does not pass a service safe point |
+//! | G-LOCKS | no lock is left of a transaction that committed at or before the safe point |
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use client_core::{Cluster, Maintenance};
+use proto::kvrpcpb::{Context, GcRequest, Op};
+use scheduler::state::{MANUAL, Options};
+use storage::MemEngine;
+
+use super::super::desk::Letter;
+use super::super::finish::in_doubt;
+use super::super::port::Port;
+use super::{Process, World};
+use crate::snapshot_isolation::Fate;
+
+/// The state of garbage collection that all tasks of a run share.
+pub(in crate::sim::transactions) struct GcWorld {
+    scheduler: RefCell<scheduler::state::Cluster<MemEngine>>,
+    /// The clients that read at timestamps in the history, and whether a change feed runs beside them.
+    readers: RefCell<(Vec<u64>, bool)>,
+    /// The timestamp that the workload's service safe point was last asked to move to.
+    held: Cell<u64>,
+}
+
+impl Default for GcWorld {
+    fn default() -> Self {
+        let options = Options { new_cluster_id: Some(1), max_peer_count: 1, schedule: MANUAL };
+        let scheduler = scheduler::state::Cluster::open(MemEngine::new(), options);
+        let scheduler = RefCell::new(scheduler.expect("invariant: memory does not fail"));
+        Self { scheduler, readers: RefCell::default(), held: Cell::new(0) }
+    }
+}
+
+impl GcWorld {
+    /// The scheduler, as far as safe points are concerned.
+    pub(super) fn scheduler(&self) -> RefMut<'_, scheduler::state::Cluster<MemEngine>> {
+        self.scheduler.borrow_mut()
+    }
+
+    pub(in crate::sim::transactions) fn safe_point(&self) -> u64 {
+        self.scheduler.borrow().gc_safe_point()
+    }
+
+    /// Says whose reads the workload's service safe point protects.
+    pub(in crate::sim::transactions) fn protect(&self, clients: Vec<u64>, has_feed: bool) {
+        self.readers.replace((clients, has_feed));
+    }
+}
+
+/// Collects garbage until the run ends. `service` is the name of the workload's service safe point.
+pub(in crate::sim::transactions) async fn collect_garbage(mut process: Process, mut port: Port, service: &'static str) {
+    while !process.desk.is_closed() {
+        process.pause(400_000).await;
+        let maintenance = Maintenance::new(process.sender.clone());
+        let Ok(now) = process.sender.cluster().timestamp().await else { continue };
+        let death = process.draw_deadline(100, 30_000);
+        let round = async {
+            if process.rng.chance(400) {
+                // This one also rolls back transactions that are running.
+                return process.count("resolve_locks", &maintenance.resolve_locks(.., now, Duration::ZERO).await);
+            }
+            if hold_workload(&process, &mut port, service).await {
+                collect(&mut process, &maintenance, now).await;
+            }
+        };
+        if death.cuts_short(round).await.is_none() {
+            process.restart();
+        }
+    }
+}
+
+/// Moves the workload's service safe point to the oldest timestamp at which a client may still read.
+async fn hold_workload(process: &Process, port: &mut Port, service: &str) -> bool {
+    let desk = &process.desk;
+    let (clients, has_feed) = desk.gc.readers.borrow().clone();
+    let newest: BTreeMap<u64, u64> = desk.history().transactions().map(|txn| (txn.client, txn.start_ts)).collect();
+    let starts = clients.iter().map(|client| newest.get(client).copied().unwrap_or(0));
+    let oldest = starts.chain(has_feed.then(|| desk.fed().resolved_ts())).min().unwrap_or(0);
+    // GC deletes the records that tell these outcomes, so the history has to learn them first.
+    let open: Vec<_> = desk.history().transactions().filter(|txn| txn.start_ts < oldest).filter_map(in_doubt).collect();
+    for lock in open {
+        port.ask_primary(&lock, 0, u64::MAX, true).await.expect("the collector's port does not die");
+    }
+    desk.gc.held.set(oldest.max(desk.gc.held.get()));
+    // One below, because a transaction that began at the safe point is rolled back.
+    let held = Maintenance::new(process.sender.clone()).hold(service, oldest.saturating_sub(1), Duration::MAX).await;
+    process.count("hold", &held);
+    held.is_ok()
+}
+
+async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted: u64) {
+    let pause = Duration::from_millis(process.rng.within(0..=2));
+    let collected = maintenance.collect_garbage(wanted, pause).await;
+    process.count("collect_garbage", &collected);
+    let (safe_point, held) = (process.desk.gc.safe_point(), process.desk.gc.held.get());
+    require!(
+        process.desk,
+        "G-SAFE-POINT",
+        safe_point <= held,
+        "the safe point {safe_point} has passed a service at {held}"
+    );
+    if safe_point == 0 {
+        return;
+    }
+    let locks = maintenance.locks(.., usize::MAX).await;
+    process.count("locks", &locks);
+    for lock in locks.unwrap_or_default().iter().filter(|lock| lock.lock_type() != Op::PessimisticLock) {
+        let told = process.desk.history().of(lock.lock_version).told.first().copied();
+        let is_lost = matches!(told, Some(Fate::Committed(commit_ts)) if commit_ts <= safe_point);
+        require!(
+            process.desk,
+            "G-LOCKS",
+            !is_lost,
+            "the safe point is {safe_point}, and a committed lock is left: {lock:?}"
+        );
+    }
+    sweep(process, safe_point).await;
+}
+
+/// Asks the leader of every region, once, to delete its garbage.
+async fn sweep(process: &Process, safe_point: u64) {
+    let world = process.sender.cluster();
+    for (region, leader) in world.regions(Default::default(), u32::MAX).await.unwrap_or_default() {
+        let Some(leader) = leader else { continue };
+        let (region_id, region_epoch) = (region.id, region.region_epoch);
+        let ctx = Context { region_id, region_epoch, peer: Some(leader), ..Default::default() };
+        let sweep = Letter::for_chore(ctx, GcRequest { safe_point, ..Default::default() });
+        let _next_round_sweeps_again = world.post(leader.store_id, sweep).await;
+    }
+}

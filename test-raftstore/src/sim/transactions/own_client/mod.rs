@@ -1,0 +1,57 @@
+//! Programs that use the project's own client ([`client_core`]), while messages come late, twice or never and their
+//! processes die. Each checks every result against a model of what the call promised.
+//!
+//! | file | what it does | invariants |
+//! |---|---|---|
+//! | `world.rs` | the simulation as the client sees it | |
+//! | `process.rs` | starts a client, cancels its calls, kills it | |
+//! | `bank.rs` | moves money, beside the official clients | those of the workload |
+//! | `program.rs` | calls the transactional API in any order | C-OWN, C-SCAN, C-INSERT, and snapshot isolation |
+//! | `raw.rs`, `raw_store.rs` | calls the raw API in any order; serves it | C-RAW |
+//! | `collector.rs` | resolves locks and collects garbage | G-LOCKS, G-SAFE-POINT |
+//! | `archive.rs` | flashes back and destroys keys of its own | M-FLASHBACK, M-DESTROY |
+
+/// Fails the run with the invariant `$rule` unless the condition holds.
+macro_rules! require {
+    ($desk:expr, $rule:literal, $holds:expr, $($message:tt)+) => {
+        $desk.require($rule, $holds, || format!($($message)+))
+    };
+}
+
+mod archive;
+mod bank;
+mod collector;
+mod process;
+mod program;
+mod raw;
+mod raw_store;
+mod world;
+
+use std::rc::Rc;
+
+pub(super) use self::archive::{is_archived, keep_archive};
+pub(super) use self::collector::{GcWorld, collect_garbage};
+pub(super) use self::process::Process;
+pub(in crate::sim) use self::raw::is_own_raw_key;
+pub(super) use self::raw::{own_raw_keys, use_raw_keys};
+pub(super) use self::world::World;
+use super::workload::Workload;
+
+/// Runs transactions until the run ends.
+pub(super) async fn use_transactions(mut process: Process, workload: Rc<Workload>) {
+    let program_permille = *process.rng.pick(&[0, 500, 1000]).unwrap_or(&0);
+    while !process.desk.is_closed() {
+        let death = process.draw_death();
+        let work = async {
+            match process.rng.chance(program_permille) {
+                true => program::run(&mut process, workload.free_keys()).await,
+                false => bank::transfer(&mut process, &workload).await,
+            }
+        };
+        let has_died = death.cuts_short(work).await.is_none();
+        // A program that ends right after its commit leaves the secondary locks to others.
+        if has_died || process.rng.chance(2 * process.death_permille) {
+            process.restart();
+        }
+    }
+}

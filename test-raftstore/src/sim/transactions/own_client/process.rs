@@ -1,0 +1,114 @@
+//! The process of a program that uses the own client: its connection, its cancelled calls, and its death.
+//!
+//! Owned by the program's task. Invariant: a restart ends all background work of the old client.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use client_core::{Cluster, Error, Replica, Sender, TxnClient};
+use futures_util::future::{Either, select};
+
+use super::super::super::world::SimScheduler;
+use super::super::desk::Desk;
+use super::World;
+use crate::rng::SeededRng;
+
+/// Microseconds within which a doomed process dies, or a call is cancelled.
+const LAST_MOMENTS: u64 = 50_000;
+/// Time limits of a call. The short ones make every kind of timeout frequent. The longest outlasts most faults, and
+/// ends deadlocks across stores, which the simulator does not detect.
+const PATIENCE_MS: [u64; 4] = [30, 300, 4_000, 4_000];
+
+/// See the module.
+pub(in crate::sim::transactions) struct Process {
+    pub(super) client: u64,
+    pub(super) rng: SeededRng,
+    pub(super) desk: Rc<Desk>,
+    pub(super) death_permille: u32,
+    pub(super) sender: Sender<World>,
+    replica: Replica,
+}
+
+/// The moment at which some work is abandoned, if there is one.
+pub(super) struct Deadline(Option<(Arc<World>, Duration)>);
+
+impl Deadline {
+    /// The result of `work`; `None` if the deadline came first and dropped it.
+    pub(super) async fn cuts_short<T>(self, work: impl Future<Output = T>) -> Option<T> {
+        let Some((world, time)) = self.0 else { return Some(work.await) };
+        match select(std::pin::pin!(work), std::pin::pin!(world.sleep(time))).await {
+            Either::Left((result, _)) => Some(result),
+            Either::Right(_) => None,
+        }
+    }
+}
+
+impl Process {
+    pub(in crate::sim::transactions) fn new(
+        client: u64,
+        mut rng: SeededRng,
+        (desk, scheduler, clock): (&Rc<Desk>, &Arc<SimScheduler>, &Arc<AtomicU64>),
+        death_permille: u32,
+    ) -> Self {
+        let world = World::new(client, desk, scheduler, clock, rng.within(0..=u64::MAX - 1));
+        let (sender, replica) = connect(world, &mut rng);
+        Self { client, rng, desk: desk.clone(), death_permille, sender, replica }
+    }
+
+    /// Kills the process and starts it again, with an empty region cache and other settings.
+    pub(super) fn restart(&mut self) {
+        self.desk.counters().died += 1;
+        let world = self.sender.cluster().restart();
+        (self.sender, self.replica) = connect(world, &mut self.rng);
+    }
+
+    /// Another handle on the same running process.
+    pub(super) fn fork(&mut self) -> Self {
+        let rng = SeededRng::stream(self.rng.within(0..=u64::MAX - 1), "fork");
+        Self { rng, desk: self.desk.clone(), sender: self.sender.clone(), ..*self }
+    }
+
+    pub(super) fn transactions(&self) -> TxnClient<World> {
+        TxnClient::new(self.sender.clone()).reading_from(self.replica)
+    }
+
+    /// When the process dies during its next piece of work.
+    pub(super) fn draw_death(&mut self) -> Deadline {
+        self.draw_deadline(5 * self.death_permille, LAST_MOMENTS)
+    }
+
+    /// A deadline within `micros`, with this probability.
+    pub(super) fn draw_deadline(&mut self, permille: u32, micros: u64) -> Deadline {
+        let time = self.rng.chance(permille).then(|| Duration::from_micros(self.rng.within(0..=micros)));
+        Deadline(time.map(|time| (self.sender.cluster().clone(), time)))
+    }
+
+    /// Waits for up to `micros`.
+    pub(super) async fn pause(&mut self, micros: u64) {
+        let time = Duration::from_micros(self.rng.within(0..=micros));
+        self.sender.cluster().sleep(time).await;
+    }
+
+    /// Counts a call by its name and result, so that a test can see what the runs cover.
+    pub(super) fn count<T>(&self, call: &'static str, result: &Result<T, Error>) {
+        let outcome = match result {
+            Ok(_) => "ok",
+            Err(Error::TimedOut { .. }) => "timed out",
+            Err(Error::Refused(_)) => "refused",
+            Err(Error::Undetermined(_)) => "undetermined",
+            Err(Error::Conflict { .. }) => "conflict",
+            Err(Error::Deadlock { .. }) => "deadlock",
+            Err(Error::Exists { .. }) => "exists",
+            Err(Error::RolledBack { .. }) => "rolled back",
+        };
+        self.desk.count_call(call, outcome);
+    }
+}
+
+fn connect(world: World, rng: &mut SeededRng) -> (Sender<World>, Replica) {
+    let patience = Duration::from_millis(PATIENCE_MS[rng.below(4) as usize]);
+    let replica = [Replica::Leader, Replica::Follower, Replica::Nearest, Replica::Stale][rng.below(4) as usize];
+    (Sender::new(Arc::new(world), patience), replica)
+}

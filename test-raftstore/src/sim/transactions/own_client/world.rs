@@ -1,0 +1,226 @@
+//! The simulation as the own client sees it: its [`Cluster`] and its [`SafePoints`].
+//!
+//! Owned by one life of a client's process. Invariant: after [`World::restart`] none of its background tasks runs again.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client_core::call::{Incoming, Outgoing};
+use client_core::maintenance::SafePoints;
+use client_core::{Answer, Call, Cluster, Located, Unreachable};
+use futures_channel::oneshot;
+use proto::kvrpcpb::Context;
+use proto::pdpb;
+use proto::tikvpb::batch_commands_request::request::Cmd as Request;
+use proto::tikvpb::batch_commands_response::response::Cmd as Response;
+use send_wrapper::SendWrapper;
+use storage::MemEngine;
+
+use super::super::super::world::SimScheduler;
+use super::super::desk::{Desk, Letter, Reply, Service, Wish};
+use super::raw_store;
+
+/// The simulation as a client sees it. All of it stays on one thread, whatever the client's code asks for.
+pub(in crate::sim::transactions) struct World {
+    client: u64,
+    desk: SendWrapper<Rc<Desk>>,
+    scheduler: Arc<SimScheduler>,
+    /// Virtual microseconds.
+    clock: Arc<AtomicU64>,
+    random: AtomicU64,
+    is_dead: Arc<AtomicBool>,
+    unanswered: AtomicU64,
+}
+
+/// Someone who waits for the world.
+fn waits<T: 'static>(answer: impl Future<Output = T> + 'static) -> impl Future<Output = T> + Send {
+    SendWrapper::new(answer)
+}
+
+impl World {
+    /// What `client` sees of it.
+    pub(in crate::sim::transactions) fn new(
+        client: u64,
+        desk: &Rc<Desk>,
+        scheduler: &Arc<SimScheduler>,
+        clock: &Arc<AtomicU64>,
+        random: u64,
+    ) -> Self {
+        let (desk, random) = (SendWrapper::new(desk.clone()), AtomicU64::new(random));
+        let (is_dead, unanswered) = Default::default();
+        Self { client, desk, scheduler: scheduler.clone(), clock: clock.clone(), random, is_dead, unanswered }
+    }
+
+    /// Kills the process, and returns the world of its next life.
+    pub(super) fn restart(&self) -> Self {
+        self.is_dead.store(true, Ordering::Relaxed);
+        Self::new(self.client, &self.desk, &self.scheduler, &self.clock, self.random())
+    }
+
+    /// The number of requests that got no response.
+    pub(super) fn unanswered(&self) -> u64 {
+        self.unanswered.load(Ordering::Relaxed)
+    }
+
+    /// Sends a letter. `None` if there is no answer.
+    pub(in crate::sim::transactions) fn post(
+        &self,
+        store: u64,
+        letter: Letter,
+    ) -> impl Future<Output = Option<Reply>> + 'static {
+        let (reply, answer) = oneshot::channel::<Reply>();
+        self.desk.wish(Wish::Send { client: self.client, store, letter, reply });
+        async move { answer.await.ok() }
+    }
+
+    /// Sends a letter whose reply is an `A`, and wraps that as a response.
+    fn ask<A: 'static>(&self, store: u64, letter: Letter, wrap: fn(A) -> Incoming) -> Pending {
+        let reply = self.post(store, letter);
+        Box::pin(async move { reply.await?.downcast::<A>().ok().map(|answer| wrap(*answer)) })
+    }
+
+    /// Sends a raw request. Raw writes are not idempotent, and a connection does not duplicate a request, so only the
+    /// first copy that arrives is served.
+    fn ask_raw(&self, store: u64, ctx: Context, request: Outgoing) -> Pending {
+        let (region, request) = (ctx.region_id, Cell::new(Some((ctx, request))));
+        let serve = move |service: Service| {
+            let request = request.take();
+            async move {
+                let (ctx, request) = request?;
+                Some(raw_store::serve(service.commands.storage().clone(), &ctx, request).await)
+            }
+        };
+        let reply = self.post(store, Letter::for_work("RawRequest", region, serve));
+        Box::pin(async move { *reply.await?.downcast::<Option<Incoming>>().ok()? })
+    }
+}
+
+/// A response on its way; `None` if it is lost.
+type Pending = Pin<Box<dyn Future<Output = Option<Incoming>>>>;
+
+macro_rules! ask {
+    ($world:ident, $store:ident, $ctx:ident, $command:expr; $($letter:path: $($name:ident),+);+) => {
+        match $command {
+            $($(Outgoing::Batched(Request::$name(request)) => {
+                $world.ask($store, $letter($ctx, request), |answer| Incoming::Batched(Response::$name(answer)))
+            })+)+
+            raw => $world.ask_raw($store, $ctx, raw),
+        }
+    };
+}
+
+impl Cluster for World {
+    /// The network lets nobody else in.
+    fn cluster_id(&self) -> u64 {
+        0
+    }
+
+    /// Stores do not move.
+    fn is_elsewhere(&self, _: u64) {}
+
+    /// Each client has a store beside it.
+    fn is_near(&self, store: u64) -> bool {
+        store % 3 == self.client % 3
+    }
+
+    async fn regions(&self, start: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
+        let all = self.scheduler.regions().into_iter();
+        let wanted = all.filter(|region| region.end_key.is_empty() || region.end_key > start);
+        let located = |region: proto::metapb::Region| (self.scheduler.leader(region.id), region);
+        Ok(wanted.take(limit as usize).map(located).map(|(leader, region)| (region, leader)).collect())
+    }
+
+    async fn timestamp(&self) -> Result<u64, Unreachable> {
+        let (reply, answer) = oneshot::channel();
+        self.desk.wish(Wish::Timestamp(reply));
+        waits(answer).await.map_err(Unreachable::unsent)
+    }
+
+    async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
+        let ctx = call.take_context();
+        let answer = waits(ask!(self, store, ctx, call.into_outgoing();
+            Letter::new: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
+                TxnHeartBeat, CheckTxnStatus, CheckSecondaryLocks, ResolveLock, ScanLock, DeleteRange;
+            Letter::for_chore: PrepareFlashbackToVersion, FlashbackToVersion));
+        let Some(answer) = answer.await else {
+            self.unanswered.fetch_add(1, Ordering::Relaxed);
+            return Err(lost());
+        };
+        Ok(C::Answer::from_incoming(answer).expect("invariant: a command has one kind of answer"))
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_micros(self.clock.load(Ordering::Relaxed))
+    }
+
+    async fn sleep(&self, time: Duration) {
+        let (done, waiting) = oneshot::channel();
+        self.desk.wish(Wish::Pause(time.as_micros() as u64, done));
+        // The world does not forget anybody who waits.
+        let _ = waits(waiting).await;
+    }
+
+    fn spawn(&self, mut work: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        let is_dead = self.is_dead.clone();
+        let mortal = poll_fn(move |context| match is_dead.load(Ordering::Relaxed) {
+            true => Poll::Ready(()),
+            false => work.as_mut().poll(context),
+        });
+        self.desk.wish(Wish::Spawn(self.client, Box::pin(mortal)));
+    }
+
+    fn random(&self) -> u64 {
+        // A step of SplitMix64.
+        let state = self.random.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
+        let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
+    }
+}
+
+impl World {
+    /// A request to the scheduler's safe points. It takes time, and its response may be lost.
+    async fn at_scheduler<T>(
+        &self,
+        request: impl FnOnce(&mut scheduler::state::Cluster<MemEngine>, u64) -> scheduler::state::Result<T>,
+    ) -> Result<T, Unreachable> {
+        self.sleep(Duration::from_micros(self.random() % 2_000)).await;
+        let response = request(&mut self.desk.gc.scheduler(), self.now().as_millis() as u64);
+        let response = response.map_err(|error| Unreachable { is_final: true, ..Unreachable::unsent(error) })?;
+        self.sleep(Duration::from_micros(self.random() % 2_000)).await;
+        if self.random().is_multiple_of(30) { Err(lost()) } else { Ok(response) }
+    }
+}
+
+impl SafePoints for World {
+    async fn gc_state(&self) -> Result<pdpb::GcState, Unreachable> {
+        let state = self.at_scheduler(|scheduler, now_ms| Ok(scheduler.gc_state(now_ms))).await?;
+        let barriers = state.services.iter().map(|service| pdpb::GcBarrierInfo {
+            barrier_id: String::from_utf8_lossy(&service.service_id).into_owned(),
+            barrier_ts: service.safe_point,
+            ttl_seconds: service.ttl(self.now().as_secs()),
+        });
+        Ok(pdpb::GcState { gc_safe_point: state.safe_point, gc_barriers: barriers.collect(), ..Default::default() })
+    }
+
+    async fn advance_safe_point(&self, ts: u64) -> Result<u64, Unreachable> {
+        self.at_scheduler(|scheduler, now_ms| scheduler.advance_gc_safe_point(ts, now_ms)).await
+    }
+
+    async fn update_service_safe_point(&self, service: &str, ts: u64, ttl_seconds: i64) -> Result<u64, Unreachable> {
+        let service = Bytes::from(service.to_owned());
+        let update = self
+            .at_scheduler(|scheduler, now_ms| scheduler.update_service_safe_point(&service, ts, ttl_seconds, now_ms));
+        Ok(update.await?.safe_point)
+    }
+}
+
+fn lost() -> Unreachable {
+    Unreachable { reason: "no answer".to_owned(), is_unsent: false, is_final: false }
+}
