@@ -117,10 +117,14 @@ impl Store {
     }
 
     async fn ask(&mut self, start_ts: u64) -> Response {
+        self.send(103, plan().encode_to_vec(), start_ts).await
+    }
+
+    async fn send(&mut self, tp: i64, data: Vec<u8>, start_ts: u64) -> Response {
         let request = Request {
             context: Some(self.located.context()),
-            tp: 103,
-            data: plan().encode_to_vec().into(),
+            tp,
+            data: data.into(),
             ranges: vec![KeyRange { start: table(b"_r").into(), end: table(b"_s").into() }],
             start_ts,
         };
@@ -169,6 +173,29 @@ async fn a_sum_is_gathered_from_all_regions_and_stops_at_a_lock() {
     assert_eq!((count, sum), (ROWS / 2, ROWS / 10 * (1 + 2 + 3 + 4)));
 
     a_lock_without_data(&mut Store::of(&cluster, &row_key(300)).await, now).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_with_a_field_that_the_store_lacks_is_refused() {
+    let cluster = Cluster::start().await;
+    let client = Client::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.expect("a scheduler");
+    let snapshot = client.transactions().snapshot().await.expect("a timestamp");
+    // The client waits until the region's leader serves reads.
+    snapshot.get(row_key(0)).await.expect("get");
+    let mut store = Store::of(&cluster, &row_key(0)).await;
+    let plan_with = |encoded: &[u8]| [&plan().encode_to_vec(), encoded].concat();
+    for (tp, data, name) in [
+        // executors { tbl_scan { primary_column_ids: 1 } }
+        (103, b"\x12\x04\x12\x02\x20\x01".to_vec(), "TableScan.primary_column_ids"),
+        // executors { tp: TypeTopN, topN { partition_by {} } }
+        (103, plan_with(b"\x12\x06\x08\x04\x32\x02\x22\x00"), "TopN.partition_by"),
+        (103, plan_with(b"\x98\x06\x01"), "unknown field 99 of DAGRequest"),
+        // tp: TypeColumn, col_req { primary_column_ids: 1 }
+        (104, b"\x08\x01\x32\x02\x38\x01".to_vec(), "AnalyzeColumnsReq.primary_column_ids"),
+    ] {
+        let response = store.send(tp, data, snapshot.ts()).await;
+        assert!(response.other_error.contains(name) && response.data.is_empty(), "{name}: {response:?}");
+    }
 }
 
 /// TinyKV numbers operations and the fields of a status in its own way.

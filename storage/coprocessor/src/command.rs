@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::plan;
 use crate::scan::{Pair, Pairs, Source};
 use crate::statistics::analyze;
+use crate::wire::{decode_analyze, decode_plan};
 
 /// What a request carries if it is a plan.
 const PLAN: i64 = 103;
@@ -68,15 +69,11 @@ impl Dag {
         let take = |bytes| Ok(input.room.take(bytes)?);
         take(data.len().saturating_mul(EXPANSION))?;
         match tp {
-            PLAN => Ok(plan::run(&read(&data)?, ranges, &source, take)?.encode_to_vec().into()),
-            STATISTICS => analyze(&read(&data)?, ranges, &source, take),
+            PLAN => Ok(plan::run(&decode_plan(&data, start_ts)?, ranges, &source, take)?.encode_to_vec().into()),
+            STATISTICS => analyze(&decode_analyze(&data, start_ts)?, ranges, &source, take),
             _ => Err(Error::Unsupported(format!("requests of type {tp} are not supported"))),
         }
     }
-}
-
-fn read<M: Message + Default>(data: &[u8]) -> Result<M> {
-    M::decode(data).map_err(|error| Error::malformed(format!("a request cannot be read: {error}")))
 }
 
 /// The part of the data that the region has.
