@@ -65,9 +65,10 @@ impl Tombstone {
             return answer.is_tombstone.then_some(answer);
         }
         let request = message.message.as_ref()?;
-        let msg_type = match request.msg_type() {
-            MessageType::MsgRequestVote => MessageType::MsgRequestVoteResponse,
-            MessageType::MsgRequestPreVote => MessageType::MsgRequestPreVoteResponse,
+        let (msg_type, term) = match request.msg_type() {
+            MessageType::MsgRequestVote => (MessageType::MsgRequestVoteResponse, request.term),
+            // A pre-vote names the sender's next term. A rejection in that term would raise the sender's term at every attempt.
+            MessageType::MsgRequestPreVote => (MessageType::MsgRequestPreVoteResponse, request.term.saturating_sub(1)),
             _ => return None,
         };
         let (commit, commit_term) = self.removed_by;
@@ -75,7 +76,7 @@ impl Tombstone {
             msg_type: msg_type as i32,
             from: self.peer.id,
             to: from.id,
-            term: request.term,
+            term,
             reject: true,
             commit,
             commit_term,
@@ -89,6 +90,19 @@ impl Tombstone {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Otherwise a member with a short election timeout stays ahead in terms, and no member with a better log is ever elected.
+    #[test]
+    fn a_rejected_pre_vote_does_not_raise_the_term_of_its_sender() {
+        let epoch = |conf_ver| Some(RegionEpoch { conf_ver, version: 1 });
+        let (to, from) = (Peer { id: 2, ..Default::default() }, Peer { id: 3, ..Default::default() });
+        let region = Region { id: 1, region_epoch: epoch(7), peers: vec![from], ..Default::default() };
+        let message = Some(Message { msg_type: MessageType::MsgRequestPreVote as i32, term: 10, ..Default::default() });
+        let (to_peer, from_peer) = (Some(to), Some(from));
+        let request = RaftMessage { to_peer, from_peer, region_epoch: epoch(6), message, ..Default::default() };
+        let response = Tombstone::new(&region, to, (20, 9)).answer(&request).unwrap().message.unwrap();
+        assert_eq!((response.reject, response.term, response.commit), (true, 9, 20));
+    }
 
     /// It may have keys that now belong to others, and has to ask the scheduler before it goes.
     #[test]
