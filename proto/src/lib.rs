@@ -99,3 +99,6 @@ pub mod v3lockpb;
 
 #[cfg(test)]
 mod tests;
+
+/// The `caller_component` of a `GetMembers` request with which the store `sender_id` shows that it reaches a scheduler.
+pub const STORE_COMPONENT: &str = "tinykv-store";

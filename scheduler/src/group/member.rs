@@ -12,13 +12,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proto::pdpb;
-use raft_core::eraftpb::{Entry, Message};
+use raft_core::eraftpb::{Entry, Message, MessageType};
 use raft_core::{RawNode, Ready, decode_conf_change, is_conf_change};
-use slog::{Logger, error, info};
+use slog::{Logger, error, info, warn};
 use storage::{Durability, Engine, WriteBatch};
 
 use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
+use super::reach::Reach;
 use super::{LEASE_MS, change, joining, settings};
 use crate::state::records::{MEMBERS, Records};
 
@@ -81,6 +82,9 @@ pub struct Member<E: Engine> {
     /// What the disk has refused. Nothing else is begun before it is written.
     unwritten: Option<(Ready, Update)>,
     failure: Option<storage::Error>,
+    reach: Reach,
+    /// See [`Member::is_state_current`].
+    is_state_current: bool,
     pub(super) logger: Logger,
 }
 
@@ -103,6 +107,8 @@ impl<E: Engine> Member<E> {
             handed_over_in: 0,
             unwritten: None,
             failure: None,
+            reach: Reach::default(),
+            is_state_current: false,
             logger,
         };
         if member.is_alone() {
@@ -115,11 +121,13 @@ impl<E: Engine> Member<E> {
     /// One tick of the clock, [`super::TICK_MS`] after the last one or later.
     pub fn tick(&mut self, now_ms: u64) {
         self.node.tick();
+        self.reach.tick(now_ms, self.node.raft.leader_id());
         if self.node.raft.is_leader() {
             if self.handed_over_in == self.node.raft.term() && self.node.raft.transfer_target().is_none() {
                 // Nobody has taken it, and this member cannot answer in this term any more.
                 self.hand_over();
             }
+            self.follow_the_stores();
             self.ask_for_lease(now_ms);
             self.promote_learners();
         }
@@ -127,8 +135,57 @@ impl<E: Engine> Member<E> {
 
     /// Takes in a message of another member.
     pub fn step(&mut self, message: Message) {
+        let (kind, from, term, priority) = (message.msg_type(), message.from, message.term, message.priority);
         // What cannot be used is ignored.
         drop(self.node.step(message));
+        let raft = &self.node.raft;
+        match kind {
+            _ if term != raft.term() => {}
+            MessageType::MsgHeartbeat if from == raft.leader_id() => self.is_state_current |= priority > 0,
+            MessageType::MsgHeartbeatResponse if raft.is_leader() => {
+                self.reach.record_report(from, usize::try_from(priority).unwrap_or(0));
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds what [`Member::step`] reads to an outgoing message. Raft itself uses `priority` only in votes.
+    fn annotate(&self, mut message: Message) -> Message {
+        match message.msg_type() {
+            MessageType::MsgHeartbeat => message.priority = i64::from(self.is_state_current),
+            MessageType::MsgHeartbeatResponse => message.priority = self.reach.stores() as i64,
+            _ => {}
+        }
+        message
+    }
+
+    /// Records that a store reaches this member.
+    pub fn record_ping(&mut self, store_id: u64) {
+        self.reach.record_ping(store_id);
+    }
+
+    /// Whether a leader has checked the group's state against the stores since this process started. The state is then no restored backup. The
+    /// flag spreads with the leader's heartbeats and is never stored, because restoring a backup takes a restart.
+    pub fn is_state_current(&self) -> bool {
+        self.is_state_current
+    }
+
+    /// Records that this leader has checked the state against the stores ([`crate::state::Cluster::check_heard`]).
+    pub fn mark_state_current(&mut self) {
+        self.is_state_current = true;
+    }
+
+    /// Transfers leadership to a member that more stores reach.
+    fn follow_the_stores(&mut self) {
+        let raft = &self.node.raft;
+        if raft.transfer_target().is_some() {
+            return;
+        }
+        if let Some(to) = self.reach.take_successor(|id| raft.tracker().voters().contains(id)) {
+            warn!(self.logger, "more stores reach another scheduler than this leader; check the network";
+                "other" => to, "stores_here" => self.reach.stores());
+            self.hand_over_to(to);
+        }
     }
 
     /// Messages to a member were lost.
@@ -178,8 +235,12 @@ impl<E: Engine> Member<E> {
         // Nobody counts as active at the moment at which the leader begins to count anew.
         let best = others.max_by_key(|(_, progress)| (progress.recent_active, progress.matched));
         let Some((to, _)) = best.filter(|_| raft.is_leader()) else { return false };
+        self.hand_over_to(to)
+    }
+
+    fn hand_over_to(&mut self, to: u64) -> bool {
         // From now on the others may elect at any moment, so there is no lease in this term any more.
-        self.handed_over_in = raft.term();
+        self.handed_over_in = self.node.raft.term();
         self.end_session();
         info!(self.logger, "hands the leadership over"; "to" => to);
         self.node.transfer_leader(to).is_ok()
@@ -197,7 +258,7 @@ impl<E: Engine> Member<E> {
                     None => {
                         let mut ready = self.node.ready();
                         // These need not wait for the disk.
-                        ready.messages.drain(..).for_each(&mut send);
+                        ready.messages.drain(..).for_each(|message| send(self.annotate(message)));
                         self.extend_lease(&ready);
                         let update = self.plan(&ready);
                         (ready, update)
@@ -211,7 +272,7 @@ impl<E: Engine> Member<E> {
                     return Err(error);
                 }
                 self.failure = None;
-                ready.persisted_messages.drain(..).for_each(&mut send);
+                ready.persisted_messages.drain(..).for_each(|message| send(self.annotate(message)));
                 if update.changes_members() {
                     self.members = load_members(self.node.store().engine())?;
                 }

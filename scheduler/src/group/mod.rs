@@ -13,6 +13,8 @@
 //! - Timestamps must also grow. So a leader hands them out as long as it has a *lease*: it asks a majority with every tick whether it still
 //!   leads, and the answer is good for a time in which none of them votes for anybody else.
 //!
+//! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`).
+//!
 //! Owner: whoever holds the [`Member`]. In the process that is a mutex (`shell::replica`), in the tests a simulation with a clock of its own.
 //!
 //! A new scheduler joins with an empty log, and gets the state as a snapshot. It votes once it has caught up.
@@ -22,6 +24,7 @@ mod engine;
 mod joining;
 mod log;
 mod member;
+mod reach;
 mod settings;
 
 pub use engine::{Proposer, Replicated, not_leading};

@@ -19,7 +19,7 @@ use super::http::{Counters, History};
 use super::replica::{Replica, blocking};
 use super::reply::Reply;
 use super::streams::HeartbeatStreams;
-use crate::group::{ELECTION_TICKS, Replicated, TICK_MS};
+use crate::group::{ELECTION_TICKS, Member, Replicated, TICK_MS};
 use crate::state::{self, Error, FAR_AHEAD_MS, Options, Result};
 
 /// The longest that an election takes if there is a majority: the longest timeout, and some more.
@@ -134,7 +134,10 @@ impl<E: Engine> Node<E> {
     /// Those of the call; [`Error::Storage`] with a region error if this scheduler does not lead.
     pub(crate) fn with_cluster<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
         let load = |engine| {
-            let cluster = Cluster::open(engine, self.options)?;
+            let mut cluster = Cluster::open(engine, self.options)?;
+            if self.replica.with_member(|member| member.is_state_current()) {
+                cluster.mark_state_current();
+            }
             info!(self.logger, "state loaded";
                 "stores" => cluster.stores().iter().count(), "regions" => cluster.regions().len());
             Ok(cluster)
@@ -193,6 +196,23 @@ impl<E: Engine> Node<E> {
         match self.now_ms() < self.started_ms + HEARING_MS {
             true => self.with_cluster(|cluster| cluster.check_heard()),
             false => Ok(()),
+        }
+    }
+
+    /// After a store's heartbeat: once enough stores have reported, later leaders need not wait for them again.
+    pub(crate) fn note_stores_heard(&self, cluster: &Cluster<E>) {
+        if cluster.check_heard().is_ok() {
+            self.replica.with_member(Member::mark_state_current);
+        }
+    }
+
+    /// Counts a request as a ping if its header names a store of this cluster.
+    pub(crate) fn note_ping(&self, header: Option<&pdpb::RequestHeader>) {
+        let is_ping = |header: &&pdpb::RequestHeader| {
+            header.cluster_id == self.cluster_id && header.caller_component == proto::STORE_COMPONENT
+        };
+        if let Some(header) = header.filter(is_ping) {
+            self.replica.with_member(|member| member.record_ping(header.sender_id));
         }
     }
 

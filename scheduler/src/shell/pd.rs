@@ -35,7 +35,8 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     /// The one call that every cluster's clients may make, and that every scheduler answers: it is how they learn the cluster's id, and who leads.
-    async fn get_members(&self, _: Request<GetMembersRequest>) -> Answer<GetMembersResponse> {
+    async fn get_members(&self, request: Request<GetMembersRequest>) -> Answer<GetMembersResponse> {
+        self.0.note_ping(request.get_ref().header.as_ref());
         self.0.await_leader().await;
         let (members, leader) = self.0.members();
         let header = self.0.header(None);
@@ -126,6 +127,7 @@ impl<E: Engine> Pd for PdService<E> {
             self.0.note_timestamp(stats.newest_timestamp)?;
             let load = Load::of(&stats, now_ms);
             let state = cluster.store_heartbeat(stats, now_ms)?;
+            self.0.note_stores_heard(cluster);
             self.0.counters.store_heartbeats.inc();
             self.0.history.note(store_id, load);
             self.replace_damaged(cluster, store_id, now_ms);

@@ -82,6 +82,11 @@ impl<E: Engine> Replica<E> {
         result
     }
 
+    /// Calls the member for something that produces no messages and no writes.
+    pub(crate) fn with_member<R>(&self, call: impl FnOnce(&mut Member<E>) -> R) -> R {
+        call(&mut self.lock())
+    }
+
     /// Time that never jumps.
     pub(crate) fn now_ms(&self) -> u64 {
         self.begin.elapsed().as_millis() as u64

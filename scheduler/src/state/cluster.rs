@@ -44,6 +44,8 @@ pub struct Cluster<E> {
     pub(super) ids: IdAllocator,
     /// Stores that have not reported since the start.
     pub(super) unheard: BTreeSet<u64>,
+    /// See [`Cluster::mark_state_current`].
+    pub(super) is_state_current: bool,
     pub(super) stores: StoreRegistry,
     pub(super) regions: RegionTree,
     admit: Admit,
@@ -82,6 +84,7 @@ impl<E: Engine> Cluster<E> {
             max_peer_count: config.map_or(options.max_peer_count, |config| config.max_peer_count),
             ids: IdAllocator::load(&records)?,
             unheard: BTreeSet::new(),
+            is_state_current: false,
             stores: StoreRegistry::load(records.load_all(records::STORES)?, &silence::load(&records)?),
             regions,
             admit: RegionTree::admit,

@@ -27,11 +27,20 @@ impl<E: Engine> Cluster<E> {
         self.unheard = stores.map(|store| store.meta.id).collect();
     }
 
+    /// Declares that the state was taken over from a running leader that had heard the stores. It cannot be a restored backup then, so ids need
+    /// not wait for the stores, however many of them are down.
+    pub fn mark_state_current(&mut self) {
+        self.is_state_current = true;
+    }
+
     /// Have the stores told what they know? Before that no ids are given out.
     ///
     /// # Errors
     /// [`Error::StoresNotHeard`] names those that have not.
     pub fn check_heard(&self) -> Result<()> {
+        if self.is_state_current {
+            return Ok(());
+        }
         let may_be_silent = self.config().max_peer_count.saturating_sub(1) / 2;
         match self.unheard.len() > may_be_silent as usize {
             true => Err(Error::StoresNotHeard { stores: self.unheard.iter().copied().collect() }),

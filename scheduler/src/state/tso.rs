@@ -7,7 +7,8 @@
 //! the physical part starts at the saved end: nothing at or above it was ever handed out. A clock that went back therefore costs
 //! nothing but a physical part that is ahead of the clock for a while. (Percolator §3.2 reserves ranges the same way.)
 //!
-//! If it is far ahead, because the clock was wrong once, it moves on with the clock. If it stood still, no lock of a dead client would expire.
+//! If it is ahead by more than a window, because the clock was wrong once, it moves on with the clock. If it stood still, no lock of a dead client would
+//! expire. Within [`FAR_AHEAD_MS`] it moves at nine tenths of the clock's speed, so that the clock catches up.
 //!
 //! The disk may be an old copy, and the clock behind what was given out since. Therefore stores take a timestamp with each of their reports, remember it, and
 //! tell it with the next one.
@@ -21,10 +22,10 @@ use super::records::{Records, TSO_WINDOW};
 
 /// How far ahead the window is saved, in milliseconds.
 pub const WINDOW_MS: u64 = 3000;
-/// The physical part waits for a clock that is no further behind than this. It moves on by no more for one timestamp.
+/// The physical part slows down for a clock that is no further behind than this. It moves on by no more for one timestamp.
 pub const FAR_AHEAD_MS: u64 = 60_000;
-/// What the disk does not know of was followed by others, until the next report of a store: these milliseconds are left out behind it. After that time the
-/// clock has caught up.
+/// What the disk does not know of was followed by others, until the next report of a store: these milliseconds are left out behind it.
+/// The clock catches up within ten times as long.
 const LEFT_OUT_MS: u64 = FAR_AHEAD_MS / 2;
 /// A timestamp further ahead of the clock is nonsense, and must not use up those to come.
 const FARTHEST_MS: u64 = 24 * 60 * 60 * 1000;
@@ -69,6 +70,12 @@ impl<E: Engine> TimestampOracle<E> {
             (physical, logical) = (now_ms, 0);
         } else if physical - now_ms > FAR_AHEAD_MS && passed > 0 {
             (physical, logical) = (physical + passed, 0);
+        } else if physical - now_ms > WINDOW_MS && passed > 0 {
+            // Counting the clock's multiples of ten gives the same rate however often timestamps are requested.
+            let advance = passed - (now_ms / 10 - (now_ms - passed) / 10);
+            if advance > 0 {
+                (physical, logical) = (physical + advance, 0);
+            }
         }
         if logical + count > MAX_LOGICAL {
             // This millisecond is used up. Going one ahead of the clock is harmless; waiting for it would need a clock.

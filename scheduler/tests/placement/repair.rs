@@ -300,3 +300,34 @@ fn what_is_off_does_not_happen_and_people_come_first() {
     assert!(park.stores_of(1) == [1, 2, 4] && park.decisions.iter().all(|decision| decision.region_id != 1));
     assert!(park.decisions.iter().all(|decision| decision.author.name() == "repair"), "{:?}", park.decisions);
 }
+
+/// Five stores of which 4 and 5 die. Regions 1 to 3 lose their quorum with them, and regions 4 and 5 keep it.
+fn park_with_two_doomed_stores() -> Park {
+    let regions = [vec![1, 4, 5], vec![2, 4, 5], vec![3, 4, 5], vec![1, 2, 4], vec![2, 3, 5]];
+    Park::new(3, 5, &regions).with(|schedule| schedule.repair = true)
+}
+
+fn is_repaired(park: &Park, region: u64) -> bool {
+    park.healthy(&park.regions[&region]) == 3
+}
+
+#[test]
+fn regions_without_a_quorum_get_no_repair_slot() {
+    let mut park = park_with_two_doomed_stores();
+    park.alive.retain(|store| *store < 4);
+    park.wait(DOWN + 120);
+    assert!(is_repaired(&park, 4) && is_repaired(&park, 5), "{:?}", park.decisions);
+    assert!(park.decisions.iter().all(|decision| decision.region_id > 3), "{:?}", park.decisions);
+    assert!(park.cluster.why_region(1, park.now_ms).unwrap().contains("no quorum"));
+}
+
+#[test]
+fn an_operator_whose_region_loses_its_quorum_frees_its_slot() {
+    let mut park = park_with_two_doomed_stores();
+    for (region, to) in [(1, 3), (2, 1)] {
+        park.cluster.add_operator(region, OperatorKind::MovePeer { from: 4, to }, park.now_ms).unwrap();
+    }
+    park.alive.retain(|store| *store < 4);
+    park.wait(DOWN + 120);
+    assert!(is_repaired(&park, 4) && is_repaired(&park, 5), "{:?}", park.decisions);
+}

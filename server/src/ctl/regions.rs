@@ -22,13 +22,14 @@ pub enum SplitAt {
     Middle(u64),
 }
 
-/// What the scheduler takes a store for. One that runs reports every few seconds, or as often as it says.
+/// What the scheduler takes a store for. One that runs reports every few seconds, or as often as it says, and at once to a new scheduler
+/// leader. So a store without any heartbeat is disconnected too.
 fn state_of(store: &Store) -> &'static str {
     let silence = Duration::from_secs(30).max(3 * Duration::from_millis(store.report_every_ms));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let last = Duration::from_nanos(u64::try_from(store.last_heartbeat).unwrap_or(0));
     match StoreState::try_from(store.state) {
-        Ok(StoreState::Up) if !last.is_zero() && now > last + silence => "Disconnected",
+        Ok(StoreState::Up) if now > last + silence => "Disconnected",
         Ok(state) => state.as_str_name(),
         Err(_) => "?",
     }
@@ -155,4 +156,18 @@ fn flashback(region: &Region) -> Cell {
 fn leader(known: &pdpb::Region) -> Cell {
     let leader = known.leader.as_ref().filter(|leader| leader.id != 0);
     leader.map_or_else(Cell::none, |leader| leader.store_id.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_store_with_a_recent_heartbeat_is_up() {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        let state = |at: Duration| state_of(&Store { last_heartbeat: at.as_nanos() as i64, ..Store::default() });
+        assert_eq!(state(now), "Up");
+        assert_eq!(state(now - Duration::from_secs(31)), "Disconnected");
+        assert_eq!(state(Duration::ZERO), "Disconnected", "this scheduler leader has never heard from it");
+    }
 }

@@ -4,4 +4,5 @@ mod clients;
 mod etcd;
 mod faults;
 mod members;
+mod partitions;
 mod world;

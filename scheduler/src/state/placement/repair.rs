@@ -37,6 +37,8 @@ pub(super) enum Obstacle {
     Operator,
     /// Nobody has reported to lead it.
     NoLeader,
+    /// Most of its voters are on stores that are silent or down.
+    NoQuorum,
     /// It is between two configurations.
     Joint,
     /// No store can take a replica.
@@ -130,6 +132,7 @@ fn obstacle(view: &View<'_>, region: &RegionInfo) -> Option<Obstacle> {
         _ if region.leader.is_none_or(|leader| view.health(leader.store_id) == Health::Gone) => {
             Some(Obstacle::NoLeader)
         }
+        _ if view.lacks_quorum(region) => Some(Obstacle::NoQuorum),
         _ if is_joint(region) => Some(Obstacle::Joint),
         _ => None,
     }

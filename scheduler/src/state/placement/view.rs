@@ -68,6 +68,8 @@ pub(in super::super) struct Store<'a> {
     /// Which regions it is to lead: those that people want it to, or none if it has no room for writes.
     pub(super) leadership: Leadership,
     pub(super) is_full: bool,
+    /// It has stopped or has been silent for long, so its replicas are assumed not to vote.
+    is_absent: bool,
     location: Location<'a>,
     /// Replicas on their way to it.
     pub(super) coming: u32,
@@ -133,6 +135,7 @@ impl<E: Engine> Cluster<E> {
                 traffic: load.traffic,
                 leadership: if is_full(store) { Leadership::Evicted } else { store.meta.leadership() },
                 is_full: is_full(store),
+                is_absent: store.is_tombstone() || store.is_silent() || store.is_down(max_down_ms),
                 location: Location::of(&store.meta),
                 coming: 0,
                 leaving: 0,
@@ -164,6 +167,9 @@ impl<'a> View<'a> {
     /// Counts an operator as if it were done.
     pub(super) fn take_in(&mut self, region: &RegionInfo, kind: OperatorKind) {
         self.busy.insert(region.id(), kind);
+        if self.lacks_quorum(region) {
+            return; // The operator cannot make progress, so it must not hold a slot.
+        }
         let has_peer = |store_id: u64| region.meta.peers.iter().any(|peer| peer.store_id == store_id);
         if let Some(store) = kind.comes_to().and_then(|store_id| self.stores.get_mut(&store_id)) {
             store.coming += 1;
@@ -214,6 +220,12 @@ impl<'a> View<'a> {
     /// Were most of its voters on stores that are removed? Then it goes on with what the others have, see [`Cluster::give_up_store`].
     pub(super) fn is_given_up(&self, region: &RegionInfo) -> bool {
         !region.has_majority(|store_id| self.health(store_id) != Health::Gone)
+    }
+
+    /// Whether the region can commit nothing until some store returns. One that [is given up](Self::is_given_up) needs no quorum.
+    pub(super) fn lacks_quorum(&self, region: &RegionInfo) -> bool {
+        let votes = |store_id| self.stores.get(&store_id).is_none_or(|store| !store.is_absent);
+        !region.has_majority(votes) && !self.is_given_up(region)
     }
 
     /// Can a replica stay on this store?

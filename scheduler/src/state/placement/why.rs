@@ -130,6 +130,9 @@ fn explain(view: &View<'_>, region: &RegionInfo, obstacle: Obstacle) -> String {
         Obstacle::NoLeader => {
             "nobody has reported to lead it, so nothing can be ordered: most of its stores must be there. tinykv-ctl status names those that are missing".to_owned()
         }
+        Obstacle::NoQuorum => {
+            "it has no quorum, so it cannot be repaired: most of its stores must be there. tinykv-ctl status names those that are missing".to_owned()
+        }
         Obstacle::Joint => "its members are changing".to_owned(),
         Obstacle::Limit(store_id) => format!(
             "store {store_id} has {} replicas on their way to it, and may not have more at a time (replicas-at-a-time)",

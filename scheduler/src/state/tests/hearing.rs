@@ -112,3 +112,13 @@ fn bounds_and_peers_have_limits_and_strangers_are_not_listed() {
     cluster.region_heartbeat(heartbeat(&odd)).unwrap();
     assert_eq!(cluster.regions().get(1).unwrap().pending_peers[..], [peer(1, 2); 3]);
 }
+
+#[test]
+fn a_successor_with_a_current_state_waits_for_no_store() {
+    let engine = MemEngine::new();
+    let given = bootstrapped(&engine).alloc_ids(1).unwrap();
+    let mut successor = open(&engine);
+    assert!(matches!(successor.alloc_ids(1), Err(Error::StoresNotHeard { .. })));
+    successor.mark_state_current();
+    assert!(successor.alloc_ids(1).unwrap() > given);
+}

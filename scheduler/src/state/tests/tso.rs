@@ -67,10 +67,24 @@ fn time_goes_on_after_a_clock_that_was_far_ahead() {
     assert_eq!(oracle.generate(1, 5_000).unwrap().physical, first + 400, "it was set back once more");
     assert_eq!(oracle.generate(1, 5_010).unwrap().physical, first + 410);
     // A little ahead, as after every restart, it waits for the clock.
-    let near = first as u64 + 410 - FAR_AHEAD_MS;
-    oracle.generate(1, near).unwrap();
-    let last = oracle.generate(1, near + 1).unwrap().physical;
-    assert_eq!(oracle.generate(1, near + FAR_AHEAD_MS).unwrap().physical, last);
+    let near = first as u64 + 410 - WINDOW_MS;
+    let last = oracle.generate(1, near).unwrap().physical;
+    assert_eq!(oracle.generate(1, near + WINDOW_MS).unwrap().physical, last);
+}
+
+#[test]
+fn timestamps_advance_while_the_clock_catches_up() {
+    for step_ms in [1, 7, 1_000] {
+        let mut oracle = oracle(&MemEngine::new());
+        let first = oracle.generate(1, 150_000).unwrap().physical as u64;
+        let mut run = |from_ms: u64, to_ms: u64| {
+            (from_ms..to_ms).step_by(step_ms).for_each(|now_ms| _ = oracle.generate(1, now_ms).unwrap());
+            oracle.generate(1, to_ms).unwrap().physical as u64
+        };
+        // The clock was 50 s ahead and is corrected.
+        assert_eq!(run(100_000, 120_000) - first, 18_000, "a request every {step_ms} ms");
+        assert_eq!(run(120_000, 600_000), 600_000, "the clock has caught up");
+    }
 }
 
 #[test]
