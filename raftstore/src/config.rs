@@ -124,13 +124,23 @@ impl Default for Config {
 /// A thread that was held up may handle this many ticks at once. Whoever counts ticks has seen less time pass than they say, by as many.
 const LATE_TICKS: u32 = 3;
 
+/// No lease relies on more of an election timeout than this, and a restarted store withholds its votes for at least as long. A restarted store
+/// does not know its previous settings, so all stores of all versions must agree on this bound: never raise it.
+const MAX_VOTE_HOLD: Duration = Duration::from_millis(450);
+
 impl Config {
-    /// How long after its question the answers of a quorum let a leader read by itself, if a tick takes `tick` on all stores: the election timeout,
-    /// even if the clocks of the others are as fast as they may be, and this one as slow.
+    /// How long after its question the answers of a quorum let a leader read by itself, if a tick takes `tick`: the election timeout, up to 450 ms,
+    /// even if the clocks of the others are as fast as they may be, and this one as slow. A follower with a shorter value shortens its leader's lease.
     pub fn lease(&self, tick: Duration) -> Duration {
         let timeout = tick * (self.election_ticks as u32).saturating_sub(LATE_TICKS);
         let surely = 100 - self.max_clock_drift.min(100);
-        timeout * surely * surely / 10_000
+        timeout.min(MAX_VOTE_HOLD) * surely * surely / 10_000
+    }
+
+    /// Ticks that a restarted peer adds to its first election timeout, so that every lease that it granted before the restart has expired.
+    pub(crate) fn restart_delay_ticks(&self, tick: Duration) -> u64 {
+        let needed = MAX_VOTE_HOLD.as_nanos().div_ceil(tick.as_nanos().max(1)) as u64 + u64::from(LATE_TICKS);
+        needed.saturating_sub(self.election_ticks as u64)
     }
 
     /// Checks that the values make sense together.

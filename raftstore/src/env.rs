@@ -56,6 +56,9 @@ pub struct KnownRegion {
 /// Takes the answer to [`SchedulerLink::ask_region`].
 pub type RegionCallback = Box<dyn FnOnce(KnownRegion) + Send>;
 
+/// Called when the scheduler has responded to [`SchedulerLink::probe`].
+pub type ProbeCallback = Box<dyn FnOnce() + Send>;
+
 /// Reports and questions to the scheduler. No call waits. Reports are fire and forget: a lost one is made up for by the next.
 pub trait SchedulerLink: Send + Sync + 'static {
     /// A leader's report about its region. `header` is left empty for the link to fill in, and `interval` is in ticks.
@@ -73,4 +76,10 @@ pub trait SchedulerLink: Send + Sync + 'static {
     /// Has the scheduler let this start of the store in? As long as it has not, another process may be the store, and this one work on a copy of its
     /// data.
     fn has_admitted(&self) -> bool;
+    /// Checks that the scheduler gives this store timestamps. Calls `on_success` if it does, and drops it otherwise.
+    ///
+    /// The default never succeeds. If no store's probes succeed, leadership never moves because of a partition.
+    fn probe(&self, on_success: ProbeCallback) {
+        drop(on_success);
+    }
 }

@@ -26,6 +26,9 @@
 //! - S-READ-REGION: a lease ends for good before anything is proposed that changes its region. So a snapshot that was taken under it has the
 //!   region as the lease knows it.
 //!
+//! Settings may differ between stores. Each response of a follower states the longest lease that it supports, and the leader uses the shortest one
+//! (`peer/grants.rs`).
+//!
 //! Clocks may differ, but not by more than [`Config::max_clock_drift`](crate::Config::max_clock_drift). A clock that jumps ahead ends leases early,
 //! which is harmless.
 
@@ -38,13 +41,16 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use bytes::Bytes;
 use imbl::OrdMap;
 use proto::metapb;
 use storage::Engine;
 
 use crate::{
     command::{RegionSnapshot, RequestHeader},
+    config::Config,
     env::Clock,
+    envelope::Envelope,
     epoch::EpochRule,
     error::Result,
     flashback,
@@ -160,6 +166,8 @@ struct Timing {
     clock: Arc<dyn Clock>,
     /// How long after its question a lease is good, in nanoseconds.
     length: u64,
+    /// The encoded [`Envelope`] that grants a lease of that length to a leader on another store.
+    grant: Bytes,
 }
 
 /// What readers of a store share.
@@ -167,6 +175,8 @@ pub struct Leases<E: Engine> {
     /// Replaced as a whole when a lease is opened or closed. `None` once the store has stopped.
     readable: ArcSwapOption<Readable<E>>,
     timing: OnceLock<Timing>,
+    /// See [`Config::restart_delay_ticks`].
+    restart_delay_ticks: OnceLock<u64>,
     metrics: Arc<Metrics>,
 }
 
@@ -179,15 +189,34 @@ pub struct LocalRead<S> {
 impl<E: Engine> Leases<E> {
     pub(crate) fn new(kv: E, metrics: Arc<Metrics>) -> Self {
         let readable = Readable { kv, leases: OrdMap::new() };
-        Leases { readable: ArcSwapOption::from_pointee(readable), timing: OnceLock::new(), metrics }
+        let (timing, restart_delay_ticks) = (OnceLock::new(), OnceLock::new());
+        Leases { readable: ArcSwapOption::from_pointee(readable), timing, restart_delay_ticks, metrics }
+    }
+
+    /// Enables leases for a store with these settings whose tick takes `tick`. Call it before the first tick. Unlike [`Leases::start`], it is
+    /// also safe if the store had a longer election timeout before its restart.
+    pub fn start_with(&self, clock: Arc<dyn Clock>, config: &Config, tick: Duration) {
+        let _ = self.restart_delay_ticks.set(config.restart_delay_ticks(tick));
+        self.start(clock, config.lease(tick));
     }
 
     /// From now on leaders of this store have leases of this length ([`Config::lease`](crate::Config::lease)). Without this call, and without any length, they
     /// have none. A second call changes nothing.
     pub fn start(&self, clock: Arc<dyn Clock>, length: Duration) {
         if !length.is_zero() {
-            let _ = self.timing.set(Timing { clock, length: length.as_nanos() as u64 });
+            let length = length.as_nanos() as u64;
+            let grant = Envelope { lease_nanos: length, ..Envelope::default() }.to_bytes();
+            let _ = self.timing.set(Timing { clock, length, grant });
         }
+    }
+
+    pub(crate) fn restart_delay_ticks(&self) -> u64 {
+        self.restart_delay_ticks.get().copied().unwrap_or(0)
+    }
+
+    /// What a follower on this store attaches to its responses. Empty if the store has no leases: then it grants none.
+    pub(crate) fn grant(&self) -> Bytes {
+        self.timing.get().map(|timing| timing.grant.clone()).unwrap_or_default()
     }
 
     /// The store's time; 0 without a clock.
@@ -195,9 +224,9 @@ impl<E: Engine> Leases<E> {
         self.timing.get().map_or(0, |timing| timing.clock.now())
     }
 
-    /// Until when a lease is good if a quorum has answered what was asked at this time. `None` if there are no leases.
-    pub(crate) fn until(&self, asked: u64) -> Option<u64> {
-        self.timing.get().map(|timing| asked + timing.length)
+    /// The longest lease that this store's settings allow, in nanoseconds; 0 if there are no leases.
+    pub(crate) fn length(&self) -> u64 {
+        self.timing.get().map_or(0, |timing| timing.length)
     }
 
     /// Is so little left of a lease that its peer should ask again?

@@ -52,6 +52,7 @@ mod compat;
 pub mod config;
 pub mod entry;
 pub mod env;
+mod envelope;
 pub mod epoch;
 pub mod error;
 pub mod event;
@@ -85,7 +86,9 @@ pub use command::{
     WriteCommand,
 };
 pub use config::Config;
-pub use env::{Clock, Engines, KnownRegion, RegionCallback, SchedulerLink, SplitIds, SplitIdsCallback, Transport};
+pub use env::{
+    Clock, Engines, KnownRegion, ProbeCallback, RegionCallback, SchedulerLink, SplitIds, SplitIdsCallback, Transport,
+};
 pub use error::{Error, Result};
 pub use raft_storage::RaftStorage;
 pub use refusal::Refusal;

@@ -69,7 +69,9 @@ impl<E: Engine> Peer<E> {
         let others = voters.into_iter().filter(|id| *id != self.peer.id && now.contains(*id));
         others.max_by_key(|id| {
             let progress = self.node.raft.tracker().get(*id);
-            (!self.was_tried(*id), progress.map(|known| (known.state == ProgressState::Replicate, known.matched)))
+            let is_connected = !self.is_on_cut_off_store(*id);
+            let rank = progress.map(|known| (known.state == ProgressState::Replicate, is_connected, known.matched));
+            (!self.was_tried(*id), rank)
         })
     }
 

@@ -21,7 +21,7 @@ use storage::Engine;
 
 use super::{
     HandOver, Leadership, LeaseHolder, LogGc, Losses, Membership, Peer, PeerContext, Proposals, ReadQueue, Readies,
-    Sleep, Snapshots, Splits, Ticks, Traffic,
+    Redirects, ShortGrants, Sleep, Snapshots, Splits, Ticks, Traffic,
 };
 use crate::{
     config::Config,
@@ -83,6 +83,7 @@ impl<E: Engine> Peer<E> {
             proposals: Proposals::default(),
             reads: ReadQueue::default(),
             lease: LeaseHolder::default(),
+            short_grants: ShortGrants::default(),
             are_locks_logged: false,
             sleep: Sleep::default(),
             log_gc: LogGc::default(),
@@ -91,6 +92,8 @@ impl<E: Engine> Peer<E> {
             membership: Membership::default(),
             losses: Losses::default(),
             hand_over: HandOver::default(),
+            next_escape: 0,
+            redirects: Redirects::default(),
             silent_successor: None,
             damaged: false,
             acknowledged: 0,

@@ -9,7 +9,7 @@ use slog::debug;
 use storage::Engine;
 
 use super::Peer;
-use crate::message::HandedOver;
+use crate::{message::HandedOver, refusal::Refusal};
 
 /// Who waits for the end of this peer's leadership.
 #[derive(Default)]
@@ -40,13 +40,18 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let Some(to) = self.best_successor(&self.region) else { return };
-        self.hand_over.tried = to;
-        // What is here already gets into the log before it closes.
-        self.propose_waiting_writes();
-        match self.begin_transfer(to) {
+        match self.try_successor(to) {
             Ok(()) => self.hand_over.begun = true,
             Err(error) => debug!(self.logger, "cannot hand over yet"; "to" => to, "why" => %error),
         }
+    }
+
+    /// Starts a transfer, and remembers the target so that the next attempt prefers another one.
+    pub(super) fn try_successor(&mut self, to: u64) -> Result<(), Refusal> {
+        self.hand_over.tried = to;
+        // What is here already gets into the log before it closes.
+        self.propose_waiting_writes();
+        self.begin_transfer(to)
     }
 
     pub(super) fn has_to_hand_over(&self) -> bool {

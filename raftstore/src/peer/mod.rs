@@ -21,6 +21,7 @@
 //! | `read.rs` | when a read may be answered, and from which snapshot |
 //! | `replica_read.rs` | how followers answer reads |
 //! | `lease.rs` | when reads need not come here |
+//! | `grants.rs` | how long a lease may be when followers have other settings |
 //! | `locks.rs` | which locks are only in memory |
 //! | `sleep.rs` | that it needs no ticks while nobody uses the region |
 //! | `snapshot.rs` | how snapshots are made and restored |
@@ -28,6 +29,8 @@
 //! | `split.rs` | when and how the region is split |
 //! | `transfer.rs` | how the leadership is handed over |
 //! | `hand_over.rs` | that it is handed over before the store stops |
+//! | `cut_off.rs` | that a leader transfers leadership while its store cannot reach the scheduler |
+//! | `redirects.rs` | that a follower takes over from a leader that clients cannot reach |
 //! | `ticks.rs` | what happens from time to time |
 
 mod admin;
@@ -35,9 +38,11 @@ mod alone;
 mod conf_change;
 mod context;
 mod create;
+mod cut_off;
 mod damage;
 mod destroy;
 mod events;
+mod grants;
 mod hand_over;
 mod last_copies;
 mod lease;
@@ -48,6 +53,7 @@ mod proposals;
 mod propose;
 mod read;
 mod ready;
+mod redirects;
 mod replica_read;
 mod sleep;
 mod snapshot;
@@ -76,6 +82,7 @@ pub use ticks::PeerTick;
 
 use self::{
     destroy::Membership,
+    grants::ShortGrants,
     hand_over::HandOver,
     lease::LeaseHolder,
     log_gc::LogGc,
@@ -83,6 +90,7 @@ use self::{
     proposals::Proposals,
     read::ReadQueue,
     ready::{Leadership, Readies},
+    redirects::Redirects,
     sleep::Sleep,
     snapshot::Snapshots,
     split::Splits,
@@ -110,6 +118,7 @@ pub struct Peer<E: Engine> {
     proposals: Proposals,
     reads: ReadQueue<E::Snapshot>,
     lease: LeaseHolder,
+    short_grants: ShortGrants,
     /// Locks go into the log for now, also those that could stay in memory.
     are_locks_logged: bool,
     sleep: Sleep,
@@ -119,6 +128,9 @@ pub struct Peer<E: Engine> {
     membership: Membership,
     losses: Losses,
     hand_over: HandOver,
+    /// The earliest tick for the next transfer that a partition calls for.
+    next_escape: u64,
+    redirects: Redirects,
     /// It was told to lead, in vain, and has said nothing since.
     silent_successor: Option<u64>,
     /// Some of its data cannot be read.
@@ -184,6 +196,9 @@ impl<E: Engine> Peer<E> {
     /// Those of the engines; they are fatal for the store.
     pub fn on_message(&mut self, message: PeerMessage<E::Snapshot>, effects: &mut Effects<E>) -> Result<()> {
         self.stir(&message);
+        if matches!(message, PeerMessage::Write(_) | PeerMessage::Read(_)) && self.is_serving() {
+            self.note_client_request(effects);
+        }
         match message {
             PeerMessage::Applied(applied) => return self.on_applied(applied, effects),
             PeerMessage::Persisted { ready } if !self.is_serving() => self.on_persisted_while_leaving(ready),
@@ -241,6 +256,7 @@ impl<E: Engine> Peer<E> {
         self.note_leader(inner.msg_type(), inner.term);
         self.silent_successor.take_if(|id| *id == inner.from);
         self.remember_sender(&message);
+        self.record_grant(&message);
         let Some(inner) = message.message else { return };
         match (inner.msg_type(), tables) {
             (MessageType::MsgSnapshot, Some(tables)) => self.on_snapshot_message(inner, tables),
@@ -297,18 +313,20 @@ impl<E: Engine> Peer<E> {
             match tick {
                 PeerTick::Raft if self.is_out_of_order() => self.ask_if_wanted(effects),
                 PeerTick::Raft => {
-                    if !self.has_forgotten() && !self.is_unknown_and_alone() {
+                    if !self.has_forgotten() && !self.is_unknown_and_alone() && !self.waits_out_old_grants() {
                         self.tick_raft(effects);
                     }
                     let applied = self.applied_index();
                     self.node.mut_store().on_tick(applied);
                     self.ask_again();
                     self.expire_waiting_reads();
+                    self.expire_redirects();
                     self.renew_lease();
                     self.keep_locks_again();
                     self.leave_joint();
                     self.remove_gone();
                     self.continue_hand_over();
+                    self.leave_if_cut_off();
                     self.ask_if_wanted(effects);
                     self.report_caught_up(effects);
                     self.grow_tired(missed, effects);

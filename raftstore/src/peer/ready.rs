@@ -11,7 +11,7 @@ use raft_core::{Ready, Role, SoftState};
 use slog::info;
 use storage::Engine;
 
-use super::{Effects, Peer};
+use super::{Effects, Peer, grants::carries_grant};
 use crate::{
     error::Result,
     event::What,
@@ -131,6 +131,8 @@ impl<E: Engine> Peer<E> {
             true => (self.region.start_key.clone(), self.region.end_key.clone()),
             false => Default::default(),
         };
+        let extra_ctx =
+            if carries_grant(message.msg_type()) { self.context.leases.grant() } else { Default::default() };
         self.context.metrics.messages_sent.inc();
         out.push(RaftMessage {
             region_id: self.region.id,
@@ -140,6 +142,7 @@ impl<E: Engine> Peer<E> {
             start_key,
             end_key,
             message: Some(message),
+            extra_ctx,
             ..Default::default()
         });
     }

@@ -62,7 +62,9 @@ impl<E: Engine> Peer<E> {
         let wakes = match message {
             PeerMessage::Raft(message) => !self.is_of_an_idle_region(message),
             PeerMessage::Unreachable { .. } => false,
-            PeerMessage::Neighbour { store_id, lives: true } => self.sleep.without_all && self.has_member_on(*store_id),
+            PeerMessage::Neighbour { store_id, lives: true } => {
+                self.sleep.without_all && self.has_member_on(*store_id) || self.should_leave()
+            }
             PeerMessage::Neighbour { store_id, lives: false } => self.leader_store() == Some(*store_id),
             _ => true,
         };
@@ -171,6 +173,8 @@ impl<E: Engine> Peer<E> {
             && !self.log_gc.is_deleting()
             && !self.has_to_hand_over()
             && !self.has_forgotten()
+            && !self.should_leave()
+            && !self.awaits_redirected_clients()
     }
 
     /// Has a leader nothing to see to? Of members whose stores are dead it expects nothing.
@@ -188,7 +192,7 @@ impl<E: Engine> Peer<E> {
             && !self.has_log_to_compact()
     }
 
-    fn extra_message(&self, to: metapb::Peer, kind: ExtraMessageType, index: u64) -> RaftMessage {
+    pub(super) fn extra_message(&self, to: metapb::Peer, kind: ExtraMessageType, index: u64) -> RaftMessage {
         RaftMessage {
             region_id: self.region.id,
             from_peer: Some(self.peer),
@@ -229,6 +233,11 @@ impl<E: Engine> Peer<E> {
                 self.sleep.asks = false;
             }
             ExtraMessageType::MsgCheckStalePeerResponse => self.wake(),
+            ExtraMessageType::MsgRegionWakeUp if is_of_leader => self.on_unreachable_leader(from),
+            ExtraMessageType::MsgRegionWakeUp if self.is_leader() && message.index == self.leadership.term => {
+                self.wake();
+                self.on_redirect_report(from, effects);
+            }
             ExtraMessageType::MsgReplicaResponse => {
                 self.on_replica_told(from.store_id, message);
             }

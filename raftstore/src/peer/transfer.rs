@@ -23,7 +23,7 @@ impl<E: Engine> Peer<E> {
     /// Somebody wants another peer to lead. The answer says whether that has begun.
     pub(super) fn on_transfer_request(&mut self, request: &TransferLeaderRequest, callback: AdminCallback) {
         let target = request.peer.map_or(0, |peer| peer.id);
-        callback(self.begin_transfer(target).map(|()| AdminResponse {
+        callback(self.check_reachable(target).and_then(|()| self.begin_transfer(target)).map(|()| AdminResponse {
             cmd_type: AdminCmdType::TransferLeader as i32,
             transfer_leader: Some(TransferLeaderResponse {}),
             ..Default::default()

@@ -8,6 +8,7 @@ use proto::{metapb::Region, pdpb::StoreStats, raft_serverpb::RaftMessage};
 use storage::Engine;
 
 use super::{
+    contact::Prober,
     create,
     neighbours::{LivingStores, Neighbours, is_sign_of_life},
     out_of_order, replica,
@@ -32,6 +33,7 @@ pub struct StoreMachine {
     /// The tick at which they became others.
     damaged_since: u64,
     neighbours: Neighbours,
+    prober: Prober,
     scheduler: Arc<dyn SchedulerLink>,
 }
 
@@ -47,6 +49,7 @@ impl StoreMachine {
             damaged: Vec::new(),
             damaged_since: 0,
             neighbours: Neighbours::new(store_id, config, living),
+            prober: Prober::default(),
             scheduler,
         }
     }
@@ -95,6 +98,8 @@ impl<E: Engine> StoreHandler<E> for StoreMachine {
             self.ask_for_out_of_order(router);
             self.neighbours.set_members(router.meta().lock().stores());
         }
+        let contact = self.prober.tick(self.ticks, &*self.scheduler);
+        self.neighbours.set_contact(self.store_id, contact, router);
         messages.extend(self.neighbours.tick(self.ticks, router));
         self.ticks += 1;
         self.ticks.is_multiple_of(self.snapshot_gc_ticks)

@@ -2,6 +2,7 @@
 
 pub mod aside;
 pub mod bootstrap;
+mod contact;
 mod create;
 mod load;
 mod machine;
@@ -12,6 +13,7 @@ mod replica;
 mod sender;
 mod tombstone;
 
+pub(crate) use contact::Contact;
 pub(crate) use load::load_peers;
 pub use machine::StoreMachine;
 pub use neighbours::LivingStores;

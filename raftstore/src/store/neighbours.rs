@@ -5,10 +5,15 @@
 //!
 //! A store that was not heard for two election timeouts counts as dead. One that has begun to count anew was started again, and its peers have
 //! forgotten that they lead. Both is told to all peers here, and so is that a store is back ([`PeerMessage::Neighbour`]).
+//!
+//! The same message carries the sender's [`Contact`] with the scheduler.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use proto::{
@@ -17,11 +22,18 @@ use proto::{
 };
 use storage::Engine;
 
-use crate::{batch::Router, config::Config, message::PeerMessage};
+use super::Contact;
+use crate::{batch::Router, config::Config, envelope::Envelope, message::PeerMessage};
 
 /// The stores that are heard. A peer looks before it relies on one, and is told of every later change.
 #[derive(Debug, Default)]
-pub struct LivingStores(Mutex<BTreeSet<u64>>);
+pub struct LivingStores {
+    heard: Mutex<BTreeSet<u64>>,
+    /// Of this store and of those that are heard.
+    contacts: Mutex<BTreeMap<u64, Contact>>,
+    /// Whether this store is cut off. Every leader reads it at every tick, so it needs no lock.
+    is_cut_off: AtomicBool,
+}
 
 impl LivingStores {
     /// Is this store heard?
@@ -30,7 +42,21 @@ impl LivingStores {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeSet<u64>> {
-        self.0.lock().expect("invariant: nobody panics while holding the living stores")
+        self.heard.lock().expect("invariant: nobody panics while holding the living stores")
+    }
+
+    /// A store's contact with the scheduler; uncertain if the store is not heard.
+    pub(crate) fn contact(&self, store_id: u64) -> Contact {
+        self.contacts().get(&store_id).copied().unwrap_or_default()
+    }
+
+    /// Whether this store is cut off from the scheduler.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off.load(Ordering::Relaxed)
+    }
+
+    fn contacts(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Contact>> {
+        self.contacts.lock().expect("invariant: nobody panics while holding the contacts")
     }
 }
 
@@ -65,6 +91,21 @@ impl Neighbours {
         self.members = members;
     }
 
+    /// Records the contact of this or another store. Notifies the peers if a hibernating leader may now have a store to transfer leadership to.
+    pub(super) fn set_contact<E: Engine>(&self, store_id: u64, contact: Contact, router: &Router<E>) {
+        if self.living.contacts().insert(store_id, contact) == Some(contact) {
+            return;
+        }
+        if store_id == self.store_id {
+            self.living.is_cut_off.store(contact == Contact::CutOff, Ordering::Relaxed);
+        }
+        let is_relevant = store_id == self.store_id || contact == Contact::Connected;
+        let has_target = self.living.contacts().values().any(|other| *other == Contact::Connected);
+        if is_relevant && has_target && self.living.is_cut_off() {
+            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: true });
+        }
+    }
+
     /// One tick: finds out who is silent, and returns what is to be sent.
     pub(super) fn tick<E: Engine>(&mut self, now: u64, router: &Router<E>) -> Vec<RaftMessage> {
         let patience = self.patience;
@@ -73,6 +114,7 @@ impl Neighbours {
         for store_id in silent.collect::<Vec<_>>() {
             self.heard.remove(&store_id);
             self.living.lock().remove(&store_id);
+            self.living.contacts().remove(&store_id);
             router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
         }
         // Who is not heard may be away for long.
@@ -86,7 +128,9 @@ impl Neighbours {
         let peer = |store_id| Some(Peer { store_id, ..Default::default() });
         let extra_msg =
             Some(ExtraMessage { r#type: ExtraMessageType::MsgStoreAlive as i32, index: count, ..Default::default() });
-        RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, ..Default::default() }
+        let extra_ctx =
+            Envelope { contact: self.living.contact(self.store_id) as u32, ..Envelope::default() }.to_bytes();
+        RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
 
     /// Another store lives.
@@ -100,6 +144,9 @@ impl Neighbours {
         if before.is_none() {
             self.living.lock().insert(store_id);
             router.tell_all(|| PeerMessage::Neighbour { store_id, lives: true });
+        }
+        if store_id != self.store_id {
+            self.set_contact(store_id, Contact::from_wire(Envelope::of(message).contact), router);
         }
     }
 }

@@ -17,8 +17,8 @@ use proto::{
 };
 use raft_core::Role;
 use raftstore::{
-    AdminCommand, Config, Engines, Error, KnownRegion, ReadCommand, RegionCallback, RegionSnapshot, RequestHeader,
-    Result, SchedulerLink, SplitIdsCallback, StoreParts, Transport, Write, WriteCommand,
+    AdminCommand, Config, Engines, Error, KnownRegion, ProbeCallback, ReadCommand, RegionCallback, RegionSnapshot,
+    RequestHeader, Result, SchedulerLink, SplitIdsCallback, StoreParts, Transport, Write, WriteCommand,
     snapshot::{MemDir, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotStore},
     store::{Layout, bootstrap},
 };
@@ -121,6 +121,45 @@ impl SchedulerLink for Reports {
     }
 }
 
+/// One store's link to the shared [`Reports`].
+struct Link {
+    store_id: u64,
+    reports: Arc<Reports>,
+    with_scheduler: Arc<Mutex<BTreeSet<u64>>>,
+}
+
+impl SchedulerLink for Link {
+    fn region_heartbeat(&self, heartbeat: pdpb::RegionHeartbeatRequest) {
+        self.reports.region_heartbeat(heartbeat);
+    }
+
+    fn store_heartbeat(&self, stats: pdpb::StoreStats) {
+        self.reports.store_heartbeat(stats);
+    }
+
+    fn ask_split(&self, region: Region, new_regions: u32, callback: SplitIdsCallback) {
+        self.reports.ask_split(region, new_regions, callback);
+    }
+
+    fn ask_region(&self, asked: &Region, callback: RegionCallback) {
+        self.reports.ask_region(asked, callback);
+    }
+
+    fn report_split(&self, parts: Vec<Region>) {
+        self.reports.report_split(parts);
+    }
+
+    fn has_admitted(&self) -> bool {
+        self.reports.has_admitted()
+    }
+
+    fn probe(&self, on_success: ProbeCallback) {
+        if self.with_scheduler.lock().unwrap().contains(&self.store_id) {
+            on_success();
+        }
+    }
+}
+
 pub struct Store {
     pub engines: Engines<MemEngine>,
     pub parts: Option<StoreParts<MemEngine, Network>>,
@@ -135,6 +174,8 @@ pub struct Cluster {
     pub regions: Vec<Region>,
     pub network: Network,
     pub reports: Arc<Reports>,
+    /// The stores whose probes the scheduler answers.
+    pub with_scheduler: Arc<Mutex<BTreeSet<u64>>>,
     pub config: Config,
     pub layout: Layout,
     /// Stores whose messages, in and out, are lost.
@@ -171,6 +212,7 @@ impl Cluster {
             regions,
             network: Network::default(),
             reports: Arc::default(),
+            with_scheduler: Arc::default(),
             config: Config { seed: 7, ..config },
             layout,
             isolated: BTreeSet::new(),
@@ -218,7 +260,8 @@ impl Cluster {
         let snapshots = SnapshotStore::new(Arc::new(self.store(store_id).dir.clone()), engines.kv.clone());
         let store = self.store(store_id);
         store.snapshots = Some(snapshots.clone());
-        let parts = raftstore::build(config, layout, engines, snapshots, network, reports, &logger())?;
+        let link = Arc::new(Link { store_id, reports, with_scheduler: self.with_scheduler.clone() });
+        let parts = raftstore::build(config, layout, engines, snapshots, network, link, &logger())?;
         self.store(store_id).parts = Some(parts);
         self.reports.all.lock().unwrap().insert(store_id);
         Ok(())

@@ -171,3 +171,62 @@ fn a_restarted_store_votes_for_nobody_at_first() {
     assert_eq!(cluster.leader(), Some(leader), "for the restarted store no time has passed");
     cluster.elect(Some(leader));
 }
+
+const TICK: Duration = Duration::from_millis(50);
+
+fn with_election_ticks(election_ticks: usize) -> Config {
+    Config { election_ticks, seed: 7, ..Config::default() }
+}
+
+/// Restarts a store with another election timeout. Without a clock it sends no grants, like a store of an earlier release.
+fn restart(cluster: &mut Cluster, store: u64, election_ticks: usize, clock: Option<&Arc<SetClock>>) {
+    cluster.crash(store, usize::MAX);
+    cluster.config = with_election_ticks(election_ticks);
+    cluster.start(store);
+    if let Some(clock) = clock {
+        let router = &cluster.store(store).parts.as_ref().unwrap().router;
+        router.leases().start_with(clock.clone(), &with_election_ticks(election_ticks), TICK);
+    }
+}
+
+/// A cluster with long election timeouts, its leader and its followers.
+fn slow_cluster() -> (Cluster, u64, [u64; 2], Arc<SetClock>) {
+    let (mut cluster, clock) = (Cluster::new(Layout::default()), Arc::new(SetClock::default()));
+    (1..=3).for_each(|store| restart(&mut cluster, store, 120, Some(&clock)));
+    let leader = cluster.elect(None);
+    (cluster, leader, [leader % 3 + 1, (leader + 1) % 3 + 1], clock)
+}
+
+#[test]
+fn a_lease_is_no_longer_than_its_followers_grant() {
+    let (mut cluster, leader, followers, clock) = slow_cluster();
+    let lease_with_followers = |cluster: &mut Cluster, election_ticks: usize, is_current_release: bool| {
+        for follower in followers {
+            restart(cluster, follower, election_ticks, is_current_release.then_some(&clock));
+        }
+        clock.set(clock.now() + 10_000_000_000);
+        assert_eq!(cluster.must_get("k"), None, "reads work with and without a lease");
+        cluster.store(leader).parts.as_ref().unwrap().router.leases().left(10)
+    };
+    assert_eq!(cluster.regions[0].id, 10);
+    assert_eq!(lease_with_followers(&mut cluster, 6, true), Some(with_election_ticks(6).lease(TICK)));
+    assert_eq!(lease_with_followers(&mut cluster, 120, false), None, "their settings are unknown");
+    assert_eq!(lease_with_followers(&mut cluster, 120, true), Some(Config::default().lease(TICK)), "the upper bound");
+}
+
+#[test]
+fn followers_that_restart_with_a_shorter_timeout_honour_their_old_grants() {
+    let (mut cluster, leader, followers, clock) = slow_cluster();
+    cluster.must_put("k", "v");
+    cluster.isolated.insert(leader);
+    for follower in followers {
+        restart(&mut cluster, follower, 4, Some(&clock));
+    }
+    while has_lease(&cluster, leader) {
+        cluster.tick(1);
+        assert_eq!(cluster.leader(), Some(leader), "a new leader at {} ns, during the lease", clock.now());
+        clock.set(clock.now() + TICK.as_nanos() as u64);
+    }
+    assert!(clock.now() > 6 * TICK.as_nanos() as u64, "the lease outlasted the new timeout");
+    cluster.elect(Some(leader));
+}

@@ -18,6 +18,7 @@ mod locks;
 mod log_gc;
 mod lost_majority;
 mod one_region;
+mod partitions;
 mod pollers;
 mod released_api;
 mod replica_read;

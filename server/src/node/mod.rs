@@ -5,6 +5,7 @@
 //! refuse new requests, let running ones finish for a bounded time, stop raft, write the engines' memory out.
 
 mod addresses;
+mod beacon;
 mod bootstrap;
 mod deadlocks;
 mod dispatch;

@@ -13,6 +13,7 @@ use storage::Engine;
 use tokio::runtime::Handle;
 
 use super::addresses::StoreAddresses;
+use super::beacon::Beacon;
 use super::bootstrap::raftstore_error;
 use super::inbox::LostMessages;
 use super::load::Load;
@@ -57,11 +58,11 @@ impl<E: Engine> Regions<E> {
         let (data_dir, raft) = (&config.storage.data_dir, &config.raftstore);
         let tick = raft.raft_tick.duration();
         let settings = raft_settings(raft, random());
-        let lease = settings.lease(tick);
         let snapshots = Arc::new(SnapshotFolder::open(data_dir.join("snap"))?);
         let snapshots = SnapshotStore::new(snapshots, engines.kv.clone());
         let max_message_size = config.server.grpc_max_message_size.as_usize();
         let traffic = SnapshotTraffic::new(snapshots.clone(), raft, max_message_size, metrics, log.clone());
+        let beacon = Beacon::start(scheduler.clone(), dialer.clone());
         let lost = LostMessages::<E>::default();
         let transport = RaftTransport::new(
             dialer,
@@ -80,13 +81,14 @@ impl<E: Engine> Regions<E> {
             background_workers: raft.background_threads,
             ..Layout::default()
         };
-        let parts = raftstore::build(settings, layout, engines, snapshots, transport.clone(), link.clone(), log)
-            .map_err(raftstore_error)?;
+        let parts =
+            raftstore::build(settings.clone(), layout, engines, snapshots, transport.clone(), link.clone(), log)
+                .map_err(raftstore_error)?;
         let router = parts.router.clone();
-        router.leases().start(Arc::new(SystemClock), lease);
+        router.leases().start_with(Arc::new(SystemClock), &settings, tick);
         router.concurrency().took(Starts::of(data_dir).newest_timestamp()?);
         let load = Load::new(metrics.clone());
-        let link_task = link.start(orders, router.clone(), &config.storage, registration.clone(), load);
+        let link_task = link.start(orders, router.clone(), &config.storage, registration.clone(), load, beacon);
         lost.0.set(router.clone()).unwrap_or_else(|_| unreachable!("invariant: the router is set once"));
         let running = threads::start(parts, tick, log).map_err(raftstore_error)?;
         Ok(Self { running, router, transport, traffic, link_task })

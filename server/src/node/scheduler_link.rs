@@ -16,9 +16,10 @@ use raftstore::{AdminCommand, KnownRegion, RequestHeader, Router};
 use slog::{Logger, debug, info, warn};
 use storage::Engine;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 
+use super::beacon::Beacon;
 use super::load::Load;
 use super::registration::Registration;
 use crate::clock::SystemClock;
@@ -34,12 +35,15 @@ pub(super) struct Link {
     store: watch::Sender<Option<pdpb::StoreStats>>,
     is_admitted: Arc<AtomicBool>,
     tick: Duration,
+    /// Its only permit belongs to the probe in flight.
+    probing: Arc<Semaphore>,
 }
 
 /// The tasks behind a [`Link`]; they end when it is dropped.
 pub(super) struct LinkTask {
     reporter: JoinHandle<SchedulerError>,
     orders: JoinHandle<()>,
+    _beacon: Beacon,
 }
 
 impl LinkTask {
@@ -139,7 +143,8 @@ impl Link {
         let (regions, orders) = scheduler.region_heartbeats();
         let store = watch::Sender::new(None);
         let (scheduler, runtime) = (scheduler.clone(), Handle::current());
-        (Arc::new(Self { scheduler, runtime, log: log.clone(), regions, store, is_admitted, tick }), Orders(orders))
+        let (log, probing) = (log.clone(), Arc::new(Semaphore::new(1)));
+        (Arc::new(Self { scheduler, runtime, log, regions, store, is_admitted, tick, probing }), Orders(orders))
     }
 
     /// Starts reporting, and following the scheduler's orders. `storage` says where free space is measured, and how much is not for writes.
@@ -150,6 +155,7 @@ impl Link {
         storage: &StorageConfig,
         registration: Registration,
         load: Load,
+        beacon: Beacon,
     ) -> LinkTask {
         let (reports, streams, log) = (self.store.subscribe(), self.regions.connections(), self.log.clone());
         let (storage, log) = (storage.clone(), log.clone());
@@ -157,6 +163,7 @@ impl Link {
         LinkTask {
             reporter: tokio::spawn(reporter.run(reports, streams)),
             orders: tokio::spawn(follow(orders, self.scheduler.clone(), router, log)),
+            _beacon: beacon,
         }
     }
 }
@@ -199,6 +206,18 @@ impl raftstore::SchedulerLink for Link {
 
     fn has_admitted(&self) -> bool {
         self.is_admitted.load(Ordering::Relaxed)
+    }
+
+    /// Takes a timestamp over the same stream as the store's transactions.
+    fn probe(&self, on_success: raftstore::ProbeCallback) {
+        let Ok(permit) = self.probing.clone().try_acquire_owned() else { return };
+        let scheduler = self.scheduler.clone();
+        self.runtime.spawn(async move {
+            if scheduler.tso(1).await.is_ok() {
+                on_success();
+            }
+            drop(permit);
+        });
     }
 
     fn report_split(&self, parts: Vec<metapb::Region>) {

@@ -1,0 +1,29 @@
+//! Information about the sending store that travels with Raft messages, in `RaftMessage::extra_ctx`.
+//!
+//! Earlier releases neither send nor read it, so the default of every field must be the safe assumption.
+
+use bytes::Bytes;
+use prost::Message;
+use proto::raft_serverpb::RaftMessage;
+
+/// See the module.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Envelope {
+    /// On a response to a leader: the longest lease, in nanoseconds, that the leader may base on this response.
+    #[prost(uint64, tag = "1")]
+    pub(crate) lease_nanos: u64,
+    /// On `MsgStoreAlive`: the sender's [`Contact`](crate::store::Contact) with the scheduler.
+    #[prost(uint32, tag = "2")]
+    pub(crate) contact: u32,
+}
+
+impl Envelope {
+    /// The envelope of a message; the default if it is missing or malformed.
+    pub(crate) fn of(message: &RaftMessage) -> Self {
+        Self::decode(&message.extra_ctx[..]).unwrap_or_default()
+    }
+
+    pub(crate) fn to_bytes(self) -> Bytes {
+        self.encode_to_vec().into()
+    }
+}

@@ -1,0 +1,91 @@
+//! Moves leadership away from a leader that its followers reach and clients do not.
+//!
+//! A client that cannot reach the leader tries the followers, which redirect it to the leader again. A follower reports its redirects to the
+//! leader. If the reports keep coming and no client does, the leader transfers leadership to a reporting follower, and tells it why. Both
+//! messages are `MsgRegionWakeUp`, which earlier releases ignore.
+//!
+//! Owner: the peer. Invariant: any client request at the leader cancels the reports so far, so clients on both sides of a partition cannot pull
+//! leadership back and forth.
+
+use proto::{metapb, raft_serverpb::ExtraMessageType};
+use storage::Engine;
+
+use super::{Effects, Peer};
+
+/// Ticks between two reports of a follower, at least.
+const REPORT_TICKS: u64 = 5;
+/// A leader is unreachable after this many reports over this many ticks. A single report may arrive after the client that it is about.
+const UNREACHABLE_REPORTS: u32 = 3;
+const UNREACHABLE_TICKS: u64 = 80;
+/// Reports that are further apart than this many ticks are unrelated.
+const MAX_GAP_TICKS: u64 = 120;
+/// Ticks for which the new leader rejects transfers back to the old one.
+const AVOID_TICKS: u64 = 1200;
+
+/// The reports that a leader has received since its last client request.
+#[derive(Clone, Copy)]
+struct Reports {
+    count: u32,
+    first_tick: u64,
+    last_tick: u64,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Redirects {
+    /// Of a follower: the earliest tick for its next report.
+    next_report: u64,
+    /// Of a leader.
+    reports: Option<Reports>,
+    /// A former leader that clients could not reach, and until which tick it is avoided.
+    avoided: Option<(u64, u64)>,
+}
+
+impl<E: Engine> Peer<E> {
+    /// A client request for the leader has arrived.
+    pub(super) fn note_client_request(&mut self, effects: &mut Effects<E>) {
+        self.redirects.reports = None;
+        if self.is_leader() || self.damaged || self.ticks.now() < self.redirects.next_report {
+            return;
+        }
+        let leader = self.region.peers.iter().find(|peer| peer.id == self.leadership.leader_id).copied();
+        if let Some(leader) = leader.filter(|_| self.is_connected(self.context.store_id)) {
+            self.redirects.next_report = self.ticks.now() + REPORT_TICKS;
+            effects.messages.push(self.extra_message(leader, ExtraMessageType::MsgRegionWakeUp, self.leadership.term));
+        }
+    }
+
+    /// Forgets the reports if they are old, or if clients read under the lease, which bypasses the peer. Called at every tick.
+    pub(super) fn expire_redirects(&mut self) {
+        let Some(reports) = self.redirects.reports else { return };
+        if !self.is_leader() || self.lease.is_used() || self.ticks.now() - reports.last_tick > MAX_GAP_TICKS {
+            self.redirects.reports = None;
+        }
+    }
+
+    /// Whether this leader may be unreachable. It must stay awake then, because a hibernating peer counts no ticks.
+    pub(super) fn awaits_redirected_clients(&self) -> bool {
+        self.redirects.reports.is_some()
+    }
+
+    /// A follower has redirected a client to this leader.
+    pub(super) fn on_redirect_report(&mut self, from: metapb::Peer, effects: &mut Effects<E>) {
+        let now = self.ticks.now();
+        let reports = self.redirects.reports.get_or_insert(Reports { count: 0, first_tick: now, last_tick: now });
+        (reports.count, reports.last_tick) = (reports.count.saturating_add(1), now);
+        let is_unreachable = reports.count >= UNREACHABLE_REPORTS && now - reports.first_tick >= UNREACHABLE_TICKS;
+        if is_unreachable && self.escape_to(from.id, "clients reach a follower but not this store") {
+            effects.messages.push(self.extra_message(from, ExtraMessageType::MsgRegionWakeUp, self.leadership.term));
+        }
+    }
+
+    /// The leader transfers leadership to this peer because clients cannot reach it.
+    pub(super) fn on_unreachable_leader(&mut self, leader: metapb::Peer) {
+        self.redirects.avoided = Some((leader.id, self.ticks.now() + AVOID_TICKS));
+    }
+
+    /// Whether this peer has recently taken over from `peer_id` because clients could not reach it.
+    pub(super) fn was_unreachable_for_clients(&self, peer_id: u64) -> bool {
+        self.redirects.avoided.is_some_and(|(avoided, until)| avoided == peer_id && self.ticks.now() < until)
+    }
+}
