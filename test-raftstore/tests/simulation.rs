@@ -68,6 +68,8 @@ fn seeds_that_found_bugs_are_clean() {
     run_clean(1_162..1_163, &Options::campaign());
     // A store that failed one leader transfer never got another, so the leader could not be demoted.
     run_clean(10_028..10_029, &Options::transactions());
+    // A tombstone raised the term of a member with a short election timeout at every pre-vote, so nobody was elected.
+    run_clean(90..91, &Options::campaign());
 }
 
 #[test]

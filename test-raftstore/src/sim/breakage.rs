@@ -17,6 +17,7 @@ use super::records::in_use;
 use super::snapshots::SnapshotCounters;
 use super::stages::is_injected;
 use super::store::SimStore;
+use super::timing::Timing;
 use super::world::StoreAnswer;
 use crate::faults::{Fault, Victim};
 use crate::rng::SeededRng;
@@ -219,8 +220,10 @@ impl Simulation {
         }
         self.draw_file_error(id);
         let Some(store) = self.stores.get_mut(&id) else { return Ok(()) };
+        store.timing = self.timings.draw(self.clock.now());
+        let timing = store.timing;
         let started = store.start(&self.config, self.layout, &self.scheduler, &self.logger);
-        let (incarnation, tick) = (store.incarnation, store.tick_micros);
+        let (incarnation, tick) = (store.incarnation, store.tick_interval());
         if self.is_struck(id) {
             self.strike_down();
             return Ok(());
@@ -237,6 +240,14 @@ impl Simulation {
             return Err(Broken { kind: FailureKind::Contract, id: "RESTART", details });
         }
         self.note("start", id, 0, vec![("incarnation", incarnation.into())]);
+        if let Some(Timing { election_ticks, tick, .. }) = timing {
+            self.note(
+                "settings",
+                id,
+                0,
+                vec![("election_ticks", (election_ticks as u64).into()), ("tick", tick.into())],
+            );
+        }
         self.scheduler.register(id, incarnation, self.clock.now().as_micros() / 1000);
         self.note_return(id);
         self.check_applied_state(id)?;

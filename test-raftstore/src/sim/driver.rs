@@ -24,6 +24,7 @@ use super::mistakes::{Consequences, MistakeCounters};
 use super::occasions::Occasions;
 use super::operator::OPERATOR_INTERVAL;
 use super::options::{NOMINAL_TICK, Options, draw_config, draw_layout};
+use super::partitions::Partitions;
 use super::placement_check::Placement;
 use super::quorum_check::Heard;
 use super::region_check::RegionRecords;
@@ -33,6 +34,7 @@ use super::state_check::AppliedStates;
 use super::store::{SimStore, Stores};
 use super::store_clock::StoreClock;
 use super::threads::Failed;
+use super::timing::Timings;
 use super::transactions::{TransactionCounters, Transactions};
 use super::transfers::Transfers;
 use super::world::{Answers, CallId, SimScheduler};
@@ -160,6 +162,8 @@ pub struct Simulation {
     pub(super) lost: Stores,
     pub(super) occasions: Occasions,
     pub(super) heard: Heard,
+    pub(super) timings: Timings,
+    pub(super) partitions: Partitions,
     /// When all clients rest, in virtual microseconds, so that regions fall asleep.
     pub(super) rest: Range<u64>,
     /// The time in microseconds, for the clocks of the stores.
@@ -196,6 +200,9 @@ impl Simulation {
         }
         if options.scripted {
             scheduler.admit_what_is_newer();
+        }
+        if !options.scripted {
+            scheduler.take_probes();
         }
         let (scheduler, truth) = (Arc::new(scheduler), Arc::default());
         let mut simulation = Self {
@@ -252,6 +259,8 @@ impl Simulation {
             lost: Stores::new(),
             occasions: Occasions::draw(seed, &options),
             heard: Heard::default(),
+            timings: Timings::new(seed, &options),
+            partitions: Partitions::new(seed, &options, mix, &store_ids),
             rest: draw_rest(seed),
             truth,
             options,
@@ -453,6 +462,7 @@ impl Simulation {
             Event::GiveUp { store } => self.on_give_up(store),
             Event::Heal => self.on_heal(),
             Event::Progress => self.on_progress(),
+            Event::Trial => self.on_trial(),
         }
     }
 }

@@ -143,6 +143,8 @@ pub(super) enum Event {
     },
     Heal,
     Progress,
+    /// The requests that test a partial partition advance.
+    Trial,
 }
 
 impl Event {

@@ -116,6 +116,9 @@ impl Simulation {
             Stage::Settling if self.has_settled() && self.check_callbacks().is_ok() => {
                 self.check_replicas()?;
                 self.check_left()?;
+                if self.begin_trial() {
+                    return Ok(());
+                }
                 self.stage = Stage::Done;
             }
             _ => {}

@@ -1,6 +1,6 @@
 //! While a store may read from a region without asking anybody, by true time, whatever the clocks say:
 //!
-//! - S-LEASE: nobody leads the region in a later term.
+//! - S-LEASE: nobody leads the region in a later term, and no majority of its voters has an election timeout shorter than the rest of the lease.
 //! - S-AHEAD: no other store shows more of the region. Any of them may be read.
 
 use prost::Message;
@@ -10,7 +10,10 @@ use storage::{Cf, Reader};
 
 use super::driver::{Broken, Simulation};
 use crate::verdict::FailureKind;
-use crate::view::PeerRole;
+use crate::view::{PeerKey, PeerRole, PeerView};
+
+/// Microseconds after a restart in which a lease may still rest on the store's previous settings.
+const RESTARTED: u64 = 1_000_000;
 
 /// Compares stores that have a lease with those that lead, each with the term.
 ///
@@ -55,12 +58,35 @@ impl Simulation {
         if leases.is_empty() {
             return Ok(());
         }
+        if !self.timings.are_equal() {
+            leases.iter().try_for_each(|(store, _)| self.check_length(*store, region)).map_err(broken("S-LEASE"))?;
+        }
         let applied = self.stores.iter().filter_map(|(id, store)| {
             let state = store.engines.kv.get(Cf::Raft, &keys::apply_state(region)).ok()??;
             let has_lease = leases.iter().any(|(holder, _)| holder == id);
             Some((*id, has_lease, RaftApplyState::decode(state).ok()?.applied_index))
         });
         check_ahead(&applied.collect::<Vec<_>>()).map_err(broken("S-AHEAD"))
+    }
+
+    /// Finds a lease during which the other voters could elect a leader if its holder were cut off now. Few seeds cut it off at that moment.
+    fn check_length(&self, store: u64, region: u64) -> Result<(), String> {
+        let running = self.stores.get(&store).and_then(|store| store.running.as_ref());
+        let left = running.and_then(|running| running.parts.router.leases().left(region));
+        let (Some(left), Some(holder)) = (left, self.view.peers.get(&PeerKey { store, region })) else { return Ok(()) };
+        let times_out_first = |peer: &&PeerView| {
+            let timing = self.stores.get(&peer.key.store).and_then(|store| store.timing);
+            timing.is_some_and(|timing| timing.since + RESTARTED < self.clock.now() && timing.election_timeout() < left)
+        };
+        let early: Vec<u64> = self.view.region(region).filter(times_out_first).map(|peer| peer.peer).collect();
+        let is_majority = |half: &Vec<u64>| 2 * half.iter().filter(|voter| early.contains(voter)).count() > half.len();
+        let [incoming, outgoing] = &holder.voters;
+        match is_majority(incoming) && (outgoing.is_empty() || is_majority(outgoing)) {
+            true => {
+                Err(format!("store {store} has a lease for {left:?} more, but the peers {early:?} time out sooner"))
+            }
+            false => Ok(()),
+        }
     }
 }
 

@@ -28,6 +28,7 @@ use super::event::Event;
 use super::external::External;
 use super::finish::Stage;
 use super::operator::OPERATOR;
+use super::partitions::Node;
 use super::records::in_use;
 use super::region_check::in_short;
 use super::store::SimStore;
@@ -238,6 +239,7 @@ impl Simulation {
             return;
         }
         let lost = self.stage == Stage::Faults && self.rng.chance(self.mail_loss_permille);
+        let lost = lost || self.is_cut(Node::Scheduler, Node::Store(store));
         self.note("order", store, answer.region_id, vec![("lost", u64::from(lost).into())]);
         if !lost {
             let delay = self.rng.within(100..=5_000);

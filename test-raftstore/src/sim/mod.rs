@@ -14,6 +14,8 @@
 //! 4. all replicas must come to hold the same data, no callback may be left unanswered, and the history of all clients must
 //!    be linearizable.
 //!
+//! Some runs end with a partial partition, during which every region with a connected majority must serve (`partitions/`).
+//!
 //! | file | what it does |
 //! |---|---|
 //! | `driver.rs`, `event.rs` | the event loop, and what can happen in it |
@@ -42,6 +44,8 @@
 //! | `records.rs` | what a store's disk says of its regions, decoded |
 //! | `campaign.rs` | many seeds |
 //! | `placement_check.rs` | rules for a scheduler that is in charge |
+//! | `partitions/` | cuts between stores, the scheduler and clients, and what must be served during them |
+//! | `timing.rs` | stores with different election timeouts |
 //! | `losses.rs` | most stores are lost for good |
 //! | `mistakes/` | what becomes of the mistakes of operators |
 //! | `lab.rs` | a simulation in the hands of a test |
@@ -76,6 +80,7 @@ mod observe;
 mod occasions;
 mod operator;
 mod options;
+mod partitions;
 mod picture;
 mod placement_check;
 mod pollers;
@@ -97,6 +102,7 @@ mod store;
 mod store_clock;
 mod stream_check;
 mod threads;
+mod timing;
 mod traffic;
 pub mod transactions;
 mod transfers;

@@ -11,6 +11,7 @@ use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::external::External;
 use super::finish::Stage;
+use super::partitions::Node;
 use super::traffic::header;
 use super::world::{CallId, SchedulerMail};
 
@@ -24,7 +25,12 @@ pub const OPERATOR: u64 = u64::MAX;
 impl Simulation {
     /// Hands what a store has sent to the scheduler to the network.
     pub(super) fn send_mail(&mut self, store: u64) {
+        self.scheduler.answer_probes(self.are_connected(Node::Store(store), Node::Scheduler));
         for mail in self.scheduler.take_mail() {
+            if self.is_cut(Node::Store(store), Node::Scheduler) {
+                self.note_mail(store, &mail, true);
+                continue;
+            }
             if matches!(mail, SchedulerMail::Store(_)) {
                 // The next one comes soon, so nothing depends on when this one arrives.
                 self.push_in(STORE_MAIL, Event::Mail { store, mail });
@@ -46,6 +52,11 @@ impl Simulation {
 
     pub(super) fn on_mail(&mut self, store: u64, mail: SchedulerMail) -> Result<(), Broken> {
         self.note("mail arrives", store, 0, vec![("what", mail.name().into())]);
+        if matches!(mail, SchedulerMail::Region(..) | SchedulerMail::Question(..))
+            && self.is_cut(Node::Scheduler, Node::Store(store))
+        {
+            return Ok(()); // The response would be lost.
+        }
         let now_ms = self.clock.now().as_micros() / 1000;
         let is_report = matches!(mail, SchedulerMail::Store(_));
         if let Some(answer) = self.scheduler.deliver(mail, now_ms) {

@@ -69,7 +69,8 @@ impl Simulation {
     /// Looks at a peer that has worked.
     pub(super) fn check_quorum(&mut self, key: PeerKey) -> Result<(), Broken> {
         let Some(peer) = self.view.peers.get(&key) else { return Ok(()) };
-        let limit = PATIENCE * self.config.election_ticks as u64;
+        let timing = self.stores.get(&key.store).and_then(|store| store.timing);
+        let limit = PATIENCE * timing.map_or(self.config.election_ticks, |timing| timing.election_ticks) as u64;
         self.heard.check(peer, limit).map_err(|details| Broken {
             kind: FailureKind::Stuck,
             id: "L-QUORUM",

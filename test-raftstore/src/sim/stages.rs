@@ -48,7 +48,7 @@ impl Simulation {
         running.parts.router.tick();
         self.current = 0;
         self.note("tick", store, 0, Vec::new());
-        let interval = self.stores[&store].tick_micros;
+        let interval = self.stores[&store].tick_interval();
         self.push_in(interval, Event::Tick { store, incarnation });
         self.after_step(store, &[])
     }

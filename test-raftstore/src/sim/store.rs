@@ -34,6 +34,7 @@ use super::records::{RecordCache, Records, in_use, of_region};
 use super::store_clock::StoreClock;
 use super::stream_check::StreamCheck;
 use super::threads::Threads;
+use super::timing::Timing;
 use super::world::{Outbox, SimScheduler};
 use crate::faults::HEALTHY_SYNC;
 use crate::rng::SeededRng;
@@ -88,6 +89,8 @@ pub struct SimStore {
     pub sync_micros: u64,
     /// Length of its tick in microseconds: clocks differ.
     pub tick_micros: u64,
+    /// Its own settings, if they differ from the run's.
+    pub timing: Option<Timing>,
     /// What it counts its leases by; without, it has none.
     pub clock: Option<Arc<StoreClock>>,
     /// Whether a peer may work on the thread that brings it a message.
@@ -131,6 +134,7 @@ impl SimStore {
             incarnation: 0,
             sync_micros: HEALTHY_SYNC,
             tick_micros,
+            timing: None,
             clock: None,
             lends_pollers: false,
             outbox: Outbox::default(),
@@ -184,6 +188,7 @@ impl SimStore {
         scheduler: &Arc<SimScheduler>,
         logger: &Logger,
     ) -> raftstore::Result<()> {
+        let config = &self.timing.map_or_else(|| config.clone(), |timing| timing.apply_to(config));
         self.set_starting(true);
         self.outbox = Outbox::of(self.id, self.engines.clone());
         let (engines, outbox) = (self.engines.clone(), self.outbox.clone());
@@ -202,12 +207,21 @@ impl SimStore {
         let (threads, stream) = (Threads::of(&parts, pollers.len()), Arc::new(StreamCheck::default()));
         parts.router.subscribers().add(stream.clone());
         if let Some(clock) = &self.clock {
-            parts.router.leases().start(clock.clone(), config.lease(Duration::from_micros(NOMINAL_TICK)));
+            parts.router.leases().start_with(clock.clone(), config, Duration::from_micros(self.configured_tick()));
         }
         let (feeds, handed_over) = (feed_check::listen(&parts.router), HandedOver::default());
         let running = Running { parts, snapshots, threads, pollers, stream, feeds, handed_over, failing: false };
         self.running = Some(running);
         Ok(())
+    }
+
+    fn configured_tick(&self) -> u64 {
+        self.timing.map_or(NOMINAL_TICK, |timing| timing.tick)
+    }
+
+    /// True microseconds between two of its ticks.
+    pub fn tick_interval(&self) -> u64 {
+        self.tick_micros * self.configured_tick() / NOMINAL_TICK
     }
 
     /// Times a peer of it fell asleep.

@@ -11,6 +11,7 @@ use super::event::Event;
 use super::external::External;
 use super::finish::Stage;
 use super::options::{HarnessLie, NOMINAL_TICK};
+use super::partitions::Node;
 use super::read_check::check_read;
 use super::world::{CallId, StoreAnswer};
 use crate::history::{Answer, OperationId, Outcome};
@@ -73,7 +74,7 @@ impl Simulation {
         let replica = if current.operation.is_read_only() { self.draw_replica(&region) } else { None };
         let store = replica.unwrap_or(leader);
         self.note("call", store, region.id, vec![("client", id.into()), ("call", call.call.into())]);
-        if !self.client_loses() {
+        if !self.client_loses() && !self.is_cut(Node::Clients, Node::Store(store)) {
             let delay = self.rng.within(50..=1_000);
             self.push_in(delay, Event::Arrive { call, store, region: Box::new(region) });
         }
@@ -172,7 +173,7 @@ impl Simulation {
     }
 
     fn send_reply(&mut self, call: CallId, store: u64, reply: Reply) -> Result<(), Broken> {
-        if !self.client_loses() {
+        if !self.client_loses() && !self.is_cut(Node::Store(store), Node::Clients) {
             let delay = self.rng.within(50..=1_000);
             self.push_in(delay, Event::Reply { call, store, reply });
         }

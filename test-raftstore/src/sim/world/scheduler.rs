@@ -7,7 +7,7 @@ use proto::metapb::{Peer, Region, Store, StoreLabel};
 use proto::operatorpb::Schedule;
 use proto::pdpb::{OperatorStatus, RegionHeartbeatRequest, RegionHeartbeatResponse, StoreStats};
 use raftstore::store::bootstrap::{initial_id_count, initial_regions};
-use raftstore::{KnownRegion, RegionCallback, SchedulerLink, SplitIdsCallback};
+use raftstore::{KnownRegion, ProbeCallback, RegionCallback, SchedulerLink, SplitIdsCallback};
 use scheduler::state::{
     Admission, Cluster, DEFAULT_SCHEDULE, Decision, Error, MANUAL, OperatorKind, Options, RegionInfo, RegionTree,
     StoreInfo,
@@ -57,6 +57,8 @@ struct SchedulerState {
     copy: MemEngine,
     is_away: bool,
     outgoing: Vec<SchedulerMail>,
+    /// The probes that were sent since the driver last looked; `None` if probes are dropped.
+    probes: Option<Vec<ProbeCallback>>,
     /// The present start of each store.
     starts: BTreeMap<u64, u64>,
     /// The last report of each leader, by store and region.
@@ -145,6 +147,7 @@ impl SimScheduler {
             disk,
             is_away: false,
             outgoing: Vec::new(),
+            probes: None,
             starts: BTreeMap::new(),
             reported: BTreeMap::new(),
             asks_again: false,
@@ -205,7 +208,25 @@ impl SimScheduler {
         let mut state = lock(&self.state);
         let (max_peer_count, schedule) = (state.cluster.config().max_peer_count, *state.cluster.schedule());
         let options = Options { new_cluster_id: None, max_peer_count, schedule };
+        let is_current = state.cluster.check_heard().is_ok();
         state.cluster = Cluster::open(state.disk.clone(), options).expect("invariant: memory does not fail");
+        if is_current {
+            state.cluster.mark_state_current();
+        }
+    }
+
+    /// From now on the stores' probes wait for [`SimScheduler::answer_probes`] instead of being dropped.
+    pub(in crate::sim) fn take_probes(&self) {
+        lock(&self.state).probes = Some(Vec::new());
+    }
+
+    /// Answers the probes that wait, or drops them if their sender is not `reachable` or the scheduler is down.
+    pub(in crate::sim) fn answer_probes(&self, reachable: bool) {
+        let mut state = lock(&self.state);
+        let probes = state.probes.as_mut().map(std::mem::take).unwrap_or_default();
+        if reachable && !state.is_away {
+            probes.into_iter().for_each(|on_success| on_success());
+        }
     }
 
     /// What is under way, by region.
@@ -382,6 +403,12 @@ impl SimScheduler {
 impl SchedulerLink for SimScheduler {
     fn has_admitted(&self) -> bool {
         self.admits
+    }
+
+    fn probe(&self, on_success: ProbeCallback) {
+        if let Some(probes) = &mut lock(&self.state).probes {
+            probes.push(on_success);
+        }
     }
 
     fn region_heartbeat(&self, heartbeat: RegionHeartbeatRequest) {

@@ -1,0 +1,83 @@
+//! One-way and partial cuts between stores, the scheduler and clients, in the campaigns with a scheduler in charge or with transactions.
+//!
+//! - In the fault phase, one store may lose its link to the scheduler or to the raw clients, on top of all other faults.
+//! - After the cluster has healed and settled, a *trial* makes such cuts the only fault and checks L-PARTITION while they last (`trial.rs`).
+//!
+//! Owner: the driver. Cuts between stores belong to [`crate::network`]. The simulator has one scheduler; cuts that separate schedulers are
+//! simulated in `scheduler/src/group/tests`.
+
+mod request;
+mod trial;
+
+use std::collections::BTreeSet;
+
+use self::trial::Trial;
+use super::driver::Simulation;
+use super::finish::Stage;
+use super::options::Options;
+use crate::faults::FaultMix;
+use crate::rng::SeededRng;
+
+/// One end of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Node {
+    Store(u64),
+    Scheduler,
+    Clients,
+}
+
+/// Links that drop everything, as sender and receiver.
+type Cuts = BTreeSet<(Node, Node)>;
+
+/// Cuts the link between two nodes in one direction or in both.
+fn cut_link(cuts: &mut Cuts, rng: &mut SeededRng, one: Node, other: Node) {
+    match rng.below(4) {
+        0 => cuts.extend([(one, other)]),
+        1 => cuts.extend([(other, one)]),
+        _ => cuts.extend([(one, other), (other, one)]),
+    }
+}
+
+/// The cuts of a run.
+pub struct Partitions {
+    rng: SeededRng,
+    /// The cuts of the fault phase, and the virtual microsecond at which they begin.
+    early: (Cuts, u64),
+    wants_trial: bool,
+    trial: Option<Trial>,
+}
+
+impl Partitions {
+    /// Draws them from a random stream of their own.
+    pub fn new(seed: u64, options: &Options, mix: FaultMix, stores: &[u64]) -> Self {
+        let mut rng = SeededRng::stream(seed, "partitions");
+        let is_on = (options.self_running || options.transactions) && !options.scripted && !options.most_are_lost;
+        let mut early = Cuts::new();
+        if let Some(store) = rng.pick(stores).filter(|_| is_on && mix.partitions && rng.chance(300)) {
+            let other = if rng.chance(700) { Node::Scheduler } else { Node::Clients };
+            cut_link(&mut early, &mut rng, Node::Store(*store), other);
+        }
+        let early = (early, rng.within(0..=options.fault_time / 3));
+        // The bound of the trial holds for the default timeouts only.
+        let wants_trial = is_on && options.config.is_none() && rng.chance(500);
+        Self { rng, early, wants_trial, trial: None }
+    }
+}
+
+impl Simulation {
+    /// Whether messages from one node to the other are dropped.
+    pub(super) fn is_cut(&self, from: Node, to: Node) -> bool {
+        let Partitions { early: (early, since), trial, .. } = &self.partitions;
+        match trial {
+            Some(trial) => trial.cuts.contains(&(from, to)),
+            None => {
+                self.stage == Stage::Faults && early.contains(&(from, to)) && self.clock.now().as_micros() >= *since
+            }
+        }
+    }
+
+    /// Whether two nodes reach each other in both directions.
+    pub(super) fn are_connected(&self, one: Node, other: Node) -> bool {
+        !self.is_cut(one, other) && !self.is_cut(other, one)
+    }
+}
