@@ -29,6 +29,7 @@
 //! | `stopped_folder` | what `tinykv-ctl raft` shows of a store that is stopped |
 //! | `scheduler_state` | a scheduler whose folder was put back from a backup, or is gone |
 //! | `schedulers` | three of them, of which the leading one is killed under load |
+//! | `partitions` | a store cut off from the schedulers, a scheduler leader cut off from the stores, and an election with dead stores |
 //! | `identity` | copies of a data folder, older ones, and folders that were emptied, or taken away from a running store |
 //! | `large_data` | answers and entries of many mebibytes |
 //! | `certificates` | a cluster with TLS under the official client: who may do what, and new certificates |
@@ -64,6 +65,7 @@ mod lost_majority;
 mod members;
 mod official_client;
 mod own_client;
+mod partitions;
 mod reads;
 mod released;
 mod scheduler_state;

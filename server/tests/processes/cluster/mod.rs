@@ -13,6 +13,7 @@
 pub mod engine;
 pub mod ports;
 pub mod process;
+pub mod proxy;
 pub mod rpc;
 pub mod status;
 pub mod wait;
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use process::Process;
 use proto::metapb;
+use proxy::Proxy;
 use rpc::Located;
 use tempfile::TempDir;
 use wait::wait_until;
@@ -69,7 +71,10 @@ struct Store {
 
 /// A scheduler's address and, while it runs, its process.
 struct Scheduler {
+    /// Where others reach it.
     addr: String,
+    /// The proxy at that address, if there is one, and the address behind it.
+    proxy: Option<(Proxy, String)>,
     process: Option<Process>,
 }
 
@@ -91,15 +96,36 @@ impl Cluster {
 
     /// Starts a cluster and waits until every region has a leader that answers.
     pub async fn start_with(options: Options) -> Self {
+        Self::prepare(options).start_all().await
+    }
+
+    /// The same with a proxy in front of each scheduler, for [`Cluster::cut_off`].
+    pub async fn start_with_proxies(options: Options) -> Self {
         let mut cluster = Self::prepare(options);
-        for number in 0..cluster.schedulers.len() {
-            cluster.start_scheduler_number(number).await;
+        for scheduler in &mut cluster.schedulers {
+            let proxy = Proxy::start(scheduler.addr.clone()).await;
+            let behind = std::mem::replace(&mut scheduler.addr, proxy.addr().to_owned());
+            scheduler.proxy = Some((proxy, behind));
         }
-        for store in 0..cluster.stores.len() {
-            cluster.start_store(store);
+        cluster.start_all().await
+    }
+
+    async fn start_all(mut self) -> Self {
+        for number in 0..self.schedulers.len() {
+            self.start_scheduler_number(number).await;
         }
-        cluster.wait_serving(START_BOUND).await;
-        cluster
+        for store in 0..self.stores.len() {
+            self.start_store(store);
+        }
+        self.wait_serving(START_BOUND).await;
+        self
+    }
+
+    /// From now on exactly these stores cannot reach scheduler `number`.
+    pub fn cut_off(&self, number: usize, stores: &[usize]) {
+        let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");
+        let pids: Vec<u32> = stores.iter().map(|store| self.store_pid(*store).expect("a running store")).collect();
+        proxy.cut(&pids);
     }
 
     /// Chooses folders and ports, starts nothing.
@@ -122,7 +148,7 @@ impl Cluster {
                 process: None,
             })
             .collect();
-        let scheduler = |_| Scheduler { addr: ports::free_address(), process: None };
+        let scheduler = |_| Scheduler { addr: ports::free_address(), proxy: None, process: None };
         let schedulers = (0..options.schedulers).map(scheduler).collect();
         let (scheduler_args, open_files) = (options.scheduler_args, options.open_files);
         Cluster { folder, schedulers, scheduler_args, stores, config_file, open_files }
@@ -158,7 +184,11 @@ impl Cluster {
         let name = if number == 0 { "scheduler".to_owned() } else { format!("scheduler-{}", number + 1) };
         let addr = self.schedulers[number].addr.clone();
         let data_dir = self.folder.path().join(&name).display().to_string();
-        let mut args = vec!["--addr".to_owned(), addr.clone(), "--data-dir".to_owned(), data_dir];
+        let mut args = vec!["--data-dir".to_owned(), data_dir, "--addr".to_owned()];
+        match &self.schedulers[number].proxy {
+            Some((_, behind)) => args.extend([behind.clone(), "--advertise-addr".to_owned(), addr.clone()]),
+            None => args.push(addr.clone()),
+        }
         args.extend(self.scheduler_args.clone());
         if number > 0 {
             args.extend(["--join".to_owned(), self.schedulers[0].addr.clone()]);

@@ -1,0 +1,106 @@
+//! Partial partitions between stores and schedulers, with default settings. Clients reach every process.
+
+use std::time::{Duration, Instant};
+
+use client::SchedulerClient;
+use proto::kvrpcpb::{GetRequest, Mutation, Op, PrewriteRequest};
+use slog::{Discard, Logger, o};
+use storage::mvcc::{Key, physical, timestamp};
+
+use crate::cluster::wait::wait_until;
+use crate::cluster::{Cluster, Options, START_BOUND, rpc};
+
+/// How soon after a cut a region with a connected majority must serve.
+const BOUND: Duration = Duration::from_secs(15);
+/// A store accepts timestamps up to 3 s after its own last one without asking the scheduler. Only later ones show the effect of a cut.
+const UNCHECKED_MS: u64 = 3_500;
+/// A request to a store without timestamps hangs, so a client retries after this time.
+const ATTEMPT: Duration = Duration::from_secs(1);
+const KEY: &[u8] = b"partitioned";
+
+async fn scheduler(cluster: &Cluster) -> SchedulerClient {
+    let connected = SchedulerClient::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await;
+    connected.expect("connect to the schedulers")
+}
+
+async fn now(scheduler: &SchedulerClient) -> Result<u64, String> {
+    let taken = scheduler.tso(1).await.map_err(|error| error.to_string())?;
+    Ok(timestamp(taken.physical as u64, taken.logical as u64))
+}
+
+/// Commits a transaction, reads it back and makes a raw write, at the leader that the schedulers name, as a new client would. Returns the
+/// transaction's start timestamp.
+async fn serve(scheduler: &SchedulerClient) -> Result<u64, String> {
+    let known = scheduler.get_region(Key::new(KEY).encoded()).await.map_err(|error| error.to_string())?;
+    let (region, leader) = known.and_then(|known| known.region.zip(known.leader)).ok_or("no known leader")?;
+    let address = scheduler.get_store(leader.store_id).await.map_err(|error| error.to_string())?.address;
+    let located = rpc::Located { region, leader, address };
+    let mut store = rpc::store_client(&located.address).await?;
+    let start_version = now(scheduler).await?;
+    let value = start_version.to_string();
+    let prewrite = PrewriteRequest {
+        context: Some(located.context()),
+        mutations: vec![Mutation {
+            op: Op::Put as i32,
+            key: KEY.into(),
+            value: value.clone().into(),
+            ..Default::default()
+        }],
+        primary_lock: KEY.into(),
+        start_version,
+        try_one_pc: true,
+        ..Default::default()
+    };
+    let written = store.kv_prewrite(prewrite).await.map_err(|status| status.to_string())?.into_inner();
+    if written.one_pc_commit_ts == 0 {
+        return Err(format!("{written:?}"));
+    }
+    let version = now(scheduler).await?;
+    let get = GetRequest { context: Some(located.context()), key: KEY.into(), version, ..Default::default() };
+    let read = store.kv_get(get).await.map_err(|status| status.to_string())?.into_inner();
+    if read.value != value {
+        return Err(format!("{read:?}"));
+    }
+    rpc::put_at_any(&[(located.address.clone(), located.context())], KEY, b"raw").await?;
+    Ok(start_version)
+}
+
+/// Waits until the cluster serves a transaction that began well after this call.
+async fn wait_served(what: &str, bound: Duration, scheduler: &SchedulerClient) {
+    let (began, first) = (Instant::now(), now(scheduler).await.expect("a timestamp"));
+    wait_until(what, bound.saturating_sub(began.elapsed()), || async {
+        let served = tokio::time::timeout(ATTEMPT, serve(scheduler)).await.map_err(|_| "no response")??;
+        let is_late_enough = physical(served) > physical(first) + UNCHECKED_MS;
+        is_late_enough.then_some(()).ok_or_else(|| "served only right after the cut".to_owned())
+    })
+    .await;
+    eprintln!("{what}: served after {:?}", began.elapsed());
+}
+
+async fn start() -> (Cluster, SchedulerClient) {
+    let cluster = Cluster::start_with_proxies(Options { schedulers: 3, ..Options::default() }).await;
+    let scheduler = scheduler(&cluster).await;
+    wait_served("transactions before the cut", START_BOUND, &scheduler).await;
+    (cluster, scheduler)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_cut_off_from_the_schedulers_stops_no_region() {
+    let (cluster, scheduler) = start().await;
+    let victim = cluster.leader_store(Key::new(KEY).encoded()).await;
+    (0..3).for_each(|number| cluster.cut_off(number, &[victim]));
+    wait_served("transactions while their leader's store is cut off", BOUND, &scheduler).await;
+    assert_ne!(cluster.leader_store(Key::new(KEY).encoded()).await, victim);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ids_survive_two_dead_stores_and_a_scheduler_election() {
+    let mut cluster = Cluster::start_with(Options { stores: 5, schedulers: 3, ..Options::default() }).await;
+    let scheduler = scheduler(&cluster).await;
+    wait_served("transactions before the failures", START_BOUND, &scheduler).await;
+    cluster.kill_store(3);
+    cluster.kill_store(4);
+    let leader = cluster.leading_scheduler().await;
+    cluster.kill_scheduler_number(leader);
+    wait_until("a new id", BOUND, || async { scheduler.alloc_id().await.map_err(|error| error.to_string()) }).await;
+}
