@@ -18,6 +18,16 @@ use crate::{
     lease::View,
 };
 
+/// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that the client looks up the
+/// leader again: a store that is cut off from the scheduler gives up its leaderships, and its commands fail before they could notice that.
+pub fn no_timestamp(cause: &str) -> Error {
+    Error::Region(Box::new(errorpb::Error {
+        message: format!("no timestamp: {cause}; check that this store reaches the scheduler"),
+        not_leader: Some(errorpb::NotLeader::default()),
+        ..Default::default()
+    }))
+}
+
 /// Commands go through raft.
 pub struct RaftStorage<E: Engine> {
     router: Router<E>,

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use client::SchedulerClient;
+use raftstore::raft_storage::no_timestamp;
 use rustix::time::{ClockId, clock_gettime};
 use storage::txn::Timestamps;
 use storage::txn::lock_waits::{Sleep, Timer};
@@ -38,14 +39,18 @@ impl Timer for SystemClock {
     }
 }
 
+/// How long a command waits for a timestamp before its client is sent elsewhere. An election of the schedulers takes less.
+const TIMESTAMP_TIMEOUT: Duration = Duration::from_millis(2500);
+
 /// The time of the cluster's transactions.
 pub struct SchedulerClock(pub SchedulerClient);
 
 impl Timestamps for SchedulerClock {
     fn take(&self) -> Pin<Box<dyn Future<Output = storage::Result<u64>> + Send + '_>> {
         Box::pin(async {
-            let taken = self.0.tso(1).await;
-            let taken = taken.map_err(|error| storage::Error::Engine { message: format!("no timestamp: {error}") })?;
+            let taken = tokio::time::timeout(TIMESTAMP_TIMEOUT, self.0.tso(1)).await;
+            let taken = taken.map_err(|_| no_timestamp(&format!("no response within {TIMESTAMP_TIMEOUT:?}")))?;
+            let taken = taken.map_err(|error| no_timestamp(&error.to_string()))?;
             Ok(storage::mvcc::timestamp(taken.physical as u64, taken.logical as u64))
         })
     }

@@ -7,6 +7,7 @@ use proto::kvrpcpb::{GetRequest, Mutation, Op, PrewriteRequest};
 use slog::{Discard, Logger, o};
 use storage::mvcc::{Key, physical, timestamp};
 
+use crate::cluster::rpc::Located;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, rpc};
 
@@ -14,7 +15,7 @@ use crate::cluster::{Cluster, Options, START_BOUND, rpc};
 const BOUND: Duration = Duration::from_secs(15);
 /// A store accepts timestamps up to 3 s after its own last one without asking the scheduler. Only later ones show the effect of a cut.
 const UNCHECKED_MS: u64 = 3_500;
-/// A request to a store without timestamps hangs, so a client retries after this time.
+/// A request to a store without timestamps waits for seconds, so a client retries after this time.
 const ATTEMPT: Duration = Duration::from_secs(1);
 const KEY: &[u8] = b"partitioned";
 
@@ -28,13 +29,26 @@ async fn now(scheduler: &SchedulerClient) -> Result<u64, String> {
     Ok(timestamp(taken.physical as u64, taken.logical as u64))
 }
 
-/// Commits a transaction, reads it back and makes a raw write, at the leader that the schedulers name, as a new client would. Returns the
-/// transaction's start timestamp.
-async fn serve(scheduler: &SchedulerClient) -> Result<u64, String> {
+/// The key's region and leader, as the schedulers know them.
+async fn locate(scheduler: &SchedulerClient) -> Result<Located, String> {
     let known = scheduler.get_region(Key::new(KEY).encoded()).await.map_err(|error| error.to_string())?;
     let (region, leader) = known.and_then(|known| known.region.zip(known.leader)).ok_or("no known leader")?;
     let address = scheduler.get_store(leader.store_id).await.map_err(|error| error.to_string())?.address;
-    let located = rpc::Located { region, leader, address };
+    Ok(Located { region, leader, address })
+}
+
+/// Checks that a client with a cached leader is not stuck there: the store serves it, or returns a region error.
+async fn serves_or_redirects(cached: &Located, scheduler: &SchedulerClient) -> Result<(), String> {
+    let version = now(scheduler).await?;
+    let get = GetRequest { context: Some(cached.context()), key: KEY.into(), version, ..Default::default() };
+    let mut store = rpc::store_client(&cached.address).await?;
+    let read = store.kv_get(get).await.map_err(|status| status.to_string())?.into_inner();
+    read.error.map_or(Ok(()), |error| Err(format!("{error:?}")))
+}
+
+/// Commits a transaction, reads it back and makes a raw write, as a new client would. Returns the transaction's start timestamp.
+async fn serve(scheduler: &SchedulerClient) -> Result<u64, String> {
+    let located = locate(scheduler).await?;
     let mut store = rpc::store_client(&located.address).await?;
     let start_version = now(scheduler).await?;
     let value = start_version.to_string();
@@ -88,9 +102,11 @@ async fn start() -> (Cluster, SchedulerClient) {
 async fn a_store_cut_off_from_the_schedulers_stops_no_region() {
     let (cluster, scheduler) = start().await;
     let victim = cluster.leader_store(Key::new(KEY).encoded()).await;
+    let cached = locate(&scheduler).await.expect("a leader");
     (0..3).for_each(|number| cluster.cut_off(number, &[victim]));
     wait_served("transactions while their leader's store is cut off", BOUND, &scheduler).await;
     assert_ne!(cluster.leader_store(Key::new(KEY).encoded()).await, victim);
+    serves_or_redirects(&cached, &scheduler).await.expect("a response from the former leader");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use proto::kvrpcpb::{Context, GetRequest, Mutation, Op, PrewriteRequest};
 use proto::metapb::Region;
+use raftstore::raft_storage::no_timestamp;
 use raftstore::region::contains_key;
 use raftstore::{RaftStorage, Router};
 use storage::mvcc::{Key, timestamp};
@@ -65,7 +66,7 @@ struct StoreTimestamps(Option<Oracle>);
 
 impl Timestamps for StoreTimestamps {
     fn take(&self) -> Pin<Box<dyn Future<Output = storage::Result<u64>> + Send + '_>> {
-        let unreachable = || Error::Engine { message: "the store cannot reach the scheduler".to_owned() };
+        let unreachable = || no_timestamp("the link is cut");
         Box::pin(ready(self.0.as_ref().map(Oracle::next).ok_or_else(unreachable)))
     }
 }

@@ -157,7 +157,7 @@ impl Simulation {
                     (client.rounds_left, client.since, client.leader) = (client.rounds_left - 1, now, Some(store))
                 }
                 Err(error) => {
-                    client.leader = next_store(store, &error);
+                    client.leader = self.next_store(client, store, &error);
                     client.last_error = format!("store {store}: {error}");
                 }
             }
@@ -165,7 +165,15 @@ impl Simulation {
         self.after_step(store, &[])
     }
 
-    /// Sends a request to the presumed leader, or to the next replica if the last attempt has named none.
+    /// Where to retry after an error from `store`. Like real clients, it leaves a store that responds only after a region error, for the leader
+    /// that the error or else the scheduler names.
+    fn next_store(&self, client: &Client, store: u64, error: &storage::Error) -> Option<u64> {
+        let storage::Error::Region(error) = error else { return Some(store) };
+        let hint = error.not_leader.as_ref().and_then(|not_leader| not_leader.leader).map(|leader| leader.store_id);
+        hint.or_else(|| self.scheduler.find(&client.target.routing_key())?.1)
+    }
+
+    /// Sends a request to the presumed leader, or to the next replica if the last attempt got no response.
     fn send_request(&mut self, client: &mut Client, region: &Region, oracle: &Oracle) {
         (client.pending, client.next_attempt) = (None, self.clock.now() + TIMEOUT);
         let leader = client.leader.take().and_then(|store| region.peers.iter().find(|peer| peer.store_id == store));
@@ -217,10 +225,4 @@ impl Simulation {
         );
         Broken { kind: FailureKind::Stuck, id: "L-PARTITION", details }
     }
-}
-
-/// Where to retry after an error from `store`. Like real clients, it leaves a store that responds only after a region error.
-fn next_store(store: u64, error: &storage::Error) -> Option<u64> {
-    let storage::Error::Region(error) = error else { return Some(store) };
-    Some(error.not_leader.as_ref()?.leader?.store_id)
 }
