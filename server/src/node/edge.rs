@@ -7,7 +7,6 @@ use std::time::Duration;
 use listener::{FileBudget, Http2, Listener, Protocol};
 use proto::cdcpb::changedata_server::ChangeDataServer;
 use proto::deadlock::deadlock_server::DeadlockServer;
-use proto::tikvpb::tikv_server::TikvServer;
 use proto::tinykvpb::tinykv_server::TinyKvServer;
 use security::Security;
 use slog::{Logger, info, warn};
@@ -26,6 +25,7 @@ use crate::service::TikvService;
 use crate::service::deadlock::DeadlockService;
 use crate::service::health::StoreHealth;
 use crate::service::requests::RequestMemory;
+use crate::service::router::TikvRouter;
 use crate::status::{self, StatusSource};
 use crate::stop::{StopSignal, StopTrigger};
 use crate::{Error, Result};
@@ -110,7 +110,7 @@ impl Edge {
         health.set_service_status("tikvpb.Tikv", ServingStatus::Serving).await;
         let limit = config.server.grpc_max_message_size.as_usize();
         let tinysql = TinyKvServer::new(service.for_tinysql()).max_decoding_message_size(limit);
-        let tikv = TikvServer::new(service).max_decoding_message_size(limit);
+        let tikv = TikvRouter::new(service, limit);
         let memory = config.server.request_memory.as_usize();
         let (requests, stores) =
             (RequestMemory::new(memory, &metrics), RequestMemory::between_stores(memory, &metrics));

@@ -353,7 +353,10 @@ impl<S: Storage> Tikv for TikvService<S> {
         request: Request<UnsafeDestroyRangeRequest>,
     ) -> Answer<UnsafeDestroyRangeResponse> {
         let Some(cluster) = &self.cluster else { return unimplemented("UnsafeDestroyRange") };
-        let UnsafeDestroyRangeRequest { start_key, end_key, .. } = request.into_inner();
+        let UnsafeDestroyRangeRequest { context, start_key, end_key } = request.into_inner();
+        if let Err(error) = self.txn.check_context(&context.unwrap_or_default()) {
+            return Ok(Response::new(UnsafeDestroyRangeResponse { error, ..Default::default() }));
+        }
         // Clients ask all stores, because TiKV's remove the range from their own disks. Here each of them sees to all regions, wherever they are
         // led by then, and most find nothing left to do.
         let error = cluster.txn_delete_range(start_key, end_key).await.err();

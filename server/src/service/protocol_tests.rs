@@ -205,3 +205,13 @@ async fn a_context_that_the_store_cannot_honour_is_rejected_by_name() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_node_serves_through_the_router() {
+    let (node, _) = super::tests::start_with(super::tests::config()).await;
+    let channel = Channel::from_shared(format!("http://{}", node.addr())).unwrap().connect().await.unwrap();
+    let error = KeyError::decode(body_of(2, call_in_batch(&channel, 37).await)).unwrap();
+    assert!(error.abort.starts_with("KvFlush is not supported"), "{error:?}");
+    drop(channel);
+    node.stop().await.unwrap();
+}

@@ -159,8 +159,9 @@ async fn a_sum_is_gathered_from_all_regions_and_stops_at_a_lock() {
     let bounds = cuts.map(|handle| Key::new(&row_key(handle)).encoded().to_vec());
     split_regions(cluster.scheduler_addr(), &bounds).await.expect("the regions are split");
 
-    // A reader settles what the commit has left for later.
+    // The secondary keys are committed in the background, and a query stops at a lock.
     let snapshot = transactions.snapshot().await.expect("a timestamp");
+    client.maintenance().resolve_locks(.., snapshot.ts(), Duration::ZERO).await.expect("resolve the locks");
     let all: Vec<_> = snapshot.scan(..).try_collect().await.expect("scan");
     assert_eq!(all.len() as i64, ROWS);
     let now = snapshot.ts();
