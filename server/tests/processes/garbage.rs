@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::SchedulerClient;
+use proto::kvrpcpb::{Context, UnsafeDestroyRangeRequest};
 use serde_json::json;
 use slog::{Discard, Logger, o};
 use storage::mvcc::timestamp;
@@ -10,7 +11,7 @@ use tikv_client::TransactionOptions;
 
 use crate::cluster::status::http_get;
 use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options};
+use crate::cluster::{Cluster, Options, rpc};
 use crate::splits::{ctl, look, run};
 use crate::transactions::{begin, begin_pessimistic, connect, key, loose};
 
@@ -141,5 +142,26 @@ async fn a_change_feed_holds_the_safe_point_and_a_named_one_keeps_it() {
     assert!(collect() > since, "the unnamed feed has released its safe point");
     let error = client.named_changes("mirror", .., since, false).next().await.expect_err("too old");
     assert!(error.to_string().contains("below the GC safe point"), "{error}");
+    cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_destroys_a_range_in_all_regions_but_not_for_another_cluster() {
+    let mut cluster = Cluster::start().await;
+    for name in ["a", "b", "c", "d"] {
+        run(&cluster, &["txn", "put", name, "1"]);
+    }
+    run(&cluster, &["region", "split", "--txn", "c"]);
+    let mut store = rpc::store_client(&cluster.locate(b"").await.address).await.expect("the store answers");
+    let keys = || look(&cluster, &["txn", "scan", "--keys-only"]).as_array().expect("a list").len();
+    let request = UnsafeDestroyRangeRequest { context: None, start_key: "b".into(), end_key: "d".into() };
+
+    let context = Some(Context { cluster_id: 1, ..Default::default() });
+    let foreign = store.unsafe_destroy_range(UnsafeDestroyRangeRequest { context, ..request.clone() }).await;
+    assert!(foreign.expect("a response").into_inner().error.contains("cluster"));
+    assert_eq!(keys(), 4);
+
+    assert_eq!(store.unsafe_destroy_range(request).await.expect("a response").into_inner().error, "");
+    assert_eq!(look(&cluster, &["txn", "scan"]), json!([{ "key": "a", "value": "1" }, { "key": "d", "value": "1" }]));
     cluster.assert_running();
 }
