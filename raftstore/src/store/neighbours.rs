@@ -99,6 +99,10 @@ impl Neighbours {
         if store_id == self.store_id {
             self.living.is_cut_off.store(contact == Contact::CutOff, Ordering::Relaxed);
         }
+        // That store's leaders may not hear this one, and then hibernate on. Their followers wake, and elect another leader if they must.
+        if contact == Contact::CutOff && self.living.contact(self.store_id) == Contact::Connected {
+            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
+        }
         let is_relevant = store_id == self.store_id || contact == Contact::Connected;
         let has_target = self.living.contacts().values().any(|other| *other == Contact::Connected);
         if is_relevant && has_target && self.living.is_cut_off() {

@@ -71,6 +71,21 @@ fn a_hibernating_leader_wakes_when_another_store_reaches_the_scheduler() {
 }
 
 #[test]
+fn followers_replace_a_hibernating_leader_that_is_cut_off_and_hears_nobody() {
+    let (mut cluster, leader, followers) = cluster();
+    cluster.tick(4 * FIVE_SECONDS);
+    assert!(status(&mut cluster, leader).asleep);
+    connect(&cluster, &followers);
+    cluster.lost = Box::new(move |message| message.to_peer.unwrap().store_id == leader);
+    for _ in 0..FIVE_SECONDS {
+        cluster.tick(1);
+        // Its clock is fast, so the followers never miss its store.
+        cluster.tick_store(leader);
+    }
+    assert!(followers.contains(&cluster.leader().unwrap()));
+}
+
+#[test]
 fn an_outage_of_the_scheduler_moves_no_leader() {
     let (mut cluster, leader, followers) = cluster();
     let term = status(&mut cluster, leader).term;
