@@ -13,6 +13,7 @@ use proto::operatorpb::{self, operators_client::OperatorsClient};
 use proto::pdpb::{self, pd_client::PdClient};
 use security::Security;
 use slog::{Logger, debug, error, info, warn};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint as Remote};
 use tonic::{Code, Response, Status};
@@ -146,6 +147,8 @@ pub(crate) struct Connection {
     members: RwLock<Vec<String>>,
     cluster_id: u64,
     leader: RwLock<Leader>,
+    /// Signals that `leader` has another address.
+    moves: watch::Sender<()>,
     /// A call was given up, and no scheduler has been found since.
     is_silent: AtomicBool,
     logger: Logger,
@@ -164,7 +167,15 @@ impl Connection {
         };
         debug!(logger, "connected to the scheduler"; "leader" => &leader.address, "cluster_id" => cluster_id);
         let (members, leader) = (RwLock::new(members), RwLock::new(leader));
-        Ok(Self { endpoints, members, cluster_id, leader, is_silent: AtomicBool::default(), logger })
+        Ok(Self {
+            endpoints,
+            members,
+            cluster_id,
+            leader,
+            moves: watch::Sender::new(()),
+            is_silent: AtomicBool::default(),
+            logger,
+        })
     }
 
     /// A connection to the scheduler of a known cluster, which may be away: the first call looks for it.
@@ -174,7 +185,15 @@ impl Connection {
         let channel = endpoints.remote(&address)?.connect_lazy();
         let leader = RwLock::new(Leader { address, channel });
         let members = RwLock::default();
-        Ok(Self { endpoints, members, cluster_id, leader, is_silent: AtomicBool::default(), logger })
+        Ok(Self {
+            endpoints,
+            members,
+            cluster_id,
+            leader,
+            moves: watch::Sender::new(()),
+            is_silent: AtomicBool::default(),
+            logger,
+        })
     }
 
     pub(crate) fn cluster_id(&self) -> u64 {
@@ -218,6 +237,11 @@ impl Connection {
         MembersClient::new(self.channel())
     }
 
+    /// Signals each later change of the leader. A stream to a former leader that is cut off gets no error, so it has to watch this.
+    pub(crate) fn moves(&self) -> watch::Receiver<()> {
+        self.moves.subscribe()
+    }
+
     /// Looks for the leader again. A failure leaves the old one in place: its channel reconnects by itself.
     pub(crate) async fn refresh(&self) {
         let members = self.members.read().unwrap_or_else(PoisonError::into_inner).clone();
@@ -227,6 +251,7 @@ impl Connection {
                 let mut leader = self.leader.write().unwrap_or_else(PoisonError::into_inner);
                 if leader.address != found.leader.address {
                     info!(self.logger, "another scheduler leads"; "address" => &found.leader.address);
+                    self.moves.send_replace(());
                 }
                 *leader = found.leader;
                 self.is_silent.store(false, Ordering::Relaxed);

@@ -156,7 +156,12 @@ async fn keep_open(connection: Arc<Connection>, shared: Arc<Shared>, answers: mp
     let logger = connection.logger().clone();
     let mut backoff = Backoff::new(FIRST_DELAY, LONGEST_DELAY);
     loop {
-        match run_stream(&connection, &shared, &answers, &mut backoff).await {
+        let mut moves = connection.moves();
+        let ended = tokio::select! {
+            ended = run_stream(&connection, &shared, &answers, &mut backoff) => ended,
+            Ok(()) = moves.changed() => continue,
+        };
+        match ended {
             Ok(()) => {
                 debug!(logger, "region heartbeat stream closed");
                 return;

@@ -72,6 +72,11 @@ impl SchedulerClient {
         self.connection.addresses()
     }
 
+    /// Looks up the leader now, instead of after the next failed call. If it has changed, the client's streams move to it.
+    pub async fn find_leader(&self) {
+        self.connection.refresh().await;
+    }
+
     /// One id that no one else gets, for a store, a region or a peer.
     pub async fn alloc_id(&self) -> Result<u64> {
         Ok(*self.alloc_ids(1).await?.end())

@@ -55,7 +55,7 @@ struct TsoStream {
 }
 
 async fn serve(connection: Arc<Connection>, mut wishes: mpsc::Receiver<Wish>) {
-    let mut stream = None;
+    let (mut stream, mut moves) = (None, connection.moves());
     while let Some(first) = wishes.recv().await {
         let mut total = first.count;
         let mut batch = vec![first];
@@ -65,7 +65,15 @@ async fn serve(connection: Arc<Connection>, mut wishes: mpsc::Receiver<Wish>) {
             total += wish.count;
             batch.push(wish);
         }
-        distribute(batch, fetch(&connection, &mut stream, total).await);
+        let fetched = loop {
+            tokio::select! {
+                biased;
+                Ok(()) = moves.changed() => {}
+                fetched = fetch(&connection, &mut stream, total) => break fetched,
+            }
+            stream = None;
+        };
+        distribute(batch, fetched);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Shows every scheduler, not only the leader, that this store can reach it.
 //!
 //! The schedulers compare how many stores reach each of them, and move their leadership accordingly (`scheduler::group`). This module only
-//! sends the pings: `GetMembers` requests whose header names the store, which schedulers of earlier releases serve like any other.
+//! sends the pings: `GetMembers` requests whose header names the store, which schedulers of earlier releases serve like any other. A
+//! response that names a new leader also redirects the store's scheduler client, whose calls to a leader that is cut off would only time out.
 //!
 //! Owner: one task for each scheduler, so that an unreachable scheduler delays no other ping.
 
@@ -47,27 +48,35 @@ async fn ping_all(scheduler: SchedulerClient, dialer: Dialer) {
         by_address.retain(|address, _| addresses.contains(address));
         while tasks.try_join_next().is_some() {}
         for address in addresses {
-            by_address.entry(address.clone()).or_insert_with(|| tasks.spawn(ping(address, dialer.clone())));
+            by_address
+                .entry(address.clone())
+                .or_insert_with(|| tasks.spawn(ping(address, dialer.clone(), scheduler.clone())));
         }
         sleep(INTERVAL).await;
     }
 }
 
-async fn ping(address: String, dialer: Dialer) {
+async fn ping(address: String, dialer: Dialer, scheduler: SchedulerClient) {
     loop {
-        ping_until_failure(&address, &dialer).await;
+        ping_until_failure(&address, &dialer, &scheduler).await;
         sleep(INTERVAL).await;
     }
 }
 
 /// Pings over one connection. A failure needs no handling: the missing pings are the signal.
-async fn ping_until_failure(address: &str, dialer: &Dialer) -> Option<()> {
+async fn ping_until_failure(address: &str, dialer: &Dialer, scheduler: &SchedulerClient) -> Option<()> {
     let endpoint = dialer.security.endpoint(address).ok()?;
     let mut client = PdClient::new(timeout(TIMEOUT, proto::client::connect(endpoint)).await.ok()?.ok()?);
     // The first ping is anonymous, so that a scheduler whose responses are lost does not count this store.
-    let mut header = None;
+    let (mut header, mut known_leader) = (None, None);
     loop {
-        timeout(TIMEOUT, client.get_members(GetMembersRequest { header })).await.ok()?.ok()?;
+        let response = timeout(TIMEOUT, client.get_members(GetMembersRequest { header })).await.ok()?.ok()?;
+        if let Some(leader) = response.into_inner().leader.map(|leader| leader.member_id)
+            && known_leader.replace(leader).is_some_and(|before| before != leader)
+        {
+            // A slow lookup must not delay the pings. Failed calls look for the leader too.
+            let _timed_out = timeout(INTERVAL, scheduler.find_leader()).await;
+        }
         header = Some(RequestHeader {
             cluster_id: dialer.identity.cluster_id,
             sender_id: dialer.identity.store_id,

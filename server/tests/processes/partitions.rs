@@ -110,6 +110,15 @@ async fn a_store_cut_off_from_the_schedulers_stops_no_region() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_scheduler_leader_cut_off_from_the_stores_stops_no_transaction() {
+    let (cluster, scheduler) = start().await;
+    let victim = cluster.leading_scheduler().await;
+    cluster.cut_off(victim, &[0, 1, 2]);
+    wait_served("transactions while the scheduler leader is cut off", BOUND, &scheduler).await;
+    assert_ne!(cluster.leading_scheduler().await, victim);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ids_survive_two_dead_stores_and_a_scheduler_election() {
     let mut cluster = Cluster::start_with(Options { stores: 5, schedulers: 3, ..Options::default() }).await;
     let scheduler = scheduler(&cluster).await;
