@@ -18,7 +18,7 @@ use slog::Logger;
 use tokio::sync::OnceCell;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::connection::Endpoints;
+use crate::connection::{Connection, Endpoints};
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
 use crate::store_stream::{StoreStream, watched};
@@ -57,9 +57,10 @@ impl Client {
     /// # Errors
     /// As [`connect`](Self::connect).
     pub async fn connect_with(endpoints: impl Into<Endpoints>, patience: Duration, logger: Logger) -> Result<Self> {
-        let endpoints = endpoints.into();
+        let endpoints = endpoints.into().with_forwarding();
         let security = endpoints.security().clone();
         let scheduler = SchedulerClient::connect(endpoints, logger).await?;
+        tokio::spawn(Connection::end_forwarding(Arc::downgrade(&scheduler.connection)));
         Ok(Self::with_scheduler(scheduler, security, patience))
     }
 

@@ -3,9 +3,11 @@
 //! Shared by all clones of a client. The leader is looked up through `GetMembers` at the start and again after each transport error, at all
 //! schedulers at once: those that were configured, and those that the others have named since. The cluster id never changes, a scheduler of
 //! another cluster is refused. Who knows the cluster's id already can begin while the scheduler is away.
+//!
+//! An application's client that reaches only followers has one of them forward its requests. A store does not: it hands its leaderships over.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
 use proto::memberpb::{self, members_client::MembersClient};
@@ -31,6 +33,8 @@ const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_millis(250);
 /// A new client waits for so long for schedulers that elect a leader.
 const ELECTION: Duration = Duration::from_secs(5);
+/// How often a client that sends through a follower tries the leader again.
+const FORWARDING_CHECK: Duration = Duration::from_secs(5);
 /// Idle connections are probed, so that a dead scheduler is noticed before the next call needs it.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
@@ -90,12 +94,19 @@ answers!(memberpb: JoinResponse, RemoveResponse);
 pub struct Endpoints {
     addresses: Vec<String>,
     security: Security,
+    /// A follower may forward requests to a leader that cannot be reached.
+    may_forward: bool,
 }
 
 impl Endpoints {
     /// Schedulers at `addresses`: `host:port`, or a URL of it.
     pub fn new(addresses: Vec<String>, security: Security) -> Self {
-        Self { addresses, security }
+        Self { addresses, security, may_forward: false }
+    }
+
+    /// The same for a client that sends through a follower while it cannot reach the leader.
+    pub(crate) fn with_forwarding(self) -> Self {
+        Self { may_forward: true, ..self }
     }
 
     /// The certificates.
@@ -131,6 +142,8 @@ impl From<Vec<String>> for Endpoints {
 struct Leader {
     address: String,
     channel: Channel,
+    /// This is a follower that forwards to the leader.
+    is_forwarded: bool,
 }
 
 /// What one scheduler says of all.
@@ -183,7 +196,7 @@ impl Connection {
         let endpoints = endpoints.normalised()?;
         let address = endpoints.addresses.first().ok_or(Error::NoEndpoint)?.clone();
         let channel = endpoints.remote(&address)?.connect_lazy();
-        let leader = RwLock::new(Leader { address, channel });
+        let leader = RwLock::new(Leader { address, channel, is_forwarded: false });
         let members = RwLock::default();
         Ok(Self {
             endpoints,
@@ -260,6 +273,17 @@ impl Connection {
                 error!(self.logger, "another cluster's scheduler has the address of this one's"; "error" => %error);
             }
             Err(error) => debug!(self.logger, "looking for the scheduler"; "error" => %error),
+        }
+    }
+
+    /// Returns to the leader once it can be reached again. Runs until the connection is dropped.
+    pub(crate) async fn end_forwarding(connection: Weak<Self>) {
+        loop {
+            tokio::time::sleep(FORWARDING_CHECK).await;
+            let Some(connection) = connection.upgrade() else { return };
+            if connection.leader.read().unwrap_or_else(PoisonError::into_inner).is_forwarded {
+                connection.refresh().await;
+            }
         }
     }
 
@@ -344,13 +368,17 @@ async fn discover(endpoints: &Endpoints, members: &[String], expected: Option<u6
         let endpoints = endpoints.clone();
         questions.spawn(async move { (at, leader_through(&endpoints, &address, expected).await) });
     }
-    let mut failures = Vec::new();
+    let (mut failures, mut through_follower) = (Vec::new(), None);
     while let Some(answer) = questions.join_next().await {
         match answer {
+            Ok((_, Ok(found))) if found.leader.is_forwarded => _ = through_follower.get_or_insert(found),
             Ok((_, Ok(found))) => return Ok(found),
             Ok((at, Err(error))) => failures.push((at, error)),
             Err(error) => failures.push((count, Error::Unreachable { causes: error.to_string() })),
         }
+    }
+    if let Some(found) = through_follower {
+        return Ok(found);
     }
     // With several endpoints one wrong address must not hide that the others are only down for a moment.
     match failures.pop() {
@@ -387,15 +415,25 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
     };
     let members: Vec<String> = answer.members.iter().flat_map(addresses_of).collect();
     let urls = answer.leader.as_ref().map(addresses_of).unwrap_or_default();
-    let found = |address: String, channel| Found { cluster_id, leader: Leader { address, channel }, members };
+    let found = |address: String, channel, is_forwarded| Found {
+        cluster_id,
+        leader: Leader { address, channel, is_forwarded },
+        members,
+    };
     if answer.members.len() <= 1 || urls.iter().any(|address| address == endpoint) {
         // A single scheduler leads by itself, also where its advertised address cannot be reached from here.
-        return Ok(found(endpoint.to_owned(), channel));
+        return Ok(found(endpoint.to_owned(), channel, false));
     }
     for address in &urls {
         // The one that is named may be gone already, and the others not know it yet.
         if let Ok((channel, _)) = members_of(endpoints, address).await {
-            return Ok(found(address.clone(), channel));
+            return Ok(found(address.clone(), channel, false));
+        }
+    }
+    if endpoints.may_forward && !urls.is_empty() {
+        let remote = endpoints.remote(endpoint)?.user_agent(proto::FORWARDING_USER_AGENT);
+        if let Ok(channel) = proto::client::connect(remote.expect("invariant: a valid header value")).await {
+            return Ok(found(endpoint.to_owned(), channel, true));
         }
     }
     let named =

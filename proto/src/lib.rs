@@ -24,6 +24,9 @@ pub use ::eraftpb;
 /// The `caller_component` with which the cluster's own GC advances the safe point. Any other caller is an application that manages it.
 pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
 
+/// The user agent of a connection whose requests a scheduler follower forwards to its leader.
+pub const FORWARDING_USER_AGENT: &str = "tinykv-forwarding";
+
 /// The change feed of a store.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/cdcpb.rs"]

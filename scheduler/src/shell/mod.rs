@@ -13,6 +13,7 @@ pub mod config;
 pub mod data_dir;
 mod error;
 mod etcd;
+mod forwarding;
 mod http;
 pub mod logging;
 mod members;

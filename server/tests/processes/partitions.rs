@@ -1,4 +1,4 @@
-//! Partial partitions between stores and schedulers, with default settings. Clients reach every process.
+//! Partial partitions between the schedulers and stores or clients, with default settings.
 
 use std::time::{Duration, Instant};
 
@@ -116,6 +116,22 @@ async fn a_scheduler_leader_cut_off_from_the_stores_stops_no_transaction() {
     cluster.cut_off(victim, &[0, 1, 2]);
     wait_served("transactions while the scheduler leader is cut off", BOUND, &scheduler).await;
     assert_ne!(cluster.leading_scheduler().await, victim);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_reaches_only_scheduler_followers_is_served() {
+    let (cluster, _scheduler) = start().await;
+    let connected = crate::own_client::connect(&cluster).await;
+    connected.transactions().snapshot().await.expect("a timestamp from the leader");
+    cluster.cut_off_clients(cluster.leading_scheduler().await);
+    let write = async |client: client::Client| {
+        let mut txn = client.transactions().begin(client::Mode::PESSIMISTIC).await?;
+        txn.put(KEY, "written").await?;
+        txn.commit().await
+    };
+    // Each call fails after 20 s by itself.
+    write(connected).await.expect("a client that was connected commits");
+    write(crate::own_client::connect(&cluster).await).await.expect("a new client commits");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -128,6 +128,12 @@ impl Cluster {
         proxy.cut(&pids);
     }
 
+    /// From now on only the test's own clients cannot reach scheduler `number`.
+    pub fn cut_off_clients(&self, number: usize) {
+        let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");
+        proxy.cut(&[std::process::id()]);
+    }
+
     /// Chooses folders and ports, starts nothing.
     pub fn prepare(options: Options) -> Self {
         let parent = options.parent.unwrap_or_else(default_parent);
