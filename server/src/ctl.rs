@@ -116,8 +116,14 @@ impl Ctl {
     }
 
     /// Maintenance for a walk with this pause between regions.
-    fn maintenance(&self, pause: Duration) -> Maintenance {
-        self.client.maintenance_with(if pause.is_zero() { PATIENCE } else { PACED_PATIENCE })
+    async fn maintenance(&self, pause: Duration) -> Result<Maintenance> {
+        Ok(self.client().await?.maintenance_with(if pause.is_zero() { PATIENCE } else { PACED_PATIENCE }))
+    }
+
+    /// The client, once the scheduler has regions. The client itself would wait for them, and report only a timeout.
+    async fn client(&self) -> Result<&Client> {
+        self.scheduler.get_region(b"").await?;
+        Ok(&self.client)
     }
 }
 

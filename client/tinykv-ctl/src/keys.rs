@@ -6,6 +6,9 @@ use clap::{Args, Subcommand};
 use server::config::Millis;
 use server::ctl::{Cell, Ctl, Error, Output, Result, escape, unescape};
 
+/// A smaller timestamp is in the first hours of 1970, so the number is a duration without its unit.
+const OLDEST_TIMESTAMP: u64 = 1 << 42;
+
 #[derive(Subcommand, Clone, Debug)]
 pub enum Raw {
     /// Prints the value of a key; exit code 1 if there is none.
@@ -138,6 +141,11 @@ impl Txn {
             Self::Put { key, value } => Some(committed(ctl.txn_put(unescape(&key)?, unescape(&value)?).await?)),
             Self::Flashback { to, start, end } => {
                 let version = match (to.parse::<u64>(), to.parse::<Millis>()) {
+                    (Ok(..OLDEST_TIMESTAMP), _) => {
+                        return Err(Error::Setting(format!(
+                            "{to} is too small for a timestamp; add a unit, as in {to}m"
+                        )));
+                    }
                     (Ok(timestamp), _) => timestamp,
                     (_, Ok(time)) => ctl.ago(time.duration()).await?,
                     (_, Err(error)) => return Err(Error::Setting(format!("neither a timestamp nor a time: {error}"))),

@@ -4,7 +4,6 @@ use std::io::Write;
 
 use bytes::Bytes;
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use client::{CallError, Change, ChangeFeed, Changes, Client, Pair};
 use futures_util::{Stream, TryStreamExt};
 use kv_types::text::escape;
@@ -39,7 +38,7 @@ pub struct Watch {
     #[arg(long)]
     json: bool,
     /// Keeps the changes that were not shown yet for 24 hours after this command ends, so that it can resume with --from and the same name.
-    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAME", value_parser = feed_name)]
     name: Option<String>,
 }
 
@@ -140,6 +139,12 @@ impl Watch {
     }
 }
 
+/// A name that an operator can read in `tinykv-ctl gc status`, and type again.
+fn feed_name(text: &str) -> std::result::Result<String, &'static str> {
+    let is_valid = (1..=200).contains(&text.len()) && !text.contains(char::is_control);
+    if is_valid { Ok(text.to_owned()) } else { Err("use 1 to 200 bytes, without control characters") }
+}
+
 fn show(text: &[u8]) -> Result<()> {
     let mut out = std::io::stdout().lock();
     let shown = out.write_all(text).and_then(|()| out.flush());
@@ -172,6 +177,12 @@ impl Moment {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_short_and_printable() {
+        assert!(feed_name("copy of users").is_ok());
+        assert!(["", "two\nlines", &"x".repeat(201)].iter().all(|name| feed_name(name).is_err()));
+    }
 
     #[test]
     fn a_prefix_ends_where_the_next_one_begins() {

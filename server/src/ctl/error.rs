@@ -41,7 +41,9 @@ pub enum Error {
         how: &'static str,
     },
     /// Nobody could serve the key; the text says what the last try met.
-    #[error("the request timed out. {last}. `tinykv-ctl status` shows which stores and leaders are there")]
+    #[error(
+        "the request timed out. {last}. `tinykv-ctl status` shows stores and leaders, `txn lock list` locks, and `gc status` an interrupted flashback"
+    )]
     Unavailable {
         /// How many calls were made, each with retries of its own.
         tries: u32,

@@ -10,6 +10,6 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]. Some regions may be closed then.
     pub async fn txn_flashback(&self, version: u64, start: Bytes, end: Bytes) -> Result<u64> {
-        Ok(self.client.maintenance().flashback(range(start, end), version).await?)
+        Ok(self.client().await?.maintenance().flashback(range(start, end), version).await?)
     }
 }

@@ -42,7 +42,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::collect_garbage`].
     pub async fn advance_safe_point(&self, keep: Duration, pause: Duration) -> Result<Collection> {
-        Ok(self.maintenance(pause).collect_garbage(self.ago(keep).await?, pause).await?)
+        Ok(self.maintenance(pause).await?.collect_garbage(self.ago(keep).await?, pause).await?)
     }
 
     /// Removes a service safe point, `gc_worker` included.

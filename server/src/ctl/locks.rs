@@ -15,7 +15,7 @@ impl Ctl {
     /// See [`Ctl::get`].
     pub async fn txn_locks(&self, start: Bytes, end: Bytes, limit: usize) -> Result<Output> {
         let now = self.now().await?;
-        let rows = self.client.maintenance().locks(range(start, end), limit).await?.into_iter().map(|lock| {
+        let rows = self.client().await?.maintenance().locks(range(start, end), limit).await?.into_iter().map(|lock| {
             let ends = physical(lock.lock_version).saturating_add(lock.lock_ttl);
             let ends = match ends.checked_sub(physical(now)) {
                 Some(rest @ 1..) => Cell::new(format!("{rest} ms"), rest),
@@ -38,6 +38,6 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]. The call can be repeated.
     pub async fn end_transactions(&self, ts: u64, pause: Duration) -> Result<usize> {
-        Ok(self.maintenance(pause).resolve_locks(.., ts, pause).await?)
+        Ok(self.maintenance(pause).await?.resolve_locks(.., ts, pause).await?)
     }
 }

@@ -137,7 +137,7 @@ impl Ctl {
             }
         };
         let request = SplitRegionRequest { split_keys, is_raw_kv, ..Default::default() };
-        let parts = self.client.split_region(&key, &request).await?;
+        let parts = self.client().await?.split_region(&key, &request).await?;
         Ok(Output::regions(&parts))
     }
 }

@@ -14,7 +14,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]; the command times out if an open transaction keeps the key locked.
     pub async fn txn_get(&self, key: Bytes) -> Result<Option<Bytes>> {
-        Ok(self.client.transactions().snapshot().await?.get(key).await?)
+        Ok(self.client().await?.transactions().snapshot().await?.get(key).await?)
     }
 
     /// Sets a key in a transaction of its own. Returns when it was committed.
@@ -23,7 +23,8 @@ impl Ctl {
     /// As [`Ctl::txn_get`].
     pub async fn txn_put(&self, key: Bytes, value: Bytes) -> Result<u64> {
         // Two phases give a commit timestamp that the scheduler has issued, which `txn flashback` accepts at once.
-        let mut txn = self.client.transactions().begin(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await?;
+        let mut txn =
+            self.client().await?.transactions().begin(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await?;
         txn.put(key, value).await?;
         Ok(txn.commit().await?)
     }
@@ -33,7 +34,7 @@ impl Ctl {
     /// # Errors
     /// As [`Ctl::txn_get`].
     pub async fn txn_scan(&self, start: Bytes, end: Bytes, limit: u32, key_only: bool) -> Result<Vec<KvPair>> {
-        let (snapshot, range) = (self.client.transactions().snapshot().await?, range(start, end));
+        let (snapshot, range) = (self.client().await?.transactions().snapshot().await?, range(start, end));
         match key_only {
             true => first_pairs(snapshot.scan_keys(range).map_ok(|key| (key, Bytes::new())), limit).await,
             false => first_pairs(snapshot.scan(range), limit).await,
@@ -45,7 +46,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]; what was removed before stays removed.
     pub async fn txn_delete_range(&self, start: Bytes, end: Bytes) -> Result<()> {
-        Ok(self.client.maintenance().destroy_range(range(start, end)).await?)
+        Ok(self.client().await?.maintenance().destroy_range(range(start, end)).await?)
     }
 
     /// Everything that is stored for a key: the lock, and how each transaction ended here, the latest first. `None` if that is nothing.
@@ -53,7 +54,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`].
     pub async fn txn_mvcc(&self, key: Bytes) -> Result<Option<Output>> {
-        let info = self.client.mvcc_info(key).await?;
+        let info = self.client().await?.mvcc_info(key).await?;
         Ok((info != MvccInfo::default()).then(|| describe(&info)))
     }
 }

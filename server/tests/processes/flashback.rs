@@ -79,3 +79,30 @@ async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     run(&cluster, &["txn", "put", "b", "third"]);
     cluster.assert_running();
 }
+
+/// That region's end decodes to the empty key, which elsewhere means that there is no end.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_that_ends_at_the_empty_key_does_not_end_a_walk() {
+    let cluster = Cluster::start().await;
+    run(&cluster, &["region", "split", "--txn", ""]);
+    let version = run(&cluster, &["txn", "put", "a", "old"]);
+    for range in [&[][..], &["a", "b"]] {
+        run(&cluster, &["txn", "put", "a", "new"]);
+        run(&cluster, &[&["txn", "flashback", version.trim()], range].concat());
+        assert_eq!(run(&cluster, &["txn", "get", "a"]), "old\n", "{range:?}");
+    }
+    let client = crate::own_client::connect(&cluster).await;
+    let mut open = client.transactions().begin(client::Mode::PESSIMISTIC).await.expect("begin");
+    open.lock(["a"]).await.expect("lock");
+    assert_eq!(client.maintenance().resolve_locks(.., open.start_ts(), Duration::ZERO).await.expect("resolve"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_unit_and_a_reversed_range_are_refused() {
+    let cluster = Cluster::start().await;
+    for (command, cause) in [(&["txn", "flashback", "5"][..], "add a unit"), (&["raw", "scan", "z", "a"], "reversed")] {
+        let refused = ctl(&cluster, command);
+        let reason = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(!refused.status.success() && reason.contains(cause), "{command:?}: {reason}");
+    }
+}

@@ -2,13 +2,13 @@
 //!
 //! In TiKV the client decides: it receives `TxnNotFound`, and sets `rollback_if_not_exist` once the lock that it met
 //! has expired. The official Rust client (0.4) fails on `TxnNotFound` and never sets the flag, so an orphan lock would
-//! block its key forever. For a transaction older than [`LONGEST_TTL`] the store therefore draws the same conclusion:
+//! block its key forever. For a transaction older than `LONGEST_TTL` the store therefore draws the same conclusion:
 //!
 //! | the transaction's locks on this store | verdict |
 //! |---|---|
 //! | one is alive | not abandoned |
 //! | none is alive, and one of the kind that the caller met has expired | abandoned |
-//! | none found | abandoned [`LONGEST_TTL`] after the first `TxnNotFound` |
+//! | none found | abandoned `LONGEST_TTL` after the first `TxnNotFound` |
 //!
 //! Owner: `TxnStore`. Either verdict is safe, because a rollback record stops a late prewrite. A wrong one only costs
 //! a transaction or delays a reader, so the state may be lost at any time.

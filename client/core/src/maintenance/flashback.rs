@@ -111,7 +111,7 @@ impl<C: SafePoints> Maintenance<C> {
         let ids: Vec<String> = closed.iter().map(|region| region.id.to_string()).collect();
         Err(Error::Refused(format!(
             "a flashback to {begun} is incomplete, and keeps these regions closed: {}. Repeat it first, with that \
-             timestamp or an earlier one, for the same keys (START..END){}",
+             timestamp or an earlier one, for the same keys (START..END, where an empty bound is left out):{}",
             ids.join(", "),
             name.trim_start_matches(SERVICE)
         )))

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_types::codec::encode_bound;
+use kv_types::codec::encode_bytes;
 
 use crate::budget::Budget;
 use crate::error::Result;
@@ -30,7 +30,9 @@ impl<'a, C: Cluster> Walk<'a, C> {
     /// The region of the first key that is not done, and its part of the remaining range.
     pub(super) async fn next(&mut self) -> Result<Option<(Arc<Region>, Range)>> {
         let Some(Range { start, end }) = self.rest.clone() else { return Ok(None) };
-        let region = self.sender.region_of(&encode_bound(&start), &mut self.budget).await?;
+        // An empty start is encoded too. A region that ends at the empty key has no keys, and its end would read as
+        // unbounded.
+        let region = self.sender.region_of(&encode_bytes(&start), &mut self.budget).await?;
         let end = first_end(&user_key(region.end())?, &end);
         Ok(Some((region, Range { start, end })))
     }

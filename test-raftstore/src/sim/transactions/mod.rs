@@ -136,9 +136,10 @@ impl Transactions {
         }
     }
 
-    /// Region boundaries between the keys that the own client's random programs use.
+    /// Region boundaries between the keys that the own client's random programs use, and at the empty key.
     pub(super) fn split_keys(&self) -> Vec<Bytes> {
-        let transactional = self.workload.free_keys().iter().map(|key| bound_for_transactional(key));
+        let keys = std::iter::once(&[][..]).chain(self.workload.free_keys().iter().map(|key| &key[..]));
+        let transactional = keys.map(bound_for_transactional);
         transactional.chain(own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2)).collect()
     }
 
