@@ -64,6 +64,8 @@ fn seeds_that_found_bugs_are_clean() {
     run_clean(64..65, &Options::three_stores("three-stores"));
     // Repeated leader transfers to a store that had just died blocked all writes.
     run_clean(302..303, &Options::self_running());
+    // A store just above the mean gave a replica away, and got one back from a fuller store.
+    run_clean(201_109..201_110, &Options::self_running());
     // A store stopped after answering all its clients, with a log compaction still in progress.
     run_clean(1_162..1_163, &Options::campaign());
     // A store that failed one leader transfer never got another, so the leader could not be demoted.

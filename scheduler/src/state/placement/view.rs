@@ -269,8 +269,13 @@ impl<'a> View<'a> {
         };
         let can_give = |other: &Store<'_>| other.weight <= store.weight || self.keeps_without_one(other, store.weight);
         let against_mean_of = |others: &dyn Fn(&Store<'_>) -> bool| {
-            let fit = self.stores().filter(|other| other.health == Health::Up && others(other) && can_give(other));
-            let (count, sum) = fit.fold((0, 0), |(count, sum), other| (count + 1, sum + other.weight));
+            let fit = || self.stores().filter(|other| other.health == Health::Up && others(other) && can_give(other));
+            let (count, sum) = fit().fold((0, 0), |(count, sum), other| (count + 1, sum + other.weight));
+            // A store that one more move takes below the mean waits for much fuller ones, or it would get a replica back.
+            let is_marginal = (sum + 1..sum + count).contains(&(store.weight * count));
+            if is_marginal && fit().any(|other| other.weight > store.weight + 1) {
+                return Ordering::Less;
+            }
             (store.weight * count).cmp(&sum)
         };
         match against_mean_of(&is_near) {
