@@ -1,4 +1,4 @@
-//! Every field of the client-facing `.proto` files is in its message's row in `docs/compatibility`.
+//! Every field of the client-facing `.proto` files is in its message's row in `docs/reference/compatibility`.
 //!
 //! A row's first cell names the message in backticks: `Name`, `package.Name` or, if it is nested, `Outer.Name`. Two
 //! messages of one page that share a name need the longer form.
@@ -63,14 +63,14 @@ fn undocumented(package: &str, proto: &str, page: &str) -> Vec<String> {
 fn every_field_is_in_the_row_of_its_message() {
     let mut missing = Vec::new();
     for (name, packages) in PAGES {
-        let page = read(&format!("../docs/compatibility/{name}"));
+        let page = read(&format!("../docs/reference/compatibility/{name}"));
         for package in *packages {
             let proto = read(&format!("proto/{package}.proto"));
             assert!(!messages(package, &proto).is_empty(), "no message was found in {package}.proto");
             missing.extend(undocumented(package, &proto, &page).into_iter().map(|field| format!("{name}: {field}")));
         }
     }
-    assert!(missing.is_empty(), "say in docs/compatibility what happens to these fields:\n{}", missing.join("\n"));
+    assert!(missing.is_empty(), "say in docs/reference/compatibility what happens to these fields:\n{}", missing.join("\n"));
 }
 
 #[test]

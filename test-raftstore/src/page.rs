@@ -25,7 +25,7 @@ const SCRIPT: &str = concat!(
 );
 
 /// Where the rules are written down for people.
-const RULES: [&str; 2] = [include_str!("../../docs/testing-raft.md"), include_str!("../../docs/testing-raftstore.md")];
+const RULES: [&str; 2] = [include_str!("../../docs/contribute/testing-raft.md"), include_str!("../../docs/contribute/simulator.md")];
 
 /// The page of a run.
 pub fn render(failure: &Failure, trace: &Trace) -> String {

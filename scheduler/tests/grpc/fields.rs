@@ -1,4 +1,4 @@
-//! A method, field or value that the scheduler cannot honour is refused by name. See `docs/compatibility`.
+//! A method, field or value that the scheduler cannot honour is refused by name. See `docs/reference/compatibility`.
 
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};

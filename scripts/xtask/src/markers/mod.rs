@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn instructors_are_told_how_much_there_is() {
         // Students have no such page.
-        let Ok(page) = fs::read_to_string(tree::root().join("docs/instructors.md")) else { return };
+        let Ok(page) = fs::read_to_string(tree::root().join("docs/lab/instructors.md")) else { return };
         let labs = Labs::load().unwrap();
         let markers = Markers::load(&labs).unwrap();
         let mut missing = vec![format!("All {} pieces", markers.regions().count())];
@@ -208,7 +208,7 @@ mod tests {
             missing.push(format!("| {} | {pieces} | {} | {points} |\n", tag_of(project), project.tests.len()));
         }
         missing.retain(|row| !page.contains(row.as_str()));
-        assert_eq!(missing, Vec::<String>::new(), "docs/instructors.md");
+        assert_eq!(missing, Vec::<String>::new(), "docs/lab/instructors.md");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Every field of tipb's request messages, and what the store does with it.
 //!
-//! `docs/compatibility/queries.md` says why each ignored field is harmless.
+//! `docs/reference/compatibility/queries.md` says why each ignored field is harmless.
 
 use self::Rule::{Honoured, Ignored, Nested, Only, Refused};
 

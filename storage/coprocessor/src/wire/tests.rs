@@ -118,7 +118,7 @@ fn deep_nesting_is_an_error_and_no_stack_overflow() {
 
 #[test]
 fn the_manual_gives_every_field_the_rule_that_it_has() {
-    let page = include_str!("../../../../docs/compatibility/queries.md");
+    let page = include_str!("../../../../docs/reference/compatibility/queries.md");
     for (schema, _) in [&DAG_REQUEST, &ANALYZE_REQUEST].into_iter().flat_map(|root| messages(root, &[], false)) {
         let row = page.lines().find(|line| line.starts_with(&format!("| `{}` |", schema.name))).expect(schema.name);
         let cells: Vec<&str> = row.split('|').skip(2).collect();

@@ -1,4 +1,4 @@
-//! The commands of a scenario. `docs/scenarios.md` has them with examples.
+//! The commands of a scenario. `docs/contribute/scenarios.md` has them with examples.
 
 use std::str::FromStr;
 
