@@ -24,8 +24,8 @@ const SCRIPT: &str = concat!(
     "</script>",
 );
 
-/// Where the rules are written down for people.
-const RULES: [&str; 2] = [include_str!("../../docs/contribute/testing-raft.md"), include_str!("../../docs/contribute/simulator.md")];
+/// The manual's page that defines the invariants, one in each table row.
+const RULES: &str = include_str!("../../docs/reference/invariants.md");
 
 /// The page of a run.
 pub fn render(failure: &Failure, trace: &Trace) -> String {
@@ -53,7 +53,7 @@ pub fn render(failure: &Failure, trace: &Trace) -> String {
 
 /// What a rule says, from the table that has it.
 pub fn meaning(rule: &str) -> Option<&'static str> {
-    RULES.iter().flat_map(|text| text.lines()).find_map(|line| {
+    RULES.lines().find_map(|line| {
         let (ids, rest) = line.strip_prefix("| ")?.split_once(" | ")?;
         let is_here = ids.split(", ").any(|id| id.trim_end_matches(" *") == rule);
         rest.split(" | ").next().map(|text| text.trim_end_matches(" |")).filter(|_| is_here)
@@ -67,8 +67,8 @@ mod tests {
     #[test]
     fn rules_are_told_in_the_words_of_the_handbook() {
         assert_eq!(meaning("S-DISJOINT"), Some("the regions of a store do not overlap"));
-        assert_eq!(meaning("T-COUNT"), meaning("T-BANK"));
-        assert!(meaning("R-ELECT").is_some_and(|text| text.contains("leader")));
+        assert_eq!(meaning("R-ELECT"), Some("at most one leader is elected in a term"));
+        assert!(meaning("T-COUNT").is_some_and(|text| text.contains("counter")));
         assert_eq!(meaning("NO-SUCH-RULE"), None);
     }
 }
