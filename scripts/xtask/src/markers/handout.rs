@@ -67,13 +67,19 @@ fn is_left_out(handout: &Handout, name: &str) -> bool {
     })
 }
 
-/// The text without paragraphs that have one of the words in them. Of a table only the rows go.
+/// The text without paragraphs that have one of the words in them. Of a table only the rows go, and of a bulleted list
+/// only the items, each with all its lines.
 fn without_words(text: &str, words: &[String]) -> String {
     let is_told = |part: &str| words.iter().all(|word| !part.contains(word.as_str()));
     let mut paragraphs = Vec::new();
     for paragraph in text.split("\n\n") {
         if paragraph.trim_start().starts_with('|') {
             paragraphs.push(paragraph.split('\n').filter(|row| is_told(row)).collect::<Vec<_>>().join("\n"));
+        } else if let Some(list) = paragraph.strip_prefix("- ") {
+            let items: Vec<&str> = list.split("\n- ").filter(|item| is_told(item)).collect();
+            if !items.is_empty() {
+                paragraphs.push(format!("- {}", items.join("\n- ")));
+            }
         } else if is_told(paragraph) {
             paragraphs.push(paragraph.to_owned());
         }
@@ -146,6 +152,12 @@ mod tests {
     fn paragraphs_and_rows_with_a_word_go() {
         let text = "# Title\n\nabout x\nand more\n\n| a | b |\n|---|---|\n| x | 1 |\n| y | 2 |\n\nend\n";
         assert_eq!(without_words(text, &["x".to_owned()]), "# Title\n\n| a | b |\n|---|---|\n| y | 2 |\n\nend\n");
+    }
+
+    #[test]
+    fn a_wrapped_list_item_is_dropped_whole_and_the_other_items_stay() {
+        let text = "- x first\n- one\n  more\n- two\n  with x\n- three\n\n- only x\n\nend\n";
+        assert_eq!(without_words(text, &["x".to_owned()]), "- one\n  more\n- three\n\nend\n");
     }
 
     #[test]
