@@ -70,7 +70,11 @@ fn every_field_is_in_the_row_of_its_message() {
             missing.extend(undocumented(package, &proto, &page).into_iter().map(|field| format!("{name}: {field}")));
         }
     }
-    assert!(missing.is_empty(), "say in docs/reference/compatibility what happens to these fields:\n{}", missing.join("\n"));
+    assert!(
+        missing.is_empty(),
+        "say in docs/reference/compatibility what happens to these fields:\n{}",
+        missing.join("\n")
+    );
 }
 
 #[test]

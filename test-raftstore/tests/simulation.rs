@@ -72,6 +72,9 @@ fn seeds_that_found_bugs_are_clean() {
     run_clean(10_028..10_029, &Options::transactions());
     // A tombstone raised the term of a member with a short election timeout at every pre-vote, so nobody was elected.
     run_clean(90..91, &Options::campaign());
+    // A region split at the empty key during a flashback, and its first part stayed closed.
+    run_clean(302_481..302_482, &Options::transactions());
+    run_clean(304_631..304_632, &Options::transactions());
 }
 
 #[test]

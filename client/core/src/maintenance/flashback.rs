@@ -15,12 +15,10 @@ use kv_types::text::escape;
 use proto::kvrpcpb::{FlashbackToVersionRequest, PrepareFlashbackToVersionRequest, ScanLockRequest};
 
 use super::gc::too_old;
-use super::walk::Walk;
+use super::walk::{Walk, keys_of};
 use super::{Maintenance, SafePoints};
 use crate::error::{Error, Result};
-use crate::regions::Region;
 use crate::scan::Range;
-use crate::txn::user_key;
 
 /// The prefix of the service safe point that keeps the version readable.
 const SERVICE: &str = "tinykv_flashback";
@@ -78,7 +76,7 @@ impl<C: SafePoints> Maintenance<C> {
 
     /// Asks every region's leader, because the scheduler's records may lag.
     async fn closed_regions(&self) -> Result<Vec<Closed>> {
-        let (mut walk, mut closed) = (Walk::new(&self.sender, Range::of(&..)), Vec::new());
+        let (mut walk, mut closed) = (Walk::over_regions(&self.sender, Range::of(&..)), Vec::new());
         while let Some((region, keys)) = walk.next().await? {
             let request = ScanLockRequest { max_version: u64::MAX, limit: 1, ..Default::default() };
             let is_closed = |error: &proto::errorpb::Error| error.flashback_in_progress.is_some();
@@ -119,7 +117,7 @@ impl<C: SafePoints> Maintenance<C> {
 
     /// Closes the regions of `span`. Returns the keys of all regions that may be closed now.
     async fn close_regions(&self, mut span: Range, version: u64, start_ts: u64) -> Result<Range> {
-        let mut walk = Walk::new(&self.sender, Some(span.clone()));
+        let mut walk = Walk::over_regions(&self.sender, Some(span.clone()));
         while let Some((region, part)) = walk.next().await? {
             span = span.hull(&keys_of(&region)?);
             let (start_key, end_key) = (part.start, part.end);
@@ -134,7 +132,7 @@ impl<C: SafePoints> Maintenance<C> {
 
     /// Sends `request` to every region of `span`. Each one cuts the request's range to its own keys.
     async fn rewrite_and_open(&self, span: Range, request: FlashbackToVersionRequest) -> Result<()> {
-        let mut walk = Walk::new(&self.sender, Some(span));
+        let mut walk = Walk::over_regions(&self.sender, Some(span));
         while let Some((region, _)) = walk.next().await? {
             // An earlier attempt has opened the region, and its response was lost.
             let is_open = |error: &proto::errorpb::Error| error.flashback_not_prepared.is_some();
@@ -146,10 +144,6 @@ impl<C: SafePoints> Maintenance<C> {
         }
         Ok(())
     }
-}
-
-fn keys_of(region: &Region) -> Result<Range> {
-    Ok(Range { start: user_key(&region.meta().start_key)?, end: user_key(region.end())? })
 }
 
 fn service_name(range: &Range) -> String {

@@ -52,12 +52,10 @@ impl Letter {
     /// A command with the context that its sender gives it.
     pub fn new<C: Command + Clone>(ctx: Context, command: C) -> Self {
         let name = std::any::type_name::<C>().rsplit("::").next().unwrap_or_default();
-        let region = ctx.region_id;
-        let run = move |service: Service| -> Work {
+        Self::for_work(name, ctx.region_id, move |service| {
             let (ctx, command) = (ctx.clone(), command.clone());
-            Box::pin(async move { Box::new(service.commands.run(&ctx, command, &Unlimited).await) as Reply })
-        };
-        Self { name, region, run: Rc::new(run) }
+            async move { service.commands.run(&ctx, command, &Unlimited).await }
+        })
     }
 
     /// A request that works its way through a region.
