@@ -15,13 +15,11 @@ use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use slog::Logger;
-use tokio::sync::OnceCell;
-use tonic::transport::{Channel, Endpoint};
 
-use crate::connection::{Connection, Endpoints};
+use crate::discovery::Endpoints;
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
-use crate::store_stream::{StoreStream, watched};
+use crate::store_links::{Link, Links, StoreChannel};
 
 /// The time for one call, unless a program wants another.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -60,14 +58,13 @@ impl Client {
         let endpoints = endpoints.into().with_forwarding();
         let security = endpoints.security().clone();
         let scheduler = SchedulerClient::connect(endpoints, logger).await?;
-        tokio::spawn(Connection::end_forwarding(Arc::downgrade(&scheduler.connection)));
         Ok(Self::with_scheduler(scheduler, security, patience))
     }
 
     /// The same over an existing connection to the scheduler. `security` is for the connections to stores.
     pub fn with_scheduler(scheduler: SchedulerClient, security: Security, patience: Duration) -> Self {
-        let (streams, directory, place) = Default::default();
-        let stores = Stores { scheduler, security, streams, directory, place, began: Instant::now() };
+        let (directory, place) = Default::default();
+        let stores = Stores { scheduler, links: Links::new(security), directory, place, began: Instant::now() };
         Self { sender: Sender::new(Arc::new(stores), patience) }
     }
 
@@ -125,20 +122,10 @@ impl Client {
     }
 }
 
-/// A store that this client has spoken to.
-#[derive(Clone)]
-struct Known {
-    address: String,
-    stream: StoreStream,
-    /// For calls that have no place in the stream.
-    channel: Arc<OnceCell<Channel>>,
-}
-
 /// See the module.
 pub struct Stores {
     scheduler: SchedulerClient,
-    security: Security,
-    streams: RwLock<BTreeMap<u64, Known>>,
+    links: Links,
     /// All stores, as the scheduler has last named them.
     directory: RwLock<BTreeMap<u64, Store>>,
     /// Where the program is.
@@ -168,57 +155,35 @@ impl Stores {
         Ok(())
     }
 
-    /// A store that has not failed, or is healthy again.
-    async fn store(&self, id: u64) -> Result<Known, Unreachable> {
-        let known = self.streams.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
-        let known = match known {
-            Some(known) if !known.stream.is_broken() => known,
-            broken => self.open(id, broken.is_some()).await?,
+    /// The link to a store that has not failed, or is healthy again.
+    async fn store(&self, id: u64) -> Result<Link, Unreachable> {
+        let link = match self.links.get(id) {
+            Some(link) if !link.stream.is_broken() => link,
+            broken => self.links.open(id, &self.address(id).await?, broken.is_some())?,
         };
-        known.stream.health().await?;
-        Ok(known)
-    }
-
-    async fn open(&self, id: u64, has_failed: bool) -> Result<Known, Unreachable> {
-        let address = self.address(id).await?;
-        let wrong = |error| Unreachable::unsent(format!("address `{address}`: {error}"));
-        let endpoint = self.security.endpoint(&address).map_err(wrong)?;
-        let mut streams = self.streams.write().unwrap_or_else(PoisonError::into_inner);
-        // Somebody else may have been faster.
-        match streams.get(&id).filter(|known| !known.stream.is_broken()) {
-            Some(known) => Ok(known.clone()),
-            None => {
-                let known = Known { address, stream: StoreStream::open(endpoint, has_failed), channel: Arc::default() };
-                streams.insert(id, known.clone());
-                Ok(known)
-            }
-        }
+        let search =
+            |_: &Unreachable| self.links.search(id, &self.directory.read().unwrap_or_else(PoisonError::into_inner));
+        link.stream.health().await.inspect_err(search)?;
+        Ok(link)
     }
 
     /// A connection to a store for something that lasts.
-    pub(crate) async fn connect(&self, store: u64) -> Result<Channel, Unreachable> {
-        let store = self.store(store).await?;
-        self.dial(&store, |endpoint| endpoint).await
-    }
-
-    async fn dial(&self, store: &Known, with: impl Fn(Endpoint) -> Endpoint) -> Result<Channel, Unreachable> {
-        let endpoint = self.security.endpoint(&store.address).map_err(Unreachable::unsent)?;
-        let channel = proto::client::connect(with(watched(endpoint))).await;
-        channel.map_err(|error| Unreachable::unsent(crate::connection::with_sources(&error)))
+    pub(crate) async fn connect(&self, store: u64) -> Result<StoreChannel, Unreachable> {
+        self.store(store).await?.route.connect().await.map_err(Unreachable::unsent)
     }
 
     /// Sends a request that has no place in `BatchCommands`, once.
     pub(crate) async fn unary<A, F>(
         &self,
         store: u64,
-        call: impl FnOnce(TikvClient<Channel>) -> F,
+        call: impl FnOnce(TikvClient<StoreChannel>) -> F,
     ) -> Result<A, Unreachable>
     where
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
         let store = self.store(store).await?;
-        let dial = || self.dial(&store, |endpoint| endpoint.timeout(UNARY_PATIENCE));
-        let channel = store.channel.get_or_try_init(dial).await?.clone();
+        let dial = || store.route.clone().with_timeout(UNARY_PATIENCE).connect();
+        let channel = store.channel.get_or_try_init(dial).await.map_err(Unreachable::unsent)?.clone();
         let answer = call(TikvClient::new(channel).max_decoding_message_size(usize::MAX)).await;
         answer.map(tonic::Response::into_inner).map_err(|status| Unreachable {
             reason: status.message().to_owned(),
@@ -265,7 +230,7 @@ impl Cluster for Stores {
     }
 
     fn is_elsewhere(&self, store: u64) {
-        self.streams.write().unwrap_or_else(PoisonError::into_inner).remove(&store);
+        self.links.forget(store);
     }
 
     fn is_near(&self, store: u64) -> bool {

@@ -10,10 +10,11 @@ use std::time::Duration;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Code;
-use tonic::transport::Channel;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
+
+use crate::store_links::StoreChannel;
 
 /// So long after the start of a check calls wait for it: a store that is back, and near, has answered by then. One that is far costs a retry.
 const GRACE: Duration = Duration::from_millis(100);
@@ -33,11 +34,24 @@ impl Health {
     }
 
     /// The connection, if the store says on it that it serves.
-    pub(crate) async fn check(&self, connected: Result<Channel, String>) -> Result<Channel, String> {
-        let checked = async { ask(connected?).await }.await;
+    pub(crate) async fn check(
+        &self,
+        connected: Result<StoreChannel, String>,
+        is_forwarded: bool,
+    ) -> Result<StoreChannel, String> {
+        let checked = async { ask(connected?, is_forwarded).await }.await;
         // The first verdict stands.
         let _ = self.verdict.set(checked.clone().map(drop));
         checked
+    }
+
+    /// Waits for the end of the check.
+    pub(crate) async fn ended(&self) {
+        self.verdict.wait().await;
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.verdict.get().is_some_and(Result::is_ok)
     }
 
     /// Why the store should not be asked, if so.
@@ -47,14 +61,17 @@ impl Health {
     }
 }
 
-async fn ask(channel: Channel) -> Result<Channel, String> {
+async fn ask(channel: StoreChannel, is_forwarded: bool) -> Result<StoreChannel, String> {
     let mut client = HealthClient::new(channel.clone());
     let answer = timeout(PATIENCE, client.check(HealthCheckRequest::default())).await;
     match answer.map_err(|_| "it does not answer a health check".to_owned())? {
+        Ok(answer) if is_forwarded && !answer.metadata().contains_key(proto::WAS_FORWARDED) => {
+            Err("the store in between forwards no requests".to_owned())
+        }
         Ok(answer) if answer.get_ref().status() == ServingStatus::Serving => Ok(channel),
         Ok(_) => Err("it says that it does not serve".to_owned()),
         // Who has no health service has answered all the same.
-        Err(status) if status.code() == Code::Unimplemented => Ok(channel),
+        Err(status) if status.code() == Code::Unimplemented && !is_forwarded => Ok(channel),
         Err(status) => Err(format!("health check: {}", status.message())),
     }
 }
@@ -66,6 +83,7 @@ mod tests {
     use tonic::transport::{Endpoint, Server};
 
     use super::*;
+    use crate::store_links::Route;
     use crate::store_stream::StoreStream;
 
     async fn listen() -> (TcpListener, Endpoint) {
@@ -77,8 +95,8 @@ mod tests {
     #[tokio::test]
     async fn no_call_leaves_for_a_store_that_has_failed_and_says_nothing() {
         let (_frozen, endpoint) = listen().await;
-        assert!(StoreStream::open(endpoint.clone(), false).health().await.is_ok());
-        let refused = StoreStream::open(endpoint, true).health().await.unwrap_err();
+        assert!(StoreStream::open(Route::direct(endpoint.clone()), false).health().await.is_ok());
+        let refused = StoreStream::open(Route::direct(endpoint), true).health().await.unwrap_err();
         assert!(refused.is_unsent && refused.reason.contains("health check"), "{refused:?}");
     }
 
@@ -92,8 +110,17 @@ mod tests {
         {
             reporter.set_service_status("", status).await;
             let health = Health::unknown();
-            let checked = health.check(Ok(endpoint.connect().await.unwrap())).await;
+            let checked = health.check(Route::direct(endpoint.clone()).connect().await, false).await;
             assert_eq!((checked.is_ok(), health.verdict().await.is_ok()), (is_back, is_back));
         }
+    }
+
+    #[tokio::test]
+    async fn a_store_that_responds_in_place_of_the_target_is_no_route_to_it() {
+        let (listener, endpoint) = listen().await;
+        let (_reporter, service) = tonic_health::server::health_reporter();
+        tokio::spawn(Server::builder().serve_with_incoming(service, TcpListenerStream::new(listener)));
+        assert!(StoreStream::open(Route::direct(endpoint.clone()), true).passes_check().await);
+        assert!(!StoreStream::open(Route::through(endpoint, "target:1").unwrap(), true).passes_check().await);
     }
 }

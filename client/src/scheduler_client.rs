@@ -13,7 +13,8 @@ use slog::{Logger, info};
 use tokio::sync::mpsc;
 
 use crate::backoff::Backoff;
-use crate::connection::{Connection, Endpoints};
+use crate::connection::Connection;
+use crate::discovery::Endpoints;
 use crate::error::{Error, Result};
 use crate::region_heartbeats::{self, RegionHeartbeatSender};
 use crate::timestamps::Timestamps;
@@ -32,8 +33,16 @@ impl SchedulerClient {
     /// # Errors
     /// [`Error::BadEndpoint`] and [`Error::NotAScheduler`] for a wrong address, [`Error::Unreachable`] (retryable) when nothing answers.
     pub async fn connect(endpoints: impl Into<Endpoints>, logger: Logger) -> Result<Self> {
-        let connection = Arc::new(Connection::open(endpoints.into(), logger).await?);
-        Ok(Self { timestamps: Timestamps::new(connection.clone()), connection })
+        Ok(Self::over(Connection::open(endpoints.into(), logger).await?))
+    }
+
+    fn over(connection: Arc<Connection>) -> Self {
+        Self { timestamps: Timestamps::new(connection.clone()), connection }
+    }
+
+    /// An independent client of the same schedulers, as with [`Endpoints::with_forwarding`]. Must be called on a tokio runtime.
+    pub fn with_forwarding(&self) -> Self {
+        Self::over(self.connection.with_forwarding())
     }
 
     /// [`SchedulerClient::connect`], again and again for up to `patience` while the scheduler cannot be reached: at the start of
@@ -58,8 +67,7 @@ impl SchedulerClient {
     /// # Errors
     /// [`Error::BadEndpoint`] for a wrong address.
     pub fn unconnected(endpoints: impl Into<Endpoints>, cluster_id: u64, logger: Logger) -> Result<Self> {
-        let connection = Arc::new(Connection::unopened(endpoints.into(), cluster_id, logger)?);
-        Ok(Self { timestamps: Timestamps::new(connection.clone()), connection })
+        Ok(Self::over(Connection::unopened(endpoints.into(), cluster_id, logger)?))
     }
 
     /// The id of the cluster; it never changes.

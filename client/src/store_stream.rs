@@ -22,11 +22,11 @@ use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use slab::Slab;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::Stream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
-use crate::connection::with_sources;
 use crate::health::Health;
+use crate::store_links::{Route, StoreChannel};
 
 /// Calls that wait to be sent. Who comes next waits, too.
 const QUEUE: usize = 4096;
@@ -90,10 +90,10 @@ pub(crate) struct StoreStream {
 
 impl StoreStream {
     /// Begins to connect.
-    pub(crate) fn open(endpoint: Endpoint, has_failed: bool) -> Self {
+    pub(crate) fn open(route: Route, has_failed: bool) -> Self {
         let (calls, queue) = mpsc::channel(QUEUE);
         let health = has_failed.then(|| Arc::new(Health::unknown()));
-        tokio::spawn(carry(watched(endpoint), queue, health.clone()));
+        tokio::spawn(carry(route, queue, health.clone()));
         Self { calls, health }
     }
 
@@ -108,6 +108,24 @@ impl StoreStream {
     /// Whether it is of no use any more.
     pub(crate) fn is_broken(&self) -> bool {
         self.calls.is_closed()
+    }
+
+    /// Waits until it is.
+    pub(crate) async fn broken(&self) {
+        self.calls.closed().await;
+    }
+
+    /// Whether it takes calls now.
+    pub(crate) fn is_healthy(&self) -> bool {
+        !self.is_broken() && self.health.as_ref().is_none_or(|health| health.has_passed())
+    }
+
+    /// The same after its health check has ended, however long that takes.
+    pub(crate) async fn passes_check(&self) -> bool {
+        if let Some(health) = &self.health {
+            health.ended().await;
+        }
+        self.is_healthy()
     }
 
     /// Sends a command and waits for its answer.
@@ -133,12 +151,13 @@ pub(crate) fn watched(endpoint: Endpoint) -> Endpoint {
 }
 
 /// Lives as long as the stream.
-async fn carry(endpoint: Endpoint, queue: mpsc::Receiver<Call>, health: Option<Arc<Health>>) {
+async fn carry(route: Route, queue: mpsc::Receiver<Call>, health: Option<Arc<Health>>) {
     let waiting = Waiting::default();
     let mut outbox = Outbox { queue, next: Vec::new(), waiting: waiting.clone() };
-    let mut connected = proto::client::connect(endpoint).await.map_err(|error| with_sources(&error));
+    let is_forwarded = route.is_forwarded();
+    let mut connected = route.connect().await;
     if let Some(health) = health {
-        connected = health.check(connected).await;
+        connected = health.check(connected, is_forwarded).await;
     }
     match connected {
         Err(reason) => {
@@ -159,7 +178,7 @@ async fn carry(endpoint: Endpoint, queue: mpsc::Receiver<Call>, health: Option<A
 }
 
 /// Hands answers out until there are no more.
-async fn receive(client: &mut TikvClient<Channel>, outbox: Outbox, waiting: &Waiting) -> Result<(), Status> {
+async fn receive(client: &mut TikvClient<StoreChannel>, outbox: Outbox, waiting: &Waiting) -> Result<(), Status> {
     let mut answers = client.batch_commands(outbox).await?.into_inner();
     while let Some(BatchCommandsResponse { request_ids, responses, .. }) = answers.message().await? {
         let mut waiting = waiting.lock();

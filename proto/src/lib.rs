@@ -27,6 +27,12 @@ pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
 /// The user agent of a connection whose requests a scheduler follower forwards to its leader.
 pub const FORWARDING_USER_AGENT: &str = "tinykv-forwarding";
 
+/// TiKV's request metadata that names the store to which the receiving store forwards the request.
+pub const FORWARDED_HOST: &str = "tikv-forwarded-host";
+
+/// Response metadata that marks a forwarded request. Earlier releases ignore [`FORWARDED_HOST`] and respond themselves.
+pub const WAS_FORWARDED: &str = "tinykv-forwarded";
+
 /// The change feed of a store.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/cdcpb.rs"]

@@ -55,3 +55,34 @@ impl Timestamps for SchedulerClock {
         })
     }
 }
+
+/// How long a command waits for the scheduler leader before it also asks through a follower.
+const FALLBACK_DELAY: Duration = Duration::from_millis(500);
+
+/// The same for a store that may reach only scheduler followers.
+///
+/// The store's probe does not use this: a store that is cut off from the leader cannot send heartbeats, so it should still
+/// transfer its leaderships where it can. This serves the regions that have no better replica.
+pub(crate) struct FallbackClock {
+    direct: SchedulerClock,
+    forwarded: SchedulerClock,
+}
+
+impl FallbackClock {
+    pub(crate) fn new(scheduler: &SchedulerClient) -> Self {
+        Self { direct: SchedulerClock(scheduler.clone()), forwarded: SchedulerClock(scheduler.with_forwarding()) }
+    }
+}
+
+impl Timestamps for FallbackClock {
+    fn take(&self) -> Pin<Box<dyn Future<Output = storage::Result<u64>> + Send + '_>> {
+        Box::pin(async {
+            let forwarded = async {
+                tokio::time::sleep(FALLBACK_DELAY).await;
+                self.forwarded.take().await
+            };
+            let attempts = [self.direct.take(), Box::pin(forwarded)];
+            futures_util::future::select_ok(attempts).await.map(|(ts, _)| ts)
+        })
+    }
+}

@@ -77,7 +77,8 @@ impl Ctl {
     pub async fn connect(endpoints: Vec<String>, security: &security::Settings) -> Result<Self> {
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let security = Security::open(security, &log)?;
-        let scheduler = SchedulerClient::connect(Endpoints::new(endpoints, security.clone()), log).await?;
+        let endpoints = Endpoints::new(endpoints, security.clone()).with_forwarding();
+        let scheduler = SchedulerClient::connect(endpoints, log).await?;
         Ok(Self::new(scheduler, security))
     }
 

@@ -31,7 +31,7 @@ use tonic::service::Routes;
 use super::clock::Clock;
 use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, ToLeader};
-use super::forwarding::Forwarding;
+use super::forwarding::is_forwarded;
 use super::http::pages;
 use super::members::{self, MemberService};
 use super::node::{Identity, Node};
@@ -113,7 +113,7 @@ pub async fn serve<E: Engine>(
     let mut signal = stopped.clone();
     let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
     let pd = PdServer::new(PdService(node.clone()));
-    let services = Routes::new(Forwarding::new(node.clone(), options.security.clone(), pd.clone()))
+    let services = Routes::new(ToLeader::new(node.clone(), options.security.clone(), pd.clone()).only_if(is_forwarded))
         .add_service(TinySql(pd))
         .add_service(OperatorsServer::new(OperatorService(node.clone())))
         .add_service(MembersServer::new(MemberService(node.clone())))

@@ -119,6 +119,15 @@ impl StoreAddresses {
         !self.shared.saved().is_empty()
     }
 
+    /// Whether a store of the cluster has this address. If none does, the addresses are refreshed soon.
+    pub(super) fn contains(&self, address: &str) -> bool {
+        let is_known = self.shared.known().values().any(|place| matches!(place, Place::At(known) if known == address));
+        if !is_known {
+            self.shared.doubt.notify_one();
+        }
+        is_known
+    }
+
     /// Asks the scheduler for all stores, and keeps what it says.
     ///
     /// # Errors

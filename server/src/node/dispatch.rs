@@ -11,10 +11,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
-use tonic::{Code, Status};
 
+use super::forwarding::{self, Forwarder};
 use crate::service::answers::Unsent;
 use crate::service::requests::{MOST_PARTS, RequestMemory, RequestRoom};
 
@@ -66,6 +67,8 @@ pub(super) struct Dispatch {
     pub deadlock: Option<AnyService>,
     /// The same.
     pub changes: Option<AnyService>,
+    /// The same.
+    pub forwarder: Option<Arc<Forwarder>>,
     pub requests: Arc<RequestMemory>,
     /// The same for what other stores send.
     pub stores: Arc<RequestMemory>,
@@ -76,6 +79,18 @@ impl Dispatch {
     fn between_stores(&self, path: &str) -> Option<&AnyService> {
         let deadlock = self.deadlock.as_ref().filter(|_| path.starts_with(DEADLOCK));
         deadlock.or_else(|| BETWEEN_STORES.contains(&path).then_some(&self.tikv))
+    }
+
+    fn forward(&self, target: String, request: http::Request<Body>) -> Reply {
+        let (forwarder, memory) = (self.forwarder.clone(), self.requests.clone());
+        let response = Box::pin(async move {
+            let forwarded = match forwarder {
+                Some(forwarder) => forwarder.forward(&target, request, &memory).await,
+                None => Err(Status::unimplemented("a standalone store forwards no requests")),
+            };
+            Ok(forwarded.unwrap_or_else(Status::into_http))
+        });
+        Reply { response, room: None }
     }
 }
 
@@ -89,6 +104,9 @@ impl Service<http::Request<Body>> for Dispatch {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Reply {
+        if let Some(target) = forwarding::take_target(&mut request) {
+            return self.forward(target, request);
+        }
         let uri = request.uri().clone();
         let (service, memory) = match self.between_stores(uri.path()) {
             Some(service) => (service, &self.stores),
@@ -105,15 +123,14 @@ impl Service<http::Request<Body>> for Dispatch {
             None => (&self.tikv, &self.requests),
         };
         match memory.admit(request) {
-            Ok((request, room)) => Reply { uri, response: service.call(request), room: Some(room) },
-            Err(refusal) => Reply { uri, response: Box::pin(ready(Ok(refusal.into_http()))), room: None },
+            Ok((request, room)) => Reply { response: service.call(request), room: Some(room) },
+            Err(refusal) => Reply { response: Box::pin(ready(Ok(refusal.into_http()))), room: None },
         }
     }
 }
 
 /// The response to one request.
 pub(super) struct Reply {
-    uri: http::Uri,
     response: Response,
     /// What the request takes until there is a response.
     room: Option<Arc<RequestRoom>>,
@@ -134,16 +151,6 @@ impl Future for Reply {
     type Output = Result<http::Response<Body>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.poll_response(cx).map_ok(|response| Unsent::follow(named(response, &self.uri)))
-    }
-}
-
-/// Generated services refuse a method that they do not know without a word; clients show that word to their user.
-fn named(response: http::Response<Body>, uri: &http::Uri) -> http::Response<Body> {
-    match Status::from_header_map(response.headers()) {
-        Some(status) if status.code() == Code::Unimplemented && status.message().is_empty() => {
-            Status::unimplemented(format!("{} is not supported by this server", uri.path())).into_http()
-        }
-        _ => response,
+        self.poll_response(cx).map_ok(Unsent::follow)
     }
 }

@@ -18,6 +18,7 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::HealthReporter;
 
 use super::dispatch::{AnyService, Dispatch};
+use super::forwarding::Forwarder;
 use crate::change_feed::ChangeDataService;
 use crate::config::{Config, ServerConfig};
 use crate::metrics::Metrics;
@@ -82,6 +83,13 @@ async fn listen(key: &'static str, addr: &str) -> Result<TcpListener> {
     TcpListener::bind(addr).await.map_err(|source| Error::Bind { key, addr: addr.to_owned(), source })
 }
 
+/// What a member of a cluster serves in addition to the commands.
+pub(super) struct MemberServices {
+    pub deadlock: DeadlockService,
+    pub changes: ChangeDataService,
+    pub forwarder: Arc<Forwarder>,
+}
+
 /// The servers of a store while they run.
 pub(super) struct Edge {
     grpc: JoinHandle<()>,
@@ -97,7 +105,7 @@ impl Edge {
     /// Serves `service`, what else members of a cluster have, and `source`. `trigger` must be the one whose signal the service listens to.
     pub(super) async fn start<S: Storage>(
         ports: Ports,
-        (service, of_members): (TikvService<S>, Option<(DeadlockService, ChangeDataService)>),
+        (service, of_members): (TikvService<S>, Option<MemberServices>),
         source: Arc<dyn StatusSource>,
         metrics: Arc<Metrics>,
         config: &Config,
@@ -115,11 +123,17 @@ impl Edge {
         let (requests, stores) =
             (RequestMemory::new(memory, &metrics), RequestMemory::between_stores(memory, &metrics));
         let (tikv, health_service) = (AnyService::new(tikv), AnyService::new(health_service));
-        let (deadlock, changes) = of_members.unzip();
-        let deadlock = deadlock.map(|service| AnyService::new(DeadlockServer::new(service)));
-        let changes = changes.map(|service| AnyService::new(ChangeDataServer::new(service)));
+        let (deadlock, changes, forwarder) = match of_members {
+            Some(MemberServices { deadlock, changes, forwarder }) => (
+                Some(AnyService::new(DeadlockServer::new(deadlock))),
+                Some(AnyService::new(ChangeDataServer::new(changes))),
+                Some(forwarder),
+            ),
+            None => (None, None, None),
+        };
         let tinysql = AnyService::new(tinysql);
-        let services = Dispatch { tikv, health: health_service, tinysql, deadlock, changes, requests, stores };
+        let services =
+            Dispatch { tikv, health: health_service, tinysql, deadlock, changes, forwarder, requests, stores };
         let http2 = http2(&config.server);
         let files = FileBudget::of_process();
         let listener = Listener::new(ports.grpc, Protocol::GRPC, files.connections(), log);

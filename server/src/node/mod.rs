@@ -10,6 +10,7 @@ mod bootstrap;
 mod deadlocks;
 mod dispatch;
 mod edge;
+mod forwarding;
 mod garbage;
 mod inbox;
 mod load;

@@ -16,6 +16,8 @@ use super::addresses::{self, StoreAddresses, Upkeep};
 use super::bootstrap::{self, raftstore_error, scheduler_error};
 pub(super) use super::bootstrap::{identity, wrong_cluster};
 use super::deadlocks::{self, DeadlockTask, Teller};
+use super::edge::MemberServices;
+use super::forwarding::Forwarder;
 use super::garbage::Collector;
 use super::inbox::{Inbox, LostMessages};
 use super::member_status::ReplicatedStatus;
@@ -26,7 +28,7 @@ use super::scheduler_link::LinkTask;
 use super::storage::NodeStorage;
 use super::{Edge, Node, Ports};
 use crate::change_feed;
-use crate::clock::{SchedulerClock, SystemClock};
+use crate::clock::{FallbackClock, SystemClock};
 use crate::config::Config;
 use crate::ctl::Ctl;
 use crate::data_dir::DataDir;
@@ -115,7 +117,7 @@ pub async fn serve<E: Engine>(
     let concurrency = config.server.batch_concurrency;
     let service = TikvService::new(raw, answers, inbox, concurrency, metrics.clone(), servers_stop.clone());
     let (waits, bell) = deadlocks::lock_waits();
-    let timestamps = Arc::new(SchedulerClock(scheduler.clone()));
+    let timestamps = Arc::new(FallbackClock::new(&scheduler));
     let ctl = Ctl::new(scheduler.clone(), ports.security().clone());
     let service = service.with_snapshots(traffic).with_transactions(timestamps, waits.clone()).in_cluster(ctl.clone());
     let collector = Collector {
@@ -149,9 +151,10 @@ pub async fn serve<E: Engine>(
         extras,
     };
     let teller = Teller { waits, bell, scheduler, addresses: addresses.clone(), dialer, log: log.clone() };
+    let forwarder = Forwarder::new(addresses.clone(), ports.security().clone(), servers_stop.clone());
     let edge = Edge::start(
         ports,
-        (service, Some((deadlock, changes))),
+        (service, Some(MemberServices { deadlock, changes, forwarder })),
         Arc::new(source),
         metrics,
         config,

@@ -11,7 +11,7 @@ use slog::{Logger, debug, error, info, warn};
 use tokio::sync::Notify;
 use tonic::Code;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 
 use super::queue::SendQueue;
 use super::{Addresses, Lookup, Unreachable};
@@ -66,20 +66,28 @@ pub(crate) async fn channel(
     address: &str,
 ) -> Result<InterceptedService<Channel, Identity>, String> {
     let Dialer { identity, security } = dialer.into();
-    let endpoint = security.endpoint(address).map_err(|e| format!("address `{address}`: {e}"))?;
-    let endpoint = endpoint
+    let endpoint = store_endpoint(&security, address).map_err(|e| format!("address `{address}`: {e}"))?;
+    let channel = proto::client::connect(endpoint).await.map_err(|e| {
+        let cause = std::error::Error::source(&e).map_or_else(|| e.to_string(), ToString::to_string);
+        format!("{address}: {cause}")
+    })?;
+    Ok(InterceptedService::new(channel, identity))
+}
+
+/// The settings of a connection to another store.
+///
+/// # Errors
+/// The address is malformed.
+pub(crate) fn store_endpoint(security: &Security, address: &str) -> Result<Endpoint, tonic::transport::Error> {
+    Ok(security
+        .endpoint(address)?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(WINDOW)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
-        .keep_alive_while_idle(true);
-    let channel = proto::client::connect(endpoint).await.map_err(|e| {
-        let cause = std::error::Error::source(&e).map_or_else(|| e.to_string(), ToString::to_string);
-        format!("{address}: {cause}")
-    })?;
-    Ok(InterceptedService::new(channel, identity))
+        .keep_alive_while_idle(true))
 }
 
 /// The task of one store.

@@ -28,7 +28,7 @@ use crate::snapshots::SnapshotTraffic;
 use crate::stop::{self, StopSignal, StopTrigger};
 use connection::Connection;
 pub use connection::Dialer;
-pub(crate) use connection::{channel, connect};
+pub(crate) use connection::{channel, connect, store_endpoint};
 pub(crate) use queue::QUEUE_BYTES;
 use queue::SendQueue;
 

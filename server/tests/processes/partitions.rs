@@ -1,9 +1,10 @@
-//! Partial partitions between the schedulers and stores or clients, with default settings.
+//! Partial partitions between schedulers, stores and clients, with default settings.
 
 use std::time::{Duration, Instant};
 
 use client::SchedulerClient;
-use proto::kvrpcpb::{GetRequest, Mutation, Op, PrewriteRequest};
+use proto::kvrpcpb::{GetRequest, Mutation, Op, PrewriteRequest, RawGetRequest, SplitRegionRequest};
+use server::ctl::Ctl;
 use slog::{Discard, Logger, o};
 use storage::mvcc::{Key, physical, timestamp};
 
@@ -48,7 +49,11 @@ async fn serves_or_redirects(cached: &Located, scheduler: &SchedulerClient) -> R
 
 /// Commits a transaction, reads it back and makes a raw write, as a new client would. Returns the transaction's start timestamp.
 async fn serve(scheduler: &SchedulerClient) -> Result<u64, String> {
-    let located = locate(scheduler).await?;
+    serve_at(&locate(scheduler).await?, scheduler).await
+}
+
+/// The same at a known leader.
+async fn serve_at(located: &Located, scheduler: &SchedulerClient) -> Result<u64, String> {
     let mut store = rpc::store_client(&located.address).await?;
     let start_version = now(scheduler).await?;
     let value = start_version.to_string();
@@ -81,9 +86,16 @@ async fn serve(scheduler: &SchedulerClient) -> Result<u64, String> {
 
 /// Waits until the cluster serves a transaction that began well after this call.
 async fn wait_served(what: &str, bound: Duration, scheduler: &SchedulerClient) {
+    wait_served_by(what, bound, scheduler, || serve(scheduler)).await;
+}
+
+async fn wait_served_by<F>(what: &str, bound: Duration, scheduler: &SchedulerClient, serve: impl Fn() -> F)
+where
+    F: Future<Output = Result<u64, String>>,
+{
     let (began, first) = (Instant::now(), now(scheduler).await.expect("a timestamp"));
     wait_until(what, bound.saturating_sub(began.elapsed()), || async {
-        let served = tokio::time::timeout(ATTEMPT, serve(scheduler)).await.map_err(|_| "no response")??;
+        let served = tokio::time::timeout(ATTEMPT, serve()).await.map_err(|_| "no response")??;
         let is_late_enough = physical(served) > physical(first) + UNCHECKED_MS;
         is_late_enough.then_some(()).ok_or_else(|| "served only right after the cut".to_owned())
     })
@@ -130,8 +142,101 @@ async fn a_client_that_reaches_only_scheduler_followers_is_served() {
         txn.commit().await
     };
     // Each call fails after 20 s by itself.
+    let began = Instant::now();
     write(connected).await.expect("a client that was connected commits");
+    eprintln!("transactions through a scheduler follower: served after {:?}", began.elapsed());
     write(crate::own_client::connect(&cluster).await).await.expect("a new client commits");
+    let ctl = Ctl::connect(cluster.scheduler_addrs(), &Default::default()).await.expect("tinykv-ctl connects");
+    ctl.put(KEY.into(), "raw".into(), 0).await.expect("tinykv-ctl writes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_whose_stores_reach_only_scheduler_followers_is_served() {
+    let cluster = Cluster::start_with_proxies(Options { stores: 7, schedulers: 3, ..Options::default() }).await;
+    let scheduler = scheduler(&cluster).await;
+    wait_served("transactions before the cut", START_BOUND, &scheduler).await;
+    let (located, mut replicas) = (locate(&scheduler).await.expect("a leader"), Vec::new());
+    for peer in &located.region.peers {
+        replicas.push(cluster.number_of(&scheduler.get_store(peer.store_id).await.expect("a store").address));
+    }
+    // The other stores reach only the leader, and are enough to keep the leadership there.
+    let (leader, others) =
+        (cluster.leading_scheduler().await, Vec::from_iter((0..7).filter(|n| !replicas.contains(n))));
+    assert!(others.len() > replicas.len(), "{replicas:?}");
+    (0..3).for_each(|number| cluster.cut_off(number, if number == leader { &replicas } else { &others }));
+    // The scheduler gets no heartbeats from these stores, and stops naming a leader.
+    let serve = || serve_at(&located, &scheduler);
+    wait_served_by("transactions with timestamps through a follower", BOUND, &scheduler, serve).await;
+    let mut txn =
+        crate::own_client::connect(&cluster).await.transactions().begin(client::Mode::PESSIMISTIC).await.unwrap();
+    txn.put(KEY, "written").await.unwrap();
+    txn.commit().await.expect("a new client commits");
+    assert_eq!(cluster.leading_scheduler().await, leader);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_cut_off_from_a_leader_that_others_use_is_served() {
+    let (mut cluster, scheduler) = start().await;
+    let (client, located) = (crate::own_client::connect(&cluster).await, locate(&scheduler).await.expect("a leader"));
+    let victim = cluster.number_of(&located.address);
+    let mut feed = client.changes(.., now(&scheduler).await.expect("a timestamp"), false);
+    let write = async |value: &'static str| {
+        let mut txn = client.transactions().begin(client::Mode::PESSIMISTIC).await?;
+        txn.put(KEY, value).await?;
+        txn.commit().await
+    };
+    write("direct").await.expect("a commit before the cut");
+    // Its requests keep the leadership where it is.
+    let other_client = [(cluster.store_addr_behind_proxy(victim).to_owned(), located.context())];
+    let other_client = async {
+        loop {
+            rpc::put_at_any(&other_client, b"partitioned, other", b"").await.expect("the leader stays");
+        }
+    };
+    cluster.cut_clients_from_store(victim, true);
+    let served = async {
+        let began = Instant::now();
+        let attempt = || async { write("forwarded").await.map_err(|error| error.to_string()) };
+        wait_until("a commit through another store", BOUND, attempt).await;
+        eprintln!("transactions through another store: served after {:?}", began.elapsed());
+        assert!(
+            client.raw().compare_and_swap("partitioned, swapped", None, "new").await.expect("a unary call").is_done
+        );
+        let is_forwarded = |change: &client::Change| change.value.as_deref() == Some(b"forwarded");
+        while !feed.next().await.expect("changes").changes.iter().any(is_forwarded) {}
+    };
+    tokio::select! {
+        () = other_client => {}
+        served = tokio::time::timeout(START_BOUND, served) => served.expect("the feed delivers the commit"),
+    }
+    // Forwarded streams do not hold up a store that stops, and the client finds another route.
+    let follower = (victim + 1) % 3;
+    assert!(cluster.stop_store(follower).await.success());
+    assert!(!cluster.store_log(follower).contains("requests were still running"));
+    let attempt = || async { write("again").await.map_err(|error| error.to_string()) };
+    wait_until("a commit after a forwarding store has stopped", BOUND, attempt).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_forwards_only_a_clients_methods_and_only_to_stores() {
+    fn to<T>(target: &str, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert(proto::FORWARDED_HOST, target.parse().unwrap());
+        request
+    }
+    let cluster = Cluster::start().await;
+    let located = cluster.locate(KEY).await;
+    let follower = cluster.store_addr((cluster.number_of(&located.address) + 1) % 3);
+    let mut follower = rpc::store_client(follower).await.unwrap();
+    let get = RawGetRequest { context: Some(located.context()), key: KEY.into(), ..Default::default() };
+    assert!(follower.raw_get(get.clone()).await.unwrap().into_inner().region_error.is_some());
+    let forwarded = follower.raw_get(to(&located.address, get.clone())).await.unwrap().into_inner();
+    assert!(forwarded.not_found && forwarded.region_error.is_none(), "{forwarded:?}");
+
+    let rejected = follower.raw_get(to(&cluster.scheduler_addrs()[0], get)).await.unwrap_err();
+    assert!(rejected.message().contains("no known store has that address"), "{rejected}");
+    let rejected = follower.split_region(to(&located.address, SplitRegionRequest::default())).await.unwrap_err();
+    assert!(rejected.message().contains("SplitRegion is not forwarded"), "{rejected}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

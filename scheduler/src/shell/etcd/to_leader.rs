@@ -38,6 +38,8 @@ const PASSED_ON: &str = "tinykv-passed-on";
 pub(crate) struct ToLeader<E: Engine, S> {
     node: Arc<Node<E>>,
     link: Arc<Link>,
+    /// Which requests go to the leader. The member that was asked serves the others.
+    applies_to: fn(&http::Request<Body>) -> bool,
     service: S,
 }
 
@@ -73,13 +75,18 @@ impl Link {
 impl<E: Engine, S> ToLeader<E, S> {
     /// Around a service of this node.
     pub(crate) fn new(node: Arc<Node<E>>, security: Security, service: S) -> Self {
-        Self { node, link: Arc::new(Link { security, open: Mutex::default() }), service }
+        Self { node, link: Arc::new(Link { security, open: Mutex::default() }), applies_to: |_| true, service }
+    }
+
+    /// The same for some requests only.
+    pub(crate) fn only_if(self, applies_to: fn(&http::Request<Body>) -> bool) -> Self {
+        Self { applies_to, ..self }
     }
 }
 
 impl<E: Engine, S: Clone> Clone for ToLeader<E, S> {
     fn clone(&self) -> Self {
-        Self { node: self.node.clone(), link: self.link.clone(), service: self.service.clone() }
+        Self { node: self.node.clone(), link: self.link.clone(), service: self.service.clone(), ..*self }
     }
 }
 
@@ -102,6 +109,9 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Reply {
+        if !(self.applies_to)(&request) {
+            return self.service.call(request);
+        }
         let mark = http::HeaderValue::from_static("1");
         let is_passed_on = request.headers_mut().insert(PASSED_ON, mark).is_some();
         if is_passed_on || self.node.replica.view().borrow().leads {

@@ -62,7 +62,10 @@ impl Default for Options {
 
 /// A store's place on this machine and, while it runs, its process.
 struct Store {
+    /// Where others reach it.
     addr: String,
+    /// The proxy at that address, if there is one, and the address behind it.
+    proxy: Option<(Proxy, String)>,
     status_addr: String,
     data_dir: PathBuf,
     log: PathBuf,
@@ -99,13 +102,15 @@ impl Cluster {
         Self::prepare(options).start_all().await
     }
 
-    /// The same with a proxy in front of each scheduler, for [`Cluster::cut_off`].
+    /// The same with a proxy in front of each scheduler and store, for [`Cluster::cut_off`].
     pub async fn start_with_proxies(options: Options) -> Self {
         let mut cluster = Self::prepare(options);
-        for scheduler in &mut cluster.schedulers {
-            let proxy = Proxy::start(scheduler.addr.clone()).await;
-            let behind = std::mem::replace(&mut scheduler.addr, proxy.addr().to_owned());
-            scheduler.proxy = Some((proxy, behind));
+        let schedulers = cluster.schedulers.iter_mut().map(|scheduler| (&mut scheduler.addr, &mut scheduler.proxy));
+        for (addr, slot) in schedulers.chain(cluster.stores.iter_mut().map(|store| (&mut store.addr, &mut store.proxy)))
+        {
+            let proxy = Proxy::start(addr.clone()).await;
+            let behind = std::mem::replace(addr, proxy.addr().to_owned());
+            *slot = Some((proxy, behind));
         }
         cluster.start_all().await
     }
@@ -134,6 +139,12 @@ impl Cluster {
         proxy.cut(&[std::process::id()]);
     }
 
+    /// From now on only the test's own clients cannot reach store `number`; or they can again.
+    pub fn cut_clients_from_store(&self, number: usize, is_cut: bool) {
+        let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
+        proxy.cut(Vec::from_iter(is_cut.then(std::process::id)).as_slice());
+    }
+
     /// Chooses folders and ports, starts nothing.
     pub fn prepare(options: Options) -> Self {
         let parent = options.parent.unwrap_or_else(default_parent);
@@ -148,6 +159,7 @@ impl Cluster {
         let stores = (0..options.stores)
             .map(|number| Store {
                 addr: ports::free_address(),
+                proxy: None,
                 status_addr: ports::free_address(),
                 data_dir: folder.path().join(format!("store-{number}")),
                 log: folder.path().join(format!("store-{number}.log")),
@@ -219,7 +231,7 @@ impl Cluster {
         let store = &self.stores[number];
         let mut args: Vec<String> = vec![
             "--addr".into(),
-            store.addr.clone(),
+            store.proxy.as_ref().map_or(&store.addr, |(_, behind)| behind).clone(),
             "--status-addr".into(),
             store.status_addr.clone(),
             "--scheduler".into(),
@@ -227,6 +239,9 @@ impl Cluster {
             "--data-dir".into(),
             store.data_dir.display().to_string(),
         ];
+        if store.proxy.is_some() {
+            args.extend(["--advertise-addr".to_owned(), store.addr.clone()]);
+        }
         if let Some(path) = &self.config_file {
             args.extend(["--config".to_owned(), path.display().to_string()]);
         }
@@ -320,6 +335,11 @@ impl Cluster {
     /// `host:port` of a store's gRPC service.
     pub fn store_addr(&self, number: usize) -> &str {
         &self.stores[number].addr
+    }
+
+    /// The address behind a store's proxy, which no cut affects.
+    pub fn store_addr_behind_proxy(&self, number: usize) -> &str {
+        &self.stores[number].proxy.as_ref().expect("a cluster with proxies").1
     }
 
     /// `host:port` of a store's status port.

@@ -59,21 +59,26 @@ async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver
         let mut server = TcpStream::connect(target).await?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
-        tokio::select! {
-            () = wait_for(true, &mut cut, ends) => {}
-            copied = tokio::io::copy_bidirectional(&mut client, &mut server) => return copied.map(drop),
+        let mut copy = std::pin::pin!(tokio::io::copy_bidirectional(&mut client, &mut server));
+        // Nothing is copied while a change is examined, so a cut takes effect at once.
+        loop {
+            tokio::select! {
+                biased;
+                Ok(()) = cut.changed() => if is_cut(&mut cut, ends).await { break },
+                copied = &mut copy => return copied.map(drop),
+            }
         }
         // Both ends stay open, so that neither learns of the cut.
-        wait_for(false, &mut cut, ends).await;
+        wait_for_end(&mut cut, ends).await;
         return Ok(());
     }
-    wait_for(false, &mut cut, ends).await;
+    wait_for_end(&mut cut, ends).await;
     Ok(())
 }
 
-/// Waits for a change after which [`is_cut`] is `wanted`, or for the end of the proxy.
-async fn wait_for(wanted: bool, cut: &mut watch::Receiver<Vec<u32>>, ends: (SocketAddr, SocketAddr)) {
-    while cut.changed().await.is_ok() && is_cut(cut, ends).await != wanted {}
+/// Waits for the end of the cut or of the proxy.
+async fn wait_for_end(cut: &mut watch::Receiver<Vec<u32>>, ends: (SocketAddr, SocketAddr)) {
+    while cut.changed().await.is_ok() && is_cut(cut, ends).await {}
 }
 
 async fn is_cut(cut: &mut watch::Receiver<Vec<u32>>, ends: (SocketAddr, SocketAddr)) -> bool {

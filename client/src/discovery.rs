@@ -1,0 +1,221 @@
+//! Finds the scheduler leader: asks all known schedulers at once with `GetMembers`, and connects to the member they name.
+//!
+//! Stateless; `connection.rs` owns the result. Invariant: a scheduler of another cluster is never returned.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::pdpb::{self, pd_client::PdClient};
+use security::Security;
+use tokio::task::JoinSet;
+use tonic::Code;
+use tonic::transport::{Channel, Endpoint as Remote};
+
+use crate::connection::{CALL_TIMEOUT, checked, with_sources};
+use crate::error::{Error, Result};
+
+/// Establishing one TCP connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Idle connections are probed, so that a dead scheduler is noticed before the next call needs it.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// Where the schedulers are, and with which certificates they are spoken to.
+#[derive(Clone, Default)]
+pub struct Endpoints {
+    pub(crate) addresses: Vec<String>,
+    security: Security,
+    /// A follower may forward requests to a leader that cannot be reached.
+    pub(crate) may_forward: bool,
+}
+
+impl Endpoints {
+    /// Schedulers at `addresses`: `host:port`, or a URL of it.
+    pub fn new(addresses: Vec<String>, security: Security) -> Self {
+        Self { addresses, security, may_forward: false }
+    }
+
+    /// The same for a client that sends through a follower while it cannot reach the leader. Followers forward only the
+    /// methods that every client may call.
+    pub fn with_forwarding(self) -> Self {
+        Self { may_forward: true, ..self }
+    }
+
+    /// The certificates.
+    pub(crate) fn security(&self) -> &Security {
+        &self.security
+    }
+
+    /// The same with all addresses in the form `host:port`.
+    pub(crate) fn normalised(mut self) -> Result<Self> {
+        for address in &mut self.addresses {
+            *address = normalise(address, &self.security)?;
+        }
+        if self.addresses.is_empty() { Err(Error::NoEndpoint) } else { Ok(self) }
+    }
+
+    pub(crate) fn remote(&self, address: &str) -> Result<Remote> {
+        let remote = self.security.endpoint(address);
+        let remote = remote
+            .map_err(|error| Error::BadEndpoint { endpoint: address.to_owned(), reason: with_sources(&error) })?;
+        Ok(remote.connect_timeout(CONNECT_TIMEOUT).http2_keep_alive_interval(KEEP_ALIVE).keep_alive_while_idle(true))
+    }
+}
+
+/// Without certificates.
+impl From<Vec<String>> for Endpoints {
+    fn from(addresses: Vec<String>) -> Self {
+        Self::new(addresses, Security::default())
+    }
+}
+
+/// The scheduler that leads, as far as this client knows.
+#[derive(Clone)]
+pub(crate) struct Leader {
+    pub(crate) address: String,
+    pub(crate) channel: Channel,
+    /// This is a follower that forwards to the leader.
+    pub(crate) is_forwarded: bool,
+}
+
+/// What one scheduler says of all.
+pub(crate) struct Found {
+    pub(crate) cluster_id: u64,
+    pub(crate) leader: Leader,
+    pub(crate) members: Vec<String>,
+}
+
+/// `host:port` of `host:port` or of a URL; the only form that endpoints have inside this crate.
+fn normalise(endpoint: &str, security: &Security) -> Result<String> {
+    let bad = |reason: &str| Error::BadEndpoint { endpoint: endpoint.to_owned(), reason: reason.to_owned() };
+    let address = endpoint.trim().trim_end_matches('/');
+    let address = match address.strip_prefix("https://") {
+        Some(_) if !security.is_on() => return Err(bad("TLS needs certificates: ca-path, cert-path and key-path")),
+        Some(address) => address,
+        None => address.strip_prefix("http://").unwrap_or(address),
+    };
+    let (host, port) = address.rsplit_once(':').ok_or_else(|| bad("the port is missing"))?;
+    if host.is_empty() || host.contains(['/', ' ']) {
+        return Err(bad("the host is missing or malformed"));
+    }
+    match port.parse::<u16>() {
+        Ok(1..) => Ok(address.to_owned()),
+        _ => Err(bad("the port is not a number from 1 to 65535")),
+    }
+}
+
+/// Finds the leader through whichever scheduler names one first; one that is gone holds nobody up. `expected` is the cluster this client belongs to,
+/// if it knows yet.
+pub(crate) async fn discover(endpoints: &Endpoints, members: &[String], expected: Option<u64>) -> Result<Found> {
+    let others = members.iter().filter(|member| !endpoints.addresses.contains(member));
+    let addresses: Vec<String> = endpoints.addresses.iter().chain(others).cloned().collect();
+    let (count, endpoints) = (addresses.len(), Arc::new(endpoints.clone()));
+    let mut questions = JoinSet::new();
+    for (at, address) in addresses.into_iter().enumerate() {
+        let endpoints = endpoints.clone();
+        questions.spawn(async move { (at, leader_through(&endpoints, &address, expected).await) });
+    }
+    let (mut failures, mut through_follower) = (Vec::new(), None);
+    while let Some(answer) = questions.join_next().await {
+        match answer {
+            Ok((_, Ok(found))) if found.leader.is_forwarded => _ = through_follower.get_or_insert(found),
+            Ok((_, Ok(found))) => return Ok(found),
+            Ok((at, Err(error))) => failures.push((at, error)),
+            Err(error) => failures.push((count, Error::Unreachable { causes: error.to_string() })),
+        }
+    }
+    if let Some(found) = through_follower {
+        return Ok(found);
+    }
+    // With several endpoints one wrong address must not hide that the others are only down for a moment.
+    match failures.pop() {
+        Some((_, error)) if count == 1 => Err(error),
+        last => {
+            failures.extend(last);
+            failures.sort_by_key(|(at, _)| *at);
+            let is_electing = failures.iter().any(|(_, error)| matches!(error, Error::NoLeader { .. }));
+            let causes = failures.into_iter().map(|(_, error)| match error {
+                Error::NoLeader { causes } | Error::Unreachable { causes } => causes,
+                error => error.to_string(),
+            });
+            let causes = causes.collect::<Vec<String>>().join("; ");
+            Err(if is_electing { Error::NoLeader { causes } } else { Error::Unreachable { causes } })
+        }
+    }
+}
+
+/// Asks one endpoint who leads, and connects to that member.
+async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<u64>) -> Result<Found> {
+    let (channel, answer) = members_of(endpoints, endpoint).await?;
+    let cluster_id = answer.header.as_ref().map_or(0, |header| header.cluster_id);
+    if cluster_id == 0 {
+        return Err(Error::NotAScheduler { endpoint: endpoint.to_owned(), reason: "no cluster id".into() });
+    }
+    if let Some(expected) = expected
+        && expected != cluster_id
+    {
+        return Err(Error::ClusterMismatch { endpoint: endpoint.to_owned(), expected, actual: cluster_id });
+    }
+    let addresses_of = |member: &pdpb::Member| {
+        let urls = member.client_urls.iter();
+        urls.filter_map(|url| normalise(url, &endpoints.security).ok()).collect::<Vec<String>>()
+    };
+    let members: Vec<String> = answer.members.iter().flat_map(addresses_of).collect();
+    let urls = answer.leader.as_ref().map(addresses_of).unwrap_or_default();
+    let found = |address: String, channel, is_forwarded| Found {
+        cluster_id,
+        leader: Leader { address, channel, is_forwarded },
+        members,
+    };
+    if answer.members.len() <= 1 || urls.iter().any(|address| address == endpoint) {
+        // A single scheduler leads by itself, also where its advertised address cannot be reached from here.
+        return Ok(found(endpoint.to_owned(), channel, false));
+    }
+    for address in &urls {
+        // The one that is named may be gone already, and the others not know it yet.
+        if let Ok((channel, _)) = members_of(endpoints, address).await {
+            return Ok(found(address.clone(), channel, false));
+        }
+    }
+    if endpoints.may_forward && !urls.is_empty() {
+        let remote = endpoints.remote(endpoint)?.user_agent(proto::FORWARDING_USER_AGENT);
+        if let Ok(channel) = proto::client::connect(remote.expect("invariant: a valid header value")).await {
+            return Ok(found(endpoint.to_owned(), channel, true));
+        }
+    }
+    let named =
+        if urls.is_empty() { "no leader".to_owned() } else { format!("{}, which does not answer", urls.join(" or ")) };
+    Err(Error::NoLeader { causes: format!("{endpoint} names {named}") })
+}
+
+async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pdpb::GetMembersResponse)> {
+    let unreachable = |reason: String| Error::Unreachable { causes: format!("{address}: {reason}") };
+    let channel =
+        proto::client::connect(endpoints.remote(address)?).await.map_err(|error| unreachable(with_sources(&error)))?;
+    let mut client = PdClient::new(channel.clone());
+    let request = pdpb::GetMembersRequest::default();
+    let response = match tokio::time::timeout(CALL_TIMEOUT, client.get_members(request)).await {
+        Ok(Ok(response)) => response.into_inner(),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+            return Err(Error::NotAScheduler { endpoint: address.to_owned(), reason: status.message().to_owned() });
+        }
+        Ok(Err(status)) => return Err(unreachable(with_sources(&status))),
+        Err(_) => return Err(unreachable(format!("no answer within {CALL_TIMEOUT:?}"))),
+    };
+    Ok((channel, checked("GetMembers", response)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_are_host_and_port_with_an_optional_scheme() {
+        let normalise = |endpoint| super::normalise(endpoint, &Security::default());
+        assert_eq!(normalise("127.0.0.1:2379").unwrap(), "127.0.0.1:2379");
+        assert_eq!(normalise("http://pd.local:2379/").unwrap(), "pd.local:2379");
+        for bad in ["", "127.0.0.1", "127.0.0.1:", ":2379", "host:0", "host:70000", "https://host:1", "a b:1"] {
+            let error = normalise(bad).unwrap_err();
+            assert!(!error.is_retryable(), "{bad:?}: {error}");
+        }
+    }
+}
