@@ -37,6 +37,8 @@ say "documentation"
 RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --profile quick --workspace --features xtask/upkeep --no-deps
 say "links of the documentation"
 cargo x links
+say "line and page lengths of the documentation"
+cargo x prose
 say "markers around what students write"
 cargo x markers
 say "generated code"

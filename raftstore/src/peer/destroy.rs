@@ -16,7 +16,7 @@
 //!
 //! Until the mailbox is closed the region has a peer here, so no other one can come into being while records of this one are still being removed.
 //! A crash in between is made up for at the next start: what has a tombstone is not loaded, and its log is cleared (order: DESIGN of the
-//! write orders in `docs/architecture.md`, "destroy").
+//! write orders in `docs/internals/crash-consistency.md`).
 //!
 //! Invariants: S-APPLY-STOP (a peer that goes applies, sends and persists nothing more), S-TOMB, S-CB-ONCE.
 

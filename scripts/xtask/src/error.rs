@@ -103,6 +103,13 @@ pub enum Error {
         broken: Vec<String>,
     },
     #[cfg(feature = "upkeep")]
+    /// Lines or pages of the documentation are too long.
+    #[error("the documentation exceeds its limits:\n  {}", problems.join("\n  "))]
+    Prose {
+        /// Each with its page.
+        problems: Vec<String>,
+    },
+    #[cfg(feature = "upkeep")]
     /// The documentation shows commands that do not work.
     #[error("commands that do not work:\n  {}", wrong.join("\n  "))]
     Commands {

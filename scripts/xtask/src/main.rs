@@ -14,6 +14,8 @@ mod markers;
 mod mutants;
 mod plain;
 #[cfg(feature = "upkeep")]
+mod prose;
+#[cfg(feature = "upkeep")]
 mod proto;
 mod test_project;
 mod tiers;
@@ -77,6 +79,9 @@ enum Command {
     /// See that what the documentation links to is there.
     #[cfg(feature = "upkeep")]
     Links,
+    /// Check that the documentation is wrapped at 120 columns and within its word limits.
+    #[cfg(feature = "upkeep")]
+    Prose,
     /// See that the markers around what students write are in order.
     Markers,
     /// Write a copy of the tree without what students write in a project.
@@ -157,6 +162,8 @@ fn main() -> ExitCode {
         Command::Commands { run } => commands::check(run),
         #[cfg(feature = "upkeep")]
         Command::Links => links::check(),
+        #[cfg(feature = "upkeep")]
+        Command::Prose => prose::check(),
         Command::Markers => markers::check(),
         Command::Blank { project, and_later, out } => markers::blank(&project, and_later, &out),
         Command::Handout { out } => markers::handout(&out),

@@ -62,6 +62,7 @@ mod identity;
 mod in_memory_locks;
 mod large_data;
 mod lost_majority;
+mod manual;
 mod members;
 mod official_client;
 mod own_client;

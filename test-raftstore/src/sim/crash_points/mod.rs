@@ -1,6 +1,6 @@
 //! A crash at every change of a disk, systematically.
 //!
-//! The table "Which engine is written first" (docs/architecture.md) says in which order records become durable, and what a crash in between
+//! The table "Which engine is written first" (docs/internals/crash-consistency.md) says in which order records become durable, and what a crash in between
 //! leaves. A campaign crashes stores at random times; here a store crashes at every place of the table. A *scenario* is a script on a fixed
 //! seed. It runs once undisturbed, and whatever one of its stores does to its disks, write by write and sync by sync, gets a number. Then it
 //! runs again for each number: the power fails just before that change or just after it, in the middle of the stage that makes it. Of what was not
