@@ -75,6 +75,8 @@ fn seeds_that_found_bugs_are_clean() {
     // A region split at the empty key during a flashback, and its first part stayed closed.
     run_clean(302_481..302_482, &Options::transactions());
     run_clean(304_631..304_632, &Options::transactions());
+    // A large region split once per check, and the simulator's deadline did not allow for that.
+    run_clean(310_696..310_697, &Options::transactions());
 }
 
 #[test]

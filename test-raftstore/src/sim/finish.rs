@@ -23,6 +23,8 @@ use crate::view::{PeerRole, PeerView};
 
 /// How often the end of a run looks whether it can go on, in microseconds.
 const PROGRESS_INTERVAL: u64 = 20_000;
+/// The longest interval of split checks that a campaign draws, in microseconds.
+const SPLIT_CHECK_INTERVAL: u64 = 1_000_000;
 
 /// The longest time that a background task waits on a store that has nothing else to do, in microseconds.
 pub(super) const HEALTHY_WORK: u64 = 20_000;
@@ -123,11 +125,17 @@ impl Simulation {
             }
             _ => {}
         }
-        if self.clock.now() > self.heal_at + self.options.heal_limit {
+        let deadline = self.heal_at + self.options.heal_limit;
+        if self.clock.now() > deadline && self.clock.now() > deadline + self.time_for_splits() {
             return Err(self.stuck());
         }
         self.push_in(PROGRESS_INTERVAL, Event::Progress);
         Ok(())
+    }
+
+    /// Microseconds that the splits so far may have taken: a split check can yield as little as one new region.
+    fn time_for_splits(&self) -> u64 {
+        if self.stage == Stage::Settling { self.scheduler.regions().len() as u64 * SPLIT_CHECK_INTERVAL } else { 0 }
     }
 
     fn read_everything(&mut self) {
