@@ -135,7 +135,8 @@ impl Simulation {
 
     /// Microseconds that the splits so far may have taken: a split check can yield as little as one new region.
     fn time_for_splits(&self) -> u64 {
-        if self.stage == Stage::Settling { self.scheduler.regions().len() as u64 * SPLIT_CHECK_INTERVAL } else { 0 }
+        let has_drained = matches!(self.stage, Stage::Settling | Stage::Done);
+        if has_drained { self.scheduler.regions().len() as u64 * SPLIT_CHECK_INTERVAL } else { 0 }
     }
 
     fn read_everything(&mut self) {
