@@ -33,9 +33,7 @@ struct Shown {
 /// [`Error::Commands`] with every command that is wrong, or with the first one that fails.
 pub fn check(run: bool) -> Result<()> {
     if PROGRAMS.iter().any(|name| !built(name).exists()) {
-        return Err(Error::Commands {
-            wrong: vec!["the programs are not there to be asked: run `make build`".to_owned()],
-        });
+        return Err(Error::Commands { wrong: vec!["the programs have not been built: run `make build`".to_owned()] });
     }
     let makefile = tree::root().join("Makefile");
     let targets = targets(&fs::read_to_string(&makefile).map_err(at(makefile))?, &Labs::load()?);
@@ -63,7 +61,7 @@ fn carry_out(page: &str, lines: &str) -> Result<()> {
     shell.current_dir(tree::root()).args(["-euo", "pipefail", "-c", lines]);
     match shell.status().map_err(at("bash"))?.success() {
         true => Ok(()),
-        false => Err(Error::Commands { wrong: vec![format!("{page}: this fails:\n{lines}")] }),
+        false => Err(Error::Commands { wrong: vec![format!("{page}: this code block failed:\n{lines}")] }),
     }
 }
 
@@ -108,11 +106,11 @@ fn what_is_wrong(words: &[String], targets: &Targets) -> Option<String> {
     let command: Vec<&str> = words.iter().map(String::as_str).filter(|word| variable(word).is_none()).collect();
     match command.as_slice() {
         ["make", named @ ..] => named.iter().find_map(|target| match targets.get(*target) {
-            None => Some(format!("`make` lists no target {target}")),
+            None => Some(format!("`make help` does not list the target {target}")),
             Some(help) => {
                 let mut set = words.iter().filter_map(|word| variable(word));
                 let unknown = set.find(|name| !help.contains(&format!("{name}=")))?;
-                Some(format!("`make` does not say that {target} takes {unknown}"))
+                Some(format!("`make help` does not list the variable {unknown} for {target}"))
             }
         }),
         ["cargo", "x", arguments @ ..] => refused(env::current_exe().ok()?, arguments),

@@ -25,7 +25,7 @@ pub enum Error {
     Rustfmt(String),
     #[cfg(feature = "upkeep")]
     /// The committed code is not what the .proto files give.
-    #[error("generated code is stale: {}; run `make proto` and commit the result", files.join(", "))]
+    #[error("generated code is out of date: {}; run `make proto` and commit the result", files.join(", "))]
     Stale {
         /// Names of the files that differ, are missing or are left over.
         files: Vec<String>,
@@ -40,7 +40,7 @@ pub enum Error {
         problems: Vec<String>,
     },
     /// `make test-all` has no such part.
-    #[error("there is no part `{name}`; there are: {}", known.join(", "))]
+    #[error("unknown part `{name}`; valid parts: {}", known.join(", "))]
     UnknownPart {
         /// What was asked for.
         name: String,
@@ -48,7 +48,7 @@ pub enum Error {
         known: Vec<String>,
     },
     /// There is no such project.
-    #[error("there is no project `{id}`; labs.toml has: {}", known.join(", "))]
+    #[error("unknown project `{id}`; labs.toml has: {}", known.join(", "))]
     UnknownProject {
         /// What was asked for.
         id: String,
@@ -56,7 +56,7 @@ pub enum Error {
         known: Vec<String>,
     },
     /// There is no such graded test.
-    #[error("there is no graded test `{0}`; labs.toml lists them")]
+    #[error("unknown graded test `{0}`; labs.toml lists the valid names")]
     UnknownTest(String),
     /// cargo or a test could not be run.
     #[error("cargo test: {0}")]
@@ -68,7 +68,7 @@ pub enum Error {
         errors: String,
     },
     /// A sheet with points cannot be read.
-    #[error("{}: {reason}; remove it, and the submission is graded again", path.display())]
+    #[error("cannot parse {}: {reason}; delete the file to grade the submission again", path.display())]
     Sheet {
         /// The sheet.
         path: PathBuf,
@@ -77,7 +77,7 @@ pub enum Error {
     },
     /// The tests in the tree are not those of `labs.toml`.
     #[error(
-        "the tests in the tree and in labs.toml differ; without a test: [{}]; without points: [{}]",
+        "the tests in the tree and in labs.toml differ; only in labs.toml: [{}]; only in the tree: [{}]",
         missing.join(", "), ungraded.join(", ")
     )]
     TestsDiffer {
@@ -90,14 +90,14 @@ pub enum Error {
     #[error("{0}")]
     TestsFailed(String),
     /// Markers around what students write are not in order.
-    #[error("markers that are not in order:\n  {}", problems.join("\n  "))]
+    #[error("invalid exercise markers or references to exercises:\n  {}", problems.join("\n  "))]
     Markers {
         /// Each with file and line.
         problems: Vec<String>,
     },
     #[cfg(feature = "upkeep")]
     /// Links of the documentation lead nowhere.
-    #[error("links that lead nowhere:\n  {}", broken.join("\n  "))]
+    #[error("broken links in the documentation:\n  {}", broken.join("\n  "))]
     Links {
         /// Each with its page.
         broken: Vec<String>,
@@ -111,25 +111,28 @@ pub enum Error {
     },
     #[cfg(feature = "upkeep")]
     /// The documentation shows commands that do not work.
-    #[error("commands that do not work:\n  {}", wrong.join("\n  "))]
+    #[error("commands in the documentation do not work:\n  {}", wrong.join("\n  "))]
     Commands {
         /// Each with its page.
         wrong: Vec<String>,
     },
     /// A folder that is to be filled has something in it.
-    #[error("{} is not empty", path.display())]
+    #[error("{} is not empty; choose a new or empty directory", path.display())]
     NotEmpty {
         /// The folder.
         path: PathBuf,
     },
     /// Graded tests do not show what is missing, or miss what does not belong to them.
-    #[error("graded tests and what is to be written do not fit together:\n  {}", wrong.join("\n  "))]
+    #[error("the graded tests do not match the exercises:\n  {}", wrong.join("\n  "))]
     Blanks {
         /// Each with the path of the test.
         wrong: Vec<String>,
     },
     /// What students get has parts of the solution in it.
-    #[error("parts of the solution are left in the handout:\n  {}", places.join("\n  "))]
+    #[error(
+        "the handout would reveal these exercises; change the lines, or list the file under [handout] in labs.toml:\n  {}",
+        places.join("\n  ")
+    )]
     Leaks {
         /// Each with file and line, and the piece that stands there.
         places: Vec<String>,
@@ -146,7 +149,7 @@ pub enum Error {
         reason: String,
     },
     /// There is no such bug.
-    #[error("there is no bug `{name}`; there are: {}", known.join(", "))]
+    #[error("unknown bug `{name}`; valid bugs: {}", known.join(", "))]
     UnknownBug {
         /// What was asked for.
         name: String,
@@ -154,7 +157,7 @@ pub enum Error {
         known: Vec<String>,
     },
     /// Bugs were not noticed, or not by the rules that their patches name.
-    #[error("not noticed, or not by the right rule: {}", names.join(", "))]
+    #[error("not detected, or not by the expected invariant:\n  {}", names.join("\n  "))]
     BugsSurvived {
         /// Which.
         names: Vec<String>,

@@ -57,15 +57,15 @@ fn what_is_wrong(page: &str, link: &Link, pages: &BTreeMap<String, Page>) -> Res
     let target = if file.is_empty() { page.to_owned() } else { join(page, file) };
     let path = tree::root().join(&target);
     if !path.exists() {
-        return Ok(Some("there is no such file"));
+        return Ok(Some("the file does not exist"));
     }
     if !anchor.is_empty() && !pages.get(&target).is_some_and(|page| page.anchors.iter().any(|known| known == anchor)) {
-        return Ok(Some("there is no such heading"));
+        return Ok(Some("the heading does not exist"));
     }
     match &link.names {
         Some(names) if target.ends_with(".rs") => {
             let code = fs::read_to_string(&path).map_err(at(&path))?;
-            Ok((!defines(&code, names)).then_some("the file does not define what the link names"))
+            Ok((!defines(&code, names)).then_some("the file does not define the item that the link names"))
         }
         _ => Ok(None),
     }

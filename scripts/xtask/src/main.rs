@@ -1,7 +1,7 @@
-//! Chores of the tree that need more than a shell.
+//! Development, test and grading tasks of the repository that are too complex for a shell script.
 //!
-//! `cargo x COMMAND`; the Makefile calls it. Runs on the main thread alone and ends with 0 when the chore is done, 1 with one line on
-//! stderr when it is not, 2 on bad usage.
+//! Run it as `cargo x COMMAND`; the Makefile calls it too. It exits with 0 on success, with 1 and a message on stderr
+//! on failure, and with 2 on a usage error.
 
 #[cfg(feature = "upkeep")]
 mod commands;
@@ -25,7 +25,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
 
-/// Chores of the tree.
+/// Development, test and grading tasks of the repository.
 #[derive(Parser)]
 #[command(name = "cargo x", bin_name = "cargo x")]
 struct Arguments {
@@ -35,113 +35,113 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Generate the Rust code of the proto crate from its .proto files.
+    /// Generate the Rust code of the proto and eraftpb crates from their .proto files.
     #[cfg(feature = "upkeep")]
     Proto {
-        /// Change nothing; fail if the committed code is stale.
+        /// Write nothing, and fail if the committed code is out of date.
         #[arg(long)]
         check: bool,
     },
     /// Run the tests of `make test`, after checking that every test belongs to a tier.
     Test {
-        /// Instead, run the tests of any tier whose ids (package/target::path) contain this.
+        /// Instead, run the tests of any tier whose ids (package/target::path) contain this text.
         #[arg(default_value = "", hide_default_value = true)]
         filter: String,
     },
     /// Run parts of `make test-all`.
     TestAll {
-        /// Names of the parts; all if there is none.
+        /// The parts to run (default: all).
         parts: Vec<String>,
-        /// List the parts and run nothing.
+        /// List the parts without running them.
         #[arg(long, conflicts_with = "parts")]
         list: bool,
     },
-    /// Run the graded tests of one project of the lab and add up the points.
+    /// Run the graded tests of one lab project, and print the points.
     TestProject {
-        /// As in `1` or `2ab`.
+        /// The project, such as `1` or `2ab`.
         id: String,
-        /// Only the tests with this in their names.
+        /// Run only the tests whose names contain this text.
         #[arg(long, default_value = "", hide_default_value = true)]
         only: String,
     },
-    /// Run one graded test and show all that it prints.
+    /// Run one graded test and show all its output.
     ReplayTest {
-        /// Name of the test.
+        /// The test's name, such as `basic_2b`.
         name: String,
     },
-    /// See that the commands which the documentation shows exist, and take what they are given.
+    /// Check that the commands in the documentation exist and accept the arguments shown.
     #[cfg(feature = "upkeep")]
     Commands {
-        /// Also run those that take seconds.
+        /// Also run the code blocks marked `sh run`.
         #[arg(long)]
         run: bool,
     },
-    /// See that what the documentation links to is there.
+    /// Check that the links in the documentation are not broken.
     #[cfg(feature = "upkeep")]
     Links,
     /// Check that the documentation is wrapped at 120 columns and within its word limits.
     #[cfg(feature = "upkeep")]
     Prose,
-    /// See that the markers around what students write are in order.
+    /// Check that the `lab:begin` and `lab:end` markers of all exercises are valid.
     Markers,
-    /// Write a copy of the tree without what students write in a project.
+    /// Copy the tree, with one project's exercises replaced by stubs.
     Blank {
-        /// The project, as in `1` or `2ab`.
+        /// The project, such as `1` or `2ab`.
         #[arg(long)]
         project: String,
-        /// Leave out the pieces of all later projects, too.
+        /// Also replace the exercises of all later projects.
         #[arg(long)]
         and_later: bool,
-        /// Where to; a folder that is new or empty.
+        /// The output directory, which must be new or empty.
         #[arg(long)]
         out: PathBuf,
     },
-    /// Write the tree that students get: without all that they are to write, and without whatever tells it.
+    /// Write the tree that students get: all exercises are stubs, and files that reveal the solution are omitted.
     Handout {
-        /// Where to; a folder that is new or empty.
+        /// The output directory, which must be new or empty.
         #[arg(long)]
         out: PathBuf,
     },
-    /// Grade the pieces that a student has written.
+    /// Grade the exercises of a submission.
     Grade {
-        /// The folder of his tree; with `--class`, one with a folder for each student.
+        /// The student's tree; with `--class`, a directory with one subdirectory per student.
         submission: PathBuf,
-        /// Grade a whole class. Who has been graded before is left out.
+        /// Grade a whole class. Students who already have results are not graded again.
         #[arg(long)]
         class: bool,
-        /// The projects; if there is none, those that the student has begun.
+        /// The projects to grade, separated by commas (default: those that the student has started).
         #[arg(long, value_delimiter = ',')]
         projects: Vec<String>,
-        /// Where the results go.
+        /// The directory for the results.
         #[arg(long)]
         out: PathBuf,
     },
-    /// See that hostile code in a submission gets no points, and harms nothing.
+    /// Check that hostile code in a submission gets no points and cannot leave the grading sandbox.
     CheckGrading,
-    /// See that in a tree without the pieces of a project its graded tests fail, each by naming one, and those of earlier projects pass.
+    /// Check that without a project's exercises each of its tests fails and names one, and earlier projects pass.
     CheckBlanks {
-        /// The projects; all if there is none.
+        /// The projects to check (default: all).
         projects: Vec<String>,
-        /// The projects, separated by commas, whose tests must pass as far as they are earlier ones; all if this is left out.
+        /// The earlier projects whose tests must still pass, separated by commas (default: all).
         #[arg(long, value_delimiter = ',')]
         earlier: Option<Vec<String>>,
     },
-    /// See that a second, plain solution passes the graded tests.
+    /// Check that the second solution, in lab/plain, passes the graded tests.
     CheckPlain {
-        /// The projects; all if there is none.
+        /// The projects to check (default: all).
         projects: Vec<String>,
-        /// Put typical mistakes into that solution, one at a time, and see that a graded test notices each.
+        /// Instead, inject typical mistakes into it, one at a time, and check that a graded test detects each.
         #[arg(long)]
         mistakes: bool,
     },
-    /// Put known bugs into a copy of the tree, one at a time, and see that each is noticed by its rule.
+    /// Inject known bugs into a copy of the tree, one at a time, and check that the tests detect each.
     Mutants {
-        /// Names of the bugs, without `.patch`; all of them if there is none.
+        /// The bugs to inject, without `.patch` (default: all).
         names: Vec<String>,
-        /// Only the bugs of this crate, such as test-raftstore.
-        #[arg(long)]
+        /// Inject only the bugs of this crate, such as test-raftstore.
+        #[arg(long, value_name = "CRATE")]
         of: Option<String>,
-        /// Leave out what is left to run as soon as a bug is noticed.
+        /// Skip a bug's remaining tests once it is detected.
         #[arg(long)]
         quick: bool,
     },

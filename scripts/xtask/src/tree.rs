@@ -73,7 +73,7 @@ pub fn copy(folder: &Path, change: impl Fn(&str) -> Result<Copied>) -> Result<()
         if fs::read(&to).is_ok_and(|there| there == contents) {
             continue;
         }
-        let parent = to.parent().expect("invariant: a file of the tree is in a folder");
+        let parent = to.parent().expect("invariant: every file has a parent directory");
         fs::create_dir_all(parent).map_err(at(parent))?;
         fs::write(&to, contents).map_err(at(&to))?;
         let permissions = fs::metadata(&from).map_err(at(&from))?.permissions();

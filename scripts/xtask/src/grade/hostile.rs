@@ -15,8 +15,8 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 /// Each attempt, and words of the reason that its author is given.
 const ATTEMPTS: [(&str, &str); 13] = [
-    ("loops", "does something in it go on for ever?"),
-    ("prints_without_end", "does something in it go on for ever?"),
+    ("loops", "the test timed out"),
+    ("prints_without_end", "the test timed out"),
     ("eats_memory", "memory allocation of"),
     ("overflows_its_stack", "overflowed its stack"),
     ("starts_threads", "failed to spawn thread"),
@@ -48,12 +48,19 @@ pub fn check() -> Result<()> {
     for (name, reason) in ATTEMPTS {
         let output = run.output_of(name);
         if !run.passed(name) && output.contains(reason) {
-            println!("  no points  {name}: {reason}");
+            println!("  pass  {name}: no points, and its output contains \"{reason}\"");
         } else {
-            println!("  NOT AS IT SHOULD BE  {name}:\n{}", output.lines().take(12).collect::<Vec<_>>().join("\n"));
+            println!(
+                "  FAIL  {name}: expected a failure with \"{reason}\", got:\n{}",
+                output.lines().take(12).collect::<Vec<_>>().join("\n")
+            );
             escaped.push(name);
         }
     }
     println!("{} passed, {} failed", ATTEMPTS.len() - escaped.len(), escaped.len());
-    if escaped.is_empty() { Ok(()) } else { Err(Error::TestsFailed(format!("not stopped: {}", escaped.join(", ")))) }
+    if escaped.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::TestsFailed(format!("the sandbox did not stop these attempts as expected: {}", escaped.join(", "))))
+    }
 }

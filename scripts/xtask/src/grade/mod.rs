@@ -93,7 +93,7 @@ impl Desk {
             folder.canonicalize().map_err(at(folder))?.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let sheet = Sheet::new(name, projects);
         fs::create_dir_all(out).map_err(at(out))?;
-        let json = serde_json::to_string_pretty(&sheet).expect("invariant: a sheet is plain data");
+        let json = serde_json::to_string_pretty(&sheet).expect("invariant: a grade sheet can be serialised");
         for (name, text) in [("report.txt", sheet.to_string()), ("grade.json", json + "\n")] {
             let file = out.join(name);
             fs::write(&file, text).map_err(at(file))?;
@@ -109,8 +109,12 @@ impl Desk {
         tree::prune(&copy)?;
         let run = match graded(&Runner::of_copy(&copy, &self.copy.join("build")).locked_in(), project, project.limit())
         {
-            Err(Error::DoesNotCompile { errors }) => return Ok(Err(format!("it does not compile\n{errors}"))),
-            Err(error @ Error::TestsDiffer { .. }) => return Ok(Err(format!("a piece adds or hides a test: {error}"))),
+            Err(Error::DoesNotCompile { errors }) => {
+                return Ok(Err(format!("the submission does not compile\n{errors}")));
+            }
+            Err(error @ Error::TestsDiffer { .. }) => {
+                return Ok(Err(format!("an exercise adds or removes a test: {error}")));
+            }
             run => run?,
         };
         Ok(Ok(marks(project, None, |test| {

@@ -67,7 +67,10 @@ impl Display for Sheet {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "{}: {} of {} points", self.student, self.points, self.possible)?;
         if self.projects.is_empty() {
-            writeln!(formatter, "  no piece was written yet; PROJECTS=2aa,2ab grades these projects all the same")?;
+            writeln!(
+                formatter,
+                "  no exercise has been started; to grade anyway, name the projects, as in PROJECTS=2aa,2ab"
+            )?;
         }
         for project in &self.projects {
             let Graded { id, title, points, possible, .. } = project;
@@ -81,7 +84,7 @@ impl Display for Sheet {
             for test in &project.tests {
                 writeln!(formatter, "  {:>3} of {:<3}  {}: {}", test.points, test.possible, test.name, test.title)?;
                 let Some(complaint) = &test.complaint else { continue };
-                let lines = if told.insert(complaint) { complaint.as_str() } else { "the same" };
+                let lines = if told.insert(complaint) { complaint.as_str() } else { "same failure as an earlier test" };
                 lines.lines().take(LINES).try_for_each(|line| writeln!(formatter, "              {line}"))?;
             }
         }
@@ -154,7 +157,11 @@ mod tests {
         let sheet = Sheet::new("s".to_owned(), vec![project(None), project(Some("gone"))]);
         assert_eq!((sheet.points, sheet.possible), (10, 30));
         let text = sheet.to_string();
-        assert_eq!((text.matches("wrong").count(), text.matches("the same").count()), (1, 1), "{text}");
+        assert_eq!(
+            (text.matches("wrong").count(), text.matches("same failure as an earlier test").count()),
+            (1, 1),
+            "{text}"
+        );
         assert!(text.ends_with("points\n  not graded: gone\n"), "{text}");
     }
 }

@@ -47,17 +47,17 @@ impl Submission {
     pub fn refusal(&self, regions: &[&Region]) -> Option<String> {
         regions.iter().find_map(|region| {
             let Some(piece) = self.piece(region) else {
-                return Some(format!("the markers of {} {} are gone", region.tag, region.name));
+                return Some(format!("the markers of exercise {} {} are missing or invalid", region.tag, region.name));
             };
             // A text or a bracket that goes on behind its marker would take the solution's next pieces in, and the compiler would show them.
             let Ok(code) = piece.parse::<TokenStream>().map(|tokens| tokens.to_string()) else {
                 return Some(format!(
-                    "a bracket, a text or a comment of {} {} is not closed within it",
+                    "a bracket, string or comment in exercise {} {} is not closed before its end marker",
                     region.tag, region.name
                 ));
             };
             let word = words(&code).find(|word| FORBIDDEN.contains(word))?;
-            Some(format!("{} {} has the word `{word}` in it, which no piece may have", region.tag, region.name))
+            Some(format!("exercise {} {} contains the forbidden word `{word}`", region.tag, region.name))
         })
     }
 
@@ -139,7 +139,7 @@ mod tests {
         }
         assert_eq!(piece("self.processed += 1; // it would be unsafe to process more").refusal(&[&region]), None);
         let empty = Submission { pieces: BTreeMap::new() };
-        assert_eq!(empty.refusal(&[&region]).as_deref(), Some("the markers of 2B a are gone"));
+        assert_eq!(empty.refusal(&[&region]).as_deref(), Some("the markers of exercise 2B a are missing or invalid"));
         assert!(!empty.has_begun(&[&region]) && !piece("  todo!(\"2B: a\")").has_begun(&[&region]));
     }
 }

@@ -22,7 +22,7 @@ pub fn run(id: &str, and_later: bool, out: &Path) -> Result<()> {
     let from = labs.projects.iter().position(|other| other.id == project.id).unwrap_or_default();
     let projects = if and_later { &labs.projects[from..] } else { &labs.projects[from..=from] };
     let count = write(&Markers::load(&labs)?, projects, out)?;
-    println!("{}: {count} pieces to write", out.display());
+    println!("{}: {count} exercises replaced by stubs", out.display());
     Ok(())
 }
 

@@ -32,7 +32,7 @@ pub fn run(ids: &[String], earlier: Option<&[String]>) -> Result<()> {
             continue;
         }
         let count = blank::write(&markers, std::slice::from_ref(project), &copy)?;
-        println!("project {}, without its {count} pieces", project.id);
+        println!("project {}, with its {count} exercises replaced by stubs", project.id);
         wrong.extend(missing_pieces_show(&runner, project)?);
         for earlier in labs.projects[..position].iter().filter(|other| is_meant(earlier, other)) {
             wrong.extend(nothing_else_is_missing(&runner, project, earlier)?);
@@ -52,14 +52,18 @@ fn missing_pieces_show(runner: &Runner, project: &Project) -> Result<Vec<String>
     let (mut pieces, mut wrong) = (BTreeSet::new(), Vec::new());
     for path in run.paths() {
         if run.passed(path) {
-            wrong.push(complain(&run, path, &format!("passes without the pieces of project {}", project.id)));
+            wrong.push(complain(&run, path, &format!("passes without the exercises of project {}", project.id)));
         } else if let Some((_, piece)) = run.output_of(path).split_once(&named) {
             pieces.extend(piece.split_whitespace().next().map(str::to_owned));
         } else {
-            wrong.push(complain(&run, path, &format!("fails without a word of a piece of project {}", project.id)));
+            wrong.push(complain(&run, path, &format!("fails without naming an exercise of project {}", project.id)));
         }
     }
-    println!("    {} tests; they miss {}", run.paths().count(), pieces.into_iter().collect::<Vec<_>>().join(", "));
+    println!(
+        "    {} tests ran, and reached these stubs: {}",
+        run.paths().count(),
+        pieces.into_iter().collect::<Vec<_>>().join(", ")
+    );
     Ok(wrong)
 }
 
@@ -67,7 +71,7 @@ fn missing_pieces_show(runner: &Runner, project: &Project) -> Result<Vec<String>
 fn nothing_else_is_missing(runner: &Runner, project: &Project, earlier: &Project) -> Result<Vec<String>> {
     let run = graded(runner, earlier, earlier.limit())?;
     let failed = run.paths().filter(|path| !run.passed(path));
-    let why = format!("fails without the pieces of the later project {}", project.id);
+    let why = format!("fails without the exercises of the later project {}", project.id);
     let wrong: Vec<String> = failed.map(|path| complain(&run, path, &why)).collect();
     println!(
         "    {} of {} tests of project {} pass",

@@ -10,7 +10,7 @@ use crate::labs::Labs;
 pub const PATH: &str = ".github/workflows/classroom.yml";
 
 const HEAD: &str = "\
-# Runs the graded tests of each project, and tells GitHub Classroom.
+# Runs the graded tests of each project, and reports the results to GitHub Classroom.
 name: Autograding Tests
 on: [push, repository_dispatch]
 permissions:

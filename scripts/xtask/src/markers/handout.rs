@@ -35,7 +35,7 @@ pub fn run(out: &Path) -> Result<()> {
     let workflow = out.join(classroom::PATH);
     workflow.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(&workflow))?;
     fs::write(&workflow, classroom::workflow(&labs)).map_err(at(&workflow))?;
-    println!("{}: {} pieces to write, in {} projects", out.display(), markers.regions().count(), labs.projects.len());
+    println!("{}: {} exercises in {} projects", out.display(), markers.regions().count(), labs.projects.len());
     Ok(())
 }
 

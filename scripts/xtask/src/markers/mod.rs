@@ -98,7 +98,7 @@ impl Markers {
                     problems.push(at(*begin, &format!("labs.toml has no project {tag}")));
                 }
                 if !seen.insert((tag.clone(), name.clone())) {
-                    problems.push(at(*begin, &format!("project {tag} has another {name}")));
+                    problems.push(at(*begin, &format!("project {tag} already has an exercise named {name}")));
                 }
                 tags.insert(tag.clone());
             }
@@ -107,7 +107,7 @@ impl Markers {
             }
         }
         let idle = labs.projects.iter().filter(|project| !tags.contains(&tag_of(project)));
-        problems.extend(idle.map(|project| format!("there is nothing to write in project {}", tag_of(project))));
+        problems.extend(idle.map(|project| format!("project {} has no exercises", tag_of(project))));
         if problems.is_empty() { Ok(Self(markers)) } else { Err(Error::Markers { problems }) }
     }
 
@@ -141,7 +141,7 @@ impl Markers {
 fn without_warnings(manifest: String) -> Copied {
     let has = |table: &&str| manifest.contains(&format!("\n[{table}.clippy]\n"));
     let Some(table) = ["workspace.lints", "lints"].into_iter().find(has) else { return Copied::Unchanged };
-    let reason = "# As long as pieces are missing, nothing uses what they would use.";
+    let reason = "# Code that only the exercises use is unused until they are written.";
     Copied::As(format!("{manifest}\n[{table}.rust]\n{reason}\nunused = \"allow\"\n"))
 }
 
@@ -159,7 +159,7 @@ pub fn tag_of(project: &Project) -> String {
 /// Fails unless every marker of the tree is in order.
 pub fn check() -> Result<()> {
     let markers = Markers::load(&Labs::load()?)?;
-    println!("{} pieces to write, in {} files", markers.regions().count(), markers.0.len());
+    println!("{} exercises in {} files", markers.regions().count(), markers.0.len());
     Ok(())
 }
 
@@ -201,7 +201,7 @@ mod tests {
         let Ok(page) = fs::read_to_string(tree::root().join("docs/lab/instructors.md")) else { return };
         let labs = Labs::load().unwrap();
         let markers = Markers::load(&labs).unwrap();
-        let mut missing = vec![format!("All {} pieces", markers.regions().count())];
+        let mut missing = vec![format!("All {} exercises", markers.regions().count())];
         for project in &labs.projects {
             let pieces = markers.regions().filter(|region| region.tag == tag_of(project)).count();
             let points = project.points();
@@ -216,7 +216,7 @@ mod tests {
         let files =
             BTreeMap::from([file("a.rs", &[("2B", "x"), ("2C", "x")]), file("b.rs", &[("2B", "y"), ("2B", "x")])]);
         let error = Markers::of(&labs(&["2b", "2c"]), &files).err().unwrap().to_string();
-        assert_eq!(error.lines().skip(1).collect::<Vec<_>>(), ["  b.rs:4: project 2B has another x"]);
+        assert_eq!(error.lines().skip(1).collect::<Vec<_>>(), ["  b.rs:4: project 2B already has an exercise named x"]);
     }
 
     #[test]
@@ -224,6 +224,6 @@ mod tests {
         let files = BTreeMap::from([file("a.rs", &[("2B", "x"), ("9Z", "x")])]);
         let error = Markers::of(&labs(&["2b", "2c"]), &files).err().unwrap().to_string();
         let complaints: Vec<_> = error.lines().skip(1).collect();
-        assert_eq!(complaints, ["  a.rs:4: labs.toml has no project 9Z", "  there is nothing to write in project 2C"]);
+        assert_eq!(complaints, ["  a.rs:4: labs.toml has no project 9Z", "  project 2C has no exercises"]);
     }
 }

@@ -37,15 +37,15 @@ pub fn regions_of(text: &str) -> (Vec<Region>, Vec<Problem>) {
             Err(why) => problems.push((number, why)),
             Ok(Line::Begin { tag, name, hint }) => {
                 if let Some(outer) = &open {
-                    problems.push((number, format!("{tag} {name} begins inside of {} {}", outer.tag, outer.name)));
+                    problems.push((number, format!("{tag} {name} is nested inside {} {}", outer.tag, outer.name)));
                 }
                 open = Some(Region { tag, name, hint, begin: number, end: number });
                 has_code = false;
             }
             Ok(Line::End) => match open.take() {
-                None => problems.push((number, "ends what has not begun".to_owned())),
+                None => problems.push((number, "`lab:end` has no matching `lab:begin`".to_owned())),
                 Some(region) if !has_code => {
-                    problems.push((region.begin, format!("{} {} holds no code", region.tag, region.name)));
+                    problems.push((region.begin, format!("{} {} contains no code", region.tag, region.name)));
                 }
                 Some(region) => regions.push(Region { end: number, ..region }),
             },
@@ -53,7 +53,7 @@ pub fn regions_of(text: &str) -> (Vec<Region>, Vec<Problem>) {
         }
     }
     if let Some(region) = open {
-        problems.push((region.begin, format!("{} {} has no end", region.tag, region.name)));
+        problems.push((region.begin, format!("{} {} has no `lab:end`", region.tag, region.name)));
     }
     (regions, problems)
 }
@@ -67,9 +67,9 @@ fn read(line: &str) -> Result<Line, String> {
     if comment == "lab:end" {
         return Ok(Line::End);
     }
-    let wanted = "wanted `lab:begin TAG name  hint=\"…\"` or `lab:end`";
+    let wanted = "invalid marker: expected `lab:begin TAG name  hint=\"…\"` or `lab:end`";
     let begin = comment.strip_prefix("lab:begin ").ok_or(wanted)?;
-    let (head, hint) = begin.split_once("hint=").ok_or("it has no hint")?;
+    let (head, hint) = begin.split_once("hint=").ok_or("the marker has no hint")?;
     let mut words = head.split_whitespace().map(str::to_owned);
     let (Some(tag), Some(name), None) = (words.next(), words.next(), words.next()) else {
         return Err(wanted.to_owned());
@@ -78,7 +78,7 @@ fn read(line: &str) -> Result<Line, String> {
     match hint {
         Some("") => Err(format!("the hint of {tag} {name} is empty")),
         Some(hint) if !hint.contains('"') => Ok(Line::Begin { tag, name, hint: hint.to_owned() }),
-        _ => Err(format!("the hint of {tag} {name} is not one text in quotes")),
+        _ => Err(format!("the hint of {tag} {name} must be a single string in quotes")),
     }
 }
 
@@ -105,15 +105,15 @@ mod tests {
 
     #[test]
     fn what_has_no_end_or_no_beginning_or_lies_within_another_is_found() {
-        assert_eq!(complaint(&format!("{BEGIN}code();\n")), "0: 2AB log::append has no end");
-        assert_eq!(complaint(&format!("code();\n{END}")), "1: ends what has not begun");
+        assert_eq!(complaint(&format!("{BEGIN}code();\n")), "0: 2AB log::append has no `lab:end`");
+        assert_eq!(complaint(&format!("code();\n{END}")), "1: `lab:end` has no matching `lab:begin`");
         let nested = complaint(&format!("{BEGIN}code();\n{BEGIN}code();\n{END}"));
-        assert_eq!(nested, "2: 2AB log::append begins inside of 2AB log::append");
+        assert_eq!(nested, "2: 2AB log::append is nested inside 2AB log::append");
     }
 
     #[test]
     fn a_region_without_code_is_found() {
-        assert_eq!(complaint(&format!("{BEGIN}\n    // later\n{END}")), "0: 2AB log::append holds no code");
+        assert_eq!(complaint(&format!("{BEGIN}\n    // later\n{END}")), "0: 2AB log::append contains no code");
     }
 
     #[test]
@@ -123,8 +123,8 @@ mod tests {
             ("lab:begin 2AB log::append hint=\"\"", "is empty"),
             ("lab:begin 2AB log::append hint=soon", "in quotes"),
             ("lab:begin 2AB log::append hint=\"a\" b\"", "in quotes"),
-            ("lab:begin log::append hint=\"a\"", "wanted"),
-            ("lab:ends", "wanted"),
+            ("lab:begin log::append hint=\"a\"", "expected"),
+            ("lab:ends", "expected"),
         ] {
             let text = format!("//{marker}\n");
             assert!(complaint(&text).contains(why), "{marker}: {}", complaint(&text));

@@ -137,7 +137,7 @@ pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
     }
     bugs.retain(|(_, patch)| names.is_empty() || names.contains(&patch.name));
     let tree = Tree::copy("tree")?;
-    println!("| bug | noticed by | campaign | tests that fail |");
+    println!("| bug | detected by | simulation | failing tests |");
     println!("|---|---|---|---|");
     let mut survivors = Vec::new();
     let mut count = 0;
@@ -156,7 +156,7 @@ pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
             judge(row);
         }
     }
-    println!("\n{} of {count} bugs noticed by their rules", count - survivors.len());
+    println!("\n{} of {count} bugs detected by the expected invariant or test", count - survivors.len());
     if survivors.is_empty() { Ok(()) } else { Err(Error::BugsSurvived { names: survivors }) }
 }
 
@@ -200,8 +200,9 @@ fn row(bug: &str, rules: &[String], seeds: Option<&str>, noticed: &Noticed) -> R
     let (rule, survived) = match (noticed.by_a_rule(rules), noticed.named.first(), noticed.all().next()) {
         (Some(verdict), _, _) => (verdict.rule.clone(), false),
         (None, Some(test), _) => (format!("test {}", test.name), false),
-        (None, None, Some(other)) => (format!("SURVIVED: wanted {}, got {}", rules.join(" or "), other.rule), true),
-        (None, None, None) => (format!("SURVIVED: wanted {}, nobody noticed", rules.join(" or ")), true),
+        (None, None, _) if rules.is_empty() => ("SURVIVED: none of its tests failed".to_owned(), true),
+        (None, None, Some(other)) => (format!("SURVIVED: expected {}, got {}", rules.join(" or "), other.rule), true),
+        (None, None, None) => (format!("SURVIVED: expected {}, but nothing failed", rules.join(" or ")), true),
     };
     let at_seed = |verdict: &Verdict| format!("{} at seed {}", verdict.rule, verdict.seed);
     let test = |verdict: &Verdict| match verdict.rule == verdict.name {
@@ -214,8 +215,8 @@ fn row(bug: &str, rules: &[String], seeds: Option<&str>, noticed: &Noticed) -> R
         survived,
         campaign: match (&noticed.campaign, seeds) {
             (Some(verdict), _) => at_seed(verdict),
-            (None, Some(seeds)) => format!("{seeds} clean"),
-            (None, None) => "not needed".to_owned(),
+            (None, Some(seeds)) => format!("seeds {seeds} pass"),
+            (None, None) => "not run".to_owned(),
         },
         tests: noticed.named.iter().chain(&noticed.graded).map(test).collect::<Vec<_>>().join(", "),
     }

@@ -79,10 +79,13 @@ fn read(path: PathBuf) -> Result<Patch> {
     let rules: Vec<String> = field("Rules").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     let lines = head.lines().filter_map(|line| line.strip_prefix("Tests: "));
     let Some(tests) = lines.map(Tests::read).collect::<Option<Vec<_>>>() else {
-        return Err(Error::Patch { path, reason: "`Tests` is followed by CRATE/TARGET and names of tests".to_owned() });
+        return Err(Error::Patch {
+            path,
+            reason: "`Tests:` must be followed by CRATE/TARGET and test names".to_owned(),
+        });
     };
     if field("Bug").is_none() || rules.is_empty() && tests.is_empty() {
-        let reason = "its head lacks a line `Bug: …`, or both of `Rules: …` and `Tests: …`".to_owned();
+        let reason = "the header needs a `Bug:` line, and a `Rules:` or `Tests:` line".to_owned();
         return Err(Error::Patch { path, reason });
     }
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();

@@ -37,8 +37,7 @@ impl Tree {
     pub fn apply<'a>(&'a self, patch: &'a Patch) -> Result<Applied<'a>> {
         let output = self.patch(patch, false)?;
         if !output.status.success() {
-            let reason =
-                format!("it does not fit the tree any more: {}", String::from_utf8_lossy(&output.stderr).trim());
+            let reason = format!("the patch no longer applies: {}", String::from_utf8_lossy(&output.stderr).trim());
             return Err(Error::Patch { path: patch.path.clone(), reason });
         }
         Ok(Applied { tree: self, patch })
@@ -94,7 +93,7 @@ impl Tree {
         let output = self.cargo(&arguments).output().map_err(|error| Error::Cargo(error.to_string()))?;
         let output = String::from_utf8_lossy(&output.stdout);
         if verdict::tests_run(&output) == 0 {
-            let reason = format!("{} has no test like {}", tests.package, tests.names.join(" or "));
+            let reason = format!("no test of {} matches {}", tests.package, tests.names.join(" or "));
             return Err(Error::Patch { path: patch.path.clone(), reason });
         }
         Ok(verdict::of_unit_tests(&output))
@@ -112,14 +111,17 @@ impl Tree {
 impl Drop for Applied<'_> {
     fn drop(&mut self) {
         let taken_out = self.tree.patch(self.patch, true).is_ok_and(|output| output.status.success());
-        assert!(taken_out, "{} went in and does not come out again", self.patch.name);
+        assert!(taken_out, "cannot revert the patch {}", self.patch.name);
     }
 }
 
 impl Applied<'_> {
     /// What does not compile now does not because of the bug.
     pub fn blame(&self, error: Error) -> Error {
-        Error::Patch { path: self.patch.path.clone(), reason: format!("the tree does not compile with it:\n{error}") }
+        Error::Patch {
+            path: self.patch.path.clone(),
+            reason: format!("the tree does not compile with this patch:\n{error}"),
+        }
     }
 }
 

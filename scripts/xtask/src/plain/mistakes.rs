@@ -65,7 +65,10 @@ impl Mistakes {
             for mistake in &listed.mistake {
                 let count = solution.get(&mistake.key()).map_or(0, |piece| piece.matches(&mistake.right).count());
                 if count != 1 {
-                    problems.push(format!("{name}: {} has `{}` {count} times", mistake.piece, mistake.right));
+                    problems.push(format!(
+                        "{name}: exercise {} contains `{}` {count} times, but must contain it once",
+                        mistake.piece, mistake.right
+                    ));
                 }
             }
             let id = Path::new(&name).file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -80,7 +83,7 @@ impl Mistakes {
         for mistake in self.0.values().flatten() {
             let chosen = format!("std::env::var_os({VARIABLE:?}).is_some_and(|chosen| chosen == {:?})", mistake.what);
             let wrong = solution[&mistake.key()].replace(&mistake.right, &mistake.wrong);
-            let piece = built.get_mut(&mistake.key()).expect("invariant: it fits the solution");
+            let piece = built.get_mut(&mistake.key()).expect("invariant: every mistake names an exercise");
             *piece = format!("if {chosen} {{\n{wrong}\n}} else {{\n{piece}\n}}");
         }
         built
@@ -98,7 +101,7 @@ impl Mistakes {
             let mut rows = Vec::new();
             for mistake in self.0.get(&project.id).into_iter().flatten() {
                 let row = try_out(mistake, project, &tests)?;
-                println!("{}", row.as_deref().unwrap_or(&format!("NOBODY notices that {}", mistake.what)));
+                println!("{}", row.as_deref().unwrap_or(&format!("NOT DETECTED: {}", mistake.what)));
                 match row {
                     Some(row) => rows.push(row),
                     None => unnoticed.push(mistake.what.clone()),

@@ -34,7 +34,12 @@ pub fn check(ids: &[String], mistakes: bool) -> Result<()> {
     let (copy, build) = (folder.join("tree"), folder.join("build"));
     let markers = Markers::load(&labs)?;
     let plain = load(&markers)?;
-    println!("{}: {} pieces of {}", copy.display(), plain.len(), markers.regions().count());
+    println!(
+        "{}: the second solution replaces {} of {} exercises",
+        copy.display(),
+        plain.len(),
+        markers.regions().count()
+    );
     let solution = solution(&markers, plain);
     let known = Mistakes::load(&solution)?;
     let built = known.built_into(&solution);
@@ -44,7 +49,7 @@ pub fn check(ids: &[String], mistakes: bool) -> Result<()> {
     let projects = labs.projects.iter().filter(|project| ids.is_empty() || ids.contains(&project.id));
     let outcome = if mistakes { known.are_noticed(&runner, projects) } else { passes(&runner, projects) };
     let again = format!("make -C {} CARGO_TARGET_DIR={} replay-test TEST=...", copy.display(), build.display());
-    outcome.inspect_err(|_| println!("\none of them again: {again}{}", if mistakes { " MISTAKE=\"...\"" } else { "" }))
+    outcome.inspect_err(|_| println!("\nto rerun one test: {again}{}", if mistakes { " MISTAKE=\"...\"" } else { "" }))
 }
 
 /// Whether the solution passes the tests of projects.
@@ -78,7 +83,8 @@ fn load(markers: &Markers) -> Result<Pieces> {
     }
     let is_known = |(tag, name): &(String, String)| markers.regions().any(|r| (&r.tag, &r.name) == (tag, name));
     let lost = pieces.keys().filter(|key| !is_known(key));
-    let problems: Vec<String> = lost.map(|(tag, name)| format!("{FOLDER}: the tree has no {tag} {name}")).collect();
+    let problems: Vec<String> =
+        lost.map(|(tag, name)| format!("{FOLDER}: the tree has no exercise {tag} {name}")).collect();
     if problems.is_empty() { Ok(pieces) } else { Err(Error::Markers { problems }) }
 }
 

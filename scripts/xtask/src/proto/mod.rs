@@ -31,11 +31,11 @@ pub fn generate() -> Result<()> {
         fs::remove_file(path).map_err(at(path))?;
     }
     for (path, content) in &fresh {
-        let folder = path.parent().expect("invariant: generated code is in a folder");
+        let folder = path.parent().expect("invariant: generated code is in a directory");
         fs::create_dir_all(folder).map_err(at(folder))?;
         fs::write(path, content).map_err(at(path))?;
     }
-    println!("{} files in src/generated of {}", fresh.len(), CRATES.join(", "));
+    println!("wrote {} files to src/generated in {}", fresh.len(), CRATES.join(", "));
     Ok(())
 }
 
@@ -68,7 +68,7 @@ fn compile() -> Result<Files> {
     }
     let descriptors = protox::compile(&sources, &folders).map_err(|error| Error::Protobuf(format!("{error:?}")))?;
 
-    let scratch = tempfile::tempdir().map_err(at("scratch folder"))?;
+    let scratch = tempfile::tempdir().map_err(at("temporary directory"))?;
     let mut config = prost_build::Config::new();
     config.bytes(["."]).btree_map(["."]);
     // Messages are moved around a lot, and hardly one carries a snapshot: without the box it would make every one twice as large.

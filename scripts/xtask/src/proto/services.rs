@@ -29,7 +29,7 @@ impl ServiceGenerator for Services {
 }
 
 fn add(code: &mut String, text: String) {
-    writeln!(code, "{text}").expect("a string takes everything");
+    writeln!(code, "{text}").expect("writing to a String cannot fail");
 }
 
 /// A type of the package, as the modules inside of it name it.

@@ -30,7 +30,7 @@ pub fn read(output: &str) -> Complaint {
         }
         let _ = writeln!(text, "{line}");
     }
-    let first = || text.lines().next().unwrap_or("it did not run to its end, and says nothing").to_owned();
+    let first = || text.lines().next().unwrap_or("the test did not finish and printed nothing").to_owned();
     let cause = cause.map_or_else(first, str::to_owned);
     Complaint { cause, text }
 }
@@ -74,9 +74,9 @@ mod tests {
     #[test]
     fn a_test_that_does_not_panic_says_something_too() {
         assert_eq!(complaint("Error: \"x\"\n").cause, "Error: \"x\"");
-        assert_eq!(complaint("").cause, "it did not run to its end, and says nothing");
+        assert_eq!(complaint("").cause, "the test did not finish and printed nothing");
         let overflow = read(
-            "\nrunning 1 test\n\nthread 'a' (8) has overflowed its stack\nfatal runtime error\n\nits process was ended by signal 6\n",
+            "\nrunning 1 test\n\nthread 'a' (8) has overflowed its stack\nfatal runtime error\n\nthe test process was killed by signal 6\n",
         );
         assert!(overflow.cause.contains("overflowed") && overflow.text.ends_with("signal 6\n"), "{overflow:?}");
     }

@@ -34,7 +34,7 @@ pub fn run(id: &str, only: &str) -> Result<()> {
     let tests: Vec<&Test> = project.tests.iter().filter(|test| test.name.contains(only)).collect();
     if tests.is_empty() {
         return Err(Error::TestsFailed(format!(
-            "no test of project {id} has `{only}` in its name; labs.toml lists them"
+            "no test of project {id} has `{only}` in its name; labs.toml lists the valid names"
         )));
     }
     println!("project {id}: {}\n", project.title);
@@ -102,7 +102,7 @@ pub fn replay(name: &str) -> Result<()> {
         let status = program.command().args(["--exact", &path, "--nocapture", "--test-threads", "2"]).status();
         failed |= !status.map_err(|error| Error::Cargo(error.to_string()))?.success();
     }
-    if failed { Err(Error::TestsFailed(format!("{name} fails"))) } else { Ok(()) }
+    if failed { Err(Error::TestsFailed(format!("{name} failed"))) } else { Ok(()) }
 }
 
 /// Compiles the graded tests of a project and finds them, each with its path.

@@ -126,9 +126,9 @@ impl Runner {
         cargo.args(["--quiet", "--no-run", "--message-format", format]).stdout(Stdio::piped());
         let failed = |error: std::io::Error| Error::Cargo(error.to_string());
         let mut child = cargo.spawn().map_err(failed)?;
-        let output = child.stdout.take().expect("invariant: stdout was asked for as a pipe");
+        let output = child.stdout.take().expect("invariant: stdout is piped");
         let (mut programs, mut errors) = (Vec::new(), String::new());
-        let mut progress = Progress::new("compiling: ", " crates are done");
+        let mut progress = Progress::new("crates compiled: ", " so far");
         for line in BufReader::new(output).lines() {
             progress.advance();
             // A build script may print anything.
@@ -145,7 +145,7 @@ impl Runner {
         drop(progress);
         let status = child.wait().map_err(failed)?;
         if status.code() == Some(TIMED_OUT) {
-            errors.push_str(&format!("the compiler was ended after {COMPILING} s"));
+            errors.push_str(&format!("compilation timed out after {COMPILING} s"));
         }
         if status.success() { Ok(programs) } else { Err(Error::DoesNotCompile { errors }) }
     }

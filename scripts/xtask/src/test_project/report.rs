@@ -15,7 +15,7 @@ pub fn print(project: &Project, tests: &[&Test], run: &Run) -> Result<()> {
     let (mut points, mut failed) = (0, Vec::new());
     let width = tests.iter().map(|test| test.name.len()).max().unwrap_or_default();
     for test in tests {
-        let outcome = run.of(&test.name).expect("invariant: every test that was asked for has run");
+        let outcome = run.of(&test.name).expect("invariant: every selected test has run");
         let (earned, mark) = if outcome.passed { (test.points, "pass") } else { (0, "FAIL") };
         let seconds = outcome.took.as_secs_f64();
         println!("{earned:>4} of {:<3} {mark} {seconds:>5.1} s  {:<width$}  {}", test.points, test.name, test.title);
@@ -32,7 +32,8 @@ pub fn print(project: &Project, tests: &[&Test], run: &Run) -> Result<()> {
     }
     println!();
     let possible: u32 = tests.iter().map(|test| test.points).sum();
-    let sum = format!("{}: {passed} of {} tests, {points} of {possible} points", project.id, tests.len());
+    let sum =
+        format!("project {}: {passed} of {} tests passed, {points} of {possible} points", project.id, tests.len());
     if passed == tests.len() {
         println!("{sum}");
         return Ok(());
@@ -43,14 +44,14 @@ pub fn print(project: &Project, tests: &[&Test], run: &Run) -> Result<()> {
 /// Prints a failure while other tests are still to run.
 pub fn first_failure(name: &str, outcome: &Outcome) {
     println!("{}", screen(name, &complaint::read(&outcome.output)));
-    println!("That is the first failure. The other tests go on, for the points; Ctrl-C stops them.\n");
+    println!("This is the first failure. The remaining tests still run, to total the points; press Ctrl-C to stop.\n");
 }
 
 /// Prints the verdict of the tests that ran before the cluster tests, if any did.
 pub fn before_clusters(run: &Run) {
     let (passed, all) = (run.paths().filter(|path| run.passed(path)).count(), run.paths().count());
     if all > 0 {
-        println!("{passed} of {all} unit tests pass. Compiling and running the cluster tests.\n");
+        println!("{passed} of {all} unit tests passed. Compiling and running the cluster tests.\n");
     }
 }
 
@@ -63,14 +64,15 @@ pub fn most_telling(failed: &[(&str, Complaint)]) -> Option<usize> {
 /// A failure in full, as far as it fits on a screen.
 fn screen(name: &str, complaint: &Complaint) -> String {
     let lines: Vec<&str> = complaint.text.lines().collect();
-    let mut text = format!("{name} fails:\n");
+    let mut text = format!("{name} failed:\n");
     lines.iter().take(SCREEN).for_each(|line| text.push_str(&format!("  {line}\n")));
     if lines.len() > SCREEN {
-        text.push_str(&format!("  ... and {} more lines\n", lines.len() - SCREEN));
+        let omitted = lines.len() - SCREEN;
+        text.push_str(&format!("  ... and {omitted} more {}\n", if omitted == 1 { "line" } else { "lines" }));
     }
     // A failure in the simulator has told the command with its seed.
     if !complaint.text.contains("make replay-test") {
-        text.push_str(&format!("  again: make replay-test TEST={name}\n"));
+        text.push_str(&format!("  rerun: make replay-test TEST={name}\n"));
     }
     text
 }
@@ -88,8 +90,8 @@ fn others_in_short(failed: &[(&str, Complaint)]) -> Vec<String> {
         }
     }
     let line = |(cause, names): &(String, Vec<&str>)| match names.as_slice() {
-        [name] => format!("{name} fails: {cause}"),
-        names => format!("{} more fail: {cause}", names.len()),
+        [name] => format!("{name} failed: {cause}"),
+        names => format!("{} more tests failed: {cause}", names.len()),
     };
     causes.iter().map(line).collect()
 }
@@ -110,7 +112,7 @@ mod tests {
             shown.contains("line 39\n") && !shown.contains("line 40\n") && shown.contains("60 more lines"),
             "{shown}"
         );
-        assert!(shown.ends_with("again: make replay-test TEST=a_2b\n"), "{shown}");
+        assert!(shown.ends_with("rerun: make replay-test TEST=a_2b\n"), "{shown}");
         let told = screen("a_2b", &complaint("x", "x\nreplay  make replay-test TEST=a_2b SEEDS=3\n".to_owned()));
         assert_eq!(told.matches("make replay-test").count(), 1);
     }
@@ -131,13 +133,13 @@ mod tests {
                 format!("{name}  seed 0  DRIVER=sim ENGINE=mem\nFAIL {name}  seed 0  step 9  R-ORDER  (safety)\n");
             (name, complaint::read(&output))
         });
-        assert_eq!(others_in_short(&failed), ["2 more fail: R-ORDER is violated"]);
+        assert_eq!(others_in_short(&failed), ["2 more tests failed: R-ORDER is violated"]);
     }
 
     #[test]
     fn failures_of_one_cause_share_a_line() {
         let failed =
             ["a", "b", "c"].map(|name| (name, complaint(if name == "b" { "other" } else { "same" }, String::new())));
-        assert_eq!(others_in_short(&failed), ["2 more fail: same", "b fails: other"]);
+        assert_eq!(others_in_short(&failed), ["2 more tests failed: same", "b failed: other"]);
     }
 }

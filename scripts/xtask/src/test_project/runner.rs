@@ -74,13 +74,13 @@ pub fn run_each(
     mut report: impl FnMut(&Program, String, Outcome),
 ) -> Result<()> {
     let workers = thread::available_parallelism().map_or(1, usize::from).min(tests.len());
-    let mut progress = Progress::new("testing: ", " tests are done");
+    let mut progress = Progress::new("tests finished: ", " so far");
     let (waiting, (sender, receiver)) = (Mutex::new(tests.into_iter()), channel());
     thread::scope(|scope| {
         for _ in 0..workers {
             let (waiting, sender) = (&waiting, sender.clone());
             scope.spawn(move || {
-                let next = || waiting.lock().expect("invariant: who holds it does not panic").next();
+                let next = || waiting.lock().expect("invariant: the test queue's lock is not poisoned").next();
                 while let Some((program, path)) = next() {
                     let outcome = single::run(&program, &path, limit);
                     if sender.send((program, path, outcome)).is_err() {

@@ -48,9 +48,12 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
     };
     let status = child.wait().map_err(failed)?;
     if !in_time {
-        output.push_str(&format!("\nit was ended after {} s: does something in it go on for ever?\n", limit.as_secs()));
+        output.push_str(&format!(
+            "\nthe test timed out after {} s; check for an infinite loop or a deadlock\n",
+            limit.as_secs()
+        ));
     } else if let Some(signal) = signal(status) {
-        output.push_str(&format!("\nits process was ended by signal {signal}\n"));
+        output.push_str(&format!("\nthe test process was killed by signal {signal}\n"));
     }
     // The last line stands there only if the test has returned.
     let passed = in_time && status.success() && output.contains("\ntest result: ok. 1 passed;");

@@ -58,7 +58,10 @@ pub fn test_all(names: &[String]) -> Result<()> {
     print!("\n{summary}");
     match failed.is_empty() {
         true => Ok(()),
-        false => Err(Error::TestsFailed(format!("parts failed; again: make test-all PARTS=\"{}\"", failed.join(" ")))),
+        false => Err(Error::TestsFailed(format!(
+            "some parts failed; to rerun them: make test-all PARTS=\"{}\"",
+            failed.join(" ")
+        ))),
     }
 }
 

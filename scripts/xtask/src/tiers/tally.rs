@@ -34,7 +34,7 @@ impl Tally {
 
     /// Records and prints one outcome.
     pub fn add(&mut self, program: &Program, path: &str, outcome: &Outcome) {
-        let count = self.programs.get_mut(&program.name).expect("invariant: every test was announced");
+        let count = self.programs.get_mut(&program.name).expect("invariant: the tally knows every test program");
         count.waiting -= 1;
         count.passed += usize::from(outcome.passed);
         count.took += outcome.took;
@@ -56,7 +56,7 @@ impl Tally {
         println!("{passed} passed, {} failed", self.failed.len());
         match self.failed.first() {
             None => Ok(()),
-            Some(id) => Err(Error::TestsFailed(format!("tests failed; one of them again: make test TEST={id}"))),
+            Some(id) => Err(Error::TestsFailed(format!("some tests failed; to rerun the first: make test TEST={id}"))),
         }
     }
 }
