@@ -23,7 +23,7 @@ test-crash test-faults bench-% soak: export TINYKV_PROGRAMS := $(target)/debug
 
 # For a first look: programs that are compiled in little more than half the time, and do a third of the work.
 ifeq ($(OPTIMIZE),0)
-$(if $(filter bench-% soak,$(MAKECMDGOALS)),$(error what is not optimised is not worth measuring: leave OPTIMIZE=0 out))
+$(if $(filter bench-% soak,$(MAKECMDGOALS)),$(error benchmarks need an optimised build: omit OPTIMIZE=0))
 cluster build shell: export TINYKV_UNOPTIMIZED := 1
 cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 cluster build shell: export CARGO_PROFILE_DEV_DEBUG := false
@@ -36,7 +36,7 @@ help: ## list the targets
 #### Run a cluster
 
 .PHONY: cluster
-cluster: ## install dependencies, build, and start a local cluster (STORES=3 SCHEDULERS=1 DATA=.cluster PD_PORT=2379 STORE_PORT=20160 TLS=0; OPTIMIZE=0 builds sooner and runs slower)
+cluster: ## install dependencies, build, and start a local cluster (STORES=3 SCHEDULERS=1 DATA=.cluster PD_PORT=2379 STORE_PORT=20160 TLS=0; OPTIMIZE=0 builds faster but runs slower)
 	@bash scripts/cluster.sh start
 
 .PHONY: status
@@ -73,7 +73,7 @@ book: setup-book ## build the manual and open it in a browser
 book-build: setup-book ## build the manual into target/book without opening it
 	@bash scripts/book.sh build
 
-first_tools = test -e $(target)/quick/xtask || echo "    building the lab's tools, for the first time" >&2
+first_tools = test -e $(target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2
 
 test-project%: ## run the graded tests of one project, as in test-project1 (TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads ENGINE=rocksdb)
 	@bash scripts/setup.sh $(if $(filter rocksdb,$(ENGINE)),rocksdb)
@@ -82,7 +82,7 @@ test-project%: ## run the graded tests of one project, as in test-project1 (TEST
 
 .PHONY: replay-test
 replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9)
-	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error which one? make replay-test TEST=basic_2b SEEDS=7))
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. Example: make replay-test TEST=basic_2b SEED=7))
 
 .PHONY: check-contract
 check-contract: setup-rust ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
@@ -94,19 +94,19 @@ playground: setup-rust ## run a simulated cluster in the browser: cut links, cra
 
 .PHONY: blank
 blank: setup-rust ## copy the tree with one project's exercises replaced by stubs (PROJECT=3b OUT=dir; LATER=1 includes the later projects)
-	@$(xtask) blank --project $(or $(PROJECT),$(error which one? make blank PROJECT=3b OUT=folder)) $(if $(LATER),--and-later) --out $(or $(OUT),$(error where to? make blank PROJECT=3b OUT=folder))
+	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) --out $(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir))
 
 .PHONY: handout
 handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir)
-	@$(xtask) handout --out $(or $(OUT),$(error where to? make handout OUT=folder))
+	@$(xtask) handout --out $(or $(OUT),$(error OUT is required. Example: make handout OUT=dir))
 
 .PHONY: grade
 grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) $(xtask) grade $(or $(SUBMISSION),$(error whose? make grade SUBMISSION=folder OUT=folder)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error where to? make grade SUBMISSION=folder OUT=folder))
+	@$(seeds_if_asked) $(xtask) grade $(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir))
 
 .PHONY: grade-class
 grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) $(xtask) grade --class $(or $(DIR),$(error which class? make grade-class DIR=folder OUT=folder)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error where to? make grade-class DIR=folder OUT=folder))
+	@$(seeds_if_asked) $(xtask) grade --class $(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir))
 
 #### Test
 
@@ -135,11 +135,11 @@ sim: setup-rust ## simulate clusters under faults, and check invariants and line
 
 .PHONY: replay
 replay: setup-rust ## replay one simulated seed, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
-	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error which one? make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
+	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error SEED is required. Example: make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: shrink
 shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7)
-	cargo run -p test-raftstore --bin sim -- --shrink $(or $(SEED),$(error which one? make shrink SEED=7))
+	cargo run -p test-raftstore --bin sim -- --shrink $(or $(SEED),$(error SEED is required. Example: make shrink SEED=7))
 
 .PHONY: sim-txn
 sim-txn: setup-rust ## simulate transactions whose clients crash in every phase, and check snapshot isolation (SEEDS=0..200)
@@ -155,7 +155,7 @@ sim-losses: setup-rust ## simulate clusters that permanently lose most of their 
 
 .PHONY: replay-txn
 replay-txn: setup-rust ## replay one seed of the transaction simulation, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
-	cargo run -p test-raftstore --bin sim -- --transactions --replay $(or $(SEED),$(error which one? make replay-txn SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
+	cargo run -p test-raftstore --bin sim -- --transactions --replay $(or $(SEED),$(error SEED is required. Example: make replay-txn SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: crash-points
 crash-points: setup-rust ## crash simulated stores at every disk write (SCENARIO=split), replay one crash (AT=split:1:17-after), or list the writes (AT=split:1)
@@ -181,7 +181,7 @@ interop: setup-raft-peer ## simulate groups that mix raft-core and `raft` crate 
 
 .PHONY: interop-replay
 interop-replay: setup-raft-peer ## replay one seed of a mixed group, and print every event (SEED=7)
-	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error which one? make interop-replay SEED=7))
+	cargo run --manifest-path tests/raft-peer/Cargo.toml --bin interop -- --replay $(or $(SEED),$(error SEED is required. Example: make interop-replay SEED=7))
 
 .PHONY: test-crash
 test-crash: build ## kill and restart real processes under load, and check that no acknowledged write is lost (ROUNDS=20)

@@ -45,9 +45,9 @@ in_book() {
   basename "$(compgen -G "$BOOK/docs/$1" | head -n 1)"
 }
 
-say "making the book"
+say "building the manual"
 while read -r page; do
-  grep -qF "(${page#docs/})" docs/SUMMARY.md || die "$page is in no chapter: docs/SUMMARY.md lists them"
+  grep -qF "(${page#docs/})" docs/SUMMARY.md || die "$page is not listed in docs/SUMMARY.md; add it there"
 done < <(find docs -name '*.md' ! -name SUMMARY.md)
 rm -rf "$BOOK"
 mdbook build
@@ -55,7 +55,7 @@ edits=()
 while read -r file; do
   # mdBook takes every .md for a chapter, and links to its .html.
   if [[ $file == *.html ]]; then file=${file%.html}.md; fi
-  [[ -e $file ]] || die "the book links to $file, and there is no such file"
+  [[ -e $file ]] || die "the manual links to $file, which does not exist"
   mkdir -p "$BOOK/$(dirname "$file")"
   page_of "$file" >"$BOOK/${file%.md}.html"
   edits+=(-e "s|(href=\"(\.\./)+$file)([\"#])|\1.html\3|g")
@@ -66,11 +66,11 @@ find "$BOOK/docs" -name index.html -execdir cp {} README.html \;
 
 page=$PWD/$BOOK/docs/index.html
 if [[ ${1:-} == build ]]; then
-  say "the book is in $page"
+  say "the manual is at $page"
 elif command -v xdg-open >/dev/null; then
   xdg-open "$page"
 elif command -v open >/dev/null; then
   open "$page"
 else
-  say "open it in a browser: $page"
+  say "open the manual in a browser: $page"
 fi

@@ -5,7 +5,7 @@
 #   scripts/browse.sh URL [MILLISECONDS]
 set -euo pipefail
 browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome) || {
-  echo "the page is not tried: there is no Chromium (apt-get install chromium)" >&2
+  echo "cannot test the page: Chromium is not installed (apt-get install chromium)" >&2
   if [[ -v TINYKV_NEED_BROWSER ]]; then exit 1; fi
   exit 69
 }

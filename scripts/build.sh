@@ -21,16 +21,16 @@ programs=$(
   programs_folder
 )
 if take_programs "$programs"; then
-  say "taking the programs that were built from the same files before"
+  say "using cached programs that were built from the same sources"
   exit
 fi
 take_crates debug
 if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; then
-  say "the first build takes up to ten minutes on two cores; for a first look, make cluster OPTIMIZE=0 is ready sooner"
+  say "the first build takes up to ten minutes on two cores; for a quick trial, make cluster OPTIMIZE=0 builds faster"
 fi
 with_progress "building" cargo build "${PROGRAM_PACKAGES[@]}" --bins
 if [[ -v TINYKV_UNOPTIMIZED ]]; then
-  say "these programs are not optimised: give OPTIMIZE=0 to make shell as well, and start the cluster without it before you measure anything"
+  say "these programs are not optimised: pass OPTIMIZE=0 to make shell too, and restart the cluster without it before you benchmark"
   exit
 fi
 keep_crates debug programs

@@ -35,7 +35,7 @@ require_releases() {
 }
 
 install_tool() {
-  say "installing cargo-semver-checks $TOOL_VERSION into $TOOL_ROOT; this takes some minutes, once"
+  say "installing cargo-semver-checks $TOOL_VERSION into $TOOL_ROOT; this takes a few minutes, on the first run only"
   cargo install --quiet --locked "${PROFILE[@]}" --root "$TOOL_ROOT" --target-dir "$WORK/tool" \
     "cargo-semver-checks@$TOOL_VERSION"
   rm -rf "$WORK/tool"

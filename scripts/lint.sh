@@ -14,14 +14,14 @@ must_not_depend() {
   local tree unwanted
   tree=$(cargo tree -p "$1" -e normal --prefix none)
   for unwanted in "${@:2}"; do
-    if grep -q "^$unwanted " <<<"$tree"; then die "$1 depends on $unwanted; see how: cargo tree -p $1 -e normal -i $unwanted"; fi
+    if grep -q "^$unwanted " <<<"$tree"; then die "$1 must not depend on $unwanted; to see the dependency path, run: cargo tree -p $1 -e normal -i $unwanted"; fi
   done
 }
 
 claim_target_folder
 take_crates quick
 
-say "format"
+say "formatting"
 cargo fmt --all -- --check
 # Students have a tree without these.
 for folder in tests/raft-peer tests/clients/rust; do
@@ -35,15 +35,15 @@ if [[ -d tests/raft-peer ]]; then
 fi
 say "documentation"
 RUSTDOCFLAGS='-D warnings' with_progress documenting cargo doc --profile quick --workspace --features xtask/upkeep --no-deps
-say "links of the documentation"
+say "links in the documentation"
 cargo x links
 say "line and page lengths of the documentation"
 cargo x prose
-say "markers around what students write"
+say "exercise markers"
 cargo x markers
 say "generated code"
 cargo x proto --check
-say "packages: the consensus core can be taken without the rest of the tree"
+say "standalone packaging of raft-core and eraftpb"
 cargo package --quiet --offline --no-verify --allow-dirty -p eraftpb -p raft-core
 say "dependencies"
 cargo check --quiet --profile quick -p raft-core -p proto
@@ -52,7 +52,7 @@ must_not_depend proto librocksdb-sys tonic tokio
 for package in client client-core tinykv; do must_not_depend "$package" storage; done
 must_not_depend server scheduler
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
-if grep -E ',(test|test-util),' <<<"$features"; then die "the programs are built with these test features"; fi
+if grep -E ',(test|test-util),' <<<"$features"; then die "the programs must not be built with the test features listed above"; fi
 keep_crates quick lint
 say "scripts"
 scripts=(scripts/*.sh)
@@ -61,5 +61,5 @@ for script in "${scripts[@]}"; do bash -n "$script"; done
 if command -v shellcheck >/dev/null; then
   shellcheck -x "${scripts[@]}"
 else
-  echo "    shellcheck is not installed: the scripts are only parsed"
+  echo "    shellcheck is not installed: only the syntax of the scripts was checked"
 fi

@@ -21,4 +21,4 @@ for manifest in */Cargo.toml */*/Cargo.toml; do
   printf '%-24s %8d %8d %10d\n' "$crate" "$code" "$testing" "$generated"
   sum_code=$((sum_code + code)) sum_tests=$((sum_tests + testing)) sum_generated=$((sum_generated + generated))
 done
-printf '%-24s %8d %8d %10d\n' sum "$sum_code" "$sum_tests" "$sum_generated"
+printf '%-24s %8d %8d %10d\n' total "$sum_code" "$sum_tests" "$sum_generated"

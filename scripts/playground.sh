@@ -14,7 +14,7 @@ readonly SHARED=test-raftstore/src/page OWN=lab/playground/page
 
 build() {
   if command -v rustup >/dev/null && ! rustup target list --installed | grep -qx "$TARGET"; then
-    say "installing Rust's library for WebAssembly with rustup"
+    say "installing the Rust target $TARGET with rustup"
     rustup target add "$TARGET"
   fi
   cargo build -q -p playground --lib --target "$TARGET" --profile playground
@@ -34,10 +34,10 @@ build() {
 
 serve() {
   local port=${PORT:-8000}
-  say "the playground is one file, which a browser can open: $folder/index.html"
+  say "the playground is a single file that you can open in a browser: $folder/index.html"
   if ! command -v python3 >/dev/null; then return; fi
-  say "it is also at http://127.0.0.1:$port/ until you press Ctrl-C"
-  python3 -m http.server --bind 127.0.0.1 --directory "$folder" "$port" 2>/dev/null || die "port $port is taken; choose another one: make playground PORT=8001"
+  say "serving it at http://127.0.0.1:$port/; press Ctrl-C to stop"
+  python3 -m http.server --bind 127.0.0.1 --directory "$folder" "$port" 2>/dev/null || die "cannot listen on port $port, which may be in use; choose another port: make playground PORT=8001"
 }
 
 # The page with a script behind it that clicks, and writes down what it has found.
@@ -50,15 +50,15 @@ try() {
   } >"$clicks"
   page=$(bash scripts/browse.sh "file://$clicks" 60000) || {
     (($? == 69)) && return
-    die "the browser does not run"
+    die "cannot run Chromium"
   }
   sed -n '/<pre id="clicks">/,/<\/pre>/{s/<[^>]*>//g;p}' <<<"$page"
-  grep -q 'All clicks did what they should' <<<"$page" || die "the playground does not do what it should"
+  grep -q 'All clicks did what they should' <<<"$page" || die "the playground's browser test failed"
 }
 
 case "${1:-}" in
   build) build ;;
   serve) build && serve ;;
   test) build && try ;;
-  *) die "scripts/playground.sh build, serve or test" ;;
+  *) die "usage: scripts/playground.sh build|serve|test" ;;
 esac

@@ -34,7 +34,7 @@ as_root() {
   elif has sudo; then
     sudo "$@"
   else
-    die "installing needs root, and there is no sudo; run as root: $*"
+    die "installing packages requires root, and sudo is not available; run as root: $*"
   fi
 }
 
@@ -69,10 +69,10 @@ has_rust() {
 check_cargo_runs() {
   local said
   has cargo || return 0
-  said=$(cargo --version 2>&1) || said="it fails: $said"
+  said=$(cargo --version 2>&1) || said="(failed) $said"
   if [[ $said =~ ^cargo\ [0-9] ]]; then return 0; fi
   if has rustup && [[ $(rustup toolchain list 2>&1) == *"no installed toolchains"* ]]; then return 0; fi
-  die "there is a cargo, but it does not tell its version; nothing was installed or changed. It says: $said"
+  die "cargo is installed, but 'cargo --version' does not print a version; repair or remove it. Rust was not installed or changed. Its output: $said"
 }
 
 # Prints the Debian packages that are missing for these tasks.
@@ -105,13 +105,13 @@ missing_packages() {
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
       book) ;; # is no Debian package, see install_mdbook
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "scripts/setup.sh knows no '$task'; it knows: rocksdb cluster raft-peer etcd-client etcd book fixtures browser api grading" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser api grading" ;;
     esac
   done | sort -u
 }
 
 install_packages() {
-  has apt-get || die "this machine has no apt-get; please install by hand what these Debian packages hold: $*"
+  has apt-get || die "apt-get is not available; install the equivalents of these Debian packages manually: $*"
   say "installing with apt-get: $*"
   as_root env DEBIAN_FRONTEND=noninteractive apt-get update -q
   as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$@"
@@ -124,14 +124,14 @@ offers_rustup() {
 
 install_rust() {
   local remedy="curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y"
-  if has cargo && ! has rustup; then say "$(cargo --version) is older than the Rust $RUST_NEEDED that is needed"; fi
+  if has cargo && ! has rustup; then say "$(cargo --version) is too old: Rust $RUST_NEEDED or newer is required"; fi
   if ! has rustup && offers_rustup; then install_packages rustup; fi
   if has rustup; then
     say "installing the stable Rust toolchain with rustup"
     rustup toolchain install stable --profile default
     rustup default stable
   else
-    say "installing the stable Rust toolchain into $HOME/.cargo with the installer of https://rustup.rs"
+    say "installing the stable Rust toolchain into $HOME/.cargo with the installer from https://rustup.rs"
     curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y --no-modify-path --profile default ||
       die "the Rust installer failed; install Rust $RUST_NEEDED or newer yourself, for example: $remedy"
   fi
@@ -151,7 +151,7 @@ install_mdbook() {
       return
     fi
   done
-  say "installing mdbook with cargo; this takes some minutes"
+  say "installing mdbook with cargo; this takes a few minutes"
   cargo install --locked mdbook
 }
 

@@ -42,7 +42,7 @@ prepare() {
     "build_$name"
     clients+=("$program")
   else
-    say "SKIPPED: the ${name//_/ } client, because there is no $language on this machine"
+    say "SKIPPED: the ${name//_/ } client, because $language is not installed"
   fi
 }
 
@@ -57,7 +57,7 @@ if ((${#clients[@]} == 0)); then exit; fi
 first=$(free_ports)
 DATA=$(mktemp -d "$BUILT/cluster.XXXXXX")
 export DATA PD_PORT=$((first + 40)) STORE_PORT=$first STORES=3 SCHEDULERS=3 TLS=0
-scripts/cluster.sh start >"$DATA/start.log" || die "the cluster does not start; see $DATA/start.log"
+scripts/cluster.sh start >"$DATA/start.log" || die "the cluster failed to start; see $DATA/start.log"
 trap 'scripts/cluster.sh stop' EXIT
 
 SCHEDULER=127.0.0.1:$PD_PORT
@@ -66,16 +66,16 @@ TINYKV_CTL=$(target_folder)/debug/tinykv-ctl
 CLUSTER=$PWD/scripts/cluster.sh
 CLIENT_LOG=$DATA/clients.log
 export SCHEDULER SCHEDULERS_AT TINYKV_CTL CLUSTER CLIENT_LOG
-say "checking; the clients write to $CLIENT_LOG"
+say "running the checks; the clients log to $CLIENT_LOG"
 for client in "${clients[@]}"; do
   # shellcheck disable=SC2086 # a command and its arguments
-  $client "$@" 2>>"$CLIENT_LOG" || echo "${client##*/} has failed" >>"$DATA/failures"
+  $client "$@" 2>>"$CLIENT_LOG" || echo "${client##*/} failed" >>"$DATA/failures"
 done | tee "$DATA/outcomes"
 
 passed=$(grep -c ' s  ok$' "$DATA/outcomes") || true
 failed=$(grep -c ' s  FAILED' "$DATA/outcomes") || true
 printf '\n%d passed, %d failed\n' "$passed" "$failed"
-if [[ -e $DATA/failures ]]; then die "$(paste -sd ' ' "$DATA/failures"); data and logs stay in $DATA"; fi
+if [[ -e $DATA/failures ]]; then die "$(paste -sd ' ' "$DATA/failures"); data and logs are kept in $DATA"; fi
 trap - EXIT
 scripts/cluster.sh stop >/dev/null
 rm -rf "$DATA"

@@ -23,7 +23,7 @@ with_progress building cargo test "${BUILD[@]}" --no-run
 keep_crates quick tests
 if [[ -z ${1:-} ]]; then
   say "running the examples in the documentation"
-  examples=$(cargo test "${BUILD[@]}" --quiet --doc 2>&1) || die "examples fail:"$'\n'"$examples"
+  examples=$(cargo test "${BUILD[@]}" --quiet --doc 2>&1) || die "documentation examples failed:"$'\n'"$examples"
   awk '/^test result/ { passed += $4 } END { printf "    %-40s %5d passed\n", "documentation", passed }' <<<"$examples"
 fi
 say "running the tests"
