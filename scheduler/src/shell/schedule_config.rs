@@ -18,8 +18,10 @@ pub struct ScheduleConfig {
     /// After so many seconds of silence a store's replicas are rebuilt on others.
     pub max_store_down_seconds: u64,
     /// Most replicas on their way to a store, and most on their way from it.
+    #[serde(rename = "max-concurrent-replica-moves", alias = "replicas-at-a-time")]
     pub replicas_at_a_time: u32,
     /// Most leaderships that are handed over at a time.
+    #[serde(rename = "max-concurrent-leader-transfers", alias = "leaders-at-a-time")]
     pub leaders_at_a_time: u32,
     /// Keep replicas of a region in different zones, racks and hosts, as far as the labels of the stores say where these are.
     pub spread_replicas: bool,
