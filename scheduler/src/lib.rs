@@ -1,11 +1,14 @@
-//! The scheduler (placement driver): it hands out ids and timestamps, registers stores, and knows where every region is.
+//! The scheduler (placement driver): it allocates ids and timestamps, registers stores, tracks every region and places
+//! replicas.
 //!
-//! - [`state`]: the state machine. No socket, no clock, no thread: time and the first cluster id are parameters, the disk is a
-//!   `storage::Engine`. The simulator and the lab's tests drive it directly.
-//! - [`group`]: one, three or five schedulers keep the state together, by Raft. No socket and no clock here either.
-//! - `shell` (feature `shell`): the gRPC service `pdpb.PD` around it, configuration, logging, the process's life.
+//! - [`state`]: the state machine. It has no sockets, clocks or threads: the time and a new cluster's id are
+//!   parameters, and the disk is a `storage::Engine`. The simulator and the lab's tests drive it directly.
+//! - [`group`]: replicates that state with Raft across one, three or five schedulers, also without sockets or clocks.
+//! - `shell` (feature `shell`): the I/O layer, with the gRPC service `pdpb.PD`, configuration, logging, startup and
+//!   shutdown.
 //!
-//! Without a scheduler, or without a majority of them, there are no splits, new stores and timestamps, while stores go on serving what they have.
+//! Without a quorum of schedulers, regions cannot split, new stores cannot register and no timestamps are allocated.
+//! The stores continue to serve their existing regions.
 
 pub mod group;
 #[cfg(feature = "shell")]

@@ -1,7 +1,7 @@
-//! `tinykv-scheduler`: the scheduler as a process.
+//! `tinykv-scheduler`: the scheduler's executable.
 //!
-//! Exit codes: 0 after an orderly stop (SIGTERM, SIGINT), 1 with one line on standard error when it cannot start or go on, 2 for
-//! wrong flags.
+//! Exit codes: 0 after a graceful shutdown (SIGTERM, SIGINT); 1, with one line on standard error, if it cannot start or
+//! continue; 2 for invalid flags.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};

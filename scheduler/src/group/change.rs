@@ -27,9 +27,12 @@ pub(super) fn encode(batch: WriteBatch) -> Result<Bytes> {
     let write = |op: Modify| match op {
         Modify::Put { cf: Cf::Default, key, value } => Ok(Write { key, value: Some(value) }),
         Modify::Delete { cf: Cf::Default, key } => Ok(Write { key, value: None }),
-        other => {
-            Err(storage::Error::Engine { message: format!("the scheduler's log has no entries for {:?}", other.cf()) })
-        }
+        other => Err(storage::Error::Engine {
+            message: format!(
+                "the scheduler's log supports only puts and deletes in column family default, not this write to {}",
+                other.cf().name()
+            ),
+        }),
     };
     let writes = batch.into_ops().into_iter().map(write).collect::<Result<_>>()?;
     Ok(Change { writes }.encode_to_vec().into())

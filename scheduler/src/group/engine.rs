@@ -43,7 +43,7 @@ pub fn not_leading() -> Error {
 }
 
 fn no_tables<T>() -> Result<T> {
-    Err(Error::Engine { message: "the scheduler's state takes in no tables".to_owned() })
+    Err(Error::Engine { message: "the scheduler's state does not support SST files".to_owned() })
 }
 
 impl<E: Engine> Reader for Replicated<E> {

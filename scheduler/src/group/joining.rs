@@ -32,15 +32,16 @@ pub enum Refused {
     NotLeading,
     /// The member was removed, and would come back.
     #[error(
-        "scheduler {0} is no member of the cluster (any more): start it on an empty data folder, with --join, to make it a new one"
+        "scheduler {0} is not a member of the cluster, or was removed: to add it as a new member, start it with \
+         --join on an empty data directory"
     )]
     Removed(u64),
     /// There is nobody with this id.
-    #[error("there is no scheduler {0}: `tinykv-ctl scheduler member list` shows all")]
+    #[error("there is no scheduler {0}: `tinykv-ctl scheduler member list` lists the members")]
     Unknown(u64),
     /// The last voter, or one without which there would be no majority.
     #[error(
-        "without scheduler {0} there would be no majority of schedulers that run: start the others, or add one first"
+        "removing scheduler {0} would leave the running schedulers without a quorum: start the others, or add one first"
     )]
     Needed(u64),
 }
@@ -117,7 +118,7 @@ impl<E: Engine> Member<E> {
         let changes = members.iter().map(single).collect();
         let change = ConfChangeV2 { changes, context: record.into(), ..ConfChangeV2::default() };
         if self.node.propose_conf_change(Default::default(), change).is_ok() {
-            info!(self.logger, "the schedulers change"; "members" => ?members, "how" => kind.as_str_name());
+            info!(self.logger, "proposed a membership change"; "members" => ?members, "change" => kind.as_str_name());
         }
     }
 }

@@ -271,7 +271,7 @@ impl<E: Engine> Storage for Log<E> {
         cursor.status().map_err(failed)?;
         match entries.len() as u64 == high - low {
             true => Ok(entries),
-            false => Err(failed(corrupted(ENTRIES, "entries are missing in the middle"))),
+            false => Err(failed(corrupted(ENTRIES, "the log has a gap"))),
         }
     }
 
@@ -281,7 +281,7 @@ impl<E: Engine> Storage for Log<E> {
         }
         self.check(index..=index)?;
         let entry: Option<Entry> = load(&self.engine, &entry_key(index)).map_err(failed)?;
-        entry.map(|entry| entry.term).ok_or_else(|| failed(corrupted(&entry_key(index), "it is missing")))
+        entry.map(|entry| entry.term).ok_or_else(|| failed(corrupted(&entry_key(index), "the entry is missing")))
     }
 
     fn first_index(&self) -> raft_core::Result<u64> {

@@ -183,7 +183,7 @@ impl<E: Engine> Member<E> {
         }
         if let Some(to) = self.reach.take_successor(|id| raft.tracker().voters().contains(id)) {
             warn!(self.logger, "more stores reach another scheduler than this leader; check the network";
-                "other" => to, "stores_here" => self.reach.stores());
+                "other_member" => to, "stores_reaching_leader" => self.reach.stores());
             self.hand_over_to(to);
         }
     }
@@ -242,7 +242,7 @@ impl<E: Engine> Member<E> {
         // From now on the others may elect at any moment, so there is no lease in this term any more.
         self.handed_over_in = self.node.raft.term();
         self.end_session();
-        info!(self.logger, "hands the leadership over"; "to" => to);
+        info!(self.logger, "transferring leadership"; "to" => to);
         self.node.transfer_leader(to).is_ok()
     }
 
@@ -289,7 +289,7 @@ impl<E: Engine> Member<E> {
     fn plan(&mut self, ready: &Ready) -> Update {
         let mut update = self.node.store().update();
         if let Some(Err(error)) = ready.snapshot.as_ref().map(|snapshot| update.restore(snapshot)) {
-            panic!("S-SNAPSHOT: the leader has sent a state that cannot be read: {error}");
+            panic!("S-SNAPSHOT: cannot decode the leader's snapshot: {error}");
         }
         update.append(&ready.entries);
         if let Some(hard_state) = ready.hard_state {
@@ -317,7 +317,8 @@ impl<E: Engine> Member<E> {
                 }
             }
         } else if let Err(error) = change::add_to(update.state(), entry.data.clone()) {
-            error!(self.logger, "an entry that no member can read changes nothing"; "index" => entry.index, "error" => %error);
+            error!(self.logger, "skipped a log entry that cannot be decoded";
+                "index" => entry.index, "error" => %error);
         }
     }
 
@@ -326,7 +327,7 @@ impl<E: Engine> Member<E> {
         let raft = &self.node.raft;
         let (leads, term) = (raft.is_leader(), raft.term());
         if self.session.is_some_and(|session| !leads || session.term != term) {
-            info!(self.logger, "does not lead any more"; "term" => term);
+            info!(self.logger, "no longer the leader"; "term" => term);
             self.session = None;
         }
         let knows_all = raft.committed_in_term() && raft.applied() == raft.last_index();
@@ -335,7 +336,7 @@ impl<E: Engine> Member<E> {
         }
         self.sessions += 1;
         self.session = Some(Session { number: self.sessions, term, lease_until_ms: 0 });
-        info!(self.logger, "leads"; "term" => term, "members" => self.members.len());
+        info!(self.logger, "became the leader"; "term" => term, "members" => self.members.len());
         true
     }
 

@@ -71,7 +71,7 @@ impl Default for LogConfig {
 #[derive(Debug, Default, Parser)]
 #[command(name = "tinykv-scheduler", version)]
 pub struct Flags {
-    /// TOML file with settings; flags win over it.
+    /// TOML configuration file; flags override its settings.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Name of this scheduler.
@@ -80,37 +80,37 @@ pub struct Flags {
     /// Address to listen on [default: 127.0.0.1:2379].
     #[arg(long, value_name = "HOST:PORT")]
     pub addr: Option<String>,
-    /// Address at which clients and stores reach it [default: the one it listens on].
+    /// Address that clients and stores connect to [default: the listening address].
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise_addr: Option<String>,
-    /// Addresses of schedulers that it joins, if its data folder is empty; several are separated by commas.
+    /// Comma-separated addresses of existing schedulers to join; used when the data directory is empty.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub join: Vec<String>,
-    /// Folder for its state; created if missing [default: data/scheduler].
+    /// Data directory; created if missing [default: data/scheduler].
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Replicas of a region [default: 3].
+    /// Number of replicas per region [default: 3].
     #[arg(long, value_name = "N")]
     pub max_replicas: Option<u32>,
-    /// Move, rebuild and balance nothing by itself: wait for people's orders.
+    /// Turn off automatic repair, balancing and hot region scheduling.
     #[arg(long)]
     pub manual: bool,
-    /// Rebuild the replicas of a store elsewhere after so long a silence [default: 1800].
+    /// Time without a heartbeat after which a store's replicas are rebuilt elsewhere [default: 1800].
     #[arg(long, value_name = "SECONDS")]
     pub max_store_down_seconds: Option<u64>,
     /// Log to this file instead of standard error.
     #[arg(long, value_name = "FILE")]
     pub log_file: Option<PathBuf>,
-    /// critical, error, warning, info, debug or trace [default: info].
+    /// Log level: critical, error, warning, info, debug or trace [default: info].
     #[arg(long, value_name = "LEVEL")]
     pub log_level: Option<String>,
     /// Certificates.
     #[command(flatten)]
     pub certificates: CertificateFlags,
-    /// Without certificates: listen on addresses that other machines reach, too. Everybody there may do everything.
+    /// Allow listening on a non-loopback address without TLS. Any host that can connect has full access.
     #[arg(long)]
     pub open_network: bool,
-    /// Print the settings as TOML and exit.
+    /// Print the effective configuration as TOML and exit.
     #[arg(long)]
     pub print_config: bool,
 }
@@ -172,7 +172,8 @@ impl Config {
         };
         if self.advertise_addr.is_empty() {
             if matches!(host, "0.0.0.0" | "[::]") {
-                let reason = "clients cannot dial it: give advertise-addr, an address at which they reach this machine";
+                let reason =
+                    "clients cannot connect to a wildcard address: set advertise-addr to an address of this machine";
                 return refuse(format!("addr {}: {reason}", self.addr));
             }
         } else if !matches!(host_and_port(&self.advertise_addr), Some((_, 1..))) {
@@ -182,7 +183,7 @@ impl Config {
             return refuse(format!("join: {wrong:?} is not host:port"));
         }
         if !(1..=MAX_REPLICAS).contains(&self.max_replicas) {
-            return refuse(format!("max-replicas is {}, allowed are 1 to {MAX_REPLICAS}", self.max_replicas));
+            return refuse(format!("max-replicas is {}, but must be from 1 to {MAX_REPLICAS}", self.max_replicas));
         }
         check_schedule(&(&self.schedule).into()).map_err(|error| Error::Config(format!("schedule: {error}")))?;
         self.security.check(&[("addr", &self.addr)])?;
@@ -193,7 +194,7 @@ impl Config {
     pub fn log_level(&self) -> Result<slog::Level> {
         let levels = "critical, error, warning, info, debug, trace";
         slog::Level::from_str(&self.log.level)
-            .map_err(|()| Error::Config(format!("log level {:?} is none of {levels}", self.log.level)))
+            .map_err(|()| Error::Config(format!("log level {:?} is not one of {levels}", self.log.level)))
     }
 
     /// The settings as a file that [`Config::load`] reads.
@@ -223,6 +224,16 @@ mod tests {
         assert!(unknown.to_string().contains("max-replica"), "{unknown}");
         assert!(Config::parse("[log]\ncolour = true").is_err());
         assert!(Config::parse("max-replicas = \"three\"").is_err());
+    }
+
+    #[test]
+    fn the_earlier_names_of_the_concurrency_limits_still_work() {
+        let old = Config::parse("[schedule]\nreplicas-at-a-time = 3\nleaders-at-a-time = 5").unwrap();
+        assert_eq!((old.schedule.replicas_at_a_time, old.schedule.leaders_at_a_time), (3, 5));
+        let printed = old.to_toml().unwrap();
+        assert!(printed.contains("max-concurrent-replica-moves = 3"), "{printed}");
+        assert!(printed.contains("max-concurrent-leader-transfers = 5"), "{printed}");
+        assert_eq!(Config::parse(&printed).unwrap(), old);
     }
 
     #[test]

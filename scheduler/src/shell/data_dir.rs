@@ -73,12 +73,12 @@ impl DataDir {
         let at = |reason: String| Error::DataDir { path: path.to_owned(), reason };
         let io = |error: io::Error| at(error.to_string());
         fs::create_dir_all(path).map_err(|error| match error.kind() {
-            io::ErrorKind::AlreadyExists => at("it is a file, or a link to a folder that is not there".to_owned()),
+            io::ErrorKind::AlreadyExists => at("it is a file, or a link to a directory that does not exist".to_owned()),
             _ => io(error),
         })?;
         let label = match read_label(path)? {
             Some(Label { state: State::Recovering, .. }) if state != State::Recovering => {
-                let reason = "`tinykv-ctl scheduler recover` has not come to its end here; do that again";
+                let reason = "`tinykv-ctl scheduler recover` did not finish in this directory; run it again";
                 return Err(at(reason.into()));
             }
             // Nobody was served from what is there, and it may be half of a state.
@@ -99,17 +99,19 @@ impl DataDir {
                 label
             }
             None => {
-                let reason = "it is not empty and not a scheduler's; choose another with --data-dir";
+                let reason = "it is not empty and not a scheduler's data directory; choose another with --data-dir";
                 return Err(at(reason.into()));
             }
         };
         let database = path.join(DATABASE);
         if label.state == State::Ready && !database.is_dir() {
-            let reason = "the database is missing; restore it from a backup, or choose another folder with --data-dir";
+            let reason =
+                "the database is missing; restore it from a backup, or choose another directory with --data-dir";
             return Err(at(reason.into()));
         }
         if database.join("CURRENT").is_file() && label.state == State::Ready && !has_log(&database).map_err(io)? {
-            let reason = "the *.log files of the database are gone or empty. They hold what was written last: put them back, or restore the folder from a backup";
+            let reason = "the database's write-ahead log (*.log) is missing or empty. It holds the latest writes: \
+                          put the files back, or restore the directory from a backup";
             return Err(at(reason.into()));
         }
         Ok(Self { path: path.to_owned(), label, engine: open_database(path)? })
@@ -134,7 +136,8 @@ impl DataDir {
         if self.label.cluster_id != cluster_id.to_string() {
             let expected = &self.label.cluster_id;
             let reason = format!(
-                "{LABEL} is of cluster {expected}, the database of cluster {cluster_id}: they do not belong together"
+                "{LABEL} belongs to cluster {expected}, but the database belongs to cluster {cluster_id}: restore \
+                 both from the same backup"
             );
             return Err(at(reason));
         }
@@ -187,12 +190,12 @@ fn read_label(path: &Path) -> Result<Option<Label>> {
         Err(error) => return Err(at(format!("{LABEL}: {error}"))),
     };
     let label: Label = toml::from_str(&text)
-        .map_err(|error| at(format!("{LABEL} is damaged ({}); restore it from a backup", error.message())))?;
+        .map_err(|error| at(format!("{LABEL} is corrupted ({}); restore it from a backup", error.message())))?;
     if label.kind != KIND {
         return Err(at(format!("it belongs to {:?}, not to a scheduler; choose another with --data-dir", label.kind)));
     }
     if label.format != FORMAT {
-        return Err(at(format!("its format is {}, this program writes {FORMAT}", label.format)));
+        return Err(at(format!("its format is {}, but this release supports only format {FORMAT}", label.format)));
     }
     Ok(Some(label))
 }
@@ -240,7 +243,7 @@ mod tests {
             }
         }
         let refused = DataDir::open(tmp.path()).err().expect("it has forgotten something");
-        assert!(refused.to_string().contains("gone or empty"), "{refused}");
+        assert!(refused.to_string().contains("missing or empty"), "{refused}");
     }
 
     #[test]

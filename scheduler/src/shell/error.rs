@@ -28,7 +28,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The data folder is in use, half written, or of another kind. Nothing in it was changed.
-    #[error("data folder {}: {reason}", path.display())]
+    #[error("data directory {}: {reason}", path.display())]
     DataDir {
         /// The folder.
         path: PathBuf,
@@ -36,7 +36,7 @@ pub enum Error {
         reason: String,
     },
     /// The scheduler is no member of the group that it was to join, or was one.
-    #[error("cannot be one of the cluster's schedulers: {reason}")]
+    #[error("cannot join the cluster's schedulers: {reason}")]
     Join {
         /// Why, and what to do.
         reason: String,

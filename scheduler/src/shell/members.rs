@@ -55,7 +55,7 @@ impl<E: Engine> MemberService<E> {
             if timeout_at(deadline, view.changed()).await.is_err() {
                 return Err(match refused {
                     Some(refused) => Status::failed_precondition(refused.to_string()),
-                    None => Status::unavailable("the schedulers are still changing"),
+                    None => Status::unavailable("the membership change is still in progress: try again"),
                 });
             }
         }
@@ -132,7 +132,7 @@ pub(crate) async fn join_group(
     let failed = |error: client::Error| Error::Join { reason: error.to_string() };
     let client = SchedulerClient::connect_within(endpoints, JOIN_PATIENCE, logger.clone()).await.map_err(failed)?;
     let identity = Identity { cluster_id: client.cluster_id(), member_id: new_id() };
-    info!(logger, "joins the schedulers of a cluster"; "cluster_id" => identity.cluster_id, "member" => identity.member_id);
+    info!(logger, "joining the scheduler group"; "cluster_id" => identity.cluster_id, "member" => identity.member_id);
     let members = client.join_schedulers(member(identity.member_id), true).await.map_err(failed)?;
     Ok((identity, members))
 }
@@ -158,7 +158,7 @@ pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>,
                 Err(client::Error::Status { code: tonic::Code::FailedPrecondition, message, .. }) => {
                     return Err(Error::Join { reason: message });
                 }
-                Err(error) => warn!(node.logger, "the other schedulers do not answer"; "error" => %error),
+                Err(error) => warn!(node.logger, "cannot register with the other schedulers"; "error" => %error),
             }
         }
         tokio::time::sleep(CHECK).await;

@@ -66,13 +66,13 @@ impl<T> Deref for Taken<'_, T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        &self.0.as_ref().expect("invariant: it was loaded when it was taken").1
+        &self.0.as_ref().expect("invariant: the state is loaded while its guard exists").1
     }
 }
 
 impl<T> DerefMut for Taken<'_, T> {
     fn deref_mut(&mut self) -> &mut T {
-        &mut self.0.as_mut().expect("invariant: it was loaded when it was taken").1
+        &mut self.0.as_mut().expect("invariant: the state is loaded while its guard exists").1
     }
 }
 
@@ -181,8 +181,8 @@ impl<E: Engine> Node<E> {
         let ahead_ms = (timestamp.physical as u64).saturating_sub(now_ms);
         if ahead_ms > FAR_AHEAD_MS {
             self.is_clock_doubted.call_once(|| {
-                warn!(self.logger, "timestamps are far ahead of the clock: check that it is right now. They never go back";
-                    "seconds" => ahead_ms / 1000);
+                warn!(self.logger, "timestamps are far ahead of the system clock and cannot go back; check the clock";
+                    "ahead_seconds" => ahead_ms / 1000);
             });
         }
         Ok(timestamp)
@@ -230,7 +230,7 @@ impl<E: Engine> Node<E> {
         let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
         match safe_point > newest {
             true => Err(Error::InvalidRequest {
-                reason: format!("the safe point {safe_point} is from the future: the newest timestamp is {newest}"),
+                reason: format!("the safe point {safe_point} is in the future: the newest timestamp is {newest}"),
             }),
             false => Ok(()),
         }
@@ -310,7 +310,7 @@ impl<E: Engine> Node<E> {
     /// Says loudly what somebody has to look at.
     pub(crate) fn raise_alarm(&self, refusal: &Error) {
         if refusal.is_alarming() {
-            error!(self.logger, "REGIONS CONTRADICT EACH OTHER, the report is refused"; "reason" => %refusal);
+            error!(self.logger, "conflicting region metadata, request rejected"; "reason" => %refusal);
         }
     }
 

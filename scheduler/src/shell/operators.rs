@@ -25,7 +25,7 @@ impl<E: Engine> Operators for OperatorService<E> {
         let kind = OperatorKind::ordered(request.kind(), request.store_id, request.to_store_id);
         self.0.answer(request.header.as_ref(), |cluster| {
             let operator = cluster.add_operator(request.region_id, kind, now_ms)?;
-            info!(self.0.logger, "operator"; "region" => request.region_id, "what" => %operator.kind);
+            info!(self.0.logger, "operator started"; "region" => request.region_id, "operator" => %operator.kind);
             self.0.pass_order_on(cluster, request.region_id, now_ms);
             Ok(AddOperatorResponse { description: operator.kind.to_string(), ..Default::default() })
         })
@@ -39,8 +39,8 @@ impl<E: Engine> Operators for OperatorService<E> {
                 true => cluster.give_up_store(store_id, now_ms)?,
                 false => cluster.remove_store(store_id, force, now_ms)?,
             } as u64;
-            let what = if regions > 0 && !force { "store is to leave" } else { "store removed" };
-            info!(self.0.logger, "{}", what; "store" => store_id, "regions with a peer there" => regions);
+            let what = if regions > 0 && !force { "store removal started" } else { "store removed" };
+            info!(self.0.logger, "{}", what; "store" => store_id, "replicas" => regions);
             self.0.look_around(cluster, now_ms);
             Ok(RemoveStoreResponse { regions, ..Default::default() })
         })
@@ -50,7 +50,7 @@ impl<E: Engine> Operators for OperatorService<E> {
         let KeepStoreRequest { header, store_id } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
             cluster.keep_store(store_id)?;
-            info!(self.0.logger, "store is to stay"; "store" => store_id);
+            info!(self.0.logger, "store removal cancelled"; "store" => store_id);
             Ok(KeepStoreResponse::default())
         })
     }
@@ -59,10 +59,11 @@ impl<E: Engine> Operators for OperatorService<E> {
         let ChangeStoreRequest { header, store_id, labels, leadership } = request.into_inner();
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
-            let unknown = |_| Error::invalid("a leadership that this version does not know");
+            let unknown = |_| Error::invalid("this release does not support the requested leadership mode");
             let leadership = leadership.map(Leadership::try_from).transpose().map_err(unknown)?;
             let store = cluster.change_store(store_id, &labels, leadership)?;
-            info!(self.0.logger, "store changed"; "store" => store_id, "labels" => ?store.labels,
+            let labels: Vec<String> = store.labels.iter().map(|it| format!("{}={}", it.key, it.value)).collect();
+            info!(self.0.logger, "store changed"; "store" => store_id, "labels" => labels.join(","),
                 "leadership" => store.leadership().as_str_name());
             self.0.look_around(cluster, now_ms);
             Ok(ChangeStoreResponse { store: Some(store), ..Default::default() })
@@ -95,7 +96,16 @@ impl<E: Engine> Operators for OperatorService<E> {
         self.0.answer(header.as_ref(), |cluster| {
             let schedule = schedule.ok_or_else(|| Error::invalid("the field schedule is missing"))?;
             cluster.put_schedule(schedule)?;
-            info!(self.0.logger, "schedule changed"; "to" => ?schedule);
+            info!(self.0.logger, "scheduling settings changed";
+                "repair" => schedule.repair,
+                "balance_leaders" => schedule.balance_leaders,
+                "balance_regions" => schedule.balance_regions,
+                "max_store_down_seconds" => schedule.max_store_down_seconds,
+                "max_concurrent_replica_moves" => schedule.replicas_at_a_time,
+                "max_concurrent_leader_transfers" => schedule.leaders_at_a_time,
+                "spread_replicas" => schedule.spread_replicas,
+                "hot_region_keys" => schedule.hot_region_keys,
+                "split_hot_regions" => schedule.split_hot_regions);
             Ok(PutScheduleResponse::default())
         })
     }

@@ -323,15 +323,19 @@ impl<E: Engine> PdService<E> {
     fn replace_damaged(&self, cluster: &mut Cluster<E>, store_id: u64, now_ms: u64) {
         let replacements = match cluster.replace_damaged(store_id, now_ms) {
             Ok(replacements) => replacements,
-            Err(error) => return warn!(self.0.logger, "damaged replicas wait"; "store" => store_id, "why" => %error),
+            Err(error) => {
+                return warn!(self.0.logger, "cannot replace corrupted replicas yet";
+                    "store" => store_id, "error" => %error);
+            }
         };
         for Replacement { region_id, ordered } in replacements {
             let Some(kind) = ordered else {
-                error!(self.0.logger, "A DAMAGED REPLICA CANNOT BE REPLACED: too few others are healthy";
+                error!(self.0.logger, "cannot replace a corrupted replica: too few other replicas are healthy";
                     "region" => region_id, "store" => store_id);
                 continue;
             };
-            warn!(self.0.logger, "a replica is damaged"; "region" => region_id, "store" => store_id, "operator" => %kind);
+            warn!(self.0.logger, "replacing a corrupted replica";
+                "region" => region_id, "store" => store_id, "operator" => %kind);
             self.0.pass_order_on(cluster, region_id, now_ms);
         }
     }
@@ -408,7 +412,11 @@ fn hole(at: &[u8]) -> Error {
 
 fn check_range(start: &[u8], end: &[u8]) -> Result<(), Error> {
     if !end.is_empty() && start > end {
-        let reason = format!("reversed range \"{}\" to \"{}\"", start.escape_ascii(), end.escape_ascii());
+        let reason = format!(
+            "reversed range: start key \"{}\" is greater than end key \"{}\"",
+            start.escape_ascii(),
+            end.escape_ascii()
+        );
         return Err(Error::InvalidRequest { reason });
     }
     Ok(())

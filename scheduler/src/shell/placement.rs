@@ -36,12 +36,12 @@ impl<E: Engine> Node<E> {
     /// Returns the regions for which something was decided.
     fn decide(&self, cluster: &mut Cluster<E>, now_ms: u64) -> Vec<u64> {
         let decisions = cluster.look_around(now_ms).unwrap_or_else(|error| {
-            warn!(self.logger, "regions wait for what they need"; "why" => %error);
+            warn!(self.logger, "scheduling postponed"; "error" => %error);
             Vec::new()
         });
         for decision in &decisions {
-            info!(self.logger, "operator"; "region" => decision.region_id, "what" => %decision.kind,
-                "by" => decision.author.name(), "why" => &decision.why);
+            info!(self.logger, "operator started"; "region" => decision.region_id, "operator" => %decision.kind,
+                "by" => decision.author.name(), "reason" => &decision.why);
         }
         decisions.iter().map(|decision| decision.region_id).collect()
     }

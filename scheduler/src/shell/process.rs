@@ -43,7 +43,7 @@ async fn start(config: Config, logger: Logger) -> Result<()> {
         given => given.to_owned(),
     };
     let mut data_dir = DataDir::open(&config.data_dir)?;
-    info!(logger, "data folder open"; "path" => %config.data_dir.display(), "new" => data_dir.is_new());
+    info!(logger, "data directory opened"; "path" => %config.data_dir.display(), "new" => data_dir.is_new());
     let options = ServeOptions {
         identity: Identity { name: config.name, advertise_addr },
         state: Options {

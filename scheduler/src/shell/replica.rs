@@ -77,7 +77,7 @@ impl<E: Engine> Replica<E> {
         let mut member = self.lock();
         let result = tell(&mut member, now_ms);
         if let Err(error) = self.work(&mut member) {
-            error!(self.logger, "the disk refuses a write, it is tried again"; "error" => %error);
+            error!(self.logger, "disk write failed, will retry"; "error" => %error);
         }
         result
     }

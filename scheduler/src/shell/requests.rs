@@ -53,8 +53,11 @@ fn taker(room: Arc<Semaphore>) -> impl FnMut(usize) -> Result<(), Status> + Send
         if length > SMALL {
             let permits =
                 u32::try_from(length).ok().and_then(|length| room.clone().try_acquire_many_owned(length).ok());
-            let refusal =
-                || Status::resource_exhausted("too many bytes of requests are under way; send less at a time");
+            let refusal = || {
+                Status::resource_exhausted(
+                    "the memory quota for requests is exhausted; send fewer large requests concurrently",
+                )
+            };
             taken = Some(permits.ok_or_else(refusal)?);
         }
         Ok(())

@@ -22,12 +22,12 @@ fn write(directory: &Path, request: RestoreRequest) -> Result<Vec<Region>, Strin
     let RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes } = request;
     let mut dir = DataDir::open_for_recovery(directory).map_err(|error| error.to_string())?;
     if !dir.is_new() {
-        return Err(format!("{} holds a scheduler's state already; name an empty folder", directory.display()));
+        return Err(format!("{} already holds a scheduler's state; use an empty directory", directory.display()));
     }
     let found = Recovered { cluster_id, largest_id, stores, regions, timestamp_ms };
     let regions = recover(dir.engine.clone(), found, with_holes).map_err(|error| match error {
         hole @ Error::RangeNotCovered { .. } => {
-            format!("{hole}; name the stores that are missing, or give --with-holes if they are lost")
+            format!("{hole}; add the missing stores to the command, or pass --with-holes if they are lost")
         }
         error => error.to_string(),
     })?;

@@ -215,7 +215,7 @@ async fn unknown_service(uri: http::Uri) -> http::Response<Body> {
         path if path.starts_with("/keyspacepb.") => {
             "keyspaces and API version 2 are not supported; connect without a keyspace"
         }
-        _ => "this scheduler does not have the service",
+        _ => "this scheduler does not implement the service",
     };
     Status::unimplemented(format!("{}: {what}", uri.path())).into_http()
 }

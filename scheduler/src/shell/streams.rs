@@ -133,7 +133,7 @@ pub(crate) fn on_region_heartbeat<E: Engine>(
         Err(refusal @ Error::UnknownStore { .. }) => Err(Status::unavailable(refusal.to_string())),
         Err(refusal) => {
             node.raise_alarm(&refusal);
-            debug!(node.logger, "region heartbeat refused"; "region" => region_id, "reason" => %refusal);
+            debug!(node.logger, "region heartbeat rejected"; "region" => region_id, "reason" => %refusal);
             let header = node.header(Some(&refusal));
             Ok(RegionHeartbeatResponse { header, region_id, region_epoch, ..Default::default() })
         }

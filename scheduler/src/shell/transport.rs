@@ -139,7 +139,7 @@ impl Dialer {
                 ended = self.stream(&address, outgoing, || pause = FIRST_PAUSE) => ended.err().map_or_else(String::new, |status| status.to_string()),
                 () = fed => String::new(),
             };
-            debug!(self.logger, "no stream to another scheduler"; "to" => &address, "reason" => reason);
+            debug!(self.logger, "Raft stream to another scheduler is down"; "to" => &address, "reason" => reason);
             // What waits is out of date by the time there is a stream.
             while messages.try_recv().is_ok() {}
             self.report(|reports| reports.unreachable(to));
@@ -156,7 +156,10 @@ impl Dialer {
             sent
         };
         let (ended, sent) = tokio::join!(self.stream(&address, outgoing, || ()), fed);
-        info!(self.logger, "sent the state"; "to" => &address, "bytes" => message.encoded_len(), "error" => ended.as_ref().err().map(ToString::to_string));
+        match &ended {
+            Ok(()) => info!(self.logger, "snapshot sent"; "to" => &address, "bytes" => message.encoded_len()),
+            Err(error) => info!(self.logger, "cannot send a snapshot"; "to" => &address, "error" => error.message()),
+        }
         self.report(|reports| reports.snapshot(message.to, sent && ended.is_ok()));
     }
 
@@ -212,8 +215,8 @@ pub(crate) fn check_sender(cluster_id: u64, metadata: &MetadataMap) -> Result<()
     match named {
         Some(named) if named == cluster_id => Ok(()),
         Some(other) => Err(Status::failed_precondition(format!(
-            "the stream is of a scheduler of cluster {other}, this one belongs to cluster {cluster_id}"
+            "the stream comes from a scheduler of cluster {other}, but this scheduler belongs to cluster {cluster_id}"
         ))),
-        None => Err(Status::failed_precondition("the stream does not say which cluster it belongs to")),
+        None => Err(Status::failed_precondition("the stream carries no cluster id")),
     }
 }

@@ -138,11 +138,14 @@ impl<E: Engine> Cluster<E> {
     pub fn put_config(&mut self, config: metapb::Cluster) -> Result<()> {
         if config.id != 0 && config.id != self.cluster_id {
             let Self { cluster_id, .. } = self;
-            return Err(Error::invalid(format!("settings for cluster {}, this is {cluster_id}", config.id)));
+            return Err(Error::invalid(format!(
+                "the settings are for cluster {}, but this is cluster {cluster_id}",
+                config.id
+            )));
         }
         if !(1..=MAX_REPLICAS).contains(&config.max_peer_count) {
             let asked = config.max_peer_count;
-            return Err(Error::invalid(format!("max_peer_count is {asked}, allowed are 1 to {MAX_REPLICAS}")));
+            return Err(Error::invalid(format!("max_peer_count is {asked}, but must be from 1 to {MAX_REPLICAS}")));
         }
         let mut batch = WriteBatch::new();
         let config = metapb::Cluster { id: self.cluster_id, ..config };
@@ -198,7 +201,9 @@ impl<E: Engine> Cluster<E> {
     pub fn ask_split(&mut self, region: &Region, split_count: u32) -> Result<Vec<SplitId>> {
         self.require_bootstrapped()?;
         if split_count == 0 || split_count > MAX_SPLIT_COUNT {
-            return Err(Error::invalid(format!("split count {split_count}, allowed are 1 to {MAX_SPLIT_COUNT}")));
+            return Err(Error::invalid(format!(
+                "split count is {split_count}, but must be from 1 to {MAX_SPLIT_COUNT}"
+            )));
         }
         let asked = RegionInfo::without_leader(region.clone());
         asked.validate()?;
@@ -309,7 +314,7 @@ impl<E: Engine> Cluster<E> {
 fn create<E: Engine>(records: &Records<E>, options: Options) -> Result<u64> {
     let foreign = |reason: &str| Err(Error::ForeignData { reason: reason.to_owned() });
     if !records.is_empty()? {
-        return foreign("there is data, but no cluster id: it is not a scheduler's data");
+        return foreign("the database has data but no cluster id: it is not a scheduler's data");
     }
     match options.new_cluster_id {
         Some(0) => Err(Error::invalid("a cluster id must not be 0")),
@@ -317,6 +322,6 @@ fn create<E: Engine>(records: &Records<E>, options: Options) -> Result<u64> {
             records.commit_u64(records::CLUSTER_ID, cluster_id)?;
             Ok(cluster_id)
         }
-        None => foreign("the cluster's data is gone"),
+        None => foreign("the cluster's data is missing from the database; restore it from a backup"),
     }
 }

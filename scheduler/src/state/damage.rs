@@ -42,7 +42,7 @@ impl<E: Engine> Cluster<E> {
                 None => self.can_do_without(region, old, now_ms).then_some(OperatorKind::ReplacePeer { store_id }),
             };
             if let Some(kind) = ordered {
-                let why = format!("its data on store {store_id} is damaged");
+                let why = format!("its replica on store {store_id} is corrupted");
                 let decision = Decision { region_id, kind, author: Author::Repair, why };
                 self.start_operator(decision, Vec::new(), now_ms)?;
             }

@@ -21,15 +21,15 @@ pub enum Error {
         store_id: u64,
     },
     /// The store was removed for good; its id cannot come back.
-    #[error("store {store_id} is a tombstone: it was removed from the cluster and cannot come back under this id")]
+    #[error("store {store_id} is a tombstone: it was removed from the cluster and cannot rejoin under this id")]
     StoreTombstone {
         /// The removed store.
         store_id: u64,
     },
     /// Two stores must not run at one address.
     #[error(
-        "store {store_id} cannot use address {address}: store {holder} has it. If that one has moved, try again half a minute after its end. If \
-         its data is gone, take it out first: tinykv-ctl store remove {holder}"
+        "store {store_id} cannot use address {address}: store {holder} has it. If store {holder} has moved, retry \
+         30 s after it stopped. If its data is lost, remove it first: tinykv-ctl store remove {holder}"
     )]
     DuplicateAddress {
         /// The store that asks.
@@ -63,8 +63,8 @@ pub enum Error {
     },
     /// Two regions go by one id; one of them got it from a scheduler that had forgotten the other.
     #[error(
-        "region {region_id} is reported at {reported} with other keys than it had at {known}: two regions have the same id; \
-         was the scheduler's data folder set back?"
+        "region {region_id} is reported at {reported} with a range that does not overlap its range at {known}: two \
+         regions have the same id; was the scheduler's data directory restored from an old backup?"
     )]
     Moved {
         /// The id.
@@ -76,8 +76,9 @@ pub enum Error {
     },
     /// Another process is registered as this store, and was heard of a moment ago.
     #[error(
-        "store {store_id} runs at {address} already: a data folder cannot be used twice. If this one is a copy, start with an empty folder to \
-         join as a new store; if the store has moved here, stop it there and wait half a minute"
+        "store {store_id} already runs at {address}: two processes cannot run as the same store. If this data \
+         directory is a copy, start with an empty one to join as a new store; if the store has moved here, stop the \
+         old process and wait 30 s"
     )]
     StoreRunsElsewhere {
         /// The store.
@@ -87,8 +88,11 @@ pub enum Error {
     },
     /// Regions have peers on a store that somebody wants removed, and these can go nowhere.
     #[error(
-        "{regions} regions have a peer on store {store_id}, and {others} other stores are there for {replicas} replicas: add a store first. If \
-         the data of store {store_id} is lost, take it out with --force"
+        "store {store_id} holds {}, and removing it would leave {} for {} per region: add a store first. If the data \
+         of store {store_id} is lost, remove it with --force",
+        counted(regions, "replica"),
+        counted(others, "store"),
+        counted(replicas, "replica")
     )]
     StoreInUse {
         /// The store.
@@ -102,8 +106,10 @@ pub enum Error {
     },
     /// New ids and timestamps could be old ones: the disk may have been set back, and the stores that know better have not reported since the start.
     #[error(
-        "no new ids and timestamps yet: since its start the scheduler has not heard from stores {stores:?}, which may know of some that it has forgotten. \
-         Start them, or take out what is lost: tinykv-ctl store remove ID --force"
+        "cannot allocate ids or timestamps yet: since it started, the scheduler has had no heartbeat from {}, which \
+         may know of later ones than its own disk does. Start each store, or remove it if it is lost: tinykv-ctl \
+         store remove ID --force",
+        stores_text(stores)
     )]
     StoresNotHeard {
         /// The stores.
@@ -134,7 +140,9 @@ pub enum Error {
         reason: String,
     },
     /// The clock's time does not fit into a timestamp.
-    #[error("the clock says {now_ms} ms since 1970, which does not fit into a timestamp: set the machine's clock")]
+    #[error(
+        "the system clock reads {now_ms} ms since 1970, which does not fit into a timestamp: set the machine's clock"
+    )]
     ClockOutOfRange {
         /// What the clock says.
         now_ms: u64,
@@ -197,6 +205,18 @@ impl Error {
     pub(crate) fn invalid(reason: impl Into<String>) -> Self {
         Self::InvalidRequest { reason: reason.into() }
     }
+}
+
+/// A number with its noun, such as "1 region" or "3 regions".
+pub(crate) fn counted(number: impl ToString, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
+}
+
+/// A list of stores, such as "store 2" or "stores 2, 3".
+pub(crate) fn stores_text(ids: impl IntoIterator<Item = impl ToString>) -> String {
+    let ids: Vec<String> = ids.into_iter().map(|id| id.to_string()).collect();
+    format!("{} {}", if ids.len() == 1 { "store" } else { "stores" }, ids.join(", "))
 }
 
 /// An epoch as the messages write it.

@@ -129,7 +129,7 @@ impl SafePoints {
         if service_id.len() > MAX_SERVICE_NAME_BYTES {
             let length = service_id.len();
             return Err(Error::invalid(format!(
-                "a service id of {length} bytes, at most {MAX_SERVICE_NAME_BYTES} are allowed"
+                "the service id has {length} bytes, but the limit is {MAX_SERVICE_NAME_BYTES}"
             )));
         }
         if service_id == GC_WORKER && (1..i64::MAX).contains(&ttl) {
@@ -171,7 +171,9 @@ impl SafePoints {
         records.commit(batch, Durability::Buffered)?;
         self.services.retain(|_, service| service.expires_at > now_seconds);
         if self.services.len() >= MAX_SERVICES {
-            return Err(Error::invalid(format!("{MAX_SERVICES} services have safe points already; withdraw some")));
+            return Err(Error::invalid(format!(
+                "the limit of {MAX_SERVICES} service safe points is reached; remove some"
+            )));
         }
         Ok(())
     }

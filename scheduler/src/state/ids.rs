@@ -47,7 +47,10 @@ impl IdAllocator {
             return Ok(());
         }
         if id - self.last > FARTHEST {
-            return Err(Error::invalid(format!("the id {id} cannot be: ids up to {} were given out", self.last)));
+            return Err(Error::invalid(format!(
+                "id {id} is implausibly large: the largest allocated id is {}",
+                self.last
+            )));
         }
         if id > self.reserved {
             let reserved = id + WINDOW;
@@ -61,9 +64,11 @@ impl IdAllocator {
     /// The largest of `count` consecutive new ids; 0 counts as 1, as older clients leave the field out.
     pub(crate) fn alloc<E: Engine>(&mut self, records: &Records<E>, count: u32) -> Result<u64> {
         if count > MAX_IDS_PER_REQUEST {
-            return Err(Error::invalid(format!("{count} ids asked for, at most {MAX_IDS_PER_REQUEST} at once")));
+            return Err(Error::invalid(format!(
+                "{count} ids requested, but the limit is {MAX_IDS_PER_REQUEST} per request"
+            )));
         }
-        let exhausted = || Error::invalid("the ids are used up");
+        let exhausted = || Error::invalid("the id space is exhausted");
         let largest = self.last.checked_add(u64::from(count.max(1))).ok_or_else(exhausted)?;
         if largest > self.reserved {
             let reserved = largest.checked_add(WINDOW).ok_or_else(exhausted)?;

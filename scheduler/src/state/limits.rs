@@ -35,11 +35,14 @@ pub(crate) fn check_store(store: &Store) -> Result<()> {
     check_length("version", &store.version, MAX_WORD_BYTES)?;
     check_length("git hash", &store.git_hash, MAX_WORD_BYTES)?;
     if store.labels.len() > MAX_LABELS {
-        return Err(Error::invalid(format!("a store with {} labels, allowed are {MAX_LABELS}", store.labels.len())));
+        return Err(Error::invalid(format!(
+            "the store has {} labels, but the limit is {MAX_LABELS}",
+            store.labels.len()
+        )));
     }
     for label in &store.labels {
-        check_length("key of a label", &label.key, MAX_WORD_BYTES)?;
-        check_length("value of a label", &label.value, MAX_WORD_BYTES)?;
+        check_length("label key", &label.key, MAX_WORD_BYTES)?;
+        check_length("label value", &label.value, MAX_WORD_BYTES)?;
     }
     Ok(())
 }
@@ -59,7 +62,7 @@ fn check_address(what: &str, address: &str) -> Result<()> {
 fn check_length(what: &str, text: &str, limit: usize) -> Result<()> {
     match text.len() {
         length if length > limit => {
-            Err(Error::invalid(format!("the {what} of a store has {length} bytes, allowed are {limit}")))
+            Err(Error::invalid(format!("the store's {what} has {length} bytes, but the limit is {limit}")))
         }
         _ => Ok(()),
     }

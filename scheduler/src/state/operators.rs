@@ -72,7 +72,7 @@ impl fmt::Display for OperatorKind {
             Self::RemovePeer { store_id } => write!(f, "remove the peer on store {store_id}"),
             Self::MovePeer { from, to } => write!(f, "move the peer on store {from} to store {to}"),
             Self::ReplacePeer { store_id } => write!(f, "replace the peer on store {store_id}"),
-            Self::Split => f.write_str("split it"),
+            Self::Split => f.write_str("split the region"),
         }
     }
 }
@@ -236,7 +236,7 @@ impl Operator {
     fn add(&self, region: &RegionInfo, store_id: u64, learner: bool) -> Step {
         let Some(known) = region.meta.peers.iter().find(|peer| peer.store_id == store_id) else {
             if self.new_peer == 0 {
-                return Step::Impossible("the peer that was to change its role is gone");
+                return Step::Impossible("the peer whose role should change no longer exists");
             }
             return change([(ConfChangeType::AddLearnerNode, learner_on(self.new_peer, store_id))]);
         };
@@ -257,7 +257,7 @@ impl Operator {
         let new = region.meta.peers.iter().find(|peer| peer.store_id == to).copied();
         match (peer(region, self.old_peer), new) {
             (None, Some(new)) if new.role() == PeerRole::Voter => Step::Done,
-            (None, _) => Step::Impossible("the peer that was to be moved is gone"),
+            (None, _) => Step::Impossible("the peer to move no longer exists"),
             (Some(_), None) => change([(ConfChangeType::AddLearnerNode, learner_on(self.new_peer, to))]),
             (Some(_), Some(new)) if new.role() == PeerRole::Learner && lags(region, &new) => Step::Wait,
             (Some(old), Some(new)) if new.role() == PeerRole::Learner && old.role() == PeerRole::Voter => {
@@ -294,7 +294,7 @@ fn without_leader(region: &RegionInfo, old: &Peer, kind: ConfChangeType) -> Step
     match leads(region, old).then(|| successor(region, old)) {
         None => change([(kind, *old)]),
         Some(Some(next)) => Step::Transfer(next),
-        Some(None) => Step::Impossible("no other peer could lead"),
+        Some(None) => Step::Impossible("no other voter can take over the leadership"),
     }
 }
 

@@ -15,7 +15,7 @@ use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResp
 use storage::Engine;
 
 use super::cluster::Cluster;
-use super::error::{Error, Result};
+use super::error::{Error, Result, stores_text};
 use super::operator_records;
 use super::operators::{Author, Operator, OperatorKind, Step};
 use super::placement::Decision;
@@ -84,14 +84,14 @@ impl<E: Engine> Cluster<E> {
         let Some(region) = self.regions().get(region_id) else { return Ok(()) };
         let stay = || region.voters().map(|peer| peer.store_id).filter(|store| *store != store_id);
         let is_silent = |store: &u64| self.stores().get(*store).is_ok_and(|store| store.is_silent());
-        let silent: Vec<String> = stay().filter(is_silent).map(|store| store.to_string()).collect();
+        let silent: Vec<u64> = stay().filter(is_silent).collect();
         if silent.is_empty() || 2 * silent.len() < stay().count() {
             return Ok(());
         }
         Err(Error::invalid(format!(
-            "without its peer on store {store_id} region {region_id} would have no majority, as stores {} do not answer: start them, or give it \
-             another peer first (tinykv-ctl region add-peer)",
-            silent.join(", ")
+            "without its peer on store {store_id}, region {region_id} would have no quorum: start {}, or add another \
+             peer first (tinykv-ctl region add-peer)",
+            stores_text(silent)
         )))
     }
 
@@ -222,7 +222,7 @@ impl<E: Engine> Cluster<E> {
             return match (is_all, operator.author) {
                 (false, _) => self.next_step(region_id, now_ms),
                 (true, Author::People) => Some(step),
-                (true, _) => Some(Step::Impossible("the store does not take the leadership")),
+                (true, _) => Some(Step::Impossible("the target store did not become the leader in time")),
             };
         }
         if operator.heir.0 != store_id {
@@ -294,7 +294,7 @@ fn peers_of(region: &RegionInfo, kind: OperatorKind) -> Result<(Option<u64>, u64
         OperatorKind::AddPeer { store_id, .. } => (Some(store_id).filter(|store| on(*store).is_none()), 0),
         OperatorKind::RemovePeer { store_id } => (None, there(store_id)?),
         OperatorKind::MovePeer { to, .. } if on(to).is_some() => {
-            return Err(Error::invalid(format!("region {region_id} has a peer on store {to} already")));
+            return Err(Error::invalid(format!("region {region_id} already has a peer on store {to}")));
         }
         OperatorKind::MovePeer { from, to } => (Some(to), there(from)?),
         OperatorKind::ReplacePeer { store_id } => (Some(store_id), there(store_id)?),

@@ -67,7 +67,7 @@ impl<E: Engine> Records<E> {
 
     pub(crate) fn load_u64(&self, key: &[u8]) -> Result<Option<u64>> {
         let Some(value) = self.engine.get(Cf::Default, key)? else { return Ok(None) };
-        let bytes: [u8; 8] = value.as_ref().try_into().map_err(|_| corrupted(key, "not eight bytes"))?;
+        let bytes: [u8; 8] = value.as_ref().try_into().map_err(|_| corrupted(key, "the value is not 8 bytes long"))?;
         Ok(Some(u64::from_be_bytes(bytes)))
     }
 

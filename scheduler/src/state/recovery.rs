@@ -38,7 +38,9 @@ pub struct Recovered {
 pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Result<Vec<Region>> {
     let records = Records::new(engine);
     if !records.is_empty()? {
-        return Err(Error::ForeignData { reason: "there is a state already; name an empty folder".to_owned() });
+        return Err(Error::ForeignData {
+            reason: "the directory already holds a scheduler's state; use an empty directory".to_owned(),
+        });
     }
     let regions = newest(found.regions)?;
     if !with_holes {

@@ -153,7 +153,7 @@ impl RegionInfo {
         let Region { id, start_key, end_key, region_epoch, peers, .. } = &self.meta;
         let refuse = |reason: &str| Err(Error::invalid(format!("region {id}: {reason}")));
         if start_key.len().max(end_key.len()) > MAX_BOUND_BYTES || peers.len() > MAX_PEERS {
-            return refuse("its bounds are too long, or its peers too many");
+            return refuse("a boundary key is too long, or there are too many peers");
         }
         if *id == 0 {
             return refuse("the id is 0");
@@ -169,7 +169,7 @@ impl RegionInfo {
         }
         for (at, peer) in peers.iter().enumerate() {
             if peer.id == 0 || peer.store_id == 0 {
-                return refuse("a peer without id or store");
+                return refuse("a peer has no id or no store id");
             }
             if peers[..at].iter().any(|other| other.id == peer.id || other.store_id == peer.store_id) {
                 return refuse("two peers share an id or a store");

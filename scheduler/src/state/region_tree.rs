@@ -225,7 +225,11 @@ pub(crate) fn check_cover(regions: &[&RegionInfo]) -> Result<()> {
         }
     }
     if !last.meta.end_key.is_empty() {
-        return gap(format!("the last region, {} ({}), is bounded", last.id(), epoch_text(last.epoch())));
+        return gap(format!(
+            "the last region, {} ({}), does not reach the end of the key space",
+            last.id(),
+            epoch_text(last.epoch())
+        ));
     }
     Ok(())
 }

@@ -28,8 +28,8 @@ impl<E: Engine> Cluster<E> {
     pub fn split_at(&mut self, keys: &[Bytes], now_ms: u64) -> Result<SplitProgress> {
         self.require_bootstrapped()?;
         if keys.len() > MAX_SPLIT_COUNT as usize || keys.iter().any(|key| key.len() > MAX_BOUND_BYTES) {
-            let limits = format!("{MAX_SPLIT_COUNT} keys of {MAX_BOUND_BYTES} bytes");
-            return Err(Error::invalid(format!("regions can be split at {limits} at a time")));
+            let limits = format!("{MAX_SPLIT_COUNT} keys of up to {MAX_BOUND_BYTES} bytes each");
+            return Err(Error::invalid(format!("a split request is limited to {limits}")));
         }
         let mut progress = SplitProgress::default();
         let mut wanted: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
@@ -45,7 +45,7 @@ impl<E: Engine> Cluster<E> {
         for (region_id, mut keys) in wanted {
             keys.sort();
             keys.dedup();
-            let why = "a client wants regions to begin at certain keys".to_owned();
+            let why = "a client requested a split at specific keys".to_owned();
             let decision = Decision { region_id, kind: OperatorKind::Split, author: Author::People, why };
             self.start_operator(decision, keys, now_ms)?;
             progress.begun.push(region_id);

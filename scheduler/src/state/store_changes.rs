@@ -4,7 +4,7 @@ use proto::metapb::{self, Leadership, Store, StoreLabel, StoreState};
 use storage::{Durability, Engine, WriteBatch};
 
 use super::cluster::Cluster;
-use super::error::{Error, Result};
+use super::error::{Error, Result, counted};
 use super::limits::check_store;
 use super::records::{self, key_of, put_message};
 use super::region::RegionInfo;
@@ -54,9 +54,9 @@ impl<E: Engine> Cluster<E> {
         }
         if let Some(region_id) = self.region_that_needs(store_id) {
             return Err(Error::invalid(format!(
-                "region {region_id} would have no majority without store {store_id}, as others were removed or do not answer: first start those, or the \
-                 store itself. In place of those that are removed give the region others (tinykv-ctl region move-peer). If they are lost for good, add \
-                 --accept-loss"
+                "region {region_id} would have no quorum without store {store_id}, because other stores of the region \
+                 are disconnected or removed: first start those stores or this one, and replace the peers on removed \
+                 stores (tinykv-ctl region move-peer). If the stores are permanently lost, add --accept-loss"
             )));
         }
         self.bury_store(store.meta)
@@ -71,7 +71,7 @@ impl<E: Engine> Cluster<E> {
         let store = self.leaving_store(store_id, now_ms)?;
         if !self.stores.iter().any(|other| other.meta.id != store_id && !other.is_tombstone()) {
             return Err(Error::invalid(format!(
-                "store {store_id} is the last one: no replica would be left that could go on. Start it, or begin a new cluster"
+                "store {store_id} is the last store: no replica would survive. Start it, or create a new cluster"
             )));
         }
         self.check_is_silent(&store, now_ms)?;
@@ -92,9 +92,8 @@ impl<E: Engine> Cluster<E> {
 
     fn check_had_time(&mut self, store_id: u64, now_ms: u64) -> Result<()> {
         if self.stores.may_run_unheard(store_id, now_ms) {
-            let reason =
-                "the scheduler has just started, and the store may run and report yet: try again in half a minute";
-            return Err(Error::invalid(format!("store {store_id} cannot be given up yet: {reason}")));
+            let reason = "the scheduler has just started, and the store may still be running: try again in 30 s";
+            return Err(Error::invalid(format!("store {store_id} cannot be removed yet: {reason}")));
         }
         Ok(())
     }
@@ -106,7 +105,8 @@ impl<E: Engine> Cluster<E> {
         if (says_more || self.regions.load_of(id).region_count > 0) && store.may_run(now_ms) {
             let patience = store.longest_silence_ms() / 1000;
             return Err(Error::invalid(format!(
-                "store {id} has peers of regions, and was heard of a moment ago: stop it, and if it has crashed wait {patience} s, or move its peers"
+                "store {id} holds replicas and sent a heartbeat recently: stop it (after a crash, wait {patience} s), \
+                 or move its replicas first"
             )));
         }
         Ok(())
@@ -127,15 +127,16 @@ impl<E: Engine> Cluster<E> {
         let id = store.meta.id;
         if self.unheard.contains(&id) {
             return Err(Error::invalid(format!(
-                "store {id} was not heard of since the scheduler's start, so nobody knows what is on it: start it and try again in a minute, or give up \
-                 what it has with --force"
+                "store {id} has sent no heartbeat since the scheduler started, so its replicas are unknown: start it \
+                 and try again in a minute, or discard its data with --force"
             )));
         }
         match store.stats.as_ref().map_or(0, |stats| stats.region_count) {
             0 => Ok(()),
             _ if store.is_down(self.max_down_ms()) => Ok(()),
             held => Err(Error::invalid(format!(
-                "store {id} says that it has replicas of {held} regions, whose leaders have not reported that: try again in a minute"
+                "store {id} reports {} that no region leader has reported yet: try again in a minute",
+                counted(held, "replica")
             ))),
         }
     }
@@ -155,7 +156,7 @@ impl<E: Engine> Cluster<E> {
         let mut store = self.stores.get_live(store_id)?.meta.clone();
         let regions = self.regions.load_of(store_id).region_count;
         if state == StoreState::Tombstone && regions > 0 {
-            return Err(Error::invalid(format!("store {store_id} still has {regions} regions")));
+            return Err(Error::invalid(format!("store {store_id} still holds {}", counted(regions, "replica"))));
         }
         store.state = state as i32;
         store.node_state = match state {

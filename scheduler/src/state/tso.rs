@@ -62,7 +62,9 @@ impl<E: Engine> TimestampOracle<E> {
     pub fn generate(&mut self, count: u32, now_ms: u64) -> Result<Timestamp> {
         let count = u64::from(count);
         if count == 0 || count > MAX_LOGICAL {
-            return Err(Error::invalid(format!("{count} timestamps asked for, allowed are 1 to {MAX_LOGICAL}")));
+            return Err(Error::invalid(format!(
+                "{count} timestamps requested, but the count must be from 1 to {MAX_LOGICAL}"
+            )));
         }
         let (mut physical, mut logical) = (self.physical, self.logical);
         let passed = now_ms.saturating_sub(self.clock_ms).min(FAR_AHEAD_MS);
@@ -106,8 +108,9 @@ impl<E: Engine> TimestampOracle<E> {
         let taken_ms = physical(taken);
         if taken_ms > now_ms.saturating_add(FARTHEST_MS) {
             return Err(Error::invalid(format!(
-                "the timestamp {taken} is more than a day ahead of the clock and of all that were given out. If the clock is right, and the scheduler's \
-                 folder is an old copy, make a new one: tinykv-ctl scheduler recover"
+                "the timestamp {taken} is more than a day ahead of the clock, and later than every allocated \
+                 timestamp. If the clock is correct and the scheduler's data directory is an old backup, rebuild it: \
+                 tinykv-ctl scheduler recover"
             )));
         }
         let next_ms = taken_ms + LEFT_OUT_MS;

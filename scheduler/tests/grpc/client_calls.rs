@@ -14,7 +14,7 @@ async fn the_last_scheduler_stays_and_says_why() {
     let client = scheduler.scheduler_client().await;
     let (members, _) = client.get_members().await.unwrap();
     let refused = client.remove_scheduler(members[0].member_id).await.unwrap_err().to_string();
-    assert!(refused.contains("there would be no majority"), "{refused}");
+    assert!(refused.contains("schedulers without a quorum"), "{refused}");
     scheduler.stop().await;
 }
 
@@ -137,7 +137,7 @@ async fn people_see_and_change_what_the_scheduler_does() {
     client.add_operator(AddOperatorRequest { region_id, kind, store_id, ..Default::default() }).await.unwrap();
     let operators = client.list_operators().await.unwrap();
     assert!(operators.len() == 1 && operators[0].author == "people" && operators[0].region_id == 1, "{operators:?}");
-    assert!(client.explain(1, 0).await.unwrap().contains("ordered by people"));
+    assert!(client.explain(1, 0).await.unwrap().contains("started on request"));
     assert!(client.explain(0, 2).await.unwrap().contains("store 2 is up"));
     assert!(client.explain(99, 0).await.is_err() && client.keep_store(2).await.is_err());
 

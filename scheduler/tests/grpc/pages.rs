@@ -187,8 +187,8 @@ async fn a_browser_shows_stores_and_regions() {
     let url = format!("http://{}/#region=1", scheduler.address);
     let Some(page) = tokio::task::spawn_blocking(move || browse(&url)).await.unwrap() else { return };
     for told in [
-        "2 regions on 3 stores, all in order",
-        "leads 1 of 2",
+        "2 regions on 3 stores, all healthy",
+        "leads 1 of 2 regions",
         "data-cells=\"6\"", // two regions on three stores
         "from \"\" to \"m\"",
         "about 7 keys",

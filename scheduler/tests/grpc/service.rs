@@ -78,7 +78,7 @@ async fn ids_are_consecutive_within_a_request() {
     let ten = client.alloc_id(AllocIdRequest { header: header(), count: 10 }).await.unwrap().into_inner();
     assert_eq!((ten.id, ten.count), (11, 10));
     let many = client.alloc_id(AllocIdRequest { header: header(), count: u32::MAX }).await.unwrap().into_inner();
-    refused(many.header, ErrorType::InvalidValue, "at most");
+    refused(many.header, ErrorType::InvalidValue, "the limit is");
 }
 
 #[tokio::test]
@@ -276,7 +276,7 @@ async fn safe_points_and_service_wishes_show_in_the_gc_state() {
 
     // It never goes back, so one from the future would end all transactions for ever.
     let future = client.update_gc_safe_point(update(u64::MAX)).await.unwrap().into_inner();
-    refused(future.header, ErrorType::InvalidValue, "from the future");
+    refused(future.header, ErrorType::InvalidValue, "in the future");
     let wish = UpdateServiceGcSafePointRequest {
         header: header(),
         service_id: "gc_worker".into(),
@@ -284,7 +284,7 @@ async fn safe_points_and_service_wishes_show_in_the_gc_state() {
         safe_point: u64::MAX,
     };
     let future = client.update_service_gc_safe_point(wish).await.unwrap().into_inner();
-    refused(future.header, ErrorType::InvalidValue, "from the future");
+    refused(future.header, ErrorType::InvalidValue, "in the future");
 
     // What Go's transactional client sends at its start, and dereferences without a check.
     let scope = Some(KeyspaceScope { keyspace_id: u32::MAX });
@@ -396,7 +396,7 @@ async fn a_restart_keeps_everything_but_the_leaders() {
     let scheduler = scheduler.restart().await;
     let mut client = scheduler.client().await;
     let early = client.alloc_id(AllocIdRequest { header: header(), count: 1 }).await.unwrap_err();
-    assert!(early.code() == Code::Unavailable && early.message().contains("not heard"), "{early}");
+    assert!(early.code() == Code::Unavailable && early.message().contains("no heartbeat"), "{early}");
     for store_id in 1..=3 {
         let stats = Some(StoreStats { store_id, ..Default::default() });
         fine(

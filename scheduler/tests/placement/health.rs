@@ -24,8 +24,8 @@ fn a_store_that_dies_is_a_problem_until_its_replicas_are_elsewhere() {
     park.wait(60);
     let condition = park.cluster.condition(ALL);
     let problem = only(&condition);
-    assert!(problem.what.contains("Store 2 at 127.0.0.1:20002 does not answer") && !problem.heals, "{problem:?}");
-    assert!(problem.remedy.contains("Start it again") && problem.remedy.contains("1800 s"), "{problem:?}");
+    assert!(problem.what.contains("Store 2 at 127.0.0.1:20002 is disconnected") && !problem.heals, "{problem:?}");
+    assert!(problem.remedy.contains("Restart it") && problem.remedy.contains("1800 s"), "{problem:?}");
     assert_eq!((condition.stores[&2], condition.stores[&1]), ("Disconnected", "Up"));
 
     while park.cluster.condition(ALL).stores[&2] != "Down" {
@@ -34,7 +34,7 @@ fn a_store_that_dies_is_a_problem_until_its_replicas_are_elsewhere() {
     let condition = park.cluster.condition(ALL);
     assert!(condition.problems.iter().all(|problem| problem.heals), "{condition:?}");
     let told: Vec<&str> = condition.problems.iter().map(|problem| &*problem.what).collect();
-    assert!(told.iter().any(|told| told.contains("on the way to 3 good replicas")), "{told:?}");
+    assert!(told.iter().any(|told| told.contains("awaiting repair, with a target of 3 healthy replicas")), "{told:?}");
     assert!(told.iter().any(|told| told.contains("Replicas still to be rebuilt elsewhere")), "{told:?}");
 
     park.settle();
@@ -51,7 +51,7 @@ fn regions_that_cannot_be_served_come_first_with_the_stores_to_start() {
     park.wait(60);
     let condition = park.cluster.condition(ALL);
     let first = &condition.problems[0];
-    assert!(first.what.starts_with("2 regions (1, 2) without a majority"), "{condition:?}");
+    assert!(first.what.starts_with("2 regions (1, 2) without a quorum"), "{condition:?}");
     assert!(first.remedy.contains("stores 2, 3"), "{condition:?}");
     assert_eq!(condition.problems.len(), 3, "and two stores: {condition:?}");
 }
@@ -73,20 +73,23 @@ fn what_was_given_up_is_said_as_it_is() {
     let condition = park.cluster.condition(ALL);
     let [gone, led, left] = &condition.problems[..] else { panic!("{condition:?}") };
     assert!(gone.what.starts_with("1 region (2) without any replica") && !gone.heals, "{condition:?}");
-    assert!(led.what.starts_with("1 region (3) on the way") && led.remedy.contains("set repair on"), "{condition:?}");
-    assert!(left.what.starts_with("1 region (1) of which most replicas are lost") && left.heals, "{condition:?}");
+    assert!(
+        led.what.starts_with("1 region (3) awaiting repair") && led.remedy.contains("set repair on"),
+        "{condition:?}"
+    );
+    assert!(left.what.starts_with("1 region (1) with most replicas lost") && left.heals, "{condition:?}");
 
     // It may have what was committed last.
     let park = after_a_loss(&[1]);
     let condition = park.cluster.condition(ALL);
     let waits = condition.problems.iter().find(|problem| problem.what.starts_with("1 region (1)"));
     let waits = waits.unwrap_or_else(|| panic!("{condition:?}"));
-    assert!(waits.remedy.contains("Start stores 5 again"), "{condition:?}");
+    assert!(waits.remedy.contains("Restart store 5."), "{condition:?}");
     assert_eq!(park.cluster.silence(0, park.now_ms), None);
     let later = park.now_ms + 100_000;
     assert_eq!(park.cluster.silence(later - 1, later), None, "it has just started");
     let silence = park.cluster.silence(0, later).unwrap();
-    assert!(silence.what.starts_with("No store has reported"), "{silence:?}");
+    assert!(silence.what.starts_with("No store has sent a heartbeat"), "{silence:?}");
 }
 
 #[test]
@@ -111,5 +114,5 @@ fn a_new_cluster_says_how_many_stores_it_needs() {
     let mut cluster = Cluster::open(MemEngine::new(), options).unwrap();
     cluster.put_store(&Store { version: "7.5.0".into(), ..store(1) }).unwrap();
     let condition = cluster.condition(ALL);
-    assert!(only(&condition).what.contains("needs 3 stores, and 1 have registered"), "{condition:?}");
+    assert!(only(&condition).what.contains("needs 3 stores and has 1."), "{condition:?}");
 }

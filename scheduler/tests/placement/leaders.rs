@@ -18,7 +18,7 @@ fn a_store_leads_nothing_or_everything_if_people_want_that() {
     park.cluster.change_store(2, &[], Some(Leadership::Evicted)).unwrap();
     park.settle();
     assert_eq!(led(&park)[1], 0);
-    assert!(park.cluster.why_store(2).unwrap().contains("is to lead nothing"));
+    assert!(park.cluster.why_store(2).unwrap().contains("is set to lead no regions"));
     // Nothing comes back to it, whatever balance thinks.
     park.wait(300);
     assert_eq!(led(&park)[1], 0);
@@ -39,7 +39,7 @@ fn a_store_whose_disk_is_full_leads_nothing_while_others_have_room() {
     park.full.insert(2);
     park.settle();
     assert_eq!(led(&park)[1], 0);
-    assert!(park.cluster.why_store(2).unwrap().contains("no room left for writes"));
+    assert!(park.cluster.why_store(2).unwrap().contains("has a full disk"));
     park.full.extend([1, 3]);
     // They report one after the other.
     park.wait(60);
@@ -79,7 +79,7 @@ fn hot_regions_are_led_from_different_stores() {
     assert_eq!(park.decisions.len(), decisions, "nothing goes back and forth");
     let hot = park.regions.keys().zip(&keys).find(|(_, keys)| **keys == 5_000).unwrap().0;
     let why = park.cluster.why_region(*hot, park.now_ms).unwrap();
-    assert!(why.contains("hot (5000 keys a second)"), "{why}");
+    assert!(why.contains("hot (5000 keys/s)"), "{why}");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_region_that_is_too_much_for_one_store_is_split() {
     let [Decision { region_id: 1, kind: OperatorKind::Split, why, .. }] = &decisions[..] else {
         panic!("{decisions:?}");
     };
-    assert!(why.contains("50000 keys a second"), "{why}");
+    assert!(why.contains("50000 keys/s"), "{why}");
     let (_, order) = park.cluster.order_now(1, park.now_ms).unwrap();
     assert!(order.split_region.unwrap().keys.is_empty(), "in the middle");
     // It cannot be split; then it does not keep others waiting for long.

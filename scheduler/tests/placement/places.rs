@@ -58,7 +58,7 @@ fn balance_moves_nothing_to_where_another_replica_is_near() {
     assert_eq!(park.loads()[&3].0, 20, "it is the only one in its zone");
     assert!(park.decisions.iter().all(|decision| !matches!(decision.kind, OperatorKind::MovePeer { from: 3, .. })));
     let why = park.cluster.why_region(1, park.now_ms).unwrap();
-    assert!(why.contains("another replica is in zone a"), "{why}");
+    assert!(why.contains("share zone a"), "{why}");
     let park = park.with(|schedule| schedule.spread_replicas = false);
     let mut park = park;
     park.settle();

@@ -242,7 +242,10 @@ fn regions_with_too_few_good_replicas_are_a_problem_for_people() {
     assert!(problems.iter().all(|problem| problem.heals), "{problems:?}");
     park.cluster.store_heartbeat(report(2, &[1]), park.now_ms).unwrap();
     let problems = park.cluster.condition(usize::MAX).problems;
-    assert!(problems[0].what.contains("1 region (1) with damaged replicas") && !problems[0].heals, "{problems:?}");
+    assert!(
+        problems[0].what.contains("1 region (1) with most replicas corrupted") && !problems[0].heals,
+        "{problems:?}"
+    );
 }
 
 #[test]
@@ -318,7 +321,8 @@ fn regions_without_a_quorum_get_no_repair_slot() {
     park.wait(DOWN + 120);
     assert!(is_repaired(&park, 4) && is_repaired(&park, 5), "{:?}", park.decisions);
     assert!(park.decisions.iter().all(|decision| decision.region_id > 3), "{:?}", park.decisions);
-    assert!(park.cluster.why_region(1, park.now_ms).unwrap().contains("no quorum"));
+    let why = park.cluster.why_region(1, park.now_ms).unwrap();
+    assert!(why.contains("no quorum, so it cannot be repaired: store "), "{why}");
 }
 
 #[test]

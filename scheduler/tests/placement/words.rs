@@ -17,7 +17,7 @@ fn a_region_says_what_it_has_and_what_it_waits_for() {
         "{text}"
     );
     let text = park.cluster.why_store(3).unwrap();
-    assert!(text.contains("store 3 is down for") && text.contains("Region 1 waits"), "{text}");
+    assert!(text.contains("store 3 is down (no heartbeat for") && text.contains("Region 1 is blocked"), "{text}");
 
     let mut park = park.with(|schedule| schedule.repair = false);
     park.join(4);
@@ -27,7 +27,7 @@ fn a_region_says_what_it_has_and_what_it_waits_for() {
     let mut park = park.with(|schedule| schedule.repair = true);
     park.cluster.look_around(park.now_ms).unwrap();
     let text = why(&park);
-    assert!(text.contains("because store 3 is down; ordered by repair 0 s ago"), "{text}");
+    assert!(text.contains("because store 3 is down; started by repair 0 s ago"), "{text}");
     park.settle();
     assert!(park.cluster.why_region(99, 0).is_err() && park.cluster.why_store(99).is_err());
 }
@@ -40,7 +40,7 @@ fn a_store_says_how_it_is() {
     park.alive.remove(&2);
     park.wait(60);
     let text = park.cluster.why_store(2).unwrap();
-    assert!(text.contains("is silent for") && text.contains("after 1800 s"), "{text}");
+    assert!(text.contains("is disconnected (no heartbeat for") && text.contains("after 1800 s"), "{text}");
     let text = park.cluster.why_region(3, park.now_ms).unwrap();
-    assert!(text.contains("has its 1 replicas"), "{text}");
+    assert!(text.contains("has its 1 replica and"), "{text}");
 }

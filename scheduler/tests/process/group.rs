@@ -260,5 +260,5 @@ async fn whichever_scheduler_people_look_at_they_find_the_cluster() {
         None
     })
     .await;
-    assert!(told["cluster"]["problems"][0]["remedy"].to_string().contains("Start it again"), "{told}");
+    assert!(told["cluster"]["problems"][0]["remedy"].to_string().contains("Restart it"), "{told}");
 }

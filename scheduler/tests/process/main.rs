@@ -186,12 +186,12 @@ fn a_folder_that_is_not_whole_is_refused() {
     let text = fs::read_to_string(&label).unwrap();
 
     fs::write(&label, "not = [toml").unwrap();
-    fails_on_folder(folder.path(), &["scheduler.toml is damaged"]);
+    fails_on_folder(folder.path(), &["scheduler.toml is corrupted"]);
     fs::write(&label, text.replace("tinykv-scheduler", "tinykv-server")).unwrap();
     fails_on_folder(folder.path(), &["tinykv-server"]);
     let cluster_id = text.lines().find(|line| line.starts_with("cluster-id")).unwrap();
     fs::write(&label, text.replace(cluster_id, "cluster-id = \"17\"")).unwrap();
-    fails_on_folder(folder.path(), &["17", "do not belong together"]);
+    fails_on_folder(folder.path(), &["17", "but the database belongs to cluster"]);
     fs::write(&label, &text).unwrap();
 
     let away = folder.path().join("elsewhere");
@@ -199,14 +199,14 @@ fn a_folder_that_is_not_whole_is_refused() {
     fails_on_folder(folder.path(), &["database is missing"]);
     assert!(!folder.path().join("db").exists());
     fs::create_dir(folder.path().join("db")).unwrap();
-    fails_on_folder(folder.path(), &["data is gone"]);
+    fails_on_folder(folder.path(), &["data is missing"]);
     fs::remove_dir_all(folder.path().join("db")).unwrap();
     fs::rename(&away, folder.path().join("db")).unwrap();
     let logs: Vec<_> = fs::read_dir(folder.path().join("db")).unwrap().map(|file| file.unwrap().path()).collect();
     let logs: Vec<_> =
         logs.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect();
     logs.iter().for_each(|log| fs::rename(log, log.with_extension("away")).unwrap());
-    fails_on_folder(folder.path(), &["gone or empty", "put them back"]);
+    fails_on_folder(folder.path(), &["missing or empty", "put the files back"]);
     logs.iter().for_each(|log| fs::rename(log.with_extension("away"), log).unwrap());
     assert_eq!(Process::start(folder.path()).stop("-TERM").0, Some(0));
 }

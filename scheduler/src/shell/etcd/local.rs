@@ -56,7 +56,7 @@ impl<E: Engine> Maintenance for EtcdService<E> {
         match AlarmAction::try_from(request.get_ref().action) {
             Ok(AlarmAction::Get | AlarmAction::Deactivate) => self.local(AlarmResponse::default()),
             // In etcd an alarm stops writes, and the caller would rely on that.
-            _ => Err(Status::unimplemented("AlarmRequest.action must be GET or DEACTIVATE: there are no alarms here")),
+            _ => Err(Status::unimplemented("AlarmRequest.action must be GET or DEACTIVATE: alarms are not supported")),
         }
     }
 

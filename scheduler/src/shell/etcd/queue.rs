@@ -111,7 +111,9 @@ impl<E: Engine> EtcdService<E> {
             let older = RangeRequest { max_create_revision: place.key.rev, keys_only: true, ..queue(&place.name) };
             let queue = self.0.with_etcd(|etcd, _| Ok(etcd.range(&older)?.kvs))?;
             if queue.last().is_none_or(|last| last.key != place.key.key) {
-                return Err(Status::failed_precondition("the lease has ended while its owner waited"));
+                return Err(Status::failed_precondition(
+                    "the lease expired or was revoked while the client was waiting",
+                ));
             }
             if queue.len() == 1 {
                 place.is_kept = true;

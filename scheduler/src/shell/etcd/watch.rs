@@ -173,8 +173,7 @@ impl<E: Engine> Stream<E> {
         };
         let bytes = WATCH_BYTES + request.key.len() + request.range_end.len();
         let room = self.node.etcd.watch_room.clone().try_acquire_many_owned(bytes as u32);
-        let room =
-            room.map_err(|_| "etcdserver: too many requests: the watches of all clients take too much memory")?;
+        let room = room.map_err(|_| "etcdserver: too many requests: the memory quota for watches is exhausted")?;
         let followed = Followed {
             watch,
             in_parts: request.fragment,

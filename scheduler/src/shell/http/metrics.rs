@@ -33,9 +33,9 @@ impl Counters {
             counter
         };
         let counters = Self {
-            store_heartbeats: counter("tinykv_scheduler_store_heartbeats_total", "Reports of stores"),
-            region_heartbeats: counter("tinykv_scheduler_region_heartbeats_total", "Reports of leaders about regions"),
-            timestamps: counter("tinykv_scheduler_timestamps_total", "Timestamps that were handed out"),
+            store_heartbeats: counter("tinykv_scheduler_store_heartbeats_total", "Store heartbeats accepted"),
+            region_heartbeats: counter("tinykv_scheduler_region_heartbeats_total", "Region heartbeats received"),
+            timestamps: counter("tinykv_scheduler_timestamps_total", "Timestamps allocated"),
             registry: registry.clone(),
         };
         register(&registry, ProcessCollector::for_self());
@@ -75,12 +75,12 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
         Ok(())
     });
     let leads = looked.is_ok();
-    moment.add_one("tinykv_scheduler_leads", "1 if this scheduler leads", u64::from(leads));
+    moment.add_one("tinykv_scheduler_leads", "1 if this scheduler is the leader", u64::from(leads));
     if let Some(left) = site.security.expiry().map(Expiry::seconds_left) {
         let left = u64::try_from(left).unwrap_or_default();
         moment.add(
             "tinykv_certificate_seconds_left",
-            "Time until the certificates run out",
+            "Seconds until the certificate or its CA's expires",
             "certificate",
             [("own", left)],
         );
@@ -102,20 +102,27 @@ fn look<E: Engine>(cluster: &Cluster<E>, moment: &Moment) {
         moment.add(name, help, "store", stores().map(|store| (store.meta.id, number(store.meta.id))));
     };
     let load = |id| cluster.regions().load_of(id);
-    of_stores("tinykv_scheduler_store_up", "1 if the store is in order", &|id| {
+    of_stores("tinykv_scheduler_store_up", "1 if the store's state is Up", &|id| {
         u64::from(condition.stores.get(&id) == Some(&"Up"))
     });
     of_stores("tinykv_scheduler_store_regions", "Regions with a replica on the store", &|id| {
         load(id).region_count as u64
     });
     of_stores("tinykv_scheduler_store_leaders", "Regions that the store leads", &|id| load(id).leader_count as u64);
-    of_stores("tinykv_scheduler_store_bytes", "Size of its replicas, about", &|id| load(id).region_size << 20);
-    moment.add_one("tinykv_scheduler_regions", "Regions of the cluster", cluster.regions().len() as u64);
+    of_stores("tinykv_scheduler_store_bytes", "Approximate size of the store's replicas", &|id| {
+        load(id).region_size << 20
+    });
+    moment.add_one("tinykv_scheduler_regions", "Regions in the cluster", cluster.regions().len() as u64);
     let heals = |heals: bool| condition.problems.iter().filter(|problem| problem.heals == heals).count() as u64;
     let problems = [("people", heals(false)), ("scheduler", heals(true))];
-    moment.add("tinykv_scheduler_problems", "What is wrong, by who has to do something about it", "for", problems);
+    moment.add(
+        "tinykv_scheduler_problems",
+        "Problems that need an administrator (people) or that the scheduler is repairing (scheduler)",
+        "for",
+        problems,
+    );
     let running = cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Running);
     let mut by = std::collections::BTreeMap::new();
     running.for_each(|(_, operator)| *by.entry(operator.author.name()).or_default() += 1);
-    moment.add("tinykv_scheduler_operators", "What is under way for regions, by who wants it", "by", by);
+    moment.add("tinykv_scheduler_operators", "Running operators, by origin", "by", by);
 }

@@ -56,7 +56,7 @@ pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security) -> Routes
         .route("/why/{what}/{id}", get(why::<E>))
         .route("/metrics", get(metrics::show::<E>))
         .nest("/pd/api/v1", pd_api::routes().route("/gc/safepoint", get(safe_points::show::<E>)))
-        .fallback(|| async { (StatusCode::NOT_FOUND, "not here: try /, /status, /metrics or /pd/api/v1/stores\n") })
+        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /, /status, /metrics or /pd/api/v1/stores\n") })
         .layer(middleware::from_fn_with_state(site.clone(), let_neighbours_read))
         .with_state(site);
     Routes::from(pages)
@@ -87,7 +87,7 @@ async fn why<E: Engine>(
     from_cluster(&site.node, &uri, |cluster| match &*what {
         "region" => cluster.why_region(id, now_ms),
         "store" => cluster.why_store(id),
-        _ => Err(Error::invalid("there are /why/region/ID and /why/store/ID")),
+        _ => Err(Error::invalid("use /why/region/ID or /why/store/ID")),
     })
 }
 
@@ -103,8 +103,10 @@ fn from_cluster<E: Engine, R: IntoResponse>(
             Some(leader) if leader.member_id != node.own.member_id => {
                 Redirect::temporary(&format!("{}{uri}", status::url(&leader))).into_response()
             }
-            _ => (StatusCode::SERVICE_UNAVAILABLE, "no scheduler leads at the moment: most of them must run\n")
-                .into_response(),
+            _ => {
+                (StatusCode::SERVICE_UNAVAILABLE, "the schedulers have no leader: a majority of them must be running\n")
+                    .into_response()
+            }
         },
         Err(Error::Storage(cause)) => {
             (StatusCode::INTERNAL_SERVER_ERROR, node.broken(&cause).message().to_owned()).into_response()

@@ -143,8 +143,8 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Json<Status> {
 
 fn silent(Scheduler { name, url, .. }: &Scheduler) -> ProblemStatus {
     ProblemStatus {
-        what: format!("The scheduler {name} at {url} does not answer."),
-        remedy: format!("Start it again, or take it out for good: tinykv-ctl scheduler member remove {name}"),
+        what: format!("Scheduler {name} at {url} is unreachable."),
+        remedy: format!("Restart it, or remove it permanently: tinykv-ctl scheduler member remove {name}"),
         heals: false,
     }
 }

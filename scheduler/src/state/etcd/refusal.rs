@@ -46,11 +46,12 @@ pub enum Refusal {
     #[error("etcdserver: too large lease TTL")]
     TtlTooLarge,
     /// There are as many leases as there may be.
-    #[error("etcdserver: too many requests: there are 100000 leases already, revoke some or let them end")]
+    #[error("etcdserver: too many requests: the limit of 100000 leases is reached; revoke some or let them expire")]
     TooManyLeases,
     /// There is no room for the answer.
     #[error(
-        "etcdserver: too many requests: answers take all memory that they may; read them, or ask for less at a time"
+        "etcdserver: too many requests: the memory quota for responses is exhausted; read pending responses, or \
+         request fewer keys"
     )]
     TooManyAnswers,
 }

@@ -6,6 +6,7 @@
 
 use proto::metapb::{Leadership, Peer, PeerRole};
 
+use super::super::error::counted;
 use super::super::operators::{Author, OperatorKind};
 use super::super::region::{Duty, RegionInfo};
 use super::Decision;
@@ -63,6 +64,12 @@ fn decision(region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> Decision {
         region_id: region.id(),
         kind: OperatorKind::TransferLeader { store_id: to.id },
         author: Author::BalanceLeaders,
-        why: format!("store {} leads {} regions, store {} {}", from.id, from.leaders, to.id, to.leaders),
+        why: format!(
+            "store {} leads {}, store {} leads {}",
+            from.id,
+            counted(from.leaders, "region"),
+            to.id,
+            counted(to.leaders, "region")
+        ),
     }
 }

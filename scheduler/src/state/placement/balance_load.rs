@@ -54,8 +54,8 @@ fn hand_over(region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> Decision 
         kind: OperatorKind::TransferLeader { store_id: to.id },
         author: Author::BalanceLoad,
         why: format!(
-            "{} keys a second are read and written there, {} on store {}, {} on store {}",
-            region.traffic, from.traffic, from.id, to.traffic, to.id
+            "the region is hot ({} keys/s); store {} serves {} keys/s, store {} serves {} keys/s",
+            region.traffic, from.id, from.traffic, to.id, to.traffic
         ),
     }
 }
@@ -65,6 +65,6 @@ fn split(region: &RegionInfo, share: u64) -> Decision {
         region_id: region.id(),
         kind: OperatorKind::Split,
         author: Author::BalanceLoad,
-        why: format!("{} keys a second are read and written there, a store's share is {share}", region.traffic),
+        why: format!("the region is hot ({} keys/s); the average store serves {share} keys/s", region.traffic),
     }
 }

@@ -32,7 +32,7 @@ impl<E: Engine> Cluster<E> {
     /// It was not to leave, or is gone already.
     pub fn keep_store(&mut self, store_id: u64) -> Result<()> {
         if self.stores.get_live(store_id)?.meta.node_state() != NodeState::Removing {
-            return Err(Error::invalid(format!("store {store_id} was not to leave")));
+            return Err(Error::invalid(format!("store {store_id} is not being removed")));
         }
         self.set_store_state(store_id, StoreState::Up)
     }

@@ -8,6 +8,7 @@ use proto::metapb::Peer;
 use storage::Engine;
 
 use super::super::cluster::Cluster;
+use super::super::error::{counted, stores_text};
 use super::super::region::RegionInfo;
 use super::super::stores::StoreInfo;
 use super::repair::{Obstacle, Verdict, check};
@@ -45,7 +46,8 @@ impl<E: Engine> Cluster<E> {
         let stores = view.stores().map(|store| (store.id, name(store.health))).collect();
         if !self.bootstrapped {
             let (there, needed) = (view.stores().filter(|store| store.health == Health::Up).count(), view.replicas);
-            let what = format!("The cluster has not begun yet: it needs {needed} stores, and {there} have registered.");
+            let what =
+                format!("The cluster is not bootstrapped yet: it needs {} and has {there}.", counted(needed, "store"));
             let problem =
                 wrong(what, "Start more stores with tinykv-server --scheduler and the address of this scheduler.");
             return Condition { stores, problems: vec![problem] };
@@ -54,10 +56,8 @@ impl<E: Engine> Cluster<E> {
         problems.extend(self.stores.iter().flat_map(|store| self.problems_of(&view, store)));
         problems.extend(self.regions.stores().into_iter().filter(|id| self.stores.get(*id).is_err()).map(|id| {
             wrong(
-                format!(
-                    "Store {id} has replicas of regions, and has not registered since this scheduler's data began."
-                ),
-                &format!("Start it. If it is lost for good: tinykv-ctl store remove {id} --force"),
+                format!("Store {id} holds replicas, but is not registered with the scheduler."),
+                &format!("Start it. If it is permanently lost: tinykv-ctl store remove {id} --force"),
             )
         }));
         problems.sort_by_key(|problem| problem.heals);
@@ -98,40 +98,51 @@ impl<E: Engine> Cluster<E> {
         let mut problems = Vec::new();
         if gone.count > 0 {
             problems.push(wrong(
-                format!("{gone} without any replica: all of them were on stores that were given up. Keys there cannot be reached any more."),
-                "Other stores may have old copies: tinykv-ctl aside list --data FOLDER",
+                format!(
+                    "{gone} without any replica: all replicas were on removed stores. The affected keys are \
+                     unavailable."
+                ),
+                "Other stores may have old copies in quarantine: tinykv-ctl aside list --data FOLDER",
             ));
         }
         if lost.count > 0 {
-            let stores: Vec<String> = wanted.iter().map(u64::to_string).collect();
             problems.push(wrong(
-                format!("{lost} without a majority: keys there can neither be read nor written."),
+                format!("{lost} without a quorum: the affected keys cannot be read or written."),
                 &format!(
-                    "Start stores {} again, or as many of them as possible. One that is lost for good: tinykv-ctl store remove ID --force --accept-loss",
-                    stores.join(", ")
+                    "Restart {}. If a store is permanently lost: tinykv-ctl store remove ID --force --accept-loss",
+                    stores_text(&wanted)
                 ),
             ));
         }
         if left.count > 0 {
             problems.push(heals(
-                format!("{left} of which most replicas are lost: what is left goes on by itself within some minutes."),
-                "If it does not, it has missed a split, and keys there cannot be reached any more.",
+                format!(
+                    "{left} with most replicas lost: the surviving replicas resume automatically within a few minutes."
+                ),
+                "If a region does not resume, its surviving replicas missed a split, and its keys stay unavailable.",
             ));
         }
         if damaged.count > 0 {
             problems.push(wrong(
-                format!("{damaged} with damaged replicas on most of their stores: too few are left to replace them all."),
-                "If keys there cannot be read, stop those stores and give them up: tinykv-ctl store remove ID --force --accept-loss",
+                format!("{damaged} with most replicas corrupted: too few healthy replicas remain to replace them all."),
+                "If the affected keys cannot be read, stop the corrupted stores and remove them: tinykv-ctl store \
+                 remove ID --force --accept-loss",
             ));
         }
         if stuck.count > 0 {
-            let what = format!("{stuck} without {} good replicas, and no store can take another one.", view.replicas);
+            let what = format!(
+                "{stuck} with fewer than {}, and no store can take another one.",
+                counted(view.replicas, "healthy replica")
+            );
             problems.push(wrong(what, "Add a store, or start those that are down."));
         }
         if waiting.count > 0 {
-            let what = format!("{waiting} on the way to {} good replicas.", view.replicas);
+            let what = format!(
+                "{waiting} awaiting repair, with a target of {} per region.",
+                counted(view.replicas, "healthy replica")
+            );
             problems.push(match self.schedule.repair {
-                true => heals(what, "Nothing to do: the scheduler sees to it."),
+                true => heals(what, "No action needed: the scheduler repairs this automatically."),
                 false => wrong(what, "Repair is off: tinykv-ctl scheduler set repair on"),
             });
         }
@@ -145,9 +156,12 @@ impl<E: Engine> Cluster<E> {
         let last_ms = there().map(|store| store.last_heartbeat_ms.unwrap_or_default().max(since_ms)).max()?;
         let patience_ms = 2 * there().map(StoreInfo::longest_silence_ms).min()?;
         let silent_ms = now_ms.saturating_sub(last_ms);
-        let what = format!("No store has reported for {} s: nobody knows which of them run.", silent_ms / 1000);
+        let what = format!(
+            "No store has sent a heartbeat for {} s: the store states shown may be outdated.",
+            silent_ms / 1000
+        );
         (silent_ms >= patience_ms)
-            .then(|| wrong(what, "Start them, or see what keeps them from reaching this scheduler."))
+            .then(|| wrong(what, "Start the stores, or check their network connection to this scheduler."))
     }
 
     fn is_damaged(&self, store_id: u64, region: &RegionInfo) -> bool {
@@ -160,35 +174,37 @@ impl<E: Engine> Cluster<E> {
         let mut problems = Vec::new();
         match view.health(id) {
             Health::Silent => problems.push(wrong(
-                format!("Store {id} at {} does not answer. It was last heard {silent} s ago.", store.meta.address),
-                &format!("Start it again. If it stays away for {limit} s, its replicas are rebuilt on other stores."),
+                format!("Store {id} at {} is disconnected. Its last heartbeat was {silent} s ago.", store.meta.address),
+                &format!("Restart it. After {limit} s without a heartbeat, its replicas are rebuilt on other stores."),
             )),
             Health::Down if regions > 0 => problems.push(heals(
                 format!(
                     "Store {id} at {} is down. Replicas still to be rebuilt elsewhere: {regions}.",
                     store.meta.address
                 ),
-                "Nothing to do: the scheduler sees to it. If the store comes back, it is filled again.",
+                "No action needed: the scheduler rebuilds them. If the store returns, it receives replicas again.",
             )),
             Health::Down => problems.push(wrong(
-                format!("Store {id} at {} is down, and nothing depends on it any more.", store.meta.address),
-                &format!("Start it again, or take it out for good: tinykv-ctl store remove {id}"),
+                format!("Store {id} at {} is down, and no longer holds any replicas.", store.meta.address),
+                &format!("Restart it, or remove it permanently: tinykv-ctl store remove {id}"),
             )),
             Health::Leaving => problems.push(heals(
-                format!("Store {id} is to leave. Replicas that still have to move: {regions}."),
-                &format!("Nothing to do. To keep it after all: tinykv-ctl store keep {id}"),
+                format!("Store {id} is being removed. Replicas still to be moved: {regions}."),
+                &format!("No action needed. To cancel the removal: tinykv-ctl store keep {id}"),
             )),
             Health::Up | Health::Gone => {}
         }
         let damaged = store.damaged_regions().len();
         if damaged > 0 && !store.is_tombstone() {
-            let what = format!("Damaged replicas on store {id}, which are being replaced: {damaged}.");
-            problems.push(heals(what, "Look at the disk of that machine: one that has lost data does it again."));
+            let what =
+                format!("Store {id} has {}, which the scheduler is replacing.", counted(damaged, "corrupted replica"));
+            problems
+                .push(heals(what, "Check the store's disk: a disk that has corrupted data is likely to do so again."));
         }
         let free = store.stats.as_ref().filter(|stats| stats.capacity > 0).map(|stats| stats.available);
         if let Some(free) = free.filter(|free| *free < LITTLE_BYTES && view.health(id) == Health::Up) {
-            let what = format!("Store {id} has {} MiB left on its disk, and gets no more replicas.", free >> 20);
-            problems.push(wrong(what, "Make room on the disk, or add a store."));
+            let what = format!("Store {id} has {} MiB of free disk space, and receives no new replicas.", free >> 20);
+            problems.push(wrong(what, "Free up disk space, or add a store."));
         }
         problems
     }

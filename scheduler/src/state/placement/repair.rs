@@ -14,6 +14,7 @@
 
 use proto::metapb::{Peer, PeerRole};
 
+use super::super::error::counted;
 use super::super::operators::{OperatorKind, is_joint, lags, leads};
 use super::super::region::RegionInfo;
 use super::location::Nearness;
@@ -61,13 +62,13 @@ pub(super) fn check(view: &View<'_>, region: &RegionInfo) -> Verdict {
     if let Some(kind) = after_loss(view, region) {
         return Verdict::Order(kind, "most of its replicas are lost".to_owned());
     }
-    let count = format!("it has {good} good replicas, and {} are wanted", view.replicas);
+    let count = format!("it has {}, and the target is {}", counted(good, "healthy replica"), view.replicas);
     if let Some(learner) = learners().find(|peer| good < view.replicas && view.may_hold(peer.store_id)) {
         return Verdict::Order(OperatorKind::AddPeer { store_id: learner.store_id, learner: false }, count);
     }
     if voters().count() > view.replicas {
         let worst = voters().max_by_key(|peer| badness(view, region, peer)).map_or(0, |peer| peer.store_id);
-        let count = format!("it has {} replicas, and {} are wanted", voters().count(), view.replicas);
+        let count = format!("it has {} replicas, and the target is {}", voters().count(), view.replicas);
         return Verdict::Order(OperatorKind::RemovePeer { store_id: worst }, count);
     }
     let lost = voters().filter(|peer| !view.may_hold(peer.store_id)).max_by_key(|peer| view.health(peer.store_id));
@@ -79,7 +80,7 @@ pub(super) fn check(view: &View<'_>, region: &RegionInfo) -> Verdict {
         return place(view, region, None, |store_id| OperatorKind::AddPeer { store_id, learner: false }, count);
     }
     let left = learners().next().map_or(0, |peer| peer.store_id);
-    Verdict::Order(OperatorKind::RemovePeer { store_id: left }, "nobody needs its learner".to_owned())
+    Verdict::Order(OperatorKind::RemovePeer { store_id: left }, "it has a surplus learner".to_owned())
 }
 
 /// What a region needs next that goes on without most of its voters.
@@ -117,7 +118,7 @@ fn spread(view: &View<'_>, region: &RegionInfo) -> Verdict {
         Some((from, to)) => {
             let shared = view.shared_place(region, from).unwrap_or_default();
             let kind = OperatorKind::MovePeer { from: from.id, to: to.id };
-            Verdict::Order(kind, format!("another replica is in {shared}, too"))
+            Verdict::Order(kind, format!("two of its replicas share {shared}"))
         }
     }
 }
@@ -166,8 +167,8 @@ fn badness(view: &View<'_>, region: &RegionInfo, peer: &Peer) -> (Health, bool, 
 pub(super) fn state(health: Health) -> &'static str {
     match health {
         Health::Up => "is up",
-        Health::Silent => "is silent",
-        Health::Leaving => "is to leave",
+        Health::Silent => "is disconnected",
+        Health::Leaving => "is being removed",
         Health::Down => "is down",
         Health::Gone => "was removed",
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::Engine;
 
 use super::super::cluster::Cluster;
-use super::super::error::{Error, Result};
+use super::super::error::{Error, Result, counted};
 use super::super::operators::{Author, OperatorKind};
 use super::super::region::RegionInfo;
 use super::Decision;
@@ -47,7 +47,7 @@ impl<E: Engine> Cluster<E> {
     /// A name that is too long.
     pub fn scatter(&mut self, group: &str, regions: &[u64], now_ms: u64) -> Result<Vec<u64>> {
         if group.len() > MAX_GROUP_NAME_BYTES {
-            return Err(Error::invalid(format!("the name of a group has at most {MAX_GROUP_NAME_BYTES} bytes")));
+            return Err(Error::invalid(format!("a scatter group's name is limited to {MAX_GROUP_NAME_BYTES} bytes")));
         }
         let (known, unknown): (Vec<u64>, Vec<u64>) =
             regions.iter().copied().partition(|region_id| self.regions.get(*region_id).is_some());
@@ -153,12 +153,25 @@ fn better(view: &View<'_>, region: &RegionInfo, shares: &Shares) -> Option<(Oper
     };
     let to = view.stores().filter(is_possible).min_by_key(|store| (share(store).0, store.weight));
     if let Some(to) = to.filter(|to| share(from).0 > share(to).0 + 1) {
-        let why =
-            format!("of its group {} are on store {}, {} on store {}", share(from).0, from.id, share(to).0, to.id);
+        let why = format!(
+            "store {} holds {} of its scatter group, store {} holds {}",
+            from.id,
+            counted(share(from).0, "replica"),
+            to.id,
+            counted(share(to).0, "replica")
+        );
         return Some((OperatorKind::MovePeer { from: from.id, to: to.id }, why));
     }
     let leader = view.store(region.leader?.store_id).filter(|store| takes_part(store))?;
     let to = voters(view, region).filter(|store| takes_part(store)).min_by_key(|store| share(store).1)?;
-    let why = || format!("store {} leads {} of its group, store {} {}", leader.id, share(leader).1, to.id, share(to).1);
+    let why = || {
+        format!(
+            "store {} leads {} of its scatter group, store {} leads {}",
+            leader.id,
+            counted(share(leader).1, "region"),
+            to.id,
+            counted(share(to).1, "region")
+        )
+    };
     (share(leader).1 > share(to).1 + 1).then(|| (OperatorKind::TransferLeader { store_id: to.id }, why()))
 }

@@ -37,17 +37,17 @@ pub const MANUAL: Schedule = Schedule {
 /// [`Error::InvalidRequest`] names the setting.
 pub fn check_schedule(schedule: &Schedule) -> Result<()> {
     let refuse = |name: &str, value: u64, allowed: &str| {
-        Err(Error::invalid(format!("{name} is {value}, allowed are {allowed}")))
+        Err(Error::invalid(format!("{name} is {value}, but must be from {allowed}")))
     };
     match schedule {
         Schedule { max_store_down_seconds: seconds, .. } if !(10..=2_592_000).contains(seconds) => {
             refuse("max-store-down-seconds", *seconds, "10 to 2592000")
         }
         Schedule { replicas_at_a_time: count, .. } if !(1..=1000).contains(count) => {
-            refuse("replicas-at-a-time", u64::from(*count), "1 to 1000")
+            refuse("max-concurrent-replica-moves", u64::from(*count), "1 to 1000")
         }
         Schedule { leaders_at_a_time: count, .. } if !(1..=1000).contains(count) => {
-            refuse("leaders-at-a-time", u64::from(*count), "1 to 1000")
+            refuse("max-concurrent-leader-transfers", u64::from(*count), "1 to 1000")
         }
         _ => Ok(()),
     }

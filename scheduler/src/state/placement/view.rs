@@ -81,10 +81,10 @@ impl Store<'_> {
     /// Which regions it is to lead, as the end of a sentence.
     pub(super) fn leads(&self) -> &'static str {
         match self.leadership {
-            Leadership::Balanced => "leads as many regions as the others",
-            Leadership::Evicted if self.is_full => "has no room left for writes, and is to lead nothing",
-            Leadership::Evicted => "is to lead nothing",
-            Leadership::Granted => "is to lead what it can",
+            Leadership::Balanced => "takes part in leader balancing",
+            Leadership::Evicted if self.is_full => "has a full disk and must lead no regions",
+            Leadership::Evicted => "is set to lead no regions",
+            Leadership::Granted => "is set to lead all its regions",
         }
     }
 }
@@ -242,11 +242,13 @@ impl<'a> View<'a> {
     pub(super) fn obstacle(&self, region: &RegionInfo, store: &Store<'_>) -> Option<&'static str> {
         let needed = SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20);
         match store.health {
-            Health::Up if region.meta.peers.iter().any(|peer| peer.store_id == store.id) => Some("has one"),
-            Health::Up if store.available < needed => Some("has no room"),
+            Health::Up if region.meta.peers.iter().any(|peer| peer.store_id == store.id) => {
+                Some("already has a replica")
+            }
+            Health::Up if store.available < needed => Some("has too little disk space"),
             Health::Up => None,
-            Health::Silent => Some("is silent"),
-            Health::Leaving => Some("is to leave"),
+            Health::Silent => Some("is disconnected"),
+            Health::Leaving => Some("is being removed"),
             Health::Down => Some("is down"),
             Health::Gone => Some("was removed"),
         }

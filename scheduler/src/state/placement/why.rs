@@ -7,8 +7,8 @@ use proto::pdpb::OperatorStatus;
 use storage::Engine;
 
 use super::super::cluster::Cluster;
-use super::super::error::{Error, Result};
-use super::super::operators::{Operator, Step};
+use super::super::error::{Error, Result, counted, stores_text};
+use super::super::operators::{Author, Operator, Step};
 use super::super::region::RegionInfo;
 use super::repair::{Obstacle, Verdict, check, state};
 use super::view::{Health, Store, View, weight};
@@ -28,22 +28,23 @@ impl<E: Engine> Cluster<E> {
         let off = |is_on: bool, name: &str| if is_on { String::new() } else { switched_off(name) };
         let text = match check(&view, region) {
             Verdict::Order(kind, why) => {
-                format!("to be done: {kind}, because {why}{}", off(self.schedule.repair, "repair"))
+                format!("planned: {kind}, because {why}{}", off(self.schedule.repair, "repair"))
             }
             Verdict::Wait(obstacle) => explain(&view, region, obstacle),
             Verdict::Fine => {
-                let mut text = format!("it has its {} replicas on stores that are there", view.replicas);
+                let mut text = format!("it has its {} and needs no repair", counted(view.replicas, "replica"));
                 if !view.is_measured {
-                    text += ". Balance waits: the sizes of many regions are not known yet, and their leaders tell them within a minute";
+                    text += ". Balancing is paused: the sizes of many regions are not known yet. Their leaders report \
+                             them within a minute";
                     return Ok(format!("region {region_id}: {text}"));
                 }
                 text += &place_of(&view, region, &off(self.schedule.balance_regions, "balance-regions"));
                 text += &leader_of(&view, region, &off(self.schedule.balance_leaders, "balance-leaders"));
                 if self.scatter.has(region_id) {
-                    let state = if self.is_scattering(region_id) { "is not done yet" } else { "is done" };
+                    let state = if self.is_scattering(region_id) { "is in progress" } else { "has finished" };
                     let _ = write!(
                         text,
-                        ". A client wants it spread with its group, which {state}: for some minutes balance leaves it"
+                        ". A client requested a scatter, which {state}: balancing skips the region for a few minutes"
                     );
                 }
                 text
@@ -67,23 +68,27 @@ impl<E: Engine> Cluster<E> {
         let _ = match store.health {
             Health::Silent => write!(
                 text,
-                " for {silent} s: its replicas are rebuilt elsewhere if it has not come back after {limit} s{rebuilt}"
+                " (no heartbeat for {silent} s): its replicas are rebuilt elsewhere after {limit} s without a \
+                 heartbeat{rebuilt}"
             ),
-            Health::Down => write!(text, " for {silent} s: its replicas are rebuilt on other stores{rebuilt}"),
-            Health::Leaving => write!(text, ": its replicas move to other stores, then it is removed{rebuilt}"),
-            Health::Gone => write!(text, ", and does not come back"),
+            Health::Down => {
+                write!(text, " (no heartbeat for {silent} s): its replicas are rebuilt on other stores{rebuilt}")
+            }
+            Health::Leaving => {
+                write!(text, ": its replicas move to other stores, then it becomes a tombstone{rebuilt}")
+            }
+            Health::Gone => write!(text, ", and cannot rejoin"),
             Health::Up => Ok(()),
         };
-        let _ = write!(text, "; {} regions have a replica there ({} MiB)", load.region_count, load.region_size);
-        let _ =
-            write!(text, ", {} are led from it; {} replicas are on their way to it", load.leader_count, store.coming);
-        let _ = write!(text, ", {} away from it", store.leaving);
+        let _ = write!(text, "; it holds {} ({} MiB)", counted(load.region_count, "replica"), load.region_size);
+        let _ = write!(text, " and leads {}", counted(load.leader_count, "region"));
+        let _ = write!(text, "; replica moves in progress: {} incoming, {} outgoing", store.coming, store.leaving);
         if store.leadership != Leadership::Balanced {
             let cure = match store.is_full {
-                true => "room on its disk".to_owned(),
+                true => "free up disk space".to_owned(),
                 false => format!("tinykv-ctl store leaders {store_id} balanced"),
             };
-            let _ = write!(text, "; it {} ({cure} ends that)", store.leads());
+            let _ = write!(text, "; it {} (to change that: {cure})", store.leads());
         }
         if let Some(waiting) = (!view.may_hold(store_id)).then(|| self.first_stuck(&view, store_id)).flatten() {
             let _ = write!(text, ". {waiting}");
@@ -95,7 +100,7 @@ impl<E: Engine> Cluster<E> {
     fn first_stuck(&self, view: &View<'_>, store_id: u64) -> Option<String> {
         self.regions.all_on_store(store_id).find_map(|region| match check(view, region) {
             Verdict::Wait(obstacle) if obstacle != Obstacle::Operator => {
-                Some(format!("Region {} waits: {}", region.id(), explain(view, region, obstacle)))
+                Some(format!("Region {} is blocked: {}", region.id(), explain(view, region, obstacle)))
             }
             _ => None,
         })
@@ -110,33 +115,36 @@ fn under_way(operator: &Operator, region: &RegionInfo, now_ms: u64) -> String {
     let seconds = operator.duration_ms(now_ms) / 1000;
     let because = if operator.why.is_empty() { String::new() } else { format!(", because {}", operator.why) };
     let next = match operator.next_step(region) {
-        Step::Done => "done, with the next report of its leader".to_owned(),
+        Step::Done => "the operator finishes with the next region heartbeat".to_owned(),
         Step::Impossible(reason) => reason.to_owned(),
-        Step::Split(_) => "it is cut".to_owned(),
-        Step::Wait => "it waits for a new replica to catch up, or for the old configuration to be left".to_owned(),
-        Step::Transfer(peer) => format!("the leadership goes to store {}", peer.store_id),
+        Step::Split(_) => "the leader splits the region".to_owned(),
+        Step::Wait => "waiting for a new replica to catch up, or for the region to leave joint consensus".to_owned(),
+        Step::Transfer(peer) => format!("leader transfer to store {}", peer.store_id),
         Step::Change(changes) => {
-            let stores: Vec<String> =
-                changes.iter().filter_map(|change| change.peer).map(|peer| peer.store_id.to_string()).collect();
-            format!("its members change on stores {}", stores.join(" and "))
+            let stores = changes.iter().filter_map(|change| change.peer).map(|peer| peer.store_id);
+            format!("conf change for {}", stores_text(stores))
         }
     };
-    format!("{}{because}; ordered by {} {seconds} s ago. Now: {next}", operator.kind, operator.author.name())
+    let origin = match operator.author {
+        Author::People => "on request".to_owned(),
+        author => format!("by {}", author.name()),
+    };
+    format!("{}{because}; started {origin} {seconds} s ago. Current step: {next}", operator.kind)
 }
 
 fn explain(view: &View<'_>, region: &RegionInfo, obstacle: Obstacle) -> String {
     match obstacle {
-        Obstacle::Operator => "something is under way for it".to_owned(),
+        Obstacle::Operator => "an operator is running for it".to_owned(),
         Obstacle::NoLeader => {
-            "nobody has reported to lead it, so nothing can be ordered: most of its stores must be there. tinykv-ctl status names those that are missing".to_owned()
+            format!("no leader has sent a heartbeat for it, so no operator can run{}", missing_stores(view, region))
         }
         Obstacle::NoQuorum => {
-            "it has no quorum, so it cannot be repaired: most of its stores must be there. tinykv-ctl status names those that are missing".to_owned()
+            format!("it has no quorum, so it cannot be repaired{}", missing_stores(view, region))
         }
-        Obstacle::Joint => "its members are changing".to_owned(),
+        Obstacle::Joint => "a conf change is in progress (joint consensus)".to_owned(),
         Obstacle::Limit(store_id) => format!(
-            "store {store_id} has {} replicas on their way to it, and may not have more at a time (replicas-at-a-time)",
-            view.schedule.replicas_at_a_time
+            "store {store_id} has reached its limit of {} (max-concurrent-replica-moves)",
+            counted(view.schedule.replicas_at_a_time, "incoming replica")
         ),
         Obstacle::NoPlace => {
             let reasons = view.stores().filter_map(|store| Some((store.id, view.obstacle(region, store)?)));
@@ -146,30 +154,47 @@ fn explain(view: &View<'_>, region: &RegionInfo, obstacle: Obstacle) -> String {
     }
 }
 
+/// Names the stores of a region's voters that are not up, as the end of a sentence. Empty if all of them are.
+fn missing_stores(view: &View<'_>, region: &RegionInfo) -> String {
+    let stores = region.voters().map(|peer| peer.store_id).filter(|id| view.health(*id) != Health::Up);
+    let states: Vec<String> = stores.map(|id| format!("store {id} {}", state(view.health(id)))).collect();
+    if states.is_empty() {
+        return String::new();
+    }
+    format!(": {}. A majority of its stores must be running", states.join(", "))
+}
+
 /// Why its data stays where it is.
 fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
     let here = region.meta.peers.iter().filter_map(|peer| view.store(peer.store_id));
     let Some(fullest) = here.max_by_key(|store| store.weight) else { return String::new() };
     if let Some(to) = balance_regions::better_place(view, region, fullest) {
         return match view.has_surplus(fullest) {
-            true => format!(". Its data would be better on store {} than on store {}{off}", to.id, fullest.id),
+            true => format!(". Its replica on store {} should move to store {}{off}", fullest.id, to.id),
             false => {
-                format!(". Its data stays: store {} has no more than its share, and fuller ones give first", fullest.id)
+                format!(
+                    ". No replica moves: store {} holds no more than its share, and fuller stores go first",
+                    fullest.id
+                )
             }
         };
     }
     let leaving = Some(fullest.id);
     let Some(to) = view.place_for(region, leaving) else {
-        return ". Its data stays: no other store could take it".to_owned();
+        return ". No replica moves: no other store can take one".to_owned();
     };
     if view.nearness(region, to, leaving) > view.nearness(region, fullest, leaving) {
         let shared = view.shared_place(region, to).unwrap_or_default();
-        return format!(". Its data stays: store {} could take it, but another replica is in {shared}, too", to.id);
+        return format!(
+            ". No replica moves: store {} could take one, but two replicas would then share {shared}",
+            to.id
+        );
     }
     let (Store { id, weight: full, .. }, weight) = (fullest, weight(region));
     let (other, empty) = (to.id, to.weight);
     format!(
-        ". Its data stays: store {id} carries {full} MiB, store {other} {empty} MiB, and the region is {weight} of them"
+        ". No replica moves: store {id} holds {full} MiB, store {other} holds {empty} MiB, and the region's size is \
+         {weight} MiB"
     )
 }
 
@@ -180,21 +205,22 @@ fn leader_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
         let traffic = region.traffic;
         return match balance_load::calmer_leader(view, region, store) {
             Some(to) => {
-                format!(". It is hot ({traffic} keys a second): store {} has less to do and should lead it", to.id)
+                format!(". It is hot ({traffic} keys/s): store {} has less load and should lead it", to.id)
             }
-            None => format!(". It is hot ({traffic} keys a second), and its leader is where least is lost by it"),
+            None => format!(". It is hot ({traffic} keys/s), but no leader transfer would even out the load now"),
         };
     }
     if let Some(store) = leader.filter(|store| store.leadership != Leadership::Balanced) {
-        return format!(". It is led from store {}, which {}", store.id, store.leads());
+        return format!(". Its leader is on store {}, which {}", store.id, store.leads());
     }
     match leader.map(|store| (store, balance_leaders::better_leader(view, region, store))) {
-        None => ". Nobody has reported to lead it yet".to_owned(),
+        None => ". No leader has sent a heartbeat for it yet".to_owned(),
         Some((_, Some(to))) => format!(". Store {} leads fewer regions and should lead this one{off}", to.id),
         Some((store, None)) => {
             format!(
-                ". Its leader stays: store {} leads {} regions, and none of the others much fewer",
-                store.id, store.leaders
+                ". Its leader stays: store {} leads {}, and no eligible store leads significantly fewer",
+                store.id,
+                counted(store.leaders, "region")
             )
         }
     }

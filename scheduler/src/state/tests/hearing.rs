@@ -68,9 +68,9 @@ fn a_store_says_itself_that_it_is_empty() {
     // What has moved to it since is not known here.
     let mut restored = open(&engine.crash_image(0));
     let refusal = |cluster: &mut Cluster<MemEngine>| cluster.remove_store(4, false, 1).unwrap_err().to_string();
-    assert!(refusal(&mut restored).contains("not heard of since the scheduler's start"));
+    assert!(refusal(&mut restored).contains("no heartbeat since the scheduler started"));
     restored.store_heartbeat(StoreStats { region_count: 7, ..report(4, 1) }, 1).unwrap();
-    assert!(refusal(&mut restored).contains("replicas of 7 regions"));
+    assert!(refusal(&mut restored).contains("reports 7 replicas"));
     restored.store_heartbeat(report(4, 1), 1).unwrap();
     assert_eq!(restored.remove_store(4, false, 1).unwrap(), 0);
 }

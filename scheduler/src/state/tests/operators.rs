@@ -270,6 +270,6 @@ fn a_peer_that_a_region_needs_for_its_majority_stays() {
     cluster.store_heartbeat(stopped, 1).unwrap();
     let mut remove = |store_id| cluster.add_operator(1, OperatorKind::RemovePeer { store_id }, 2);
     let refused = remove(2).unwrap_err().to_string();
-    assert!(refused.contains("stores 1 do not answer") && refused.contains("add-peer"), "{refused}");
+    assert!(refused.contains("no quorum: start store 1,") && refused.contains("add-peer"), "{refused}");
     remove(1).unwrap();
 }

@@ -77,7 +77,7 @@ fn the_majority_of_a_region_is_not_taken_out() {
     assert!(refused.contains("the scheduler has just started"), "{refused}");
     assert_eq!(cluster.remove_store(1, true, 30 * SECOND).unwrap(), 2);
     let refused = cluster.remove_store(2, true, 30 * SECOND).unwrap_err().to_string();
-    assert!(refused.contains("no majority without store 2") && refused.contains("move-peer"), "{refused}");
+    assert!(refused.contains("no quorum without store 2") && refused.contains("move-peer"), "{refused}");
     assert!(cluster.stores().get_live(2).is_ok());
 }
 
@@ -100,7 +100,7 @@ fn the_last_store_is_not_given_up() {
         cluster.give_up_store(store_id, 62 * SECOND).unwrap();
     }
     let refused = cluster.give_up_store(3, 62 * SECOND).unwrap_err().to_string();
-    assert!(refused.contains("store 3 is the last one"), "{refused}");
+    assert!(refused.contains("store 3 is the last store"), "{refused}");
 }
 
 /// Of the members that the lost ones had added, the one that is left does not know.

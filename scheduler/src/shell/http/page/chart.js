@@ -39,8 +39,8 @@ function drawLoad(cluster) {
     });
     document.getElementById(`${name}-chart`).replaceChildren(...paths);
     const now = sums.at(-1);
-    document.getElementById(name).value = `${Math.round(now).toLocaleString('en')} a second · highest ${Math.round(highest).toLocaleString('en')}`;
+    document.getElementById(name).value = `${Math.round(now).toLocaleString('en')}/s · peak ${Math.round(highest).toLocaleString('en')}/s`;
   });
-  document.getElementById('span').textContent = `the last ${STEPS * STEP_MS / 60_000} minutes, by store`;
+  document.getElementById('span').textContent = `Last ${STEPS * STEP_MS / 60_000} minutes, by store`;
 }
 

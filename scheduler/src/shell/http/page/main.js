@@ -60,7 +60,7 @@ async function look() {
     cluster = status.cluster;
     show(status);
   } else if (!still && !document.hidden) {
-    verdict('wrong', cluster ? 'No scheduler leads at the moment. This is how it was before.' : 'No scheduler leads at the moment: most of them must run.');
+    verdict('wrong', cluster ? 'No scheduler leader is reachable. Showing the last known state.' : 'No scheduler leader is reachable: a majority of the schedulers must be running.');
     document.body.classList.add('stale');
   }
   setTimeout(look, 1000);
@@ -77,11 +77,11 @@ function verdict(how, told) {
 function show(status) {
   document.body.classList.remove('stale');
   const wrong = cluster.problems.filter(problem => !problem.heals).length, regions = many(cluster.region_count, 'region');
-  if (wrong) verdict('wrong', `${many(wrong, 'thing')} to look at`);
-  else if (cluster.problems.length) verdict('heals', 'The cluster is healing');
-  else verdict('well', `${regions} on ${many(cluster.stores.length, 'store')}, all in order`);
+  if (wrong) verdict('wrong', `${many(wrong, 'problem')} ${wrong === 1 ? 'needs' : 'need'} attention`);
+  else if (cluster.problems.length) verdict('heals', 'The scheduler is repairing the cluster');
+  else verdict('well', `${regions} on ${many(cluster.stores.length, 'store')}, all healthy`);
   $('schedulers').replaceChildren(...status.schedulers.map(({ name, leads, answers, url }) =>
-    el('li', { className: leads ? 'leads' : answers ? '' : 'away', title: leads ? `leads, at ${url}` : answers ? url : `${url} does not answer: start it again` }, name)));
+    el('li', { className: leads ? 'leads' : answers ? '' : 'away', title: leads ? `leader, at ${url}` : answers ? url : `${url} is unreachable: restart it` }, name)));
   $('problems').replaceChildren(...cluster.problems.map(({ what, remedy, heals }) =>
     el('li', { className: heals ? 'heals' : '' }, el('b', {}, what), el('span', {}, ...remedy.split(/(tinykv-ctl .*)/).map((part, at) => at % 2 ? el('code', {}, part) : part)))));
   cluster.stores.forEach(store => colourOf(store.id));
@@ -97,10 +97,10 @@ const held = store => cluster.regions.filter(region => region.stores.includes(st
 
 function head(store) {
   const regions = held(store), leads = regions.filter(region => region.leader === store.id).length;
-  const away = !answers(store), states = { Disconnected: 'does not answer', Down: 'down', Offline: 'is to leave' };
+  const away = !answers(store), states = { Disconnected: 'disconnected', Down: 'down', Offline: 'being removed' };
   const article = el('article', { className: `${away ? 'wrong' : ''} ${picked.store === store.id ? 'picked' : ''}`, onclick: () => pick({ store: store.id }) },
     el('h3', {}, `Store ${store.id}`),
-    el('p', { className: 'state' }, states[store.state] ?? `leads ${number(leads)} of ${number(regions.length)}`),
+    el('p', { className: 'state' }, states[store.state] ?? `leads ${number(leads)} of ${many(regions.length, 'region')}`),
     el('p', {}, size(regions.reduce((sum, region) => sum + region.mib, 0)), store.capacity ? ` · ${size(store.available / 1024 ** 2)} free` : ''),
     el('p', { title: store.address }, store.address));
   article.style.setProperty('--colour', colourOf(store.id));
@@ -111,15 +111,17 @@ function showWork() {
   const line = operator => {
     const failed = !['running', 'done'].includes(operator.state), runs = operator.state === 'running';
     const time = runs ? `${span(cluster.now_ms - operator.begun_ms)}` : `${span(cluster.now_ms - operator.ended_ms)} ago`;
-    const why = [failed ? operator.state : '', operator.why || `by ${operator.by}`].filter(Boolean).join(': ');
+    const state = operator.state === 'impossible' ? 'cancelled' : operator.state;
+    const origin = operator.by === 'people' ? 'requested manually' : `started by ${operator.by}`;
+    const why = [failed ? state : '', operator.why || origin].filter(Boolean).join(': ');
     return el('li', { className: failed ? 'failed' : '', onclick: () => pick({ region: operator.region }) },
       el('time', {}, time), `Region ${operator.region}: ${operator.what}`, el('small', {}, why));
   };
   const [running, ended] = [true, false].map(runs => cluster.operators.filter(operator => (operator.state === 'running') === runs));
   const more = running.length > 6 ? [el('li', {}, `and ${number(running.length - 6)} more`)] : [];
   $('count').value = running.length || '';
-  $('running').replaceChildren(...(running.length ? running.slice(0, 6).map(line).concat(more) : ['Nothing.']));
-  $('ended').replaceChildren(...(ended.length ? ended.slice(0, 30).map(line) : ['Nothing.']));
+  $('running').replaceChildren(...(running.length ? running.slice(0, 6).map(line).concat(more) : ['None.']));
+  $('ended').replaceChildren(...(ended.length ? ended.slice(0, 30).map(line) : ['None.']));
 }
 
 // ---- what somebody has picked ----
@@ -142,15 +144,15 @@ async function showPicked() {
   $('picked').hidden = !region && !store;
   if (!region && !store) return;
   const facts = region
-    ? [['keys', `from "${text(region.start_key)}" to ${region.end_key ? `"${text(region.end_key)}"` : 'the end'}`], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
-      ['led by', region.leader ? `store ${region.leader}` : 'nobody'], ['replicas', `on stores ${region.stores.join(', ')}`], ['epoch', `${region.conf_ver}/${region.version}`]]
-    : [['address', store.address], ['status', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`]];
+    ? [['range', `from "${text(region.start_key)}" to ${region.end_key ? `"${text(region.end_key)}"` : 'the end'}`], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
+      ['leader', region.leader ? `store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
+    : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`]];
   const why = el('p', {}, picked.why ?? ' ');
   $('picked').replaceChildren(el('h2', {}, region ? `Region ${region.id}` : `Store ${store.id}`),
     el('dl', {}, ...facts.flatMap(([name, fact]) => [el('dt', {}, name), el('dd', {}, fact)])), why);
   const asked = picked;
   const told = await get(`${leading}/why/${region ? 'region' : 'store'}/${(region ?? store).id}`);
-  if (asked === picked && told) picked.why = why.textContent = told.replace(/^(region|store) \d+:? /, '').replace(/^./, first => first.toUpperCase());
+  if (asked === picked && told) picked.why = why.textContent = told.replace(/^region \d+: /, '').replace(/^./, first => first.toUpperCase());
 }
 
 /** The region with this id, or else the one that holds this key. */
@@ -190,7 +192,7 @@ const hands = {
   Escape: () => pick({}),
   ' ': () => {
     document.body.classList.toggle('still', still = !still);
-    if (still) verdict('heals', 'Standing still: Space goes on');
+    if (still) verdict('heals', 'Paused: press Space to resume');
   },
   d: () => {
     const themes = ['', 'dark', 'light'], root = document.documentElement;
@@ -207,7 +209,7 @@ document.onkeydown = event => {
   hand();
 };
 
-onerror = message => verdict('wrong', `This page has failed (${message}). Load it again.`);
+onerror = message => verdict('wrong', `The dashboard failed (${message}). Reload the page.`);
 document.documentElement.dataset.theme = localStorage.theme ?? '';
 const [[kind, id] = []] = new URLSearchParams(location.hash.slice(1));
 pick(kind === 'region' || kind === 'store' ? { [kind]: Number(id) } : {});
