@@ -1,18 +1,20 @@
 #!/usr/bin/env bash
-# A cluster on this machine: schedulers and a few stores, each a process of its own.
+# Runs a cluster on this machine: schedulers and a few stores, each in its own process.
 #
-#   scripts/cluster.sh start             build, start all, wait until every region has a leader
-#   scripts/cluster.sh start N           start store N again (or: start scheduler, start scheduler-2)
-#   scripts/cluster.sh kill N            SIGKILL store N (or: kill scheduler, kill scheduler-2)
-#   scripts/cluster.sh status            one line per process
-#   scripts/cluster.sh stop              SIGTERM to all, wait for their end
-#   scripts/cluster.sh clean-data        remove the data of a stopped cluster
+#   scripts/cluster.sh start             build, start all processes, wait until every region has a leader
+#   scripts/cluster.sh start N           restart store N (or: start scheduler, start scheduler-2)
+#   scripts/cluster.sh kill N            send SIGKILL to store N (or: kill scheduler, kill scheduler-2)
+#   scripts/cluster.sh status            print one line per process
+#   scripts/cluster.sh stop              send SIGTERM to all processes, wait until they exit
+#   scripts/cluster.sh clean-data        delete the data of a stopped cluster
 #
-# Environment: DATA (folder, default .cluster), and for the first start STORES (3), SCHEDULERS (1, 3 or 5), PD_PORT (2379), STORE_PORT (20160) and
-# TLS (0; with 1 all connections are TLS, with certificates made here). Store N listens on STORE_PORT + N - 1 and tells its status on the port 20
-# above. The first scheduler listens on PD_PORT, scheduler-N on PD_PORT + N - 1. Later calls with the same DATA remember all five.
+# Environment: DATA (directory, default .cluster), and for the first start STORES (3), SCHEDULERS (1, 3 or 5),
+# PD_PORT (2379), STORE_PORT (20160) and TLS (0; 1 generates certificates and uses TLS for all connections). Store N
+# listens on STORE_PORT + N - 1, and its status port is 20 higher. The first scheduler listens on PD_PORT, scheduler-N
+# on PD_PORT + N - 1. Later calls with the same DATA remember all five settings.
 #
-# DATA holds: cluster.env (the settings), scheduler/, scheduler-N/ and store-N/ (data), logs/, run/ (process ids), certificates/.
+# DATA contains: cluster.env (the settings), scheduler/, scheduler-N/ and store-N/ (data), logs/, run/ (process ids)
+# and certificates/.
 set -euo pipefail
 if [[ -n ${DATA:-} ]]; then DATA=$(realpath -m "$DATA"); fi
 cd "$(dirname "$0")/.."
@@ -56,7 +58,7 @@ load_settings() {
   ((PD_PORT + SCHEDULERS <= 65536)) || die "PD_PORT must be at most $((65536 - SCHEDULERS))"
   ((STORE_PORT + STATUS_OFFSET + STORES <= 65536)) || die "STORE_PORT must be at most $((65536 - STATUS_OFFSET - STORES))"
   if ((PD_PORT + SCHEDULERS > STORE_PORT && PD_PORT < STORE_PORT + STATUS_OFFSET + STORES)); then
-    die "PD_PORT=$PD_PORT, or a port of a scheduler behind it, lies among the ports of the stores, $STORE_PORT to $((STORE_PORT + STATUS_OFFSET + STORES - 1))"
+    die "the scheduler ports from PD_PORT=$PD_PORT overlap the store ports, $STORE_PORT to $((STORE_PORT + STATUS_OFFSET + STORES - 1))"
   fi
 }
 
@@ -93,7 +95,7 @@ member_of() {
   local name=$1 all
   if [[ $name =~ ^[0-9]+$ ]]; then name=store-$name; fi
   all=$(members | paste -sd ' ')
-  [[ " $all " == *" $name "* ]] || die "there is no '$1'; the cluster has: $all"
+  [[ " $all " == *" $name "* ]] || die "unknown process '$1'; the cluster has: $all"
   echo "$name"
 }
 
@@ -221,7 +223,7 @@ find_binaries() {
 die_of() {
   printf '\n' >&2
   tail -n 15 "$(log_of "$1")" | sed 's/^/    /' >&2
-  die "$1 has ended; the lines above are the end of $(log_of "$1")"
+  die "$1 has exited; the lines above are the end of $(log_of "$1")"
 }
 
 # Fails, naming every port that is taken, before anything starts.
@@ -232,11 +234,11 @@ check_ports() {
     if port_is_busy "$port"; then busy+=("$port ($member)"); fi
     if is_scheduler "$member"; then continue; fi
     port=$(status_port_of "$member")
-    if port_is_busy "$port"; then busy+=("$port (status of $member)"); fi
+    if port_is_busy "$port"; then busy+=("$port (status port of $member)"); fi
   done
   if ((${#busy[@]} > 0)); then
     printf 'error: port in use: %s\n' "${busy[@]}" >&2
-    die "free these ports (ss -ltnp shows who listens), or choose others: make cluster PD_PORT=12379 STORE_PORT=30160"
+    die "free these ports (ss -ltnp shows which process listens), or choose others: make cluster PD_PORT=12379 STORE_PORT=30160"
   fi
 }
 
@@ -253,7 +255,7 @@ wait_until() {
     done
     if ((SECONDS >= deadline)); then
       printf '\n' >&2
-      die "no success within $READY_SECONDS s; see: ${prefix}scripts/cluster.sh status, and the logs in $DATA/logs"
+      die "timed out after $READY_SECONDS s; see: ${prefix}scripts/cluster.sh status, and the logs in $DATA/logs"
     fi
     if ((++rounds % 10 == 0)); then printf '.'; fi
     sleep 0.1
@@ -304,7 +306,7 @@ regions_are_led() {
 lock() {
   mkdir -p "$DATA"
   exec 9>"$DATA/lock"
-  flock -n 9 || die "another scripts/cluster.sh is at work on $DATA"
+  flock -n 9 || die "another scripts/cluster.sh is running on $DATA"
 }
 
 # A running cluster can get more stores, but no other ports and not fewer stores.
@@ -355,10 +357,10 @@ greet() {
     scheme=https
     curl="curl --cacert $folder/ca.pem --cert $folder/client.pem --key $folder/client-key.pem"
   fi
-  printf '\nThe cluster serves. Data and logs: %s\n\n' "$DATA"
+  printf '\nThe cluster is ready. Data and logs: %s\n\n' "$DATA"
   for member in $(members); do
     if is_scheduler "$member"; then
-      printf '  %-11s 127.0.0.1:%s   %s   (clients connect here; the page shows the cluster)\n' "$member" "$(port_of "$member")" "$(page_of "$member")"
+      printf '  %-11s 127.0.0.1:%s   %s   (client endpoint and dashboard)\n' "$member" "$(port_of "$member")" "$(page_of "$member")"
     else
       printf '  %-11s 127.0.0.1:%s   %s://127.0.0.1:%s/status\n' "$member" "$(port_of "$member")" "$scheme" "$(status_port_of "$member")"
     fi
@@ -368,10 +370,10 @@ greet() {
 Four things to try:
   1. write and read:    $ctl raw put hello world
                         $ctl raw get hello
-  2. look inside:       $curl $scheme://127.0.0.1:$(status_port_of store-1)/status
-  3. watch it:          $(page_of scheduler) in a browser
+  2. inspect a store:   $curl $scheme://127.0.0.1:$(status_port_of store-1)/status
+  3. see the dashboard: $(page_of scheduler) in a browser
   4. kill a store:      ${prefix}scripts/cluster.sh kill 1
-     and bring it back: ${prefix}scripts/cluster.sh start 1
+     and restart it:    ${prefix}scripts/cluster.sh start 1
 
 Stop it with: ${prefix}make stop
 END
@@ -402,7 +404,7 @@ kill_one() {
   pid=$(pid_of "$member") || die "$member is not running"
   kill -KILL "$pid"
   while is_running "$member"; do sleep 0.02; done
-  say "killed $member (process $pid); bring it back with: ${prefix}scripts/cluster.sh start ${member#store-}"
+  say "killed $member (process $pid); restart it with: ${prefix}scripts/cluster.sh start ${member#store-}"
 }
 
 status() {
@@ -414,13 +416,13 @@ status() {
       printf '  %-11s 127.0.0.1:%-6s down\n' "$member" "$(port_of "$member")"
       state=1
     elif is_scheduler "$member"; then
-      printf '  %-11s 127.0.0.1:%-6s up    process %s, page at %s\n' "$member" "$(port_of "$member")" "$pid" "$(page_of "$member")"
+      printf '  %-11s 127.0.0.1:%-6s up    process %s, dashboard at %s\n' "$member" "$(port_of "$member")" "$pid" "$(page_of "$member")"
     elif page=$(store_status "$member"); then
-      printf '  %-11s 127.0.0.1:%-6s up    process %s, id %s in the cluster, leads %s of %s regions\n' \
+      printf '  %-11s 127.0.0.1:%-6s up    process %s, store id %s, regions led: %s of %s\n' \
         "$member" "$(port_of "$member")" "$pid" "$(sed -n 's/^{"store_id": *\([0-9]*\).*/\1/p' <<<"$page")" \
         "$(regions_of leader <<<"$page" | wc -l)" "$(regions_of <<<"$page" | wc -l)"
     else
-      printf '  %-11s 127.0.0.1:%-6s runs as process %s, but port %s does not answer\n' "$member" "$(port_of "$member")" \
+      printf '  %-11s 127.0.0.1:%-6s running as process %s, but status port %s does not respond\n' "$member" "$(port_of "$member")" \
         "$pid" "$(status_port_of "$member")"
       state=1
     fi
@@ -442,7 +444,7 @@ stop_members() {
     done
     if ((${#left[@]} == 0)); then return; fi
     if ((SECONDS >= deadline)); then
-      die "still running after $STOP_SECONDS s: ${left[*]}; see $DATA/logs, and end it with: ${prefix}scripts/cluster.sh kill N"
+      die "still running after $STOP_SECONDS s: ${left[*]}; see $DATA/logs, and kill it with: ${prefix}scripts/cluster.sh kill N"
     fi
     sleep 0.1
   done
@@ -482,7 +484,7 @@ clean_data() {
   if ((${#running[@]} > 0)); then die "still running: ${running[*]}; stop the cluster first: ${prefix}make stop"; fi
   rm -rf "$DATA"/store-[0-9]* "$DATA/scheduler" "$DATA"/scheduler-[0-9]* "$DATA/logs" "$DATA/run" "$DATA/certificates"
   rm -f "$DATA/cluster.env" "$DATA/lock"
-  if ! rmdir "$DATA" 2>/dev/null; then say "$DATA stays: it holds files that are not the cluster's"; fi
+  if ! rmdir "$DATA" 2>/dev/null; then say "kept $DATA: it contains files that do not belong to the cluster"; fi
   say "removed the cluster's data from $DATA"
 }
 

@@ -31,7 +31,7 @@ free_ports() {
     echo "$first"
     return
   done
-  die "no free row of ports"
+  die "found no free range of 41 ports"
 }
 
 # The oldest Rust version that compiles the tree.
@@ -52,7 +52,7 @@ claim_target_folder() {
   mkdir -p "$folder"
   owner=$(cat "$folder/built-from" 2>/dev/null) || owner=$PWD
   if [[ $owner != "$PWD" && -f $owner/Cargo.toml ]]; then
-    die "the target folder $folder belongs to the copy of the tree in $owner; unset CARGO_TARGET_DIR, or name a folder for this copy alone"
+    die "the target directory $folder is used by the checkout in $owner; unset CARGO_TARGET_DIR, or set it to a directory for this checkout only"
   fi
   printf '%s\n' "$PWD" >"$folder/built-from"
 }

@@ -15,15 +15,15 @@ readonly SQL_PORT=${SQL_PORT:-4000}
 readonly LOG=$DATA/logs/sql.log
 
 if [[ -z ${SQL_SERVER:-} ]]; then
-  die "SQL_SERVER must name the SQL server to start: that of TiDB 4.0, or the one of TinySQL. To get the latter, do the projects of
+  die "SQL_SERVER must name the tidb-server executable of TiDB 4.0 or TinySQL. To build TinySQL's, complete the projects of
 https://github.com/talent-plan/tinysql, then run there:
     go build -o tidb-server ./tidb-server
 and here:
     make sql SQL_SERVER=path/to/tidb-server"
 fi
-[[ -x $SQL_SERVER ]] || die "SQL_SERVER=$SQL_SERVER is no program"
+[[ -x $SQL_SERVER ]] || die "SQL_SERVER=$SQL_SERVER is not an executable"
 for port in "$SQL_PORT" $((SQL_PORT + 1)); do
-  if port_is_busy "$port"; then die "port $port is in use; name another one with SQL_PORT=, whose next one is free too"; fi
+  if port_is_busy "$port"; then die "port $port is in use; set SQL_PORT to the first of two consecutive free ports"; fi
 done
 
 bash scripts/cluster.sh start
@@ -43,8 +43,8 @@ server=$!
 trap 'kill "$server" 2>/dev/null; wait "$server" 2>/dev/null || :' EXIT
 for ((waited = 0; ; waited++)); do
   if port_is_busy "$SQL_PORT"; then break; fi
-  kill -0 "$server" 2>/dev/null || die "the SQL server ended: $(tail -n 3 "$LOG")"
-  ((waited < START_SECONDS * 10)) || die "the SQL server does not listen after $START_SECONDS s; see $LOG"
+  kill -0 "$server" 2>/dev/null || die "the SQL server exited: $(tail -n 3 "$LOG")"
+  ((waited < START_SECONDS * 10)) || die "the SQL server is not listening after $START_SECONDS s; see $LOG"
   sleep 0.1
 done
 
@@ -54,7 +54,7 @@ if [[ -n $client ]]; then
   if [[ -n $is_tidb ]]; then "${connect[@]}" <scripts/tidb.sql; fi
   "${connect[@]}" ${1:+--table --execute "$1"}
 else
-  say "there is no mysql or mariadb here to open a prompt with; every MySQL client can connect to 127.0.0.1:$SQL_PORT as root. Ctrl-C ends the server."
-  if [[ -n $is_tidb ]]; then say "have it run scripts/tidb.sql first, once for this cluster"; fi
+  say "neither mysql nor mariadb is installed; connect any MySQL client to 127.0.0.1:$SQL_PORT as root. Ctrl-C stops the server."
+  if [[ -n $is_tidb ]]; then say "run scripts/tidb.sql in that client first, once per cluster"; fi
   wait "$server"
 fi

@@ -78,7 +78,9 @@ pub fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     LEFT.set(left);
     if left == 0 {
         // Whatever was decoded is not the whole message.
-        return Err(Status::resource_exhausted("a message has too many parts; send fewer keys or commands at a time"));
+        return Err(Status::resource_exhausted(
+            "the message has too many fields; send fewer keys or commands per message",
+        ));
     }
     decoded.map_err(|error| Status::internal(error.to_string()))
 }

@@ -1,14 +1,14 @@
-//! The messages and services that go over the wire and onto the disk.
+//! The protobuf messages and gRPC services that are used on the network and on disk.
 //!
-//! One module per `.proto` file of the `proto/` folder; `cargo x proto` regenerates them, `cargo x proto --check` fails when they are
-//! stale. Raft's own messages are a crate by themselves and stand here as the module [`eraftpb`]. Package names, field numbers and services
-//! are TiKV's, so that its official clients work unchanged; the few extensions of our own have numbers from 100 on and travel between
-//! our own nodes only.
+//! There is one module per `.proto` file in the `proto/` directory. `cargo x proto` regenerates them, and
+//! `cargo x proto --check` fails when they are stale. Raft's own messages are a separate crate, re-exported as the
+//! module [`eraftpb`]. Package names, field numbers and services are TiKV's, so that its official clients work
+//! unchanged. This project's few extensions have field numbers from 100 up, and are sent only between its own nodes.
 //!
-//! Every `bytes` field is a [`bytes::Bytes`], so that cloning a message does not copy its payload. The services are behind the
-//! feature `grpc`; without it the crate needs nothing but prost.
+//! Every `bytes` field is a [`bytes::Bytes`], so that cloning a message does not copy its payload. The services require
+//! the feature `grpc`; without it, the crate needs only prost.
 //!
-//! Messages are plain data: they belong to no thread and uphold no invariant.
+//! Messages are plain data: no thread owns them, and they uphold no invariant.
 
 #[cfg(feature = "grpc")]
 pub mod client;

@@ -125,7 +125,7 @@ fn grpc<C: tonic::codec::Codec>(codec: C, limits: Limits) -> Grpc<C> {
 struct Once<M>(Option<M>);
 
 fn once<M>(method: &mut Option<M>) -> M {
-    method.take().expect("invariant: a call is one call of its method")
+    method.take().expect("invariant: a call invokes its method only once")
 }
 
 impl UnaryService<Bytes> for AnyMethod {

@@ -12,7 +12,7 @@ pub async fn in_pool<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
     // A task has dozens of functions, compiled again for each type of work. So the pool sees one type.
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(move || Box::new(work()));
     match tokio::task::spawn_blocking(work).await {
-        Ok(result) => Ok(*result.downcast().expect("invariant: the work gives what it was asked for")),
+        Ok(result) => Ok(*result.downcast().expect("invariant: the task returns the closure's result type")),
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         Err(_) => Err(Error::Stopped),
     }

@@ -85,7 +85,7 @@ impl DataDir {
     /// folder at all or lacks an engine, [`Error::Io`] if the file system refuses. The folder is unchanged in all cases.
     pub fn open(path: &Path, kind: Kind) -> Result<Self> {
         check(path, kind)?;
-        fs::create_dir_all(path).map_err(Error::io("create the data folder", path))?;
+        fs::create_dir_all(path).map_err(Error::io("create the data directory", path))?;
         let lock_path = path.join("LOCK");
         let lock = OpenOptions::new()
             .create(true)
@@ -188,13 +188,14 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
     };
     if text.is_empty() {
         return refuse(
-            "its KIND file is empty: put it back, or start with an empty folder, and the store joins as a new one"
+            "its KIND file is empty; restore the file, or start with an empty directory to join as a new store"
                 .to_owned(),
         );
     }
     let unknown = || {
         refuse(format!(
-            "its KIND file says `{}`, which this version does not know; use the version that wrote it, or an empty folder",
+            "its KIND file contains `{}`, which this version does not recognise; use the version that wrote it, or an \
+             empty directory",
             text.trim_end()
         ))
     };
@@ -216,7 +217,7 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
             Kind::Replicated => "start with --standalone",
         };
         return refuse(format!(
-            "it belongs to a {found} store and cannot be used as a {} one; {remedy}, or name another folder",
+            "it belongs to a {found} store and cannot be used as a {} one; {remedy}, or use another directory",
             kind.name()
         ));
     }
@@ -227,14 +228,15 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
             let current = path.join(engine).join("CURRENT");
             if !current.try_exists().map_err(Error::io("read", &current))? {
                 return refuse(format!(
-                    "it is half there: the engine `{engine}` is missing. Restore it from where it went; if it is lost, \
-                     the other data is of no use either: start with an empty folder, and the store joins as a new one"
+                    "it is incomplete: the engine `{engine}` is missing. Restore that subdirectory. If it is lost, \
+                     the remaining data is unusable: start with an empty directory to join as a new store"
                 ));
             }
             if !has_log(&path.join(engine)).map_err(Error::io("read", path))? {
                 return refuse(format!(
-                    "the `*.log` files of the engine `{engine}` are gone or empty. They are no logs to read, but hold what was written last: put them \
-                     back. If they are lost, so are writes that this store has acknowledged: {}",
+                    "the `*.log` files of the engine `{engine}` are missing or empty. They are write-ahead logs and \
+                     hold the latest writes: restore them. If they are lost, so are writes that this store has \
+                     acknowledged: {}",
                     without_log(state)
                 ));
             }
@@ -247,10 +249,11 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
 fn without_log(state: State) -> String {
     match state {
         State::Complete(Some(Owner { store_id, .. })) => format!(
-            "take it out (tinykv-ctl store remove {store_id} --force), and start with an empty folder: it joins as a new one"
+            "remove the store (tinykv-ctl store remove {store_id} --force), and start with an empty directory to join \
+             as a new store"
         ),
         // Nobody else has a copy.
-        _ => "to go on without them, remove kv/PRIMED, and make an empty file kv/1.log".to_owned(),
+        _ => "to continue without them, delete kv/PRIMED and create an empty file kv/1.log".to_owned(),
     }
 }
 
@@ -260,20 +263,23 @@ fn check_new(path: &Path) -> Result<State> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
         Err(e) if e.kind() == io::ErrorKind::NotFound && path.is_symlink() => {
-            return refuse("it is a link to a folder that is not there. Is its disk mounted?".to_owned());
+            return refuse("it is a symbolic link to a missing directory; check that the disk is mounted".to_owned());
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(State::New),
-        Err(e) if e.kind() == io::ErrorKind::NotADirectory => return refuse("it is a file; name a folder".to_owned()),
-        Err(e) => return Err(Error::io("read the data folder", path)(e)),
+        Err(e) if e.kind() == io::ErrorKind::NotADirectory => {
+            return refuse("it is a file; specify a directory".to_owned());
+        }
+        Err(e) => return Err(Error::io("read the data directory", path)(e)),
     };
     for entry in entries {
-        let name = entry.map_err(Error::io("read the data folder", path))?.file_name();
+        let name = entry.map_err(Error::io("read the data directory", path))?.file_name();
         // Left over from a process that was stopped between locking and its first record, or its log file.
         let is_ours =
             name == "LOCK" || name == "KIND.new" || Path::new(&name).extension().is_some_and(|end| end == "log");
         if !is_ours {
             return refuse(format!(
-                "it has no KIND file but contains `{}`: it is not a data folder, or only part of one; name an empty folder",
+                "it has no KIND file but contains `{}`: it is not a data directory, or only part of one; specify an \
+                 empty directory",
                 name.to_string_lossy()
             ));
         }
@@ -351,13 +357,13 @@ mod tests {
         drop(dir);
         fs::remove_file(tmp.path().join("raft/000004.log")).unwrap();
         let error = DataDir::open(tmp.path(), Kind::Replicated).unwrap_err().to_string();
-        assert!(error.contains("the engine `raft` are gone") && error.contains("put them back"), "{error}");
+        assert!(error.contains("the engine `raft` are missing") && error.contains("restore them"), "{error}");
         fs::remove_dir_all(tmp.path().join("raft")).unwrap();
         let error = DataDir::open(tmp.path(), Kind::Replicated).unwrap_err().to_string();
         assert!(error.contains("`raft` is missing"), "{error}");
         fs::write(tmp.path().join("KIND"), "tinykv-data 9 replicated complete\n").unwrap();
         let error = DataDir::open(tmp.path(), Kind::Replicated).unwrap_err().to_string();
-        assert!(error.contains("does not know"), "{error}");
+        assert!(error.contains("does not recognise"), "{error}");
     }
     proptest! {
         #![proptest_config(fuzz::cases(200))]

@@ -72,7 +72,7 @@ impl DiskSpace {
     fn look(&self, folder: &Path, metrics: &Metrics, log: &Logger) {
         let free = match rustix::fs::statvfs(folder) {
             Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
-            Err(error) => return warn!(log, "the disk does not tell its free space"; "error" => %error),
+            Err(error) => return warn!(log, "cannot read the free disk space"; "error" => %error),
         };
         metrics.disk_free.set(i64::try_from(free).unwrap_or(i64::MAX));
         let before = self.room();
@@ -82,11 +82,11 @@ impl DiskSpace {
             return;
         }
         match now {
-            Room::Enough => info!(log, "the disk has room again, writes are taken"; "free" => free),
-            Room::Low => error!(log, "the disk is almost full: only reads and deletes are taken"; "free" => free,
-                "reserve" => self.reserve, "folder" => %folder.display()),
-            Room::Gone => error!(log, "the disk is full: only reads are taken"; "free" => free,
-                "reserve" => self.reserve, "folder" => %folder.display()),
+            Room::Enough => info!(log, "disk space has recovered, accepting writes"; "free_bytes" => free),
+            Room::Low => error!(log, "the disk is almost full, accepting only reads and deletes"; "free_bytes" => free,
+                "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
+            Room::Gone => error!(log, "the disk is full, accepting only reads"; "free_bytes" => free,
+                "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
         }
     }
 
@@ -113,8 +113,9 @@ impl DiskSpace {
             Room::Low => adds_data,
             Room::Gone => true,
         };
-        let why =
-            || format!("less than {} bytes are free on this store's disk; delete data, or make room", self.reserve);
+        let why = || {
+            format!("less than {} bytes are free on this store's disk; delete data or free disk space", self.reserve)
+        };
         if refused { Err(Error::DiskFull { message: why() }) } else { Ok(()) }
     }
 }

@@ -27,15 +27,15 @@ pub enum Error {
     },
     /// Another process works in the data folder.
     #[error(
-        "the data folder {} is in use by another process; stop that one, or give this store a folder of its own with \
-         --data-dir", .path.display()
+        "the data directory {} is in use by another process; stop that process, or choose another directory \
+         with --data-dir", .path.display()
     )]
     InUse {
         /// The folder.
         path: PathBuf,
     },
     /// The data folder cannot be used; the text says why and what to do. Nothing was changed.
-    #[error("the data folder {}: {reason}", .path.display())]
+    #[error("cannot use the data directory {}: {reason}", .path.display())]
     DataDir {
         /// The folder.
         path: PathBuf,
@@ -65,7 +65,7 @@ pub enum Error {
     #[error("raftstore: {0}")]
     Raftstore(String),
     /// The Raft log of this store is damaged, or has lost what was synced.
-    #[error("the Raft log of this store cannot be trusted any more: {0}")]
+    #[error("the Raft log of this store is corrupted or incomplete: {0}")]
     RaftLog(String),
     /// The gRPC or the status server stopped by itself.
     #[error("{server} server: {reason}")]
@@ -108,7 +108,7 @@ impl Error {
 
 fn bind_remedy(source: &io::Error) -> &'static str {
     match source.kind() {
-        io::ErrorKind::AddrInUse => "; another process has this port: stop it or choose another port",
+        io::ErrorKind::AddrInUse => "; another process uses this port: stop it or choose another port",
         io::ErrorKind::PermissionDenied => "; choose a port above 1023",
         io::ErrorKind::AddrNotAvailable => "; this machine has no such address",
         _ => "",

@@ -1,22 +1,22 @@
-//! A store process: everything that touches sockets, clocks, files and signals.
+//! The store process: all code that uses sockets, clocks, files and signals.
 //!
-//! | module | what it is for |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`config`] | TOML and its checks |
-//! | [`logging`] | the process logger |
-//! | [`data_dir`] | who may use a data folder, and whether it is whole |
-//! | [`disk_space`] | what a full disk means |
+//! | [`config`] | The TOML configuration and its validation |
+//! | [`logging`] | The process logger |
+//! | [`data_dir`] | Locking the data directory, and checking that it is complete |
+//! | [`disk_space`] | Rejecting writes when the disk is almost full |
 //! | [`service`] | gRPC: `tikvpb.Tikv`, `deadlock.Deadlock` |
 //! | [`change_feed`] | gRPC: `cdcpb.ChangeData` |
-//! | [`transport`] | raft messages to other stores |
-//! | [`identity`] | which store of which cluster speaks |
-//! | [`status`], [`metrics`] | the status port |
-//! | [`blocking`] | work that would hold up connections |
-//! | [`ctl`] | what `tinykv-ctl` does |
-//! | [`node`] | putting it all together, start and stop |
-//! | `process` | the async runtime and signals around a node |
+//! | [`transport`] | Sending Raft messages to other stores |
+//! | [`identity`] | The cluster id and store id on streams between stores |
+//! | [`status`], [`metrics`] | The status port |
+//! | [`blocking`] | The thread pool for work that would block connections |
+//! | [`ctl`] | The commands of `tinykv-ctl` |
+//! | [`node`] | Assembling a store, start-up and shutdown |
+//! | `process` | The async runtime and signal handling around a node |
 //!
-//! The crate is the outer shell: the layers below it get their time, their network and their threads from here.
+//! This crate is the I/O layer: it provides the layers below it with clocks, networking and threads.
 
 pub mod blocking;
 pub mod change_feed;

@@ -36,13 +36,14 @@ pub fn parse_level(name: &str) -> Option<Level> {
 /// # Errors
 /// [`Error::Config`] for an unknown level, [`Error::Io`] if the file cannot be opened.
 pub fn build(level: &str, file: &Path) -> Result<(Logger, LogGuard)> {
-    let threshold = parse_level(level).ok_or_else(|| Error::Config(format!("log.level: `{level}` is not a level")))?;
+    let threshold =
+        parse_level(level).ok_or_else(|| Error::Config(format!("log.level: `{level}` is not a log level")))?;
     let (asynchronous, guard) = if file.as_os_str().is_empty() {
         let decorator = slog_term::TermDecorator::new().stderr().build();
         spawn(slog_term::FullFormat::new(decorator).use_utc_timestamp().use_original_order().build().fuse(), threshold)
     } else {
         if let Some(folder) = file.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-            std::fs::create_dir_all(folder).map_err(Error::io("create the log folder", folder))?;
+            std::fs::create_dir_all(folder).map_err(Error::io("create the log directory", folder))?;
         }
         let output =
             OpenOptions::new().create(true).append(true).open(file).map_err(Error::io("open the log file", file))?;

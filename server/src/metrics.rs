@@ -191,7 +191,7 @@ impl Metrics {
     pub fn new() -> Self {
         let registry = Registry::new();
         let latency = HistogramVec::new(
-            HistogramOpts::new("tinykv_command_duration_seconds", "Time from a command's arrival to its answer")
+            HistogramOpts::new("tinykv_command_duration_seconds", "Time from a request's arrival to its response")
                 .buckets(LATENCY_BUCKETS.to_vec()),
             &["command"],
         );
@@ -199,7 +199,7 @@ impl Metrics {
         let errors = registered(
             &registry,
             IntCounterVec::new(
-                Opts::new("tinykv_command_errors_total", "Commands answered with an error of any kind"),
+                Opts::new("tinykv_command_errors_total", "Requests that failed with any kind of error"),
                 &["command"],
             ),
         );
@@ -214,42 +214,54 @@ impl Metrics {
         let gauge = |name: &str, help: &str| registered(&registry, IntGauge::new(name, help));
         let metrics = Self {
             commands,
-            batch_streams: gauge("tinykv_batch_streams", "BatchCommands streams that are open"),
-            batch_commands: counter("tinykv_batch_commands_total", "Commands that came in through BatchCommands"),
-            answer_bytes: gauge("tinykv_answer_bytes", "Bytes of answers that are under way to clients"),
-            answers_refused: counter("tinykv_answers_refused_total", "Answers refused for want of memory"),
-            request_bytes: gauge("tinykv_request_bytes", "Bytes of requests that are under way"),
-            requests_refused: counter("tinykv_requests_refused_total", "Requests refused for want of memory"),
+            batch_streams: gauge("tinykv_batch_streams", "Open BatchCommands streams"),
+            batch_commands: counter("tinykv_batch_commands_total", "Requests received through BatchCommands"),
+            answer_bytes: gauge("tinykv_answer_bytes", "Memory held by responses not yet written to a socket"),
+            answers_refused: counter(
+                "tinykv_answers_refused_total",
+                "Responses rejected because server.response-memory was exhausted",
+            ),
+            request_bytes: gauge("tinykv_request_bytes", "Memory held by client requests in flight"),
+            requests_refused: counter(
+                "tinykv_requests_refused_total",
+                "Requests rejected because server.request-memory was exhausted",
+            ),
             store_stream_bytes: gauge(
                 "tinykv_store_stream_bytes",
-                "Bytes of other stores' messages that are under way",
+                "Memory held by unprocessed messages from other stores",
             ),
             store_streams_refused: counter(
                 "tinykv_store_streams_refused_total",
-                "Streams and messages of other stores refused for want of memory",
+                "Streams and messages from other stores rejected by their memory quota",
             ),
-            feed_subscriptions: gauge("tinykv_feed_subscriptions", "Subscriptions to the changes of regions"),
-            feed_bytes: gauge("tinykv_feed_bytes", "Bytes of changes that are under way to subscribers"),
-            feed_rows: counter("tinykv_feed_rows_total", "Changes told to subscribers as they happened"),
-            feeds_congested: counter("tinykv_feeds_congested_total", "Subscriptions ended for want of memory"),
+            feed_subscriptions: gauge(
+                "tinykv_feed_subscriptions",
+                "Change feed subscriptions, one per subscriber and region",
+            ),
+            feed_bytes: gauge("tinykv_feed_bytes", "Memory held by change feed events not yet sent"),
+            feed_rows: counter("tinykv_feed_rows_total", "Live changes sent, excluding initial scans"),
+            feeds_congested: counter(
+                "tinykv_feeds_congested_total",
+                "Subscriptions ended because server.feed-memory was exhausted",
+            ),
             feed_delay: registered(
                 &registry,
                 Histogram::with_opts(
-                    HistogramOpts::new("tinykv_feed_delay_seconds", "How far resolved timestamps lie back")
+                    HistogramOpts::new("tinykv_feed_delay_seconds", "Age of resolved timestamps when they are sent")
                         .buckets(LATENCY_BUCKETS.to_vec()),
                 ),
             ),
-            raft_sent: counter("tinykv_raft_messages_sent_total", "Raft messages handed to the transport"),
-            raft_frames: counter("tinykv_raft_frames_sent_total", "Batches of raft messages written to other stores"),
-            raft_received: counter("tinykv_raft_messages_received_total", "Raft messages taken from other stores"),
+            raft_sent: counter("tinykv_raft_messages_sent_total", "Raft messages accepted by the transport"),
+            raft_frames: counter("tinykv_raft_frames_sent_total", "Batches of Raft messages written to other stores"),
+            raft_received: counter("tinykv_raft_messages_received_total", "Raft messages received from other stores"),
             raft_dropped: registered(
                 &registry,
                 IntCounterVec::new(
-                    Opts::new("tinykv_raft_messages_dropped_total", "Raft messages that were dropped"),
+                    Opts::new("tinykv_raft_messages_dropped_total", "Raft messages dropped by the transport"),
                     &["reason"],
                 ),
             ),
-            raft_disconnects: counter("tinykv_raft_disconnects_total", "Connections to other stores that broke"),
+            raft_disconnects: counter("tinykv_raft_disconnects_total", "Broken connections to other stores"),
             snapshots: registered(
                 &registry,
                 IntCounterVec::new(
@@ -259,24 +271,27 @@ impl Metrics {
             ),
             snapshot_bytes: registered(
                 &registry,
-                IntCounterVec::new(Opts::new("tinykv_snapshot_bytes_total", "Bytes of snapshots"), &["direction"]),
+                IntCounterVec::new(
+                    Opts::new("tinykv_snapshot_bytes_total", "Snapshot bytes transferred"),
+                    &["direction"],
+                ),
             ),
             snapshot_seconds: registered(
                 &registry,
                 HistogramVec::new(
-                    HistogramOpts::new("tinykv_snapshot_duration_seconds", "Time that a snapshot's transfer takes")
+                    HistogramOpts::new("tinykv_snapshot_duration_seconds", "Duration of successful snapshot transfers")
                         .buckets(TRANSFER_BUCKETS.to_vec()),
                     &["direction"],
                 ),
             ),
-            gc_removed: counter("tinykv_gc_removed_total", "Records of old transactions that were removed"),
-            disk_free: gauge("tinykv_disk_free_bytes", "Free space of the disk with the data folder"),
-            regions: gauge("tinykv_regions", "Regions with a peer on this store"),
-            damaged_regions: gauge("tinykv_damaged_regions", "Regions whose replica on this store is damaged"),
+            gc_removed: counter("tinykv_gc_removed_total", "Old versions and other transaction records deleted by GC"),
+            disk_free: gauge("tinykv_disk_free_bytes", "Free space on the data directory's file system"),
+            regions: gauge("tinykv_regions", "Regions with a replica on this store"),
+            damaged_regions: gauge("tinykv_damaged_regions", "Regions whose replica on this store is corrupted"),
             certificate_seconds_left: registered(
                 &registry,
                 prometheus::IntGaugeVec::new(
-                    Opts::new("tinykv_certificate_seconds_left", "Time until the certificates run out"),
+                    Opts::new("tinykv_certificate_seconds_left", "Time until the certificate or its CA's expires"),
                     &["certificate"],
                 ),
             ),
@@ -284,7 +299,7 @@ impl Metrics {
             engine_memory: registered(
                 &registry,
                 prometheus::IntGaugeVec::new(
-                    Opts::new("tinykv_engine_memory_bytes", "Memory of the engines"),
+                    Opts::new("tinykv_engine_memory_bytes", "Memory used by RocksDB"),
                     &["engine", "part"],
                 ),
             ),

@@ -70,7 +70,7 @@ pub fn run(config: &Config, standalone: bool) -> Result<()> {
         && node::repair::note(&config.storage.data_dir, error)?
         && !asked_to_stop.load(Ordering::Relaxed)
     {
-        slog::warn!(log, "begins anew, to get rid of what is damaged");
+        slog::warn!(log, "restarting to repair a corrupted engine");
         drop((log, _guard));
         return Err(begin_anew());
     }
@@ -84,7 +84,7 @@ fn begin_anew() -> Error {
 
     let program = match std::env::current_exe() {
         Ok(program) => program,
-        Err(source) => return Error::Io { action: "find", path: "the program of this process".into(), source },
+        Err(source) => return Error::Io { action: "find", path: "the executable of this process".into(), source },
     };
     let source = std::process::Command::new(&program).args(std::env::args_os().skip(1)).exec();
     Error::Io { action: "run", path: program, source }

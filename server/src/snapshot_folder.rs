@@ -22,7 +22,7 @@ impl SnapshotFolder {
     /// # Errors
     /// [`Error::Io`] if it cannot be made.
     pub fn open(path: PathBuf) -> Result<Self> {
-        fs::create_dir_all(&path).map_err(Error::io("create the snapshot folder", &path))?;
+        fs::create_dir_all(&path).map_err(Error::io("create the snapshot directory", &path))?;
         Ok(Self { path })
     }
 

@@ -102,7 +102,7 @@ pub fn decode_bytes_exact(encoded: &[u8]) -> Result<Vec<u8>> {
 pub fn decode_bytes_exact_in(encoded: &[u8], key: &mut Vec<u8>) -> Result<()> {
     match decode_bytes_in(encoded, key)? {
         [] => Ok(()),
-        _ => Err(corrupted(encoded, "more bytes follow it")),
+        _ => Err(corrupted(encoded, "it has trailing bytes")),
     }
 }
 

@@ -58,11 +58,14 @@ impl Connection {
         if let Some(hurried) = &mut self.hurried
             && let Poll::Ready(Ok(())) = Pin::new(hurried).poll(cx)
         {
-            return Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "it was silent, and others need its place"));
+            return Poll::Ready(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "idle connection closed at the connection limit",
+            ));
         }
         let Some(deadline) = &mut self.deadline else { return Poll::Pending };
         ready!(deadline.as_mut().poll(cx));
-        Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "it was silent for too long"))
+        Poll::Ready(io::Error::new(io::ErrorKind::TimedOut, "the connection was idle for too long"))
     }
 }
 

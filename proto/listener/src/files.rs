@@ -28,8 +28,10 @@ pub fn raise_file_limit() -> io::Result<FileBudget> {
     }
     let budget = FileBudget::of_process();
     if budget.limit < FEWEST {
-        let message =
-            format!("only {} files may be open at a time, {FEWEST} are needed: raise it with ulimit -n", budget.limit);
+        let message = format!(
+            "the open file limit is {}, but at least {FEWEST} is required; raise it with `ulimit -n`",
+            budget.limit
+        );
         return Err(io::Error::other(message));
     }
     Ok(budget)

@@ -1,11 +1,12 @@
-//! Listening on a port without letting strangers wear the process out.
+//! A TCP listener with a connection limit and idle timeouts, so that untrusted clients cannot exhaust file descriptors.
 //!
-//! Every connection costs an open file, and a process that has none left can neither write its log nor open its tables. So connections get a
-//! share of the files that the system allows ([`FileBudget`]), and the rest is for the engines. When all places of a port are taken, the
-//! connection that has been silent longest goes; if all of them speak, who comes next waits.
+//! Every connection uses a file descriptor, and a process that has none left can neither write its log nor open its SST
+//! files. Connections therefore get a share of the open file limit ([`FileBudget`]), and the rest is reserved for the
+//! engines. When a port reaches its connection limit, the oldest connection that has not sent its first bytes is
+//! closed. If there is no such connection, the new one waits.
 //!
-//! A connection that says nothing at first is closed after a few seconds, whether there is room or not. Afterwards gRPC's own pings find out who is
-//! gone; HTTP/1 has none, so there a longer silence is the end as well.
+//! A connection that sends nothing is closed after a few seconds, even below the limit. After that, gRPC's keepalive
+//! pings detect dead clients. HTTP/1 has no pings, so its connections also have a longer idle timeout.
 
 mod connection;
 mod files;
@@ -108,12 +109,9 @@ impl Listener {
         }
         let gone = std::iter::from_fn(|| self.silent.pop_front()).find_map(|silent| silent.send(()).ok());
         if gone.is_none() {
-            warn!(
-                self.log,
-                "all places for connections are taken, new ones wait; more open files (ulimit -n) make more places"
-            );
+            warn!(self.log, "connection limit reached, new connections are queued; raise `ulimit -n` to allow more");
         }
-        self.places.clone().acquire_owned().await.expect("invariant: the places of a port are never closed")
+        self.places.clone().acquire_owned().await.expect("invariant: the connection semaphore is never closed")
     }
 
     /// All connections.

@@ -90,12 +90,12 @@ impl Certificates {
             current.seen = now;
             match Loaded::read(&self.settings) {
                 Ok(loaded) => {
-                    info!(self.log, "new certificates"; "cert_path" => %self.settings.cert_path.display());
+                    info!(self.log, "reloaded the certificates"; "cert_path" => %self.settings.cert_path.display());
                     self.say_when_they_run_out(loaded.expiry);
                     current.loaded = Arc::new(loaded);
                 }
                 Err(error) => {
-                    warn!(self.log, "new certificates are not usable yet, the old ones stay"; "error" => %error)
+                    warn!(self.log, "cannot load the new certificates, keeping the old ones"; "error" => %error)
                 }
             }
         }
@@ -144,15 +144,17 @@ impl Loaded {
             roots.add(certificate).map_err(|error| wrong_ca(error.to_string()))?;
         }
         let chain = certificates_in(&own).map_err(wrong_own)?;
-        let expiry = Expiry::of_chain(&chain).ok_or_else(|| wrong_own("it is damaged".to_owned()))?;
+        let expiry = Expiry::of_chain(&chain).ok_or_else(|| wrong_own("the certificate is malformed".to_owned()))?;
         if expiry.is_over() {
-            return Err(wrong_own(format!("it {expiry}")));
+            return Err(wrong_own(format!("the certificate {expiry}")));
         }
         let expiry = expiry.with_authority(&chain, &known);
-        let private = PrivateKeyDer::from_pem_slice(&key)
-            .map_err(|error| wrong("key-path", &settings.key_path, format!("it holds no private key ({error})")))?;
-        let unusable =
-            |reason| wrong_own(format!("it cannot be used with the key {}: {reason}", settings.key_path.display()));
+        let private = PrivateKeyDer::from_pem_slice(&key).map_err(|error| {
+            wrong("key-path", &settings.key_path, format!("the file contains no private key ({error})"))
+        })?;
+        let unusable = |reason| {
+            wrong_own(format!("the certificate cannot be used with the key {}: {reason}", settings.key_path.display()))
+        };
         let visitor = client_config(roots.clone(), chain.clone(), private.clone_key()).map_err(unusable)?;
         let mut server = server_config(roots, chain, private).map_err(unusable)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -166,8 +168,8 @@ impl Loaded {
 
 fn certificates_in(pem: &[u8]) -> std::result::Result<Vec<CertificateDer<'static>>, String> {
     let found = CertificateDer::pem_slice_iter(pem).collect::<std::result::Result<Vec<_>, _>>();
-    let found = found.map_err(|error| format!("it is damaged ({error})"))?;
-    if found.is_empty() { Err("it holds no certificate in PEM format".to_owned()) } else { Ok(found) }
+    let found = found.map_err(|error| format!("the file is not valid PEM ({error})"))?;
+    if found.is_empty() { Err("the file contains no PEM certificate".to_owned()) } else { Ok(found) }
 }
 
 #[expect(

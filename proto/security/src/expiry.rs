@@ -77,9 +77,10 @@ impl fmt::Display for Expiry {
         let day =
             OffsetDateTime::from_unix_timestamp(self.0).map_or_else(|_| "?".to_owned(), |at| at.date().to_string());
         match self.seconds_left() {
-            ..=0 => write!(f, "has run out on {day}"),
-            left if left < DAY => write!(f, "runs out today"),
-            left => write!(f, "runs out in {} days, on {day}", left / DAY),
+            ..=0 => write!(f, "expired on {day}"),
+            left if left < DAY => write!(f, "expires within 24 hours"),
+            left if left < 2 * DAY => write!(f, "expires in 1 day, on {day}"),
+            left => write!(f, "expires in {} days, on {day}", left / DAY),
         }
     }
 }
@@ -87,12 +88,12 @@ impl fmt::Display for Expiry {
 impl Certificates {
     /// Tells people if there is something to do.
     pub(crate) fn say_when_they_run_out(&self, expiry: Expiry) {
-        let (file, remedy) = (self.settings.cert_path.display(), "`tinykv-ctl certificates FOLDER` makes new ones");
+        let (file, remedy) = (self.settings.cert_path.display(), "renew it with `tinykv-ctl certificates DIR`");
         if expiry.is_over() {
-            error!(self.log, "THE CERTIFICATE HAS RUN OUT: nobody takes new connections of this process, nor connects to it";
-                "file" => %file, "when" => %expiry, "remedy" => remedy);
+            error!(self.log, "the certificate has expired, new connections to and from this process fail";
+                "file" => %file, "expiry" => %expiry, "remedy" => remedy);
         } else if expiry.is_near() {
-            warn!(self.log, "the certificate runs out soon"; "file" => %file, "when" => %expiry, "remedy" => remedy);
+            warn!(self.log, "the certificate expires soon"; "file" => %file, "expiry" => %expiry, "remedy" => remedy);
         }
     }
 
@@ -128,6 +129,6 @@ impl Security {
             Ok(expiry)
         };
         let looked = tokio::time::timeout(PATIENCE, look).await;
-        looked.map_err(|_| "no answer".to_owned())?.map_err(|error: std::io::Error| error.to_string())
+        looked.map_err(|_| "the TLS handshake timed out".to_owned())?.map_err(|error: std::io::Error| error.to_string())
     }
 }

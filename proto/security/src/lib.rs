@@ -1,19 +1,21 @@
-//! Who speaks on a connection, and what they may ask for.
+//! Authentication with mutual TLS, and role-based authorisation of RPCs.
 //!
-//! With certificates every connection of a cluster is TLS, and both sides show one that the cluster's authority has signed. What a caller may
-//! do follows from the DNS names in the certificate ([`roles`]). Without certificates whoever reaches a port may do everything, so ports
-//! are open to this machine alone, unless it is said that the network is trusted.
+//! With certificates, every connection in a cluster uses TLS, and both sides present a certificate signed by the
+//! cluster's certificate authority (CA). The DNS names in a caller's certificate determine its permissions ([`roles`]).
+//! Without certificates, any host that reaches a port has full access, so a process listens only on loopback addresses
+//! unless the network is declared trusted.
 //!
-//! | module | what it is for |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`settings`] | the section `security` of a configuration, the flags, and their checks |
-//! | [`certificates`] | the files, read again when they change; the calling side |
-//! | [`expiry`] | when they run out |
-//! | [`serve`] | the answering side |
-//! | [`roles`] | who may call which RPC |
-//! | [`make`] | certificates for those who have none |
+//! | [`settings`] | The `security` section of a configuration, its flags, and their validation |
+//! | [`certificates`] | Loading the files and reloading them when they change; the client side |
+//! | [`expiry`] | Certificate expiry |
+//! | [`serve`] | The server side |
+//! | [`roles`] | The role that each RPC requires |
+//! | [`make`] | Generating a CA and certificates |
 //!
-//! No thread belongs to this crate: files are looked at by whoever opens or takes a connection. On connections without TLS nothing of it runs.
+//! The crate has no thread: the task that opens or accepts a connection checks the files for changes. Connections
+//! without TLS skip all of this.
 
 pub mod certificates;
 pub mod expiry;
@@ -37,14 +39,14 @@ pub type Result<T> = std::result::Result<T, Error>;
 pub enum Error {
     /// Only some of the three files are named.
     #[error(
-        "{missing} is missing: TLS needs ca-path, cert-path and key-path; give all three, or none for a cluster without TLS"
+        "{missing} is missing: TLS requires ca-path, cert-path and key-path; set all three, or none to run without TLS"
     )]
     Incomplete {
         /// The first setting that is missing.
         missing: &'static str,
     },
     /// A file cannot be used.
-    #[error("{key}: {}: {reason}; `tinykv-ctl certificates FOLDER` makes certificates that work", .path.display())]
+    #[error("{key}: {}: {reason}; create valid certificates with `tinykv-ctl certificates DIR`", .path.display())]
     File {
         /// The setting that names it.
         key: &'static str,
@@ -55,9 +57,9 @@ pub enum Error {
     },
     /// An address that other machines reach, and no certificates.
     #[error(
-        "{key}: without certificates, whoever reaches {address} may read, change and delete everything. Give certificates (--ca-path, \
-         --cert-path and --key-path; `tinykv-ctl certificates FOLDER` makes them), or say with --open-network that everybody in that network \
-         may do so"
+        "{key}: without TLS, any host that reaches {address} can read, change and delete all data; enable TLS with \
+         --ca-path, --cert-path and --key-path (`tinykv-ctl certificates DIR` creates the files), or pass \
+         --open-network if the network is trusted"
     )]
     OpenNetwork {
         /// The setting that names the address.
@@ -66,7 +68,7 @@ pub enum Error {
         address: String,
     },
     /// Certificates could not be made.
-    #[error("cannot make certificates in {}: {reason}", .path.display())]
+    #[error("cannot create certificates in {}: {reason}", .path.display())]
     Make {
         /// The folder.
         path: PathBuf,

@@ -53,7 +53,8 @@ fn authority(folder: &Path) -> std::result::Result<Issuer<'static, KeyPair>, Str
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let key = if key_file.exists() && file.exists() {
         let text = fs::read_to_string(&key_file).map_err(|error| format!("{}: {error}", key_file.display()))?;
-        KeyPair::from_pem(&text).map_err(|error| format!("{} is no key: {error}", key_file.display()))?
+        KeyPair::from_pem(&text)
+            .map_err(|error| format!("{} is not a valid private key: {error}", key_file.display()))?
     } else {
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let certificate = params.self_signed(&key).map_err(|error| error.to_string())?;
@@ -73,8 +74,8 @@ fn member(
 ) -> std::result::Result<(), String> {
     let here = HERE.iter().filter(|_| is_server).map(|&host| host.to_owned());
     let names: Vec<String> = [name.to_owned()].into_iter().chain(here).chain(hosts.iter().cloned()).collect();
-    let params =
-        CertificateParams::new(names).map_err(|error| format!("a host is neither a name nor an address: {error}"))?;
+    let params = CertificateParams::new(names)
+        .map_err(|error| format!("a host is not a valid DNS name or IP address: {error}"))?;
     let mut params = valid_for(params, days.into());
     params.distinguished_name.push(DnType::CommonName, name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -110,12 +110,12 @@ fn handshakes(listener: Listener, certificates: Arc<Certificates>) -> impl Strea
             let greeted = tokio::select! {
                 biased;
                 greeted = greeting => greeted,
-                Ok(()) = hurried => too_late("it took long, and others need its place"),
-                () = tokio::time::sleep(PATIENCE) => too_late("it took too long"),
+                Ok(()) = hurried => too_late("too many TLS handshakes are in progress"),
+                () = tokio::time::sleep(PATIENCE) => too_late("the TLS handshake timed out"),
             };
             greeted
                 .inspect_err(
-                    |error| info!(certificates.log, "refused a connection"; "from" => from, "reason" => %error),
+                    |error| info!(certificates.log, "rejected a connection"; "from" => from, "reason" => %error),
                 )
                 .ok()
         }
@@ -192,7 +192,7 @@ fn check(request: &http::Request<Body>) -> Result<(), Status> {
         // Every caller on such a port is one.
         Some(Role::Client) => return Ok(()),
         Some(role) => role,
-        None => return Err(Status::unimplemented(format!("there is no {path}"))),
+        None => return Err(Status::unimplemented(format!("unknown method {path}"))),
     };
     let caller = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>().and_then(TlsConnectInfo::peer_certs);
     if caller.is_some_and(|chain| chain.first().is_some_and(|certificate| role.is_given_by(certificate))) {
@@ -200,7 +200,7 @@ fn check(request: &http::Request<Body>) -> Result<(), Status> {
     }
     let name = role.name();
     Err(Status::permission_denied(format!(
-        "{path} is for certificates with the DNS name {name}, and the caller's has none"
+        "{path} requires a certificate with the DNS name {name}, which the caller's certificate lacks"
     )))
 }
 

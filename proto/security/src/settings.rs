@@ -25,13 +25,13 @@ pub struct Settings {
 /// The certificates as flags of a program.
 #[derive(Args, Clone, Debug, Default)]
 pub struct CertificateFlags {
-    /// File with the certificates of the cluster's authority; with the next two, every connection is TLS.
+    /// CA certificates of the cluster (PEM). Together with --cert-path and --key-path, enables mutual TLS.
     #[arg(long, global = true, value_name = "FILE")]
     pub ca_path: Option<PathBuf>,
-    /// File with the certificate that this program shows to others.
+    /// Certificate that this program presents (PEM).
     #[arg(long, global = true, value_name = "FILE")]
     pub cert_path: Option<PathBuf>,
-    /// File with the key of that certificate.
+    /// Private key of that certificate (PEM).
     #[arg(long, global = true, value_name = "FILE")]
     pub key_path: Option<PathBuf>,
 }

@@ -93,7 +93,7 @@ fn a_certificate_that_has_run_out_is_of_no_use() {
     let folder = tempfile::tempdir().unwrap();
     make(folder.path(), &[], 0).unwrap();
     let error = Security::open(&settings(folder.path(), "store"), &log()).err().unwrap().to_string();
-    for word in ["cert-path", "store.pem", "has run out on 2", "tinykv-ctl certificates"] {
+    for word in ["cert-path", "store.pem", "expired on 2", "tinykv-ctl certificates"] {
         assert!(error.contains(word), "{word}: {error}");
     }
 }
@@ -108,7 +108,7 @@ fn it_is_time_for_a_new_one_a_month_before() {
     assert!(!expiry(31).is_near());
     let near = expiry(13);
     assert!(near.is_near() && !near.is_over());
-    assert!(near.to_string().starts_with("runs out in 12 days, on 2"), "{near}");
+    assert!(near.to_string().starts_with("expires in 12 days, on 2"), "{near}");
     let authority = expiry(36_500);
     assert!(authority.seconds_left() < 3651 * 24 * 3600, "nobody outlives the authority: {authority}");
     assert_eq!(Security::default().expiry(), None);

@@ -12,48 +12,48 @@ use server::{Error, Result, process};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A store of a tinykv cluster, or a whole database of one node with --standalone.
+/// A store of a tinykv cluster, or a single-node database with --standalone.
 ///
-/// Settings come from the file given with --config, then from the flags below; --print-config shows the result.
+/// Flags override the file given with --config, which overrides the defaults. --print-config shows the result.
 #[derive(Parser, Debug)]
 #[command(name = "tinykv-server", version)]
 struct Flags {
-    /// TOML file with settings; unknown fields are refused.
+    /// TOML configuration file; unknown keys are rejected.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Address to listen on for clients and other stores.
     #[arg(long, value_name = "HOST:PORT")]
     addr: Option<String>,
-    /// Address that others use to reach this store, if it is not the one it listens on.
+    /// Address that clients and other stores connect to, if it differs from --addr.
     #[arg(long, value_name = "HOST:PORT")]
     advertise_addr: Option<String>,
-    /// Where the store is, such as zone=a,rack=7,host=m3: replicas of a region are kept in different places.
+    /// Location labels, such as zone=a,rack=7,host=m3. The scheduler spreads a region's replicas over locations.
     #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
     labels: Vec<(String, String)>,
-    /// Address of the status port; empty switches it off.
+    /// Address of the HTTP status port; empty disables it.
     #[arg(long, value_name = "HOST:PORT")]
     status_addr: Option<String>,
-    /// Address of the scheduler; several are separated by commas.
+    /// Addresses of the schedulers, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     scheduler: Vec<String>,
-    /// Folder of the data; created if it is missing.
+    /// Data directory; created if missing.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// File that log lines are appended to, instead of standard error.
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
-    /// trace, debug, info, warning, error or critical.
+    /// Log level: trace, debug, info, warning, error or critical.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
     #[command(flatten)]
     certificates: CertificateFlags,
-    /// Without certificates: listen on addresses that other machines reach, too. Everybody there may do everything.
+    /// Allow non-loopback listen addresses without TLS. Any host that reaches them has full access.
     #[arg(long)]
     open_network: bool,
-    /// Run alone, without a scheduler and without replication.
+    /// Run as a single node, without a scheduler or replication.
     #[arg(long)]
     standalone: bool,
-    /// Print the settings that would be used, as TOML, and exit.
+    /// Print the resulting configuration as TOML and exit.
     #[arg(long)]
     print_config: bool,
 }
@@ -97,7 +97,7 @@ impl Flags {
 }
 
 fn label(text: &str) -> std::result::Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("write it as zone=a")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as zone=a")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

@@ -108,7 +108,9 @@ fn look_at(
 /// `txn_source`.
 fn unsupported(request: &ChangeDataRequest) -> Option<String> {
     match (KvApi::try_from(request.kv_api), ExtraOp::try_from(request.extra_op)) {
-        (Ok(KvApi::RawKv), _) => Some("data of the raw API has no timestamps, and so no feed".to_owned()),
+        (Ok(KvApi::RawKv), _) => {
+            Some("change feeds do not support the raw API, whose data has no timestamps".to_owned())
+        }
         (Err(_), _) => Some(format!("kv_api {} is not supported by this server; use TiDB or TxnKV", request.kv_api)),
         (_, Err(_)) => Some(format!("extra_op {} is not supported by this server; use ReadOldValue", request.extra_op)),
         _ => None,
@@ -132,7 +134,9 @@ impl ChangeData for ChangeDataService {
             .map(str::trim)
             .find(|name| !name.is_empty() && !FEATURES.contains(name));
         match unknown {
-            Some(name) => Err(Status::unimplemented(format!("change feeds have no feature `{name}`"))),
+            Some(name) => {
+                Err(Status::unimplemented(format!("the change feed feature `{name}` is not supported by this server")))
+            }
             None => Ok(self.serve(request)),
         }
     }

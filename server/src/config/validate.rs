@@ -50,13 +50,13 @@ impl Config {
         if !server.status_addr.is_empty() {
             address("server.status-addr", &server.status_addr)?;
             if server.status_addr == server.addr && !server.addr.ends_with(":0") {
-                return wrong("server.status-addr", "it is the same as server.addr; choose another port");
+                return wrong("server.status-addr", "must differ from server.addr; choose another port");
             }
         }
         if let Some((key, _)) = server.labels.iter().find(|(key, value)| key.is_empty() || value.is_empty()) {
             return wrong(
                 "server.labels",
-                &format!("the label `{key}` lacks its name or its value; write zone = \"a\""),
+                &format!("the label `{key}` has an empty name or value; write for example zone = \"a\""),
             );
         }
         range("server.grpc-threads", server.grpc_threads as u64, 1, 1024)?;
@@ -75,7 +75,7 @@ impl Config {
         if parse_level(&self.log.level).is_none() {
             return wrong(
                 "log.level",
-                &format!("`{}` is not a level; use trace, debug, info, warning, error or critical", self.log.level),
+                &format!("`{}` is not a log level; use trace, debug, info, warning, error or critical", self.log.level),
             );
         }
         Ok(())
@@ -84,7 +84,7 @@ impl Config {
     fn validate_storage(&self) -> Result<()> {
         let storage = &self.storage;
         if storage.data_dir.as_os_str().is_empty() {
-            return wrong("storage.data-dir", "it is empty; name a folder (flag --data-dir)");
+            return wrong("storage.data-dir", "must not be empty; set it to a directory, or pass --data-dir");
         }
         size("storage.block-cache", storage.block_cache, MIB, 1 << 40)?;
         size("storage.write-buffer", storage.write_buffer, MIB, 1 << 32)?;
@@ -104,8 +104,8 @@ impl Config {
             return wrong(
                 "raftstore.election-ticks",
                 &format!(
-                    "{} is outside {}..=10000; it must be at least three times raftstore.heartbeat-ticks ({}), so that \
-                     one lost heartbeat does not cost an election",
+                    "{} is out of range; use {} to 10000. It must be at least three times raftstore.heartbeat-ticks \
+                     ({}), so that one lost heartbeat does not trigger an election",
                     raft.election_ticks,
                     raft.heartbeat_ticks.saturating_mul(3),
                     raft.heartbeat_ticks
@@ -116,7 +116,7 @@ impl Config {
         range("raftstore.max-clock-drift", u64::from(raft.max_clock_drift), 1, 100)?;
         self.validate_entry_size()?;
         if self.storage.max_key_size.0 >= raft.max_entry_size.0 {
-            return wrong("storage.max-key-size", "it must be smaller than raftstore.max-entry-size");
+            return wrong("storage.max-key-size", "must be smaller than raftstore.max-entry-size");
         }
         size("raftstore.lock-memory", raft.lock_memory, 0, 1 << 40)?;
         range("raftstore.mailbox-capacity", raft.mailbox_capacity as u64, 16, 1 << 24)?;
@@ -151,8 +151,8 @@ impl Config {
             return wrong(
                 "raftstore.max-entry-size",
                 &format!(
-                    "an entry of {entry} needs a message of {needed}, and server.grpc-max-message-size is {message}; raise \
-                     that one or lower this one"
+                    "an entry of {entry} needs a message of {needed}, but server.grpc-max-message-size is {message}; \
+                     raise the message size or lower the entry size"
                 ),
             );
         }
@@ -165,7 +165,7 @@ impl Config {
             if entry.0 * ENTRIES_PER_QUOTA > memory.0 {
                 return wrong(
                     key,
-                    &format!("{memory} is not enough; use at least four times raftstore.max-entry-size ({entry})"),
+                    &format!("{memory} is too small; use at least four times raftstore.max-entry-size ({entry})"),
                 );
             }
         }
@@ -187,7 +187,7 @@ impl Config {
 
     fn validate_scheduler(&self) -> Result<()> {
         if self.scheduler.endpoints.is_empty() {
-            return wrong("scheduler.endpoints", "it is empty; name at least one host:port (flag --scheduler)");
+            return wrong("scheduler.endpoints", "must not be empty; list at least one host:port, or pass --scheduler");
         }
         self.scheduler.endpoints.iter().try_for_each(|endpoint| address("scheduler.endpoints", endpoint))
     }
@@ -203,7 +203,11 @@ fn address(key: &str, text: &str) -> Result<()> {
         let bracketed = host.starts_with('[') && host.ends_with(']');
         !host.is_empty() && !host.contains('/') && (bracketed || !host.contains(':')) && port.parse::<u16>().is_ok()
     });
-    if valid { Ok(()) } else { wrong(key, &format!("`{text}` is not an address; write host:port, as 127.0.0.1:20160")) }
+    if valid {
+        Ok(())
+    } else {
+        wrong(key, &format!("`{text}` is not an address; write host:port, such as 127.0.0.1:20160"))
+    }
 }
 
 fn range(key: &str, value: u64, low: u64, high: u64) -> Result<()> {

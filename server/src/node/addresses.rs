@@ -77,7 +77,7 @@ fn read(folder: &Path, log: &Logger) -> Option<Known> {
     let text = std::fs::read_to_string(folder.join(FILE)).ok()?;
     let known = parse(&text);
     if known.is_none() {
-        warn!(log, "the file with the addresses of the other stores cannot be read, the scheduler is asked for them";
+        warn!(log, "cannot parse the cached store addresses, fetching them from the scheduler";
             "path" => %folder.join(FILE).display());
     }
     known
@@ -161,7 +161,7 @@ impl StoreAddresses {
             Ok(())
         };
         let written = tokio::task::spawn_blocking(write).await;
-        written.unwrap_or_else(|e| Err(Error::Raftstore(format!("writing a file failed: {e}"))))
+        written.unwrap_or_else(|e| Err(Error::Raftstore(format!("cannot save the store addresses: {e}"))))
     }
 
     /// Keeps the addresses up to date from now on.
@@ -172,7 +172,7 @@ impl StoreAddresses {
     async fn upkeep(self) {
         loop {
             if let Err(error) = self.refresh().await {
-                debug!(self.shared.log, "the addresses of the stores are as old as they are"; "error" => %error);
+                debug!(self.shared.log, "cannot refresh the store addresses"; "error" => %error);
             }
             tokio::time::sleep(PAUSE).await;
             let _elapsed = tokio::time::timeout(REFRESH, self.shared.doubt.notified()).await;

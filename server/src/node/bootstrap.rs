@@ -39,15 +39,15 @@ pub(super) async fn identity<E: Engine>(
     let store_id = scheduler.alloc_id().await.map_err(scheduler_error)?;
     let ident = StoreIdent { cluster_id, store_id, ..Default::default() };
     write_ident(engines, &ident).map_err(raftstore_error)?;
-    info!(log, "new store"; "store" => store_id, "cluster" => cluster_id);
+    info!(log, "initialised a new store"; "store" => store_id, "cluster" => cluster_id);
     Ok(ident)
 }
 
 /// The data folder is of another cluster than the scheduler.
 pub(super) fn wrong_cluster(store_id: u64, folder: u64, scheduler: u64) -> Error {
     Error::Raftstore(format!(
-        "the data folder belongs to store {store_id} of cluster {folder}, the scheduler to cluster {scheduler}; name the \
-         scheduler of that cluster, or an empty data folder to join this one as a new store"
+        "the data directory belongs to store {store_id} of cluster {folder}, but the scheduler belongs to cluster \
+         {scheduler}; specify a scheduler of cluster {folder}, or an empty data directory to join as a new store"
     ))
 }
 
@@ -64,7 +64,7 @@ pub(super) async fn first_regions<E: Engine>(
     let mut polls = 0_u32;
     while !scheduler.is_bootstrapped().await.map_err(scheduler_error)? {
         match propose_regions(store, scheduler).await? {
-            Proposed::Done => info!(log, "proposed the first regions of the cluster"),
+            Proposed::Done => info!(log, "proposed the cluster's initial regions"),
             Proposed::Waiting { stores, needed } => {
                 if polls.is_multiple_of(POLLS_PER_LINE) {
                     info!(log, "waiting for more stores to start the cluster"; "stores" => stores, "needed" => needed);
@@ -77,7 +77,7 @@ pub(super) async fn first_regions<E: Engine>(
     let regions = scheduler.scan_regions(b"", b"", 0).await.map_err(scheduler_error)?;
     for region in regions.into_iter().filter_map(|region| region.region) {
         if create_initial_peer(engines, store.id, &region).map_err(raftstore_error)? {
-            info!(log, "made the first peer of a region"; "region" => region.id);
+            info!(log, "created an initial peer"; "region" => region.id);
         }
     }
     Ok(())
@@ -100,7 +100,7 @@ async fn propose_regions(store: &Store, scheduler: &SchedulerClient) -> Result<P
     let count = u32::try_from(initial_id_count(needed)).unwrap_or(u32::MAX);
     let mut new_ids = scheduler.alloc_ids(count).await.map_err(scheduler_error)?;
     let regions: Vec<Region> = initial_regions(&ids, &mut new_ids)
-        .ok_or_else(|| Error::Scheduler("it gave fewer ids than it was asked for".to_owned()))?;
+        .ok_or_else(|| Error::Scheduler("allocated fewer ids than requested".to_owned()))?;
     match scheduler.bootstrap(store.clone(), regions).await {
         Ok(()) | Err(SchedulerError::AlreadyBootstrapped { .. }) => Ok(Proposed::Done),
         Err(error) => Err(scheduler_error(error)),

@@ -63,7 +63,7 @@ impl<A: Addresses> Teller<A> {
             tokio::time::sleep(SHORT_WAIT).await;
             while !self.waits.all().is_empty() {
                 if let Err(reason) = self.tell().await {
-                    debug!(self.log, "nobody looks for deadlocks between stores"; "reason" => reason);
+                    debug!(self.log, "the deadlock detector is unavailable"; "reason" => reason);
                 }
                 tokio::time::sleep(PAUSE).await;
             }
@@ -96,13 +96,13 @@ impl<A: Addresses> Teller<A> {
             let begun = waits.difference(&told).map(|wait| (DeadlockRequestType::Detect, wait));
             for (kind, wait) in ended.chain(begun) {
                 let request = DeadlockRequest { tp: kind as i32, entry: Some(wait.clone()) };
-                sender.send(request).await.map_err(|_| format!("{address} has hung up"))?;
+                sender.send(request).await.map_err(|_| format!("{address} closed the connection"))?;
             }
             told = waits;
             tokio::select! {
                 answer = answers.message() => match answer.map_err(|status| status.message().to_owned())? {
                     Some(deadlock) => self.waits.deadlock(deadlock.wait_chain),
-                    None => return Err(format!("{address} has ended the stream")),
+                    None => return Err(format!("{address} closed the stream")),
                 },
                 () = self.bell.notified() => tokio::time::sleep(SHORT_WAIT).await,
                 _ = ask_again.tick() => {

@@ -86,7 +86,7 @@ impl Dispatch {
         let response = Box::pin(async move {
             let forwarded = match forwarder {
                 Some(forwarder) => forwarder.forward(&target, request, &memory).await,
-                None => Err(Status::unimplemented("a standalone store forwards no requests")),
+                None => Err(Status::unimplemented("a standalone store does not forward requests")),
             };
             Ok(forwarded.unwrap_or_else(Status::into_http))
         });

@@ -155,12 +155,12 @@ impl Edge {
             () = stop.stopped() => Ok(()),
             ended = &mut self.grpc => ended.map_err(|e| super::panicked(&e)),
         };
-        info!(self.log, "stopping: no new requests");
+        info!(self.log, "shutting down, rejecting new requests");
         self.health.set_service_status("", ServingStatus::NotServing).await;
         self.health.set_service_status("tikvpb.Tikv", ServingStatus::NotServing).await;
         self.trigger.stop();
         if !self.grpc.is_finished() && tokio::time::timeout(self.stop_timeout, &mut self.grpc).await.is_err() {
-            warn!(self.log, "requests were still running and are cut off"; "waited" => ?self.stop_timeout);
+            warn!(self.log, "shutdown timed out, aborting running requests"; "waited" => ?self.stop_timeout);
             self.grpc.abort();
         }
         if let Some(status) = self.status {

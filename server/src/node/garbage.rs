@@ -115,7 +115,7 @@ impl<S: Storage, E: Engine> Collector<S, E> {
                 clean = self.sweep_all(safe_point, &clean, &throttle).await;
             }
             if let Some(Err(error)) = self.engine.as_ref().map(|engine| engine.reclaim()) {
-                info!(self.log, "the engine does not give back room"; "error" => %error);
+                info!(self.log, "cannot reclaim disk space"; "error" => %error);
             }
         }
     }
@@ -135,7 +135,7 @@ impl<S: Storage, E: Engine> Collector<S, E> {
                         }
                         held_back_by = done.held_back_by;
                     }
-                    Err(error) => info!(self.log, "the safe point does not move"; "error" => %error),
+                    Err(error) => info!(self.log, "cannot advance the GC safe point"; "error" => %error),
                 }
             }
         }
@@ -146,7 +146,7 @@ impl<S: Storage, E: Engine> Collector<S, E> {
         match self.scheduler.get_gc_safe_point().await {
             Ok(safe_point) => self.store.safe_point().advance(safe_point),
             Err(error) => {
-                debug!(self.log, "the scheduler does not tell the safe point"; "error" => %error);
+                debug!(self.log, "cannot fetch the GC safe point"; "error" => %error);
                 self.suspect();
                 return false;
             }
@@ -194,7 +194,7 @@ impl<S: Storage, E: Engine> Collector<S, E> {
                     left.insert(id, Clean { state, safe_point: leaves_garbage.then_some(safe_point) });
                 }
                 // It was split, or somebody else leads it now.
-                Err(error) => debug!(self.log, "a region keeps its garbage"; "region" => id, "error" => %error),
+                Err(error) => debug!(self.log, "GC of a region failed"; "region" => id, "error" => %error),
             }
         }
         left

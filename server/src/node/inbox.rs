@@ -91,7 +91,7 @@ impl<E: Engine> RaftInbox for Inbox<E> {
     }
 
     fn refused(&self, reason: &str) {
-        error!(self.log, "refused a stream of another cluster"; "reason" => reason);
+        error!(self.log, "rejected a stream from another cluster"; "reason" => reason);
     }
 }
 
@@ -113,7 +113,9 @@ impl<E: Engine> RegionSplitter for Inbox<E> {
                 Some(region_error) => Failure::Region(Box::new(region_error)),
                 None => Failure::Text(error.to_string()),
             }),
-            Err(_) => Err(Failure::Text("the store is stopping; whether the region was split is unknown".to_owned())),
+            Err(_) => Err(Failure::Text(
+                "result undetermined: the store is stopping, and the region may or may not have been split".to_owned(),
+            )),
         }
     }
 }

@@ -58,7 +58,7 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
             }
         }
         metrics.copy_raftstore(&self.router.metrics().all());
-        let help = "Pessimistic locks that stayed in memory when they were taken";
+        let help = "Pessimistic locks taken in memory only";
         metrics.copy_raftstore(&[("locks_in_memory", help, self.router.locks().kept())]);
     }
 }

@@ -77,7 +77,7 @@ pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
     })?;
     let engines = Engines { kv: kv.clone(), raft: raft.clone() };
     if dir.owner().is_some() && read_ident(&engines).map_err(raftstore_error)?.is_none() {
-        return Err(repair::beyond_repair(&dir, "it has forgotten whose it is, and what it has acknowledged"));
+        return Err(repair::beyond_repair(&dir, "the store's identity and its acknowledged writes are missing"));
     }
     let ident = replicated::identity(&engines, &scheduler, log).await?;
     dir.mark_complete(Some(Owner { cluster_id: ident.cluster_id, store_id: ident.store_id }))?;

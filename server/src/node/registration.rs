@@ -133,7 +133,7 @@ impl Registration {
             };
             let heard = self.scheduler.get_store(self.store.id).await?.last_heartbeat;
             if first_heard.is_none() {
-                info!(self.log, "another process was this store a moment ago; looking whether it still runs");
+                info!(self.log, "another process recently used this store id, checking whether it is still running");
             }
             if *first_heard.get_or_insert(heard) != heard || start.elapsed() > PATIENCE {
                 return Err(refusal);
@@ -160,8 +160,9 @@ impl Registration {
         }
         let (id, address, folder) = (self.store.id, &last.address, &self.store.deploy_path);
         let message = format!(
-            "store {id} runs at {address}, or has run there since the data folder {folder} was copied: what it has acknowledged since is missing in \
-             this copy. {} If all stores are set back to one backup, put the scheduler's folder back, too",
+            "store {id} runs at {address}, or has run there since the data directory {folder} was copied: writes that \
+             it has acknowledged since then are missing from this copy. {} If you are restoring all stores from one \
+             backup, restore the scheduler's data directory too",
             remedy(id)
         );
         Err(SchedulerError::StoreRunsElsewhere { message })
@@ -183,7 +184,7 @@ impl Registration {
         }
         match self.register().await {
             Err(error) if error.is_retryable() => {
-                warn!(self.log, "the scheduler went away while this store started"; "error" => %error);
+                warn!(self.log, "the scheduler became unreachable during start-up"; "error" => %error);
                 Ok(())
             }
             outcome => outcome,
@@ -223,8 +224,9 @@ impl Registration {
         if !noted.map_err(|e| unnoted(&e))? {
             let (id, folder) = (self.store.id, &self.store.deploy_path);
             let message = format!(
-                "the data folder {folder} was removed or replaced while store {id} was running: put it back, if it was moved. If it is lost, take the \
-                 store out (tinykv-ctl store remove {id} --force) and start with an empty folder: it joins as a new one"
+                "the data directory {folder} was removed or replaced while store {id} was running. If it was moved, \
+                 move it back. If it is lost, remove the store (tinykv-ctl store remove {id} --force), and start with \
+                 an empty directory to join as a new store"
             );
             return Err(SchedulerError::StoreRunsElsewhere { message });
         }
@@ -258,14 +260,14 @@ fn check_age_of<E: Engine>(engines: &Engines<E>, starts: &Starts, store_id: u64)
     match (is_old(raft)?, is_old(kv)?) {
         (true, true) => {
             let reason = format!(
-                "its engines are older than the rest of it: what the store has acknowledged since is missing. {}",
+                "its engines are older than its STARTS file, so writes that the store has acknowledged are missing. {}",
                 remedy(store_id)
             );
             Err(Error::DataDir { path: starts.folder().to_path_buf(), reason })
         }
         // It is renewed, as a damaged one.
         (true, false) => Err(Error::RaftLog(
-            "it is older than the data, and the store has forgotten what it has promised".to_owned(),
+            "it is older than the KV engine, so votes and acknowledged entries may be missing".to_owned(),
         )),
         // Entries that the data lacks are in the log, or their absence is noticed.
         (false, _) => Ok(()),
@@ -275,8 +277,8 @@ fn check_age_of<E: Engine>(engines: &Engines<E>, starts: &Starts, store_id: u64)
 /// What to do about data that is too old.
 fn remedy(store_id: u64) -> String {
     format!(
-        "Start the store with its newest folder. If that is lost, take the store out (tinykv-ctl store remove {store_id} --force) and start with an empty \
-         folder: it joins as a new one."
+        "Start the store with its newest data directory. If that is lost, remove the store (tinykv-ctl store remove \
+         {store_id} --force), and start with an empty directory to join as a new store."
     )
 }
 

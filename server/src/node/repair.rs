@@ -21,6 +21,7 @@ use raftstore::Engines;
 use raftstore::store::{begin_new_log, check_new_log, give_up, region_states};
 use slog::{Logger, error, info, warn};
 use storage::engine::rocks::{RocksRenewal, damaged_table};
+use storage::hex::hex;
 use storage::{Cf, RocksEngine, RocksOptions};
 
 use super::bootstrap::raftstore_error;
@@ -68,14 +69,14 @@ pub(super) fn repair(dir: &DataDir, options: RocksOptions, log: &Logger) -> Resu
 fn renew_log(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
     let kv = RocksEngine::open(dir.kv(), options)?;
     check_new_log(&kv).map_err(|error| {
-        let reason = format!("its Raft log is damaged, and the store cannot do without: {error}. Nothing was changed");
+        let reason = format!("its Raft log is corrupted and cannot be reset: {error}. Nothing was changed");
         Error::DataDir { path: dir.path().to_path_buf(), reason }
     })?;
     if dir.raft().exists() {
         let aside = (1..).map(|number| dir.path().join(format!("raft.damaged-{number}"))).find(|path| !path.exists());
-        let aside = aside.expect("invariant: there are more numbers than folders");
+        let aside = aside.expect("invariant: an unused directory name exists");
         fs::rename(dir.raft(), &aside).map_err(Error::io("move", &dir.raft()))?;
-        error!(log, "THE RAFT LOG IS DAMAGED: a new one begins, and the replicas of this store are replaced from the others";
+        error!(log, "the Raft log is corrupted, starting a new log and rebuilding replicas from other stores";
             "old_log" => %aside.display());
     }
     let raft = RocksEngine::open(dir.raft(), RocksOptions::raft_log())?;
@@ -84,18 +85,18 @@ fn renew_log(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
 
 /// Puts what can be read of a column family in the place of its tables, one of which is damaged.
 fn renew_family(dir: &DataDir, table: &str, options: RocksOptions, log: &Logger) -> Result<()> {
-    warn!(log, "the kv engine has a damaged table; its column family is renewed"; "table" => table);
+    warn!(log, "the KV engine has a corrupted SST file, rebuilding its column family"; "file" => table);
     let mut renewal = RocksRenewal::open(&dir.kv(), options)?;
     let family = renewal.family_of(table)?;
     for cf in Cf::ALL.into_iter().filter(|cf| Some(*cf) == family || renewal.is_read(*cf)).collect::<Vec<_>>() {
         if cf == Cf::Raft || !renewal.is_replaceable(cf) {
-            return Err(beyond_repair(dir, &format!("the table {table} of column family {cf} is damaged")));
+            return Err(beyond_repair(dir, &format!("the SST file {table} of column family {cf} is corrupted")));
         }
         if !renewal.is_read(cf) {
             read(&renewal, cf, log)?;
         }
         renewal.replace(cf)?;
-        info!(log, "renewed a column family"; "name" => %cf);
+        info!(log, "rebuilt a column family"; "cf" => %cf);
     }
     Ok(())
 }
@@ -104,8 +105,8 @@ fn renew_family(dir: &DataDir, table: &str, options: RocksOptions, log: &Logger)
 pub(super) fn beyond_repair(dir: &DataDir, what: &str) -> Error {
     let store = dir.owner().map_or(0, |owner| owner.store_id);
     let reason = format!(
-        "its kv engine is of no use any more: {what}; take the store out (tinykv-ctl store remove {store} --force), and start with an empty \
-         folder: it joins as a new one"
+        "its KV engine cannot be repaired: {what}; remove the store (tinykv-ctl store remove {store} --force), and \
+         start with an empty directory to join as a new store"
     );
     Error::DataDir { path: dir.path().to_path_buf(), reason }
 }
@@ -118,7 +119,9 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
     let pairs = renewal.read(cf, &ranges)?;
     for part in pairs.damaged.iter().map(|position| &parts[*position]) {
         let region = part.state.as_ref().and_then(|state| state.region.as_ref()).map(|region| region.id);
-        error!(log, "SOME DATA IS LOST on this store"; "region" => ?region, "range" => ?part.range);
+        let region = region.map_or_else(|| "none".to_owned(), |id| id.to_string());
+        error!(log, "data in a corrupted SST file is lost on this store"; "region" => region,
+            "start_key" => hex(&part.range.0), "end_key" => hex(&part.range.1));
     }
     let lost = pairs.damaged.iter().filter_map(|position| parts[*position].state.clone());
     give_up(renewal.engine(), lost).map_err(raftstore_error)?;

@@ -163,7 +163,7 @@ pub async fn serve<E: Engine>(
     )
     .await;
     info!(log, "serving"; "mode" => "replicated", "store" => ident.store_id, "addr" => %addr,
-        "status_addr" => ?status_addr);
+        "status_addr" => status_addr.map_or_else(|| "none".to_owned(), |addr| addr.to_string()));
     let (trigger, signal) = stop::pair();
     let (upkeep, teller) = (addresses.keep(), teller.start());
     let log = log.clone();
@@ -203,7 +203,7 @@ pub(super) async fn find_scheduler(
     match SchedulerClient::connect(endpoints.clone(), log.clone()).await {
         Ok(scheduler) => Ok((scheduler, false)),
         Err(error) if error.is_retryable() => {
-            warn!(log, "starts without the scheduler"; "error" => %error);
+            warn!(log, "starting without the scheduler"; "error" => %error);
             let scheduler = SchedulerClient::unconnected(endpoints, owner.cluster_id, log.clone());
             Ok((scheduler.map_err(scheduler_error)?, true))
         }
@@ -295,7 +295,7 @@ impl<E: Engine> Member<E> {
             joined
         };
         if !matches!(tokio::task::spawn_blocking(stop).await, Ok(Ok(()))) {
-            warn!(self.log, "a thread of the store failed while stopping");
+            warn!(self.log, "a thread panicked during shutdown");
         }
         self.transport.stop();
         self.registration.say_goodbye().await;
@@ -316,7 +316,7 @@ async fn hand_over<E: Engine>(router: &Router<E>, log: &Logger) {
     }
     drop(open);
     match tokio::time::timeout(HAND_OVER, all_done.recv()).await {
-        Ok(_) => info!(log, "others lead the regions of this store"),
-        Err(_) => warn!(log, "stops although it leads regions: nobody has taken over in time"; "waited" => ?HAND_OVER),
+        Ok(_) => info!(log, "finished transferring leadership"),
+        Err(_) => warn!(log, "leader transfer timed out, shutting down anyway"; "waited" => ?HAND_OVER),
     }
 }

@@ -39,7 +39,7 @@ async fn run<S: Storage>(store: TxnStore<S>, log: Logger) {
     loop {
         let start = Instant::now();
         if let Err(error) = store.resolve().await {
-            debug!(log, "replicas cannot be read at newer timestamps yet"; "error" => %error);
+            debug!(log, "cannot advance the resolved timestamp"; "error" => %error);
         }
         tokio::time::sleep(PAUSE.max(start.elapsed() * REST)).await;
     }

@@ -115,13 +115,13 @@ async fn carry_out<E: Engine>(header: RequestHeader, request: AdminRequest, rout
         });
         router.admin(AdminCommand { header: header.clone(), request: request.clone(), callback });
         let refusal = match outcome.await {
-            Ok(Ok(_)) => return info!(log, "did what the scheduler ordered"; "region" => region_id, "what" => what),
+            Ok(Ok(_)) => return info!(log, "executed an operator step"; "region" => region_id, "command" => what),
             Ok(Err(refusal)) => refusal,
             Err(_) => return,
         };
         let why = refusal.to_string();
         if why != said {
-            info!(log, "did not do what the scheduler ordered"; "region" => region_id, "what" => what, "why" => &why);
+            info!(log, "rejected an operator step"; "region" => region_id, "command" => what, "reason" => &why);
             said = why;
         }
         if !matches!(refusal, raftstore::Refusal::ServerIsBusy { .. }) {
@@ -198,7 +198,7 @@ impl raftstore::SchedulerLink for Link {
             match ask_region(&scheduler, &region).await {
                 Ok(known) => callback(known),
                 Err(error) => {
-                    debug!(log, "the scheduler was not asked for a region"; "region" => region.id, "error" => %error);
+                    debug!(log, "cannot look up a region at the scheduler"; "region" => region.id, "error" => %error);
                 }
             }
         });
@@ -224,7 +224,7 @@ impl raftstore::SchedulerLink for Link {
         let (scheduler, log) = (self.scheduler.clone(), self.log.clone());
         self.runtime.spawn(async move {
             if let Err(error) = scheduler.report_batch_split(parts).await {
-                debug!(log, "the report of a split did not reach the scheduler"; "error" => %error);
+                debug!(log, "cannot report a split to the scheduler"; "error" => %error);
             }
         });
     }
@@ -286,9 +286,10 @@ impl<E: Engine> Reporter<E> {
                     return refusal;
                 }
                 Err(error @ SchedulerError::Refused { .. }) => {
-                    warn!(self.log, "the scheduler does not take this store, so nobody finds what it leads"; "error" => %error);
+                    warn!(self.log, "the scheduler rejects this store, so clients are not routed to it";
+                        "error" => %error);
                 }
-                Err(error) => debug!(self.log, "the store's report did not reach the scheduler"; "error" => %error),
+                Err(error) => debug!(self.log, "store heartbeat failed"; "error" => %error),
             }
         }
     }
@@ -299,7 +300,7 @@ impl<E: Engine> Reporter<E> {
         match self.registration.report(stats.clone()).await {
             Err(SchedulerError::StoreNotFound { .. } | SchedulerError::StoreRunsElsewhere { .. }) => {
                 self.registration.register().await?;
-                info!(self.log, "registered again: the scheduler did not know this start of the store");
+                info!(self.log, "registered again, as the scheduler did not know this incarnation");
                 self.registration.report(stats).await
             }
             other => other,

@@ -53,7 +53,8 @@ pub async fn serve<E: Engine>(
     let service = TikvService::new(raw, answers, NoRaft, concurrency, metrics.clone(), servers_stop.clone());
     let source = Arc::new(StandaloneStatus { addr: addr.to_string() });
     let edge = Edge::start(ports, (service, None), source, metrics, config, (servers, servers_stop), log).await;
-    info!(log, "serving"; "mode" => "standalone", "addr" => %addr, "status_addr" => ?status_addr);
+    info!(log, "serving"; "mode" => "standalone", "addr" => %addr,
+        "status_addr" => status_addr.map_or_else(|| "none".to_owned(), |addr| addr.to_string()));
     let (trigger, signal) = stop::pair();
     let task = tokio::spawn(async move {
         let result = edge.run(signal).await;

@@ -55,7 +55,9 @@ impl AnswerMemory {
         if bytes > largest {
             return storage::Error::ResponseTooLarge { max: largest };
         }
-        storage::Error::server_is_busy("too many bytes of answers are under way; read them, or ask for less at a time")
+        storage::Error::server_is_busy(
+            "the response memory quota is exhausted; read pending responses, or request less data at once",
+        )
     }
 }
 

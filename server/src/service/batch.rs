@@ -130,7 +130,7 @@ impl<S: Storage, Q: Batch> BatchStream<S, Q> {
     fn accept(&mut self, batch: Requests, parts: usize) -> Result<(), Status> {
         if batch.requests.len() != batch.request_ids.len() {
             return Err(Status::invalid_argument(format!(
-                "{} requests with {} request ids; each request needs one",
+                "the number of requests ({}) differs from the number of request ids ({})",
                 batch.requests.len(),
                 batch.request_ids.len()
             )));

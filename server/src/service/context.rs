@@ -9,7 +9,7 @@ use proto::kvrpcpb::{ApiVersion, Context, IsolationLevel};
 pub fn check(ctx: &Context, cluster_id: u64) -> Result<(), String> {
     if ctx.cluster_id != 0 && cluster_id != 0 && ctx.cluster_id != cluster_id {
         return Err(format!(
-            "the request is for cluster {}, this store belongs to cluster {cluster_id}",
+            "the request is for cluster {}, but this store belongs to cluster {cluster_id}",
             ctx.cluster_id
         ));
     }

@@ -18,7 +18,7 @@ pub(super) fn catch<F: Future>(name: Command, command: F) -> impl Future<Output 
     AssertUnwindSafe(command).catch_unwind().map_err(move |panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
         let cause = text.unwrap_or("no message");
-        format!("{name:?} panicked: {cause}. This is a bug of the store: please report it, with the store's log")
+        format!("{name:?} panicked: {cause}. This is a bug in the store: please report it with the store's log")
     })
 }
 

@@ -94,12 +94,12 @@ impl RaftReceiver {
     ) -> Result<Response<Done>, Status> {
         let own = self.admit(request.metadata())?;
         let mut stream = Incoming::of(request);
-        let no_message = || Status::invalid_argument("a snapshot begins with its message");
+        let no_message = || Status::invalid_argument("a snapshot stream must begin with its Raft message");
         let (first, _taken) = stream.next().await?.ok_or_else(no_message)?;
         let message = first.message.ok_or_else(no_message)?;
         self.greet(own, &message)?;
         if !is_addressed(&message) {
-            return Err(Status::invalid_argument("the snapshot's message names no region or no peers"));
+            return Err(Status::invalid_argument("the snapshot's Raft message lacks a region id or a peer"));
         }
         if !self.inbox.takes_entries() {
             return Err(Status::resource_exhausted("the disk of this store is full"));
@@ -147,7 +147,7 @@ impl RaftReceiver {
     /// Lets a stream in if it comes from a store of this cluster. Returns who this store is.
     fn admit(&self, metadata: &MetadataMap) -> Result<Identity, Status> {
         let own = self.inbox.identity();
-        let own = own.ok_or_else(|| Status::unimplemented("this is a standalone server; it takes no raft messages"))?;
+        let own = own.ok_or_else(|| Status::unimplemented("a standalone store does not accept Raft messages"))?;
         own.check_stream(metadata).map_err(|reason| {
             self.metrics.raft_dropped.with_label_values(&["stream of another cluster"]).inc();
             self.inbox.refused(&reason);

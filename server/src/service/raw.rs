@@ -285,7 +285,7 @@ impl<S: Storage> RawCommands<S> {
             if let Some(room) = room {
                 store = store.with_room(self.limited(room));
             }
-            let walk = move || command(store, ctx).expect("invariant: a snapshot is there, nothing is waited for");
+            let walk = move || command(store, ctx).expect("invariant: a read from a snapshot never waits");
             turn.walk(walk).await?
         };
         // Boxed for the same reason as commands of transactions.
@@ -374,5 +374,5 @@ impl<R: Reader + Send + Sync + 'static> Storage for SnapshotStorage<R> {
 }
 
 fn read_only() -> storage::Error {
-    storage::Error::Engine { message: "a snapshot takes no writes".to_owned() }
+    storage::Error::Engine { message: "a snapshot is read-only".to_owned() }
 }

@@ -78,7 +78,7 @@ impl RequestMemory {
             return Ok(());
         }
         self.refused.inc();
-        let reason = "too many bytes of requests are under way; read the answers, or send less at a time";
+        let reason = "the request memory quota is exhausted; read pending responses, or send less data at once";
         Err(Status::resource_exhausted(reason))
     }
 }

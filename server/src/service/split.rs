@@ -21,7 +21,7 @@ pub trait RegionSplitter: Send + Sync + 'static {
 #[tonic::async_trait]
 impl RegionSplitter for NoRaft {
     async fn split(&self, _ctx: &Context, _keys: Vec<Bytes>) -> Result<Vec<Region>, Failure> {
-        Err(Failure::Text("this is a standalone server; it has no regions to split".to_owned()))
+        Err(Failure::Text("a standalone store has no regions to split".to_owned()))
     }
 }
 
@@ -50,7 +50,9 @@ pub async fn split_region(splitter: &dyn RegionSplitter, request: SplitRegionReq
 fn bounds(request: &SplitRegionRequest) -> Result<Vec<Bytes>, Failure> {
     let of_older_clients = (!request.split_key.is_empty()).then_some(&request.split_key);
     let bound = |key: &Bytes| match request.is_raw_kv {
-        true => bound_for_raw(key).ok_or_else(|| Failure::Text("nothing comes before the key to split at".to_owned())),
+        true => bound_for_raw(key).ok_or_else(|| {
+            Failure::Text("the split key is too small: no valid region boundary is at or before it".to_owned())
+        }),
         false => Ok(bound_for_transactional(key)),
     };
     let mut bounds = request.split_keys.iter().chain(of_older_clients).map(bound).collect::<Result<Vec<_>, _>>()?;

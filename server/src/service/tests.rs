@@ -299,7 +299,7 @@ async fn health_and_status_port() {
     assert!(metrics.contains("tinykv_command_duration_seconds_count{command=\"RawPut\"} 1"), "{metrics}");
     assert!(metrics.contains("process_resident_memory_bytes"), "{metrics}");
     assert!(http_get(status_addr, "/").await.contains("/metrics"));
-    assert!(http_get(status_addr, "/nothing").await.contains("not here"));
+    assert!(http_get(status_addr, "/nothing").await.contains("not found"));
     node.stop().await.unwrap();
 }
 

@@ -28,6 +28,20 @@ impl<S: Storage> TinySql<S> {
     }
 }
 
+/// Describes the key error of a status check, which TinySQL's response has no field for.
+fn cause(error: &kvrpcpb::KeyError) -> &str {
+    if error.primary_mismatch.is_some() {
+        return "the key is not the transaction's primary";
+    }
+    if error.txn_not_found.is_some() {
+        return "the transaction was not found";
+    }
+    [error.abort.as_str(), error.retryable.as_str()]
+        .into_iter()
+        .find(|text| !text.is_empty())
+        .unwrap_or("unexpected key error")
+}
+
 #[tonic::async_trait]
 impl<S: Storage> TinyKv for TinySql<S> {
     async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Answer<PrewriteResponse> {
@@ -59,7 +73,7 @@ impl<S: Storage> TinyKv for TinySql<S> {
         };
         let answer = self.txn.run(request, &room).await;
         match answer.error {
-            Some(error) => Err(Status::internal(format!("the status of a transaction: {error:?}"))),
+            Some(error) => Err(Status::internal(format!("cannot check the transaction's status: {}", cause(&error)))),
             None => Ok(Response::new(CheckTxnStatusResponse {
                 region_error: answer.region_error,
                 lock_ttl: answer.lock_ttl,

@@ -66,7 +66,7 @@ impl SnapshotTraffic {
                     "seconds" => format!("{:.2}", began.elapsed().as_secs_f64()));
             }
             Err(status) => {
-                warn!(self.shared.log, "a snapshot was not received"; "region" => region, "from_store" => from,
+                warn!(self.shared.log, "failed to receive a snapshot"; "region" => region, "from_store" => from,
                     "reason" => status.message());
             }
         }
@@ -103,7 +103,9 @@ impl SnapshotTraffic {
                 Ok(Err(status)) => break Some(status),
                 Err(_) => {
                     let seconds = STALLED.as_secs();
-                    break Some(Status::deadline_exceeded(format!("less than {PIECE} bytes came in {seconds} s")));
+                    break Some(Status::deadline_exceeded(format!(
+                        "the transfer stalled: fewer than {PIECE} bytes arrived in {seconds} s"
+                    )));
                 }
             };
             bytes += chunk.data.len() as u64;
@@ -131,7 +133,7 @@ fn write(mut sink: SnapshotSink, mut pieces: Receiver<Piece>) -> raftstore::Resu
                 thread::yield_now();
             }
             Some(Piece::End) => return sink.finish(),
-            None => return Err(raftstore::Error::Snapshot("the stream broke".to_owned())),
+            None => return Err(raftstore::Error::Snapshot("the stream was interrupted".to_owned())),
         }
     }
 }

@@ -28,7 +28,8 @@ impl SnapshotTraffic {
                     "seconds" => format!("{:.2}", began.elapsed().as_secs_f64()));
             }
             Err(reason) => {
-                warn!(self.shared.log, "a snapshot was not sent"; "region" => region, "to" => address, "reason" => reason);
+                warn!(self.shared.log, "failed to send a snapshot"; "region" => region, "to" => address,
+                    "reason" => reason);
             }
         }
         sent.is_ok()
@@ -58,7 +59,7 @@ impl SnapshotTraffic {
         let limit = Duration::from_secs(60 + size / self.shared.sending.slowest);
         let mut client = client.max_encoding_message_size(self.shared.max_message_size);
         let answer = tokio::time::timeout(limit, client.snapshot(self.chunks(message, read))).await;
-        let answer = answer.map_err(|_| format!("it took longer than {} s", limit.as_secs()));
+        let answer = answer.map_err(|_| format!("the transfer timed out after {} s", limit.as_secs()));
         // If the files could not be read, that is the reason why the other side was not content.
         drop(client);
         let source = reader.await?.map_err(|error| error.to_string())?;

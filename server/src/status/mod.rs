@@ -133,7 +133,7 @@ pub async fn serve(
         .route("/", get(|| async { "tinykv store: see /status (JSON) and /metrics (Prometheus)\n" }))
         .route("/status", get(status))
         .route("/metrics", get(print_metrics))
-        .fallback(|| async { (StatusCode::NOT_FOUND, "not here: try /status or /metrics\n") })
+        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /status or /metrics\n") })
         .with_state(Shared { source, metrics, security: security.clone() });
     let http2 = Http2 { takes_http1: true, ..http2 };
     security.serve_pages(http2, routes.into(), listener, stop.stopped()).await;

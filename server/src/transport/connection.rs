@@ -127,12 +127,12 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
                 // For good, as a rule. A scheduler that has lost its disk may have taken it back.
                 Ended::Gone => {
                     if !std::mem::replace(&mut has_left, true) {
-                        info!(self.log, "store has left the cluster, its messages are dropped"; "to" => self.store_id);
+                        info!(self.log, "store has been removed, dropping messages to it"; "to_store" => self.store_id);
                     }
                     longest = LONGEST_AFTER_REFUSALS;
                 }
                 Ended::Broken(lasted, reason) => {
-                    info!(self.log, "connection broken"; "to" => self.store_id, "reason" => reason);
+                    info!(self.log, "connection broken"; "to_store" => self.store_id, "reason" => reason);
                     self.metrics.raft_disconnects.inc();
                     failures = 0;
                     // Whoever refuses the stream at once is not asked again at once.
@@ -141,15 +141,15 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
                     }
                 }
                 Ended::Refused(reason) => {
-                    error!(self.log, "store refuses this one"; "to" => self.store_id, "reason" => reason);
+                    error!(self.log, "store rejected the Raft stream"; "to_store" => self.store_id, "reason" => reason);
                     longest = LONGEST_AFTER_REFUSALS;
                 }
                 Ended::Failed(reason) => {
                     // Once when it begins, then rarely: a store that is down stays down for a while.
                     if failures.is_multiple_of(30) {
-                        warn!(self.log, "store cannot be reached"; "to" => self.store_id, "reason" => reason);
+                        warn!(self.log, "store cannot be reached"; "to_store" => self.store_id, "reason" => reason);
                     } else {
-                        debug!(self.log, "store cannot be reached"; "to" => self.store_id, "reason" => reason);
+                        debug!(self.log, "store cannot be reached"; "to_store" => self.store_id, "reason" => reason);
                     }
                     failures += 1;
                 }
@@ -175,12 +175,12 @@ impl<A: Addresses, U: Unreachable> Connection<A, U> {
             Ok(client) => client,
             Err(reason) => return Ended::Failed(reason),
         };
-        info!(self.log, "connected"; "to" => self.store_id, "addr" => &address);
+        info!(self.log, "connected"; "to_store" => self.store_id, "addr" => &address);
         let frames = self.queue.stream().counted(self.metrics.raft_frames.clone(), self.metrics.raft_sent.clone());
         let mut client = client.max_encoding_message_size(self.max_message_size);
         let start = Instant::now();
         let reason = match client.batch_raft(frames).await {
-            Ok(_) => "the other side ended the stream".to_owned(),
+            Ok(_) => "the remote store closed the stream".to_owned(),
             Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::PermissionDenied) => {
                 return Ended::Refused(format!("{address}: {}", status.message()));
             }

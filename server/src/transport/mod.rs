@@ -170,8 +170,8 @@ impl<A: Addresses, U: Unreachable> RaftTransport<A, U> {
             let too_large = outbox.link.queue.push(&mut outbox.messages);
             let dropped = &self.shared.metrics.raft_dropped;
             if too_large > 0 {
-                error!(self.shared.log, "raft messages are larger than server.grpc-max-message-size"; "to" => store_id,
-                    "dropped" => too_large);
+                error!(self.shared.log, "dropped Raft messages larger than server.grpc-max-message-size";
+                    "to_store" => store_id, "count" => too_large);
                 dropped.with_label_values(&["too large"]).inc_by(too_large as u64);
             }
             if !outbox.messages.is_empty() {

@@ -182,14 +182,14 @@ async fn everybody_says_that_certificates_run_out_and_who_is_too_late_is_told_so
     make_for(&folder, "13");
     let status = status();
     let (page, notice) = (String::from_utf8_lossy(&status.stdout), String::from_utf8_lossy(&status.stderr));
-    assert!(notice.contains("of this program runs out in 12 days"), "{status:?}");
-    assert_eq!(page.matches("runs out in 12 days").count(), 1 + STORES, "the scheduler and the stores: {page}");
+    assert!(notice.contains("of this program expires in 12 days"), "{status:?}");
+    assert_eq!(page.matches("expires in 12 days").count(), 1 + STORES, "the scheduler and the stores: {page}");
     let page = cluster.status_page("https", Some(&certificate(&folder, "client")));
     let page: serde_json::Value = serde_json::from_slice(&page.stdout).expect("the status page");
     assert_eq!(page["certificate_seconds_left"].as_i64().map(|left| left / 24 / 3600), Some(12), "{page}");
     for process in &cluster.processes {
         let log = cluster.log(process);
-        assert!(log.contains("the certificate runs out soon"), "{log}");
+        assert!(log.contains("the certificate expires soon"), "{log}");
     }
 
     let late = tempfile::tempdir().expect("make a folder");
@@ -199,11 +199,8 @@ async fn everybody_says_that_certificates_run_out_and_who_is_too_late_is_told_so
     security::make::make(late.path(), &[], 0).expect("make certificates that are too old");
     let refused = cluster.ctl(&["status"], late.path(), "operator");
     let told = String::from_utf8_lossy(&refused.stderr);
-    assert!(
-        !refused.status.success() && told.contains("has run out on") && told.contains("certificates FOLDER"),
-        "{told}"
-    );
+    assert!(!refused.status.success() && told.contains("expired on") && told.contains("certificates DIR"), "{told}");
     assert!(cluster.client(late.path()).await.is_err(), "the official client does not look at its own certificate");
     let log = cluster.log(&cluster.processes[0]);
-    assert!(log.contains("refused a connection") && log.contains("certificate expired"), "{log}");
+    assert!(log.contains("rejected a connection") && log.contains("certificate expired"), "{log}");
 }

@@ -80,7 +80,7 @@ async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
         cluster.start_store(sick);
         wait_until(&format!("the replicas to be replaced after damage of a {what:?}"), BOUND, || async {
             let log = cluster.store_log(sick);
-            let given_up = log.contains("THE RAFT LOG IS DAMAGED");
+            let given_up = log.contains("the Raft log is corrupted, starting a new log");
             let regions = cluster.regions().await;
             let is_whole = |region: &proto::metapb::Region| {
                 region.peers.len() == 3 && region.peers.iter().all(|peer| peer.role == 0)

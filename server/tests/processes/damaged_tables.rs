@@ -163,7 +163,7 @@ async fn heal(cluster: &mut Cluster, api: Api, part: f64) -> (usize, PathBuf) {
         eprintln!("{} calls meanwhile", task.await.expect("a client meets no error"));
     }
     // Either a reader has met the damage first, or the engine itself, which stops the store and has it begin anew.
-    let (log, loud) = (cluster.store_log(sick), ["THE DATA OF THIS REPLICA IS DAMAGED", "SOME DATA IS LOST"]);
+    let (log, loud) = (cluster.store_log(sick), ["THE DATA OF THIS REPLICA IS DAMAGED", "is lost on this store"]);
     assert!(loud.iter().any(|words| log.contains(words)), "{log}");
     (sick, table)
 }
@@ -198,7 +198,7 @@ async fn wait_renewal(cluster: &mut Cluster, api: Api, sick: usize, table: &Path
     })
     .await;
     cluster.wait_serving(START_BOUND).await;
-    assert!(cluster.store_log(sick).contains("renewed a column family"));
+    assert!(cluster.store_log(sick).contains("rebuilt a column family"));
 }
 
 async fn is_healed(api: Api, part: f64) {

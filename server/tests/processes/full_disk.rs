@@ -60,7 +60,7 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
         put(&cluster, b"full/more").await?.ok_or_else(|| "it was written".to_owned())
     })
     .await;
-    assert!(refused.contains("make room"), "{refused}");
+    assert!(refused.contains("free disk space"), "{refused}");
 
     let at = cluster.locate(b"full/kept").await;
     let mut store = rpc::store_client(&at.address).await.expect("connect");

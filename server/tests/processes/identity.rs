@@ -65,7 +65,7 @@ async fn a_copy_of_a_data_folder_is_refused_while_the_store_runs() {
 
     // A store that has stopped may move, but not back in time: the copy lacks what the store has acknowledged since.
     assert!(cluster.stop_store(1).await.success());
-    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing in this copy", "tinykv-ctl store remove"]);
+    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing from this copy", "tinykv-ctl store remove"]);
     std::fs::remove_dir_all(&copy).expect("remove the old copy");
     copy_folder(cluster.data_dir(1), &copy);
     let mut moved = Process::spawn("a store that moved", &server_binary(), &owned, &log);
@@ -93,10 +93,10 @@ async fn a_folder_from_a_backup_is_refused_as_the_store_has_run_since() {
     copy_folder(&backup, cluster.data_dir(1));
     let args = cluster.store_args(1);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing in this copy", "newest folder"]);
+    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing from this copy", "newest data directory"]);
     let notes = |folder: &std::path::Path| std::fs::remove_file(folder.join("STARTS")).expect("remove the notes");
     notes(cluster.data_dir(1));
-    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing in this copy", "newest folder"]);
+    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing from this copy", "newest data directory"]);
 
     // The newest one goes on without them.
     std::fs::remove_dir_all(cluster.data_dir(1)).expect("remove the old copy");
@@ -163,7 +163,7 @@ async fn a_store_whose_logs_were_emptied_does_not_start() {
     }
     let args = cluster.store_args(1);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let remedy = ["tinykv-ctl store remove", "start with an empty folder"];
+    let remedy = ["tinykv-ctl store remove", "start with an empty directory"];
     run_to_end(server_binary(), &args, &folder()).await.assert(1, &remedy);
 }
 
@@ -191,7 +191,7 @@ async fn engines_that_are_older_than_their_folder_are_refused() {
     }
     let args = cluster.store_args(0);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["older than the rest of it", "newest folder"]);
+    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["older than its STARTS file", "newest data directory"]);
 
     // With its newest data it goes on, and with only the log of before, too: that is replaced from the others.
     for engine in ["kv", "raft"] {
@@ -209,7 +209,11 @@ async fn engines_that_are_older_than_their_folder_are_refused() {
     cluster.start_store(0);
     wait_until("the log to be renewed", START_BOUND, || {
         let log = cluster.store_log(0);
-        std::future::ready(if log.contains("THE RAFT LOG IS DAMAGED") { Ok(()) } else { Err(log) })
+        std::future::ready(if log.contains("the Raft log is corrupted, starting a new log") {
+            Ok(())
+        } else {
+            Err(log)
+        })
     })
     .await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"1".to_vec()));
@@ -245,7 +249,7 @@ async fn a_copy_that_was_made_while_the_store_ran_is_refused_after_a_crash() {
     copy_folder(&copy, cluster.data_dir(1));
     let args = cluster.store_args(1);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing in this copy", "newest folder"]);
+    run_to_end(server_binary(), &args, &tmp).await.assert(1, &["missing from this copy", "newest data directory"]);
 
     std::fs::remove_dir_all(cluster.data_dir(1)).expect("remove the old copy");
     std::fs::rename(&newest, cluster.data_dir(1)).expect("put the folder back");

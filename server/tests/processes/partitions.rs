@@ -212,7 +212,7 @@ async fn a_client_cut_off_from_a_leader_that_others_use_is_served() {
     // Forwarded streams do not hold up a store that stops, and the client finds another route.
     let follower = (victim + 1) % 3;
     assert!(cluster.stop_store(follower).await.success());
-    assert!(!cluster.store_log(follower).contains("requests were still running"));
+    assert!(!cluster.store_log(follower).contains("aborting running requests"));
     let attempt = || async { write("again").await.map_err(|error| error.to_string()) };
     wait_until("a commit after a forwarding store has stopped", BOUND, attempt).await;
 }
