@@ -32,7 +32,8 @@ const MEMBERS: [(&str, &str, bool); 4] = [
 /// The scheduler and the stores may be on this machine and at `hosts`, names or addresses. The certificates are good for `days`.
 ///
 /// # Errors
-/// [`Error::Make`]: a file cannot be written, a host is none, or the authority's key in the folder is damaged.
+/// [`Error::Make`]: a file cannot be written, a host is invalid, or the CA's key is malformed. If the directory has
+/// `ca.pem` but no `ca-key.pem`, the call fails before it writes anything.
 pub fn make(folder: &Path, hosts: &[String], days: u32) -> Result<()> {
     let failed = |reason: String| Error::Make { path: folder.to_owned(), reason };
     fs::create_dir_all(folder).map_err(|error| failed(error.to_string()))?;
@@ -47,6 +48,12 @@ pub fn make(folder: &Path, hosts: &[String], days: u32) -> Result<()> {
 /// The folder's authority; a new one if there is none yet.
 fn authority(folder: &Path) -> std::result::Result<Issuer<'static, KeyPair>, String> {
     let (key_file, file) = (folder.join("ca-key.pem"), folder.join("ca.pem"));
+    // A new CA would overwrite `ca.pem`, and the cluster would reject every certificate that it signs.
+    if file.exists() && !key_file.exists() {
+        let reason = "the directory has ca.pem but not ca-key.pem, the CA's private key, which signs new \
+                      certificates; restore ca-key.pem, or use an empty directory to create a new CA";
+        return Err(reason.to_owned());
+    }
     let mut params = valid_for(CertificateParams::default(), AUTHORITY_DAYS);
     params.distinguished_name.push(DnType::CommonName, "tinykv authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -89,6 +89,28 @@ fn replaced_files_are_used_once_they_fit_together() {
 }
 
 #[test]
+fn a_ca_without_its_key_is_not_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let contents = || -> std::collections::BTreeMap<PathBuf, Vec<u8>> {
+        let paths = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    };
+    make(folder.path(), &[], 1).unwrap();
+    let (ca_file, key_file) = (folder.path().join("ca.pem"), folder.path().join("ca-key.pem"));
+    let key = fs::read(&key_file).unwrap();
+    fs::remove_file(&key_file).unwrap();
+
+    let before = contents();
+    let error = make(folder.path(), &[], 1).unwrap_err().to_string();
+    assert!(error.contains("restore ca-key.pem") && error.contains("empty directory"), "{error}");
+    assert!(contents() == before, "a failed call writes nothing");
+
+    fs::write(&key_file, key).unwrap();
+    make(folder.path(), &[], 1).unwrap();
+    assert!(contents()[&ca_file] == before[&ca_file], "the restored key renews under the same CA");
+}
+
+#[test]
 fn a_certificate_that_has_run_out_is_of_no_use() {
     let folder = tempfile::tempdir().unwrap();
     make(folder.path(), &[], 0).unwrap();
