@@ -115,6 +115,29 @@ const LATENCY_BUCKETS: [f64; 16] =
 /// Seconds; from an empty region to a large one over a slow network.
 const TRANSFER_BUCKETS: [f64; 12] = [0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0, 120.0, 300.0, 900.0];
 
+/// Metrics that are exported under two names: the one that they are registered and were released with, and the standard
+/// one, which the manual documents.
+const ALIASES: &[(&str, &str)] = &[
+    ("tinykv_answer_bytes", "tinykv_response_bytes"),
+    ("tinykv_answers_refused_total", "tinykv_responses_rejected_total"),
+    ("tinykv_damaged_regions", "tinykv_corrupted_regions"),
+    ("tinykv_requests_refused_total", "tinykv_requests_rejected_total"),
+    ("tinykv_store_streams_refused_total", "tinykv_store_streams_rejected_total"),
+    ("tinykv_raftstore_commands_refused_total", "tinykv_raftstore_commands_rejected_total"),
+    ("tinykv_raftstore_locks_handed_over_total", "tinykv_raftstore_locks_persisted_total"),
+    ("tinykv_raftstore_members_changed_total", "tinykv_raftstore_conf_changes_applied_total"),
+    ("tinykv_raftstore_pairs_set_aside_total", "tinykv_raftstore_quarantined_pairs_total"),
+    ("tinykv_raftstore_peers_adopted_total", "tinykv_raftstore_peers_initialised_by_split_total"),
+    ("tinykv_raftstore_peers_fallen_asleep_total", "tinykv_raftstore_peers_hibernated_total"),
+    ("tinykv_raftstore_reads_after_the_lease_total", "tinykv_raftstore_reads_lease_expired_total"),
+    ("tinykv_raftstore_reads_not_for_the_lease_total", "tinykv_raftstore_reads_lease_mismatch_total"),
+    ("tinykv_raftstore_replicas_damaged_total", "tinykv_raftstore_replicas_corrupted_total"),
+    ("tinykv_raftstore_sets_aside_total", "tinykv_raftstore_quarantined_sets_total"),
+    ("tinykv_raftstore_snapshots_damaged_total", "tinykv_raftstore_snapshots_corrupted_total"),
+    ("tinykv_raftstore_snapshots_refused_total", "tinykv_raftstore_snapshots_rejected_total"),
+    ("tinykv_raftstore_transfers_begun_total", "tinykv_raftstore_leader_transfers_started_total"),
+];
+
 /// Counters of one command.
 #[derive(Clone)]
 struct CommandMetrics {
@@ -339,7 +362,18 @@ impl Metrics {
     /// Everything in the Prometheus text format.
     pub fn encode(&self) -> String {
         let mut text = String::new();
-        let families = self.registry.gather();
+        let mut families = self.registry.gather();
+        let mut renamed = Vec::new();
+        for family in &mut families {
+            if let Some(&(_, standard)) = ALIASES.iter().find(|(earlier, _)| *earlier == family.name()) {
+                let mut copy = family.clone();
+                copy.set_name(standard.to_owned());
+                renamed.push(copy);
+                family.set_help(format!("Earlier name of {standard}"));
+            }
+        }
+        families.extend(renamed);
+        families.sort_by(|a, b| a.name().cmp(b.name()));
         TextEncoder::new().encode_utf8(&families, &mut text).expect("invariant: writing into a string cannot fail");
         text
     }
@@ -358,4 +392,27 @@ where
     let collector = collector.expect("invariant: metric names and labels are constants");
     registry.register(Box::new(collector.clone())).expect("invariant: every metric is registered once");
     collector
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renamed_metric_has_the_same_value_under_both_names() {
+        let metrics = Metrics::new();
+        let counters = raftstore::metrics::Metrics::default();
+        counters.members_changed.add(3);
+        metrics.copy_raftstore(&counters.all());
+        metrics.answer_bytes.set(7);
+        let text = metrics.encode();
+        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        for &(earlier, standard) in ALIASES {
+            assert!(value(earlier).is_some(), "{earlier} is not exported");
+            assert_eq!(value(earlier), value(standard), "{standard}");
+            assert!(text.contains(&format!("# HELP {earlier} Earlier name of {standard}\n")), "{text}");
+        }
+        assert_eq!(value("tinykv_response_bytes"), Some("7"));
+        assert_eq!(value("tinykv_raftstore_conf_changes_applied_total"), Some("3"));
+    }
 }

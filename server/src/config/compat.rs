@@ -19,13 +19,14 @@ pub(super) fn adjust_sizes(config: &mut Config, file: &toml::Table) -> Vec<Strin
     let is_set = |key: &&str| file.get("server").is_some_and(|table| table.get(key).is_some());
     let quotas = [
         ("request-memory", &mut server.request_memory),
-        ("answer-memory", &mut server.answer_memory),
+        ("response-memory", &mut server.answer_memory),
         ("feed-memory", &mut server.feed_memory),
     ];
     let first_release_accepted = (64 << 10..=1 << 30).contains(&message.0)
         && (1 << 10..=1 << 29).contains(&entry.0)
         && entry.0 < message.0
-        && !quotas.iter().map(|(key, _)| key).any(is_set);
+        && !quotas.iter().map(|(key, _)| key).any(is_set)
+        && !is_set(&"answer-memory");
     if !first_release_accepted {
         return Vec::new();
     }
@@ -101,6 +102,9 @@ mod tests {
         let small_quota = "server.request-memory = \"1MiB\"".to_owned();
         for text in [sizes("8MiB", "8MiB"), sizes("63KiB", "32KiB"), sizes("1GiB", "513MiB"), small_quota] {
             assert!(Config::from_toml(&text).unwrap().validate().is_err(), "{text}");
+        }
+        for key in ["response-memory", "answer-memory"] {
+            assert!(Config::from_toml(&format!("server.{key} = \"1MiB\"")).unwrap().validate().is_err(), "{key}");
         }
     }
 }

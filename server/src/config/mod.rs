@@ -65,7 +65,8 @@ pub struct ServerConfig {
     pub batch_concurrency: usize,
     /// Bytes of requests that may be under way from all clients. A connection may hold no more than what it leaves free.
     pub request_memory: ByteSize,
-    /// Bytes of answers that may be under way to all clients. A connection may hold no more than what it leaves free.
+    /// `response-memory`: quota for unsent responses to all clients. A connection may hold no more than it leaves free.
+    #[serde(rename = "response-memory", alias = "answer-memory")]
     pub answer_memory: ByteSize,
     /// Bytes of changes that may be under way to all subscribers of change feeds. A connection may hold no more than what it leaves free.
     pub feed_memory: ByteSize,
@@ -136,7 +137,7 @@ pub struct StorageConfig {
     /// Most pairs that one scan may ask for.
     pub max_scan_limit: u32,
     /// Most bytes of keys and values in the response to a raw scan or batch get; a larger response is an error.
-    /// 0 = only `server.answer-memory` limits it.
+    /// 0 = only `server.response-memory` limits it.
     #[serde(skip_serializing_if = "compat::is_unlimited")]
     pub max_response_size: ByteSize,
 }
@@ -247,7 +248,8 @@ impl Default for RaftstoreConfig {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct GcConfig {
-    /// How long a version stays readable after it was replaced, and a transaction may take; 0 = until somebody else moves the safe point.
+    /// `life-time`: how long an old version stays readable, and a transaction may run; 0 disables automatic GC.
+    #[serde(rename = "life-time", alias = "keep")]
     pub keep: Millis,
     /// How often the store looks for a new safe point, and removes what lies behind an earlier one.
     pub interval: Millis,

@@ -48,6 +48,17 @@ fn unknown_fields_and_wrong_types_are_refused() {
 }
 
 #[test]
+fn earlier_key_names_are_aliases() {
+    let config = Config::from_toml("server.answer-memory = \"200MiB\"\ngc.keep = \"3h\"").unwrap();
+    assert_eq!((config.server.answer_memory, config.gc.keep), (ByteSize::mib(200), Millis(3 * 3_600_000)));
+    assert_eq!(Config::from_toml("server.response-memory = \"200MiB\"\ngc.life-time = \"3h\"").unwrap(), config);
+    let printed = config.to_toml();
+    assert!(printed.contains("response-memory = \"200MiB\"") && printed.contains("life-time = \"3h\""), "{printed}");
+    let error = Config::from_toml("gc.keep = \"1h\"\ngc.life-time = \"3h\"").unwrap_err().to_string();
+    assert!(error.contains("duplicate field `life-time`"), "{error}");
+}
+
+#[test]
 fn a_missing_file_is_named() {
     let error = Config::from_file(Path::new("/nonexistent/tinykv.toml")).unwrap_err().to_string();
     assert!(error.contains("/nonexistent/tinykv.toml"), "{error}");
@@ -79,7 +90,7 @@ fn every_wrong_value_names_its_key() {
         ("raftstore.max-entry-size", |c| c.raftstore.max_entry_size = ByteSize::mib(16)),
         ("raftstore.max-entry-size", |c| c.raftstore.max_entry_size = ByteSize(1)),
         ("server.request-memory", |c| c.server.request_memory = ByteSize::mib(31)),
-        ("server.answer-memory", |c| c.server.answer_memory = ByteSize::mib(31)),
+        ("server.response-memory", |c| c.server.answer_memory = ByteSize::mib(31)),
         ("server.feed-memory", |c| c.server.feed_memory = ByteSize::mib(31)),
         ("raftstore.store-io-threads", |c| c.raftstore.store_io_threads = 7),
         ("raftstore.log-gc-interval", |c| c.raftstore.log_gc_interval = Millis(0)),

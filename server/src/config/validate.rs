@@ -67,7 +67,7 @@ impl Config {
         range("server.batch-concurrency", server.batch_concurrency as u64, 1, 1 << 20)?;
         size("server.request-memory", server.request_memory, 1 << 20, 1 << 40)?;
         // Half of it may be one answer; gRPC has no message of more than 4 GiB.
-        size("server.answer-memory", server.answer_memory, 1 << 20, 8 << 30)?;
+        size("server.response-memory", server.answer_memory, 1 << 20, 8 << 30)?;
         size("server.feed-memory", server.feed_memory, 1 << 20, 1 << 40)
     }
 
@@ -158,7 +158,7 @@ impl Config {
         }
         let shared = [
             ("server.request-memory", self.server.request_memory),
-            ("server.answer-memory", self.server.answer_memory),
+            ("server.response-memory", self.server.answer_memory),
             ("server.feed-memory", self.server.feed_memory),
         ];
         for (key, memory) in shared {
@@ -177,7 +177,7 @@ impl Config {
         millis("gc.interval", gc.interval, 100, 86_400_000)?;
         millis("gc.region-pause", gc.region_pause, 0, 3_600_000)?;
         if gc.keep.0 != 0 {
-            millis("gc.keep", gc.keep, 1_000, 315_360_000_000)?;
+            millis("gc.life-time", gc.keep, 1_000, 315_360_000_000)?;
         }
         if gc.rate.0 != 0 {
             size("gc.rate", gc.rate, 64 << 10, 1 << 40)?;

@@ -19,7 +19,7 @@ const BOUND: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_versions_and_old_transactions_go_by_themselves() {
-    let store_config = Some("[gc]\ninterval = \"200ms\"\nkeep = \"1s\"\n".to_owned());
+    let store_config = Some("[gc]\ninterval = \"200ms\"\nlife-time = \"1s\"\n".to_owned());
     let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
     let client = connect(&cluster).await;
     let before = client.current_timestamp().await.expect("timestamp");
@@ -68,7 +68,7 @@ async fn who_collects_garbage_keeps_none_in_its_own_name() {
 /// Otherwise it would answer from a region that another store has swept.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_takes_long_to_move_the_safe_point_learns_that_somebody_else_has() {
-    let store_config = Some("[gc]\ninterval = \"200ms\"\nkeep = \"1s\"\nregion-pause = \"60m\"\n".to_owned());
+    let store_config = Some("[gc]\ninterval = \"200ms\"\nlife-time = \"1s\"\nregion-pause = \"60m\"\n".to_owned());
     let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
     let client = connect(&cluster).await;
     wait_until("the leader of the first region to begin", BOUND, || async {
@@ -90,7 +90,7 @@ async fn a_store_that_takes_long_to_move_the_safe_point_learns_that_somebody_els
 /// JuiceFS advances the safe point itself, three hours behind, and registers no service safe point.
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_do_not_pass_an_application_until_an_operator_removes_its_safe_point() {
-    let store_config = Some("[gc]\ninterval = \"200ms\"\nkeep = \"1s\"\n".to_owned());
+    let store_config = Some("[gc]\ninterval = \"200ms\"\nlife-time = \"1s\"\n".to_owned());
     let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
     let client = crate::own_client::connect(&cluster).await;
     let (scheduler, dump) = (client.scheduler(), client.transactions().snapshot().await.expect("snapshot"));

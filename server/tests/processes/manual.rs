@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use crate::cluster::process::program;
 use crate::cluster::status::http_get;
 use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
+use crate::released::RENAMED_KEYS;
 
 fn read(path: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
@@ -103,6 +104,30 @@ fn configuration_keys_defaults_and_flags_are_listed() {
 }
 
 #[test]
+fn earlier_configuration_keys_are_listed_and_set_their_successors() {
+    let documented = rows("configuration", |title| title == "Earlier names");
+    assert_same(
+        "configuration",
+        documented.iter().map(|row| format!("{} {}", row[0], row[1])),
+        RENAMED_KEYS.map(|(_, earlier, current)| format!("{earlier} {current}")),
+    );
+    let folder = tempfile::tempdir().expect("create a directory");
+    let file = folder.path().join("config.toml");
+    for (name, earlier, current) in RENAMED_KEYS {
+        let printed = |config: &str| {
+            std::fs::write(&file, config).expect("write a configuration");
+            let text = output(Command::new(program(name)).arg("--config").arg(&file).arg("--print-config"), "");
+            settings(&text.parse().expect("TOML"), "")
+        };
+        let prefix = format!("{current} = ");
+        let mut value = printed("").iter().find_map(|line| line.strip_prefix(&prefix)).expect("a default").to_owned();
+        // A leading 1 gives a valid value that is not the default.
+        value.insert(usize::from(value.starts_with('"')), '1');
+        assert!(printed(&format!("{earlier} = {value}")).contains(&format!("{prefix}{value}")), "{earlier}");
+    }
+}
+
+#[test]
 fn commands_and_flags_of_tinykv_ctl_are_listed() {
     let global = flags_in(&help("tinykv-ctl", ""));
     assert_same("tinykv-ctl", mentioned_flags(&first_column("tinykv-ctl", "Global flags").join(" ")), global.clone());
@@ -159,7 +184,17 @@ async fn metrics_dynamic_settings_and_shell_commands_are_listed() {
         let exported = wait_until("the metrics", START_BOUND, || http_get(address, "/metrics")).await;
         let mut actual: Vec<String> =
             exported.lines().filter_map(|line| line.strip_prefix("# TYPE ")).map(str::to_owned).collect();
-        let documented = rows("metrics", |title| title == heading || title == "Metrics of both programs");
+        let mut documented = rows("metrics", |title| title == heading || title == "Metrics of both programs");
+        // An earlier name has its successor's type, and a help text that names the successor.
+        for names in rows("metrics", |title| title == "Earlier names") {
+            let (earlier, current) = (&names[0], &names[1]);
+            let Some(kind) = documented.iter().find(|row| row[0] == *current).map(|row| row[1].clone()) else {
+                continue;
+            };
+            let help = exported.lines().find(|line| line.starts_with(&format!("# HELP {earlier} ")));
+            assert!(help.is_none_or(|help| help.contains(current.as_str())), "{help:?} does not name {current}");
+            documented.push(vec![earlier.clone(), kind]);
+        }
         // A metric with labels is exported only after its first sample, so the source stands in for it.
         let source = read(source);
         for name in source.split('"').filter(|text| text.starts_with("tinykv_") && !text.contains([' ', '{'])) {

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{RELEASES, read, record, root};
+use super::{RELEASES, RENAMED_KEYS, read, record, root};
 use crate::cluster::process::program;
 use crate::cluster::status::http_get;
 use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
@@ -63,9 +63,24 @@ fn configuration_files_load_with_their_values() {
             let output = output.expect("run the program");
             assert!(output.status.success(), "{}: {}", file.display(), String::from_utf8_lossy(&output.stderr));
             let printed = String::from_utf8_lossy(&output.stdout).parse().expect("--print-config prints TOML");
-            assert_contains(&printed, &read(&file).parse().expect("TOML"), &format!("{name} of {release}: "));
+            let given = with_current_keys(name, read(&file).parse().expect("TOML"));
+            assert_contains(&printed, &given, &format!("{name} of {release}: "));
         }
     }
+}
+
+/// A released configuration of the program `name`, with each renamed key under its current name.
+fn with_current_keys(name: &str, mut config: toml::Table) -> toml::Table {
+    for (_, earlier, current) in RENAMED_KEYS.into_iter().filter(|renamed| renamed.0 == name) {
+        let (section, earlier) = earlier.split_once('.').expect("a dotted key");
+        let (_, current) = current.split_once('.').expect("a dotted key");
+        if let Some(toml::Value::Table(table)) = config.get_mut(section)
+            && let Some(value) = table.remove(earlier)
+        {
+            table.insert(current.to_owned(), value);
+        }
+    }
+    config
 }
 
 fn assert_contains(printed: &toml::Table, given: &toml::Table, prefix: &str) {

@@ -9,6 +9,14 @@ use std::path::{Path, PathBuf};
 
 const RELEASES: [&str; 2] = ["97be2a8", "a417eff"];
 
+/// Configuration keys that have a new name: the program, the released name, and the name that `--print-config` prints.
+pub const RENAMED_KEYS: [(&str, &str, &str); 4] = [
+    ("tinykv-server", "server.answer-memory", "server.response-memory"),
+    ("tinykv-server", "gc.keep", "gc.life-time"),
+    ("tinykv-scheduler", "schedule.replicas-at-a-time", "schedule.max-concurrent-replica-moves"),
+    ("tinykv-scheduler", "schedule.leaders-at-a-time", "schedule.max-concurrent-leader-transfers"),
+];
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("server is a directory of the workspace")
 }
