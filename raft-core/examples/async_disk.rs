@@ -25,11 +25,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let disk = thread::spawn(move || run_disk(file, to_write, done));
     let (readies, syncs) = propose(writes, reports)?;
     disk.join().expect("the disk's thread does not panic")?;
-    println!("{PROPOSALS} proposals, {readies} Readies with something to write, {syncs} syncs");
+    println!("{PROPOSALS} proposals, {readies} Readies with writes, {syncs} syncs");
 
     // What was applied is durable: a node that starts on the file has all of it.
     let store = read_log(&fs::read(&path)?)?;
-    println!("the log that was read back ends at {}", store.last_index()?);
+    println!("after the restart, the last index is {}", store.last_index()?);
     let node = start(store)?;
     assert_eq!(node.raft.last_index(), PROPOSALS as u64 + 1, "the proposals and the leader's first entry");
     fs::remove_file(&path)?;

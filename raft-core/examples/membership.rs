@@ -12,7 +12,7 @@ fn main() -> Result<()> {
     let mut group = Group::new(&[1, 2, 3])?;
     group.put("colour", "green")?;
     let old = group.leader()?.raft.id();
-    show(&mut group, "founded")?;
+    show(&mut group, "initial group")?;
 
     // A newcomer is a learner first. It gets a snapshot and the log, and nobody waits for it: it has no vote yet.
     group.start(4, &[])?;

@@ -19,15 +19,15 @@ fn main() -> Result<()> {
     for replica in group.replicas.values_mut() {
         compact(replica)?;
     }
-    println!("the log of node {leader} begins at {}", group.leader()?.raft.first_index());
-    println!("the log of node {late} ends at {}", group.replicas[&late].node.raft.last_index());
+    println!("the log of node {leader} starts at index {}", group.leader()?.raft.first_index());
+    println!("the log of node {late} ends at index {}", group.replicas[&late].node.raft.last_index());
     assert!(group.replicas[&late].node.raft.last_index() + 1 < group.leader()?.raft.first_index());
 
     group.cut_off.clear();
     while group.replicas[&late].data.is_empty() {
         group.tick()?;
     }
-    println!("node {late} has got a snapshot: {:?}", group.replicas[&late].data);
+    println!("node {late} restored a snapshot: count={}", group.replicas[&late].data["count"]);
     assert_eq!(group.replicas[&late].data, group.replicas[&leader].data);
 
     // Behind the snapshot it follows by the log again.

@@ -16,7 +16,7 @@ fn main() -> Result<()> {
     group.cut_off.insert(first);
     let second = group.leader()?.raft.id();
     group.put("colour", "blue")?;
-    println!("node {first} is cut off, node {second} leads, and the colour is blue");
+    println!("node {first} is partitioned, node {second} leads, and the colour is blue");
     assert_ne!(first, second);
     assert_eq!(group.replicas[&first].data["colour"], "green", "it cannot know");
 
@@ -26,7 +26,7 @@ fn main() -> Result<()> {
         group.tick()?;
     }
     for (id, replica) in &group.replicas {
-        println!("node {id}: {:?}", replica.data);
+        println!("node {id}: colour={}", replica.data["colour"]);
         assert_eq!(replica.data["colour"], "blue");
     }
     Ok(())

@@ -29,7 +29,7 @@ impl<S: Storage> Raft<S> {
         if !self.config.check_quorum || self.tracker.take_quorum_active(self.id) {
             return false;
         }
-        warn!(self.logger, "steps down: no quorum answers"; "term" => self.term);
+        warn!(self.logger, "stepping down: no response from a quorum"; "term" => self.term);
         self.become_follower(self.term, 0);
         true
     }
@@ -47,7 +47,7 @@ impl<S: Storage> Raft<S> {
         let ordered = message.context == transfer::CAMPAIGN_TRANSFER;
         let content = asks && !ordered && (self.is_leader() && self.config.check_quorum || self.hears_leader());
         if content {
-            debug!(self.logger, "request for a vote ignored: the leader is alive";
+            debug!(self.logger, "ignored a vote request: the leader is active";
                 "from" => message.from, "term" => message.term, "leader" => self.leader_id);
         }
         content

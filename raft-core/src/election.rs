@@ -44,7 +44,7 @@ impl<S: Storage> Raft<S> {
         self.role = Role::Follower;
         self.leader_id = leader;
         if was != Role::Follower {
-            info!(self.logger, "steps down"; "was" => ?was, "term" => term, "leader" => leader);
+            info!(self.logger, "became follower"; "previous_role" => ?was, "term" => term, "leader" => leader);
         }
         // lab:end
     }
@@ -52,19 +52,19 @@ impl<S: Storage> Raft<S> {
     /// Stands for election in the next term.
     pub(crate) fn become_candidate(&mut self) {
         let role = self.role;
-        invariant!("R-ELECT", self.id, role != Role::Leader, "a leader stands for election");
+        invariant!("R-ELECT", self.id, role != Role::Leader, "a leader cannot become a candidate");
         // lab:begin 2AA election::become_candidate  hint="a new term, and the vote goes to ourselves"
         self.reset(self.term + 1);
         self.role = Role::Candidate;
         self.vote = self.id;
-        debug!(self.logger, "stands for election"; "term" => self.term);
+        debug!(self.logger, "became candidate"; "term" => self.term);
         // lab:end
     }
 
     /// Leads the current term, and appends an empty entry: only with an entry of its own term can a leader commit those before it.
     pub(crate) fn become_leader(&mut self) {
         let role = self.role;
-        invariant!("R-ELECT", self.id, role != Role::Follower, "a follower becomes leader without an election");
+        invariant!("R-ELECT", self.id, role != Role::Follower, "a follower cannot become leader without an election");
         // lab:begin 2AA election::become_leader  hint="reset() sets everybody's progress; self.append_entry() appends the empty entry; project 2AB will send it"
         self.reset(self.term);
         self.role = Role::Leader;
@@ -76,14 +76,14 @@ impl<S: Storage> Raft<S> {
             own.recent_active = true;
         }
         self.append_entry(Entry::default());
-        info!(self.logger, "leads"; "term" => self.term, "last_index" => self.log.last_index());
+        info!(self.logger, "won the election"; "term" => self.term, "last_index" => self.log.last_index());
         // lab:end
     }
 
     /// Tries to become leader, unless this node leads already or may not lead.
     pub(crate) fn campaign(&mut self) {
         if !self.may_campaign() {
-            debug!(self.logger, "does not campaign"; "role" => ?self.role);
+            debug!(self.logger, "cannot start an election"; "role" => ?self.role);
         } else if self.config.pre_vote {
             self.start_pre_election();
         } else {
@@ -129,7 +129,7 @@ impl<S: Storage> Raft<S> {
             self.vote = request.from;
             self.election_elapsed = 0;
         }
-        debug!(self.logger, "vote asked"; "from" => request.from, "term" => request.term, "granted" => grant);
+        debug!(self.logger, "received a vote request"; "from" => request.from, "term" => request.term, "granted" => grant);
         let answer = Message { reject: !grant, ..self.message(MessageType::MsgRequestVoteResponse, request.from) };
         self.msgs.push(answer);
         // lab:end

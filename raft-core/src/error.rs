@@ -24,7 +24,7 @@ pub enum Error {
         first: u64,
     },
     /// The wanted log entry does not exist (yet).
-    #[error("log entry {index} is not there, the log ends at {last}")]
+    #[error("log entry {index} is unavailable, the log ends at {last}")]
     Unavailable {
         /// The index asked for.
         index: u64,
@@ -35,7 +35,7 @@ pub enum Error {
     #[error("snapshot is temporarily unavailable")]
     SnapshotTemporarilyUnavailable,
     /// No snapshot was asked for.
-    #[error("no snapshot is requested: {reason}")]
+    #[error("cannot request a snapshot: {reason}")]
     SnapshotRequestRefused {
         /// Why not.
         reason: &'static str,
@@ -50,31 +50,31 @@ pub enum Error {
     #[error("proposal dropped: too many bytes are waiting to be committed")]
     ProposalDropped,
     /// The leader hands over its leadership and takes no proposals meanwhile.
-    #[error("the leadership is being transferred to node {to}")]
+    #[error("leadership is being transferred to node {to}")]
     TransferInProgress {
         /// Who is to lead.
         to: u64,
     },
     /// The leadership cannot be transferred there.
-    #[error("the leadership is not transferred: {reason}")]
+    #[error("cannot transfer leadership: {reason}")]
     TransferRefused {
         /// Why not.
         reason: &'static str,
     },
     /// A change of membership cannot be proposed now; nothing was appended.
-    #[error("the membership cannot change now: {reason}")]
+    #[error("cannot propose a conf change now: {reason}")]
     ConfChangeRefused {
         /// Why not.
         reason: &'static str,
     },
     /// A change of membership that the configuration in force does not allow, or that is not one at all.
-    #[error("no such change of the membership: {reason}")]
+    #[error("invalid conf change: {reason}")]
     ConfChangeInvalid {
         /// Why not.
         reason: &'static str,
     },
     /// Only the leader can do this.
-    #[error("not the leader (the leader is {leader_id}, 0 = unknown)")]
+    #[error("not the leader ({})", describe_leader(*leader_id))]
     NotLeader {
         /// The leader this node knows, 0 if none.
         leader_id: u64,
@@ -83,11 +83,15 @@ pub enum Error {
     #[error("read index is not ready: nothing committed in this term yet")]
     ReadIndexNotReady,
     /// Messages of this type are created by the node itself and never come over the network.
-    #[error("a local message came in from outside")]
+    #[error("cannot step a local message type")]
     StepLocalMessage,
     /// A response came from a node that is not in the group.
     #[error("response from node {0}, which is not in the group")]
     StepPeerNotFound(u64),
+}
+
+fn describe_leader(id: u64) -> String {
+    if id == 0 { "the leader is unknown".to_owned() } else { format!("the leader is node {id}") }
 }
 
 impl Error {

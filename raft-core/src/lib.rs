@@ -4,48 +4,50 @@
 //!
 //! A [`RawNode`] takes five kinds of input:
 //!
-//! | input | when |
+//! | Input | When |
 //! |---|---|
-//! | [`RawNode::tick`] | at a steady pace; elections and heartbeats are counted in ticks |
-//! | [`RawNode::step`] | a message of another node has arrived |
-//! | [`RawNode::propose`], [`RawNode::read_index`] | a client wants something |
-//! | [`RawNode::propose_conf_change`], [`RawNode::transfer_leader`] | an operator wants something |
-//! | [`RawNode::on_persisted`], [`RawNode::advance_apply_to`] | the disk or the state machine has finished something |
+//! | [`RawNode::tick`] | At a fixed interval; election and heartbeat timeouts are counted in ticks |
+//! | [`RawNode::step`] | A message from another node arrives |
+//! | [`RawNode::propose`], [`RawNode::read_index`] | A client writes or reads |
+//! | [`RawNode::propose_conf_change`], [`RawNode::transfer_leader`] | An administrator changes the members or leader |
+//! | [`RawNode::on_persisted`], [`RawNode::advance_apply_to`] | A write is durable, or entries are applied |
 //!
-//! What follows from them is collected in a [`Ready`]: entries and a hard state to write, messages to send, committed entries to apply,
-//! reads that may be answered. The order in which this is to be done is the contract between both sides; [`ready`] has it in full. The
-//! gist: **what a node says must be on its disk before it says it**, except that a leader may replicate entries while it writes them.
+//! Its output is collected in a [`Ready`]: entries and a hard state to persist, messages to send, committed entries to
+//! apply, and reads that may be served. The application must process these in the order that [`ready`] specifies. In
+//! short, **a node persists its state before it sends a message that depends on it**, except that a leader may
+//! replicate entries while it writes them.
 //!
-//! The [`guide`] builds a service on this, step by step.
+//! The [`guide`] builds a service on this interface, step by step.
 //!
-//! # The inside
+//! # The implementation
 //!
-//! | file | what it decides |
+//! | File | Responsibility |
 //! |---|---|
-//! | `election.rs` | when a node stands for election, who gets a vote, who has won (project 2AA) |
-//! | `replication.rs`, `log/` | what is in the log and what is committed (project 2AB) |
-//! | `raw_node.rs`, `ready.rs` | what the owner has to do, and in which order (project 2AC) |
-//! | `snapshot.rs` | how a node catches up when the log does not reach back far enough (project 2C) |
-//! | `transfer.rs` | how a leader hands over (project 3A) |
-//! | `membership/` | who belongs to the group, and how that changes (project 3A) |
-//! | `prevote.rs`, `check_quorum.rs` | how a group is kept from needless elections, and from a leader that reaches nobody |
-//! | `lost_majority.rs` | that the others go on when most voters are lost for good |
-//! | `vote_commit.rs` | how a candidate learns what is committed |
-//! | `priority.rs` | who should rather lead |
-//! | `read_index.rs` | reads without log entries |
-//! | `progress/` | how fast to send to whom |
-//! | `quorum/` | who must agree: when an election is won, what is committed |
-//! | `raft.rs`, `step.rs`, `validate.rs` | the state, the clock, and the way of a message to the code above |
-//! | `storage.rs` | where the owner keeps the log |
-//! | `config.rs` | what the owner sets, and what is refused |
-//! | `status.rs`, `fingerprint.rs` | a picture of a node for people; for tests, what makes two nodes different |
-//! | `error.rs`, `invariant.rs` | what can fail, and what must never |
-//! | `rng.rs`, `util.rs` | random numbers from a seed; sizes of entries |
+//! | `election.rs` | Election timeouts, RequestVote and vote counting (project 2AA) |
+//! | `replication.rs`, `log/` | AppendEntries, the log and the commit index (project 2AB) |
+//! | `raw_node.rs`, `ready.rs` | The work that the application must do, and its order (project 2AC) |
+//! | `snapshot.rs` | Snapshots for followers that need compacted entries (project 2C) |
+//! | `transfer.rs` | Leader transfer (project 3A) |
+//! | `membership/` | Configurations and conf changes (project 3A) |
+//! | `prevote.rs`, `check_quorum.rs` | Pre-vote against disruptive elections; check quorum against isolated leaders |
+//! | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
+//! | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
+//! | `priority.rs` | Election priorities |
+//! | `read_index.rs` | ReadIndex: linearizable reads without log entries |
+//! | `progress/` | Replication progress and flow control for each follower |
+//! | `quorum/` | Quorum calculations for elections and commits |
+//! | `raft.rs`, `step.rs`, `validate.rs` | The node's state, ticks, and message validation and dispatch |
+//! | `storage.rs` | The interface to the application's persisted log |
+//! | `config.rs` | Settings and their validation |
+//! | `status.rs`, `fingerprint.rs` | A node's status for display, and a hash of its state for tests |
+//! | `error.rs`, `invariant.rs` | Errors and invariant checks |
+//! | `rng.rs`, `util.rs` | Seeded random numbers and entry sizes |
 //!
-//! # When something is wrong
+//! # Failures
 //!
-//! Nothing that comes over the network makes a node panic: what makes no sense is ignored and logged. A broken invariant does: the panic
-//! names the rule (`R-ORDER`, `R-MONO`, ...) and the node. So does a storage that cannot return what it said it has.
+//! No message from the network makes a node panic: an invalid message is logged and ignored. A violated invariant
+//! panics with its id (`R-ORDER`, `R-MONO`, ...) and the node's id. So does a storage that cannot return entries that
+//! it reported as persisted.
 
 #![deny(missing_docs)]
 

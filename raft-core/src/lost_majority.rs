@@ -35,7 +35,7 @@ impl<S: Storage> Raft<S> {
         if self.tracker.lost() == lost {
             return;
         }
-        warn!(self.logger, "goes on without members that are lost"; "lost" => ?lost, "term" => self.term);
+        warn!(self.logger, "continuing without the lost members"; "lost" => ?lost, "term" => self.term);
         self.tracker.set_lost(lost);
         self.become_follower(self.term.max(losses * TERMS_AHEAD) + TERMS_AHEAD, 0);
     }

@@ -19,7 +19,7 @@ impl<S: Storage> Raft<S> {
         // Neither term nor vote change: nothing has happened yet.
         self.reset(self.term);
         self.role = Role::PreCandidate;
-        debug!(self.logger, "asks whether it could be elected"; "term" => self.term);
+        debug!(self.logger, "became pre-candidate"; "term" => self.term);
         if self.tracker.record_vote(self.id, true) == VoteResult::Won {
             self.start_election();
             return;

@@ -24,7 +24,7 @@ impl<S: Storage> Raft<S> {
             MessageType::MsgRequestVote => MessageType::MsgRequestVoteResponse,
             _ => MessageType::MsgRequestPreVoteResponse,
         };
-        debug!(self.logger, "refuses a vote"; "from" => candidate, "type" => msg_type.as_str_name());
+        debug!(self.logger, "rejected a vote request"; "from" => candidate, "type" => msg_type.as_str_name());
         let answer = Message { reject: true, ..self.message(response, candidate) };
         self.msgs.push(answer);
     }

@@ -120,7 +120,7 @@ impl<S: Storage> Raft<S> {
         };
         raft.log.set_apply_unpersisted_limit(config.apply_unpersisted_limit);
         raft.draw_election_timeout();
-        info!(raft.logger, "raft node starts";
+        info!(raft.logger, "started the Raft node";
             "term" => raft.term, "commit" => raft.log.committed(), "last_index" => raft.log.last_index());
         Ok(raft)
     }
@@ -270,7 +270,7 @@ impl<S: Storage> Raft<S> {
     /// Enters `term` with nothing known about anybody.
     pub(crate) fn reset(&mut self, term: u64) {
         let old = self.term;
-        invariant!("R-MONO", self.id, term >= old, "term {term} after {old}");
+        invariant!("R-MONO", self.id, term >= old, "term decreased from {old} to {term}");
         if term != old {
             self.term = term;
             self.vote = 0;

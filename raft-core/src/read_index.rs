@@ -151,7 +151,9 @@ impl<S: Storage> Raft<S> {
         let context = request.entries.into_iter().next().filter(|_| able);
         match context {
             Some(entry) => self.enqueue_read(request.from, entry.data),
-            None => debug!(self.logger, "read of another node ignored"; "from" => request.from, "role" => ?self.role),
+            None => {
+                debug!(self.logger, "ignored a forwarded ReadIndex request"; "from" => request.from, "role" => ?self.role)
+            }
         }
     }
 

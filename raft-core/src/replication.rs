@@ -240,7 +240,7 @@ impl<S: Storage> Raft<S> {
         };
         if self.contradicted_in != append.term {
             self.contradicted_in = append.term;
-            error!(self.logger, "THE LEADER LACKS WHAT WAS COMMITTED: this node keeps it, and takes nothing from that leader";
+            error!(self.logger, "the leader lacks committed entries; keeping them and ignoring its appends";
                 "leader" => append.from, "term" => append.term, "index" => index, "committed" => committed);
         }
         true
@@ -278,7 +278,7 @@ impl<S: Storage> Raft<S> {
         if heartbeat.commit <= self.log.last_index() {
             self.log.commit_to(heartbeat.commit);
         } else {
-            error!(self.logger, "heartbeat with a commit index past our log is ignored";
+            error!(self.logger, "ignored a heartbeat's commit index above the last index";
                 "commit" => heartbeat.commit, "last_index" => self.log.last_index(), "from" => heartbeat.from);
         }
         let answer =
@@ -297,7 +297,7 @@ impl<S: Storage> Raft<S> {
             return;
         }
         if response.index > last_index {
-            debug!(self.logger, "acknowledgement of what was never sent is ignored";
+            debug!(self.logger, "ignored an acknowledgement above the last index";
                 "from" => response.from, "index" => response.index);
             return;
         }

@@ -21,7 +21,7 @@ impl<S: Storage> Raft<S> {
         // lab:begin 2C snapshot::send_snapshot  hint="not yet is not an error; note in the progress that a snapshot is on its way"
         if !progress.recent_active {
             // Making a snapshot is expensive: not for a member that may be gone. The first answer of its will bring us back here.
-            debug!(self.logger, "no snapshot for a silent member"; "to" => to);
+            debug!(self.logger, "not sending a snapshot to an inactive follower"; "to" => to);
             progress.paused = true;
             return false;
         }
@@ -29,14 +29,14 @@ impl<S: Storage> Raft<S> {
             Ok(snapshot) => snapshot,
             Err(error) => {
                 if !matches!(error, Error::SnapshotTemporarilyUnavailable) {
-                    warn!(self.logger, "no snapshot"; "to" => to, "error" => %error);
+                    warn!(self.logger, "cannot get a snapshot"; "to" => to, "error" => %error);
                 }
                 progress.paused = true;
                 return false;
             }
         };
         let index = snapshot.metadata.as_ref().map_or(0, |m| m.index);
-        info!(self.logger, "sends a snapshot"; "to" => to, "index" => index, "next" => progress.next);
+        info!(self.logger, "sending a snapshot"; "to" => to, "index" => index, "next" => progress.next);
         progress.become_snapshot(index);
         let message = Message { snapshot: Some(snapshot.into()), ..self.message(MessageType::MsgSnapshot, to) };
         self.msgs.push(message);
@@ -91,14 +91,14 @@ impl<S: Storage> Raft<S> {
             return false;
         }
         if !Configuration::from_conf_state(&conf_state).members().contains(&self.id) {
-            warn!(self.logger, "snapshot without this node ignored"; "index" => index);
+            warn!(self.logger, "ignored a snapshot whose configuration lacks this node"; "index" => index);
             return false;
         }
         if self.log.match_term(index, term) {
             self.log.commit_to(index);
             return false;
         }
-        info!(self.logger, "restores a snapshot"; "index" => index, "term" => term);
+        info!(self.logger, "restoring a snapshot"; "index" => index, "term" => term);
         self.log.restore(index, snapshot);
         self.tracker.restore(&conf_state, index + 1);
         true
@@ -109,14 +109,14 @@ impl<S: Storage> Raft<S> {
     pub(crate) fn request_snapshot(&mut self) -> Result<()> {
         let refuse = |reason| Err(Error::SnapshotRequestRefused { reason });
         if self.role != Role::Follower || self.leader_id == 0 {
-            return refuse("there is no leader to ask");
+            return refuse("this node is not following a leader");
         }
         if self.log.unstable().snapshot().is_some() || self.requested_snapshot > 0 {
-            return refuse("one is on its way");
+            return refuse("a snapshot is already pending");
         }
         if self.log.last_term() != self.term {
             // Its end may contradict the leader's log, and the leader might never reach that index.
-            return refuse("nothing of this leader has been appended yet");
+            return refuse("the log has no entry of the current term yet");
         }
         self.requested_snapshot = self.log.last_index();
         self.ask_for_snapshot();
@@ -180,10 +180,10 @@ impl<S: Storage> Raft<S> {
         let wanted = self.requested_snapshot.max(self.log.committed());
         let member = Configuration::from_conf_state(&conf_state).members().contains(&self.id);
         if index < wanted || !member {
-            debug!(self.logger, "not the requested snapshot"; "index" => index, "wanted" => wanted, "member" => member);
+            debug!(self.logger, "ignored a snapshot that does not satisfy the request"; "index" => index, "min_index" => wanted, "member" => member);
             return;
         }
-        info!(self.logger, "restores the requested snapshot"; "index" => index);
+        info!(self.logger, "restoring the requested snapshot"; "index" => index);
         self.requested_snapshot = 0;
         self.log.restore(index, message.snapshot.unwrap_or_default());
         self.tracker.restore(&conf_state, index + 1);

@@ -44,7 +44,7 @@ impl<S: Storage> Raft<S> {
                 return false;
             }
             if !Self::is_about_future_term(msg_type, message) {
-                debug!(self.logger, "higher term";
+                debug!(self.logger, "received a higher term";
                     "term" => message.term, "from" => message.from, "own_term" => self.term);
                 self.become_follower(message.term, 0);
             }
@@ -58,7 +58,7 @@ impl<S: Storage> Raft<S> {
     /// The sender leads the current term. Returns false if it cannot, because this node does.
     fn follow(&mut self, message: &Message) -> bool {
         if self.is_leader() {
-            error!(self.logger, "R-ELECT: another node leads in the same term, its message is ignored";
+            error!(self.logger, "R-ELECT: ignored a message from another leader of the same term";
                 "from" => message.from, "term" => message.term);
             return false;
         }

@@ -71,7 +71,11 @@ impl MemStorage {
         let Some(first) = entries.first() else { return };
         let start = self.truncated.0 + 1;
         let end = start + self.entries.len() as u64;
-        assert!(start <= first.index && first.index <= end, "append at {} to a log [{start}, {end})", first.index);
+        assert!(
+            start <= first.index && first.index <= end,
+            "cannot append at index {} to log [{start}, {end})",
+            first.index
+        );
         self.entries.truncate((first.index - start) as usize);
         self.entries.extend_from_slice(entries);
     }

@@ -61,13 +61,13 @@ impl<S: Storage> Raft<S> {
         }
         if self.tracker.needs_all() {
             // The target may not have been told whom not to count, and would campaign in vain.
-            return Err(Error::TransferRefused { reason: "most voters are lost and have to be removed first" });
+            return Err(Error::TransferRefused { reason: "a majority of voters is lost; remove them first" });
         }
         // lab:begin 3A transfer::transfer_leader  hint="not again for the same target; remember it in self.transfer; then order it to campaign, or send it something that it answers"
         if self.transfer_target() == Some(to) {
             return Ok(());
         }
-        info!(self.logger, "transfers the leadership"; "to" => to, "instead_of" => ?self.transfer_target());
+        info!(self.logger, "started a leader transfer"; "to" => to, "previous_target" => self.transfer_target().unwrap_or(0));
         self.transfer = Some(Transfer { to, elapsed: 0 });
         if !self.continue_transfer(to) {
             self.send_append(to, true);
@@ -107,7 +107,7 @@ impl<S: Storage> Raft<S> {
     /// Ends a transfer, if one runs. The target may have been told to campaign already; if so it will, and may win.
     pub(crate) fn abort_transfer(&mut self) {
         if let Some(transfer) = self.transfer.take() {
-            info!(self.logger, "the transfer of the leadership ends"; "to" => transfer.to, "ticks" => transfer.elapsed);
+            info!(self.logger, "aborted the leader transfer"; "to" => transfer.to, "ticks" => transfer.elapsed);
             // What had to wait for its end.
             self.maybe_leave_joint();
         }
@@ -126,7 +126,7 @@ impl<S: Storage> Raft<S> {
         // lab:begin 3A transfer::handle_transfer_leader  hint="a leader transfers; a follower passes the request on to its leader, with its own term"
         if self.is_leader() {
             if let Err(error) = self.transfer_leader(request.from) {
-                debug!(self.logger, "no transfer"; "to" => request.from, "error" => %error);
+                debug!(self.logger, "rejected a leader transfer"; "to" => request.from, "error" => %error);
             }
         } else if self.leader_id != 0 && self.leader_id != self.id {
             let forward = self.message(MessageType::MsgTransferLeader, self.leader_id);
@@ -139,10 +139,10 @@ impl<S: Storage> Raft<S> {
     pub(crate) fn handle_timeout_now(&mut self, order: Message) {
         // lab:begin 3A transfer::handle_timeout_now  hint="only a follower that may campaign (self.may_campaign()); start_forced_election() asks for votes that nobody refuses for the leader's sake"
         if self.role != Role::Follower || !self.may_campaign() {
-            debug!(self.logger, "order to campaign ignored"; "from" => order.from, "role" => ?self.role);
+            debug!(self.logger, "ignored MsgTimeoutNow"; "from" => order.from, "role" => ?self.role);
             return;
         }
-        info!(self.logger, "campaigns as the leader ordered"; "from" => order.from, "term" => self.term);
+        info!(self.logger, "starting an election on MsgTimeoutNow"; "from" => order.from, "term" => self.term);
         self.start_forced_election();
         // lab:end
     }

@@ -29,10 +29,10 @@ impl<S: Storage> Raft<S> {
         // A request for a transfer comes in the name of its target, which may be this node.
         let in_own_name = message.from == self.id && msg_type != MessageType::MsgTransferLeader;
         if message.from == 0 || in_own_name {
-            return Err("sender is nobody or ourselves");
+            return Err("the sender is 0 or this node");
         }
         if message.to != 0 && message.to != self.id {
-            return Err("for another node");
+            return Err("addressed to another node");
         }
         let snapshot = message.snapshot.as_ref().and_then(|s| s.metadata.as_ref());
         let positions = [message.term, message.index, message.log_term, snapshot.map_or(0, |m| m.index)];
@@ -50,7 +50,7 @@ impl<S: Storage> Raft<S> {
         }
         let is_read = matches!(msg_type, MessageType::MsgReadIndex | MessageType::MsgReadIndexResp);
         if is_read && message.entries.len() != 1 {
-            return Err("a read has exactly one context");
+            return Err("a ReadIndex message must have exactly one entry");
         }
         if msg_type == MessageType::MsgSnapshot && snapshot.is_none_or(|m| m.term > message.term) {
             return Err("snapshot without metadata or of a later term");

@@ -41,7 +41,7 @@ impl<S: Storage> Raft<S> {
         if !self.log.maybe_commit(message.commit, message.commit_term) {
             return;
         }
-        debug!(self.logger, "learns what is committed"; "commit" => message.commit, "from" => message.from);
+        debug!(self.logger, "advanced the commit index from a vote or ReadIndex message"; "commit" => message.commit, "from" => message.from);
         if self.role != Role::Follower && self.has_unapplied_conf_change() {
             // Votes are being counted by a configuration that is out of force.
             self.become_follower(self.term, 0);

@@ -46,7 +46,7 @@ impl<S: Storage> RaftLog<S> {
         let committed = hard_state.commit.max(applied);
         if committed > last {
             return Err(Error::StateInvalid(format!(
-                "commit index {} and applied index {applied} with a log that ends at {last}",
+                "commit index {} or applied index {applied} is above last index {last}",
                 hard_state.commit
             )));
         }
@@ -187,7 +187,7 @@ impl<S: Storage> RaftLog<S> {
     /// If its index is not the next one.
     pub fn push(&mut self, entry: Entry) {
         let (index, last) = (entry.index, self.last_index());
-        invariant!("R-ORDER", self.id, index == last + 1, "entry {index} does not follow {last}");
+        invariant!("R-ORDER", self.id, index == last + 1, "entry {index} does not follow last index {last}");
         self.unstable.push(entry);
     }
 
@@ -202,9 +202,9 @@ impl<S: Storage> RaftLog<S> {
             "R-ORDER",
             self.id,
             first > committed,
-            "append at {first} replaces committed entries (<= {committed})"
+            "append at index {first} replaces committed entries (commit index {committed})"
         );
-        invariant!("R-ORDER", self.id, first <= last + 1, "append at {first} leaves a gap after {last}");
+        invariant!("R-ORDER", self.id, first <= last + 1, "append at index {first} leaves a gap after index {last}");
         self.persisted = self.persisted.min(first - 1);
         self.unstable.truncate_and_append(entries);
     }
@@ -256,7 +256,7 @@ impl<S: Storage> RaftLog<S> {
             return;
         }
         let last = self.last_index();
-        invariant!("R-ORDER", self.id, index <= last, "commit index {index} past the end of the log {last}");
+        invariant!("R-ORDER", self.id, index <= last, "commit index {index} is above last index {last}");
         self.committed = index;
     }
 
@@ -308,7 +308,9 @@ impl<S: Storage> RaftLog<S> {
             // After a restart; what is in memory comes with the next Ready.
             match self.slice(low, high.min(in_memory), max_size) {
                 Ok(entries) => entries,
-                Err(error) => panic!("R-ORDER violated on n{}: committed entries [{low}, {high}): {error}", self.id),
+                Err(error) => {
+                    panic!("R-ORDER violated on n{}: cannot read committed entries [{low}, {high}): {error}", self.id)
+                }
             }
         };
         self.handed_over += entries.len() as u64;
@@ -321,12 +323,12 @@ impl<S: Storage> RaftLog<S> {
     /// If that goes back, or past what was handed over.
     pub fn applied_to(&mut self, index: u64) {
         let (applied, handed_over) = (self.applied, self.handed_over);
-        invariant!("R-MONO", self.id, index >= applied, "applied index {index} after {applied}");
+        invariant!("R-MONO", self.id, index >= applied, "applied index decreased from {applied} to {index}");
         invariant!(
             "R-ORDER",
             self.id,
             index <= handed_over,
-            "applied index {index} past what was handed over {handed_over}"
+            "applied index {index} is above index {handed_over}, the last one returned in a Ready"
         );
         self.applied = index;
     }
@@ -345,7 +347,7 @@ impl<S: Storage> RaftLog<S> {
     /// If more than that is committed already.
     pub fn restore(&mut self, index: u64, snapshot: Box<Snapshot>) {
         let committed = self.committed;
-        invariant!("R-MONO", self.id, index >= committed, "snapshot at {index} behind the commit index {committed}");
+        invariant!("R-MONO", self.id, index >= committed, "snapshot index {index} is below commit index {committed}");
         // What is on disk past the commit index is about to be thrown away.
         self.persisted = self.persisted.min(committed);
         self.committed = index;

@@ -48,10 +48,10 @@ impl<'a> Changer<'a> {
     /// The first half of a change in two steps: from here on decisions need a majority of the old voters and one of the new ones.
     pub fn enter_joint(&self, auto_leave: bool, changes: &[ConfChangeSingle]) -> Result<Configuration> {
         if self.now.is_joint() {
-            return refuse("the group is in a joint configuration already");
+            return refuse("the group is already in a joint configuration");
         }
         if self.now.voters.incoming.voters().is_empty() {
-            return refuse("a group without voters cannot become joint");
+            return refuse("a group without voters cannot enter a joint configuration");
         }
         let mut joint = self.now.clone();
         joint.voters.outgoing = joint.voters.incoming.clone();

@@ -84,13 +84,13 @@ impl<S: Storage> Raft<S> {
     fn check_conf_change(&self, change: &ConfChangeV2) -> Result<()> {
         let refuse = |reason| Err(Error::ConfChangeRefused { reason });
         if self.is_conf_change_pending() {
-            return refuse("an earlier change may not be applied yet");
+            return refuse("an earlier conf change may still be unapplied");
         }
         if self.transfer_target().is_some() {
-            return refuse("the leadership is being transferred");
+            return refuse("leadership is being transferred");
         }
         if self.tracker.configuration().is_joint() && Kind::of(change)? != Kind::Leave {
-            return refuse("the joint configuration is not left yet");
+            return refuse("the group is still in a joint configuration");
         }
         Changer::new(self.tracker.configuration()).apply(change).map(|_| ())
     }
@@ -100,7 +100,7 @@ impl<S: Storage> Raft<S> {
     /// A change that was handed out before a snapshot came is covered by the snapshot, whose configuration is in force already.
     pub(crate) fn apply_conf_change(&mut self, change: Change) -> Result<ConfState> {
         if self.log.unstable().snapshot().is_some() {
-            debug!(self.logger, "change of membership ignored: a snapshot covers it");
+            debug!(self.logger, "ignored a conf change: a snapshot covers it");
             return Ok(self.tracker.conf_state());
         }
         let next = Changer::new(self.tracker.configuration()).apply(&change.into_v2())?;
@@ -110,8 +110,8 @@ impl<S: Storage> Raft<S> {
 
     /// Replaces the configuration; who stays keeps its progress.
     fn switch_to(&mut self, next: Configuration) {
-        invariant!("R-CONF", self.id, next.is_consistent(), "{next} contradicts itself");
-        info!(self.logger, "changes the membership"; "was" => %self.tracker.configuration(), "is" => %next);
+        invariant!("R-CONF", self.id, next.is_consistent(), "inconsistent configuration: {next}");
+        info!(self.logger, "applied a conf change"; "old" => %self.tracker.configuration(), "new" => %next);
         let (old, new) = (self.tracker.configuration().members(), next.members());
         self.tracker.set_configuration(next);
         old.difference(&new).for_each(|id| self.remove_node(*id));
@@ -147,7 +147,7 @@ impl<S: Storage> Raft<S> {
         self.maybe_commit();
         self.appends_due = true;
         if !self.tracker.voters().contains(self.id) {
-            info!(self.logger, "steps down: no voter any more"; "term" => self.term);
+            info!(self.logger, "stepping down: no longer a voter"; "term" => self.term);
             self.broadcast_append();
             self.become_follower(self.term, 0);
         } else if self.transfer_target().is_some_and(|to| !self.tracker.voters().contains(to)) {
@@ -173,7 +173,7 @@ impl<S: Storage> Raft<S> {
         let entry = Entry { entry_type: entry_type as i32, data, ..Entry::default() };
         let (index, _) = self.append_entry(entry);
         self.pending_conf_index = index;
-        debug!(self.logger, "leaves the joint configuration"; "index" => index);
+        debug!(self.logger, "leaving the joint configuration"; "index" => index);
     }
 
     /// True if a committed change waits to be applied, or if the log cannot be read to find out.
@@ -184,7 +184,7 @@ impl<S: Storage> Raft<S> {
                 Ok(page) if page.is_empty() || page.iter().any(is_conf_change) => return true,
                 Ok(page) => low += page.len() as u64,
                 Err(error) => {
-                    debug!(self.logger, "cannot search the log"; "from" => low, "error" => %error);
+                    debug!(self.logger, "cannot scan the log for conf changes"; "from" => low, "error" => %error);
                     return true;
                 }
             }

@@ -62,12 +62,12 @@ pub fn is_conf_change(entry: &Entry) -> bool {
 /// Errors: [`Error::ConfChangeInvalid`] for an entry of another type, or with bytes that are no change. That depends on the entry alone,
 /// so every node that applies it comes to the same answer; the entry then changes nothing.
 pub fn decode(entry: &Entry) -> Result<ConfChangeV2> {
-    let broken = |_| Error::ConfChangeInvalid { reason: "the entry's bytes are not a change of membership" };
+    let broken = |_| Error::ConfChangeInvalid { reason: "cannot decode the entry's data" };
     match EntryType::try_from(entry.entry_type) {
         Ok(EntryType::EntryConfChange) => {
             ConfChange::decode(entry.data.clone()).map(|change| Change::V1(change).into_v2()).map_err(broken)
         }
         Ok(EntryType::EntryConfChangeV2) => ConfChangeV2::decode(entry.data.clone()).map_err(broken),
-        _ => Err(Error::ConfChangeInvalid { reason: "the entry is not a change of membership" }),
+        _ => Err(Error::ConfChangeInvalid { reason: "the entry is not a conf change" }),
     }
 }

@@ -39,7 +39,7 @@ impl Inflights {
 
     /// Remembers a message whose entries end at `last_index`.
     pub fn add(&mut self, last_index: u64, bytes: u64) {
-        assert!(self.messages.back().is_none_or(|(last, _)| *last < last_index), "window out of order");
+        assert!(self.messages.back().is_none_or(|(last, _)| *last < last_index), "in-flight appends are out of order");
         self.messages.push_back((last_index, bytes));
         self.bytes += bytes;
     }
