@@ -39,7 +39,7 @@ let (start, end) = bounds(&task.region);
 let mut builder = self.snapshots.build(id);
 for cf in Cf::DATA {
     if task.ticket.is_cancelled() {
-        return Err(Error::Snapshot(format!("{id} is no longer wanted")));
+        return Err(Error::Snapshot(format!("{id} was cancelled")));
     }
     let mut cursor = task.snapshot.cursor(cf, Some(start), end)?;
     cursor.seek_to_first();

@@ -51,7 +51,7 @@ pub fn build<E: Engine, T: Transport>(
 ) -> Result<StoreParts<E, T>> {
     config.validate()?;
     let ident = bootstrap::read_ident(&engines)?
-        .ok_or_else(|| Error::Corrupted("the engines hold no store ident; bootstrap the store first".to_owned()))?;
+        .ok_or_else(|| Error::Corrupted("the engines have no store identity; bootstrap the store first".to_owned()))?;
     let logger = logger.new(o!("store" => ident.store_id));
     let (config, metrics) = (Arc::new(config), Arc::new(Metrics::default()));
     let living = Arc::new(LivingStores::default());

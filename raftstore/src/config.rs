@@ -200,7 +200,7 @@ impl Config {
             if max < part {
                 return Err(Error::Config {
                     name,
-                    reason: format!("must not be less than what is split off ({part})"),
+                    reason: format!("must not be less than the corresponding region-split setting ({part})"),
                 });
             }
         }

@@ -62,7 +62,7 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
     let (command, raft) = match entry.entry_type() {
         EntryType::EntryNormal => match RaftCmdRequest::decode(entry.data.clone()) {
             Ok(command) => (command, None),
-            Err(error) => return Err(format!("does not decode: {error}")),
+            Err(error) => return Err(format!("cannot decode the command: {error}")),
         },
         _ => {
             membership::decode(entry).map(|(command, raft)| (command, Some(raft))).map_err(|error| error.to_string())?
@@ -70,7 +70,7 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
     };
     let rule = command.admin_request.as_ref().map_or(Ok(EpochRule::DATA), rule_of)?;
     if rule.moves_conf_ver != raft.is_some() {
-        return Err("changes of members, and nothing else, have entries of a type of their own".to_owned());
+        return Err("the entry type does not match the command: conf changes need a conf change entry".to_owned());
     }
     let epoch = command.header.and_then(|header| header.region_epoch).unwrap_or_default();
     let body = match command.admin_request {
@@ -87,7 +87,7 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
 pub fn check_all(message: &Message) -> Result<u64, String> {
     message.entries.iter().try_fold(0, |largest, entry| {
         if (1..=INITIAL_INDEX).contains(&entry.index) {
-            return Err(format!("entry {}: every log begins after {INITIAL_INDEX}", entry.index));
+            return Err(format!("entry {}: every log starts after index {INITIAL_INDEX}", entry.index));
         }
         let id = largest_id_of(entry).map_err(|what| format!("entry {} of term {}: {what}", entry.index, entry.term));
         Ok(largest.max(id?))
@@ -179,16 +179,14 @@ fn write_of(mut requests: Vec<Request>) -> Result<Write, String> {
         Request { delete_range: Some(range), .. } => {
             Ok(Modify::DeleteRange { cf: data_cf(&range.cf)?, start: range.start_key, end: range.end_key })
         }
-        other => Err(format!("a request of type {} cannot be applied here", other.cmd_type)),
+        other => Err(format!("unsupported request type {}", other.cmd_type)),
     };
     Ok(Write::Changes(requests.into_iter().map(change).collect::<Result<_, _>>()?))
 }
 
 /// The column family that a request names, which has to be one of the data.
 fn data_cf(name: &str) -> Result<Cf, String> {
-    Cf::from_name(name)
-        .filter(|cf| *cf != Cf::Raft)
-        .ok_or_else(|| format!("there is no data in column family {name:?}"))
+    Cf::from_name(name).filter(|cf| *cf != Cf::Raft).ok_or_else(|| format!("{name:?} is not a data column family"))
 }
 
 #[cfg(test)]

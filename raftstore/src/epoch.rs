@@ -89,10 +89,10 @@ impl EpochRule {
         let moved = (after.version > before.version, after.conf_ver > before.conf_ver);
         let back = after.version < before.version || after.conf_ver < before.conf_ver;
         let numbers = |epoch: &RegionEpoch| format!("version {}, conf_ver {}", epoch.version, epoch.conf_ver);
-        let has_to = |moves| if moves { "has to grow" } else { "has to stay" };
+        let has_to = |moves| if moves { "must increase" } else { "must not change" };
         assert!(
             !back && moved == (self.moves_version, self.moves_conf_ver),
-            "invariant S-EPOCH-STEP: region {region_id}: a command took the epoch from {} to {}; version {}, conf_ver {}",
+            "invariant S-EPOCH-STEP: region {region_id}: a command changed the epoch from ({}) to ({}); version {}, conf_ver {}",
             numbers(before),
             numbers(after),
             has_to(self.moves_version),

@@ -11,7 +11,7 @@ pub enum Error {
     #[error("engine: {0}")]
     Engine(#[from] storage::Error),
     /// Data of a region cannot be read on this store. Other stores have it.
-    #[error("data of region {region_id} is damaged on this store: {reason}")]
+    #[error("data of region {region_id} is corrupted on this store: {reason}")]
     Damaged {
         /// The region.
         region_id: u64,
@@ -35,7 +35,7 @@ pub enum Error {
     LogLost(String),
     /// The data folder belongs to another store or cluster.
     #[error(
-        "data folder belongs to {found}, this process was started for {expected}; use the folder of that store or an empty one"
+        "data directory belongs to {found}, but this process was started for {expected}; use that store's directory or an empty one"
     )]
     IdentMismatch {
         /// What the folder says.
@@ -44,7 +44,7 @@ pub enum Error {
         expected: String,
     },
     /// A stage has panicked: an invariant is broken. What it was, stands on standard error. Fatal for the store.
-    #[error("the {stage} stage has panicked; its message says which invariant is broken")]
+    #[error("the {stage} stage panicked; see the panic message on standard error")]
     Panicked {
         /// The stage.
         stage: &'static str,

@@ -168,12 +168,12 @@ pub struct Subscribers(RwLock<Vec<Arc<dyn Subscriber>>>);
 impl Subscribers {
     /// Adds one. It hears of what happens from now on.
     pub fn add(&self, subscriber: Arc<dyn Subscriber>) {
-        self.0.write().expect("invariant: nobody panics while holding the subscribers").push(subscriber);
+        self.0.write().expect("invariant: the lock is not poisoned").push(subscriber);
     }
 
     /// Gives an event to all of them.
     pub(crate) fn tell(&self, event: &Event) {
-        let subscribers = self.0.read().expect("invariant: nobody panics while holding the subscribers");
+        let subscribers = self.0.read().expect("invariant: the lock is not poisoned");
         subscribers.iter().for_each(|subscriber| subscriber.take(event));
     }
 }

@@ -52,7 +52,7 @@ pub fn region_id_of_state(key: &[u8]) -> Result<u64> {
         Some((&STATE, id)) if id.len() == 8 => {
             Ok(u64::from_be_bytes(id.try_into().expect("invariant: eight bytes were just counted")))
         }
-        _ => Err(Error::Corrupted(format!("{key:02x?} is not the key of a region state"))),
+        _ => Err(Error::Corrupted(format!("{} is not the key of a region state", storage::hex::hex(key)))),
     }
 }
 

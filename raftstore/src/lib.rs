@@ -1,15 +1,15 @@
-//! Many raft groups on one store.
+//! Multi-Raft for one store: runs a Raft group for each region that has a peer on the store.
 //!
-//! The crate is *step-driven*: every stage below is a plain struct whose `round` method takes what has arrived, works on it and
-//! returns. No stage owns a thread, reads a clock or opens a socket; what is outside comes through the traits of [`mod@env`]. Two
-//! drivers run the same stages: [`threads`] gives each its own thread, and the simulator of the `test-raftstore` crate runs all
-//! stages of all stores on one thread, in an order drawn from a seed.
+//! The crate is *step-driven*: each stage below is a plain struct whose `round` method processes its queued input and
+//! returns. No stage owns a thread, reads a clock or opens a socket; the outside world comes in through the traits of
+//! [`mod@env`]. Two drivers run the same stages. [`threads`] gives each stage its own thread. The simulator in
+//! `test-raftstore` runs all stages of all stores on one thread, in an order drawn from a seed.
 //!
 //! ```text
-//!               Router ── mailboxes, one a region ──┐
+//!               Router ── one mailbox per region ───┐
 //! clients ─→ WriteCommand / ReadCommand             │
 //! network ─→ RaftMessage                            ▼
-//!                                              RaftPoller ──────→ Transport        (the leader's appends leave at once)
+//!                                              RaftPoller ──────→ Transport (the leader's appends, at once)
 //!                                               │      │
 //!                                   PersistTask │      │ ApplyTask
 //!                                               ▼      ▼
@@ -19,30 +19,30 @@
 //!                                               └──────┴──→ back to the region's mailbox
 //! ```
 //!
-//! | room | what is decided there |
+//! | Module | Responsibility |
 //! |---|---|
-//! | [`batch`] | who may touch a peer (the poller that took it out of its mailbox), and how much may wait |
-//! | [`peer`] | one replica of one region: proposals, reads, and what to do with a `Ready` |
-//! | [`peer_storage`] | the raft log and raft state of one peer, as raft-core sees them |
-//! | [`message`] | what the stages tell each other |
-//! | [`records`] | what raftstore has on disk, at the places that [`keys`] lists |
-//! | [`meta`] | the ranges of all regions of the store |
-//! | [`log_writer`] | one batch and one sync for the `Ready`s of all regions of a round |
-//! | [`apply`] | committed entries become data, with the apply state in the same batch |
-//! | [`worker`] | what takes long, in the background: deleting compacted log entries, making and restoring snapshots |
-//! | [`snapshot`] | the files of snapshots, and the order in which a snapshot replaces a region |
-//! | [`membership`] | what a change of members makes of a region, and how it travels through the log |
-//! | [`entry`] | what an entry of the log carries, and whether it can be applied |
-//! | [`event`] | what happens to a region, as the stream from which everybody learns it |
-//! | [`lease`] | when a leader may answer reads without asking anybody |
-//! | [`epoch`] | which part of a region's epoch each command is checked against |
-//! | [`flashback`] | for whom a region is closed while its data is taken back to an earlier version |
-//! | [`split`] | when a region is cut, and where |
-//! | [`raft_storage`] | what the commands of clients run on: a command becomes a future |
-//! | [`store`] | the store itself: identity, first regions, loading of the peers at start |
-//! | [`build()`] | the stages of a store, and the queues between them |
+//! | [`batch`] | Bounded mailboxes; only the poller that took a peer out of its mailbox may access it |
+//! | [`peer`] | One replica of one region: proposals, reads and `Ready` handling |
+//! | [`peer_storage`] | A peer's Raft log and Raft state, as raft-core reads them |
+//! | [`message`] | The messages between stages |
+//! | [`records`] | The on-disk records, stored under the keys that [`keys`] lists |
+//! | [`meta`] | The key ranges of all regions on the store |
+//! | [`log_writer`] | One write batch and one fsync for the `Ready`s of all regions in a round |
+//! | [`apply`] | Applies committed entries, and writes the apply state in the same batch |
+//! | [`worker`] | Background work: deleting compacted log entries, generating and restoring snapshots |
+//! | [`snapshot`] | Snapshot files, and the order of the writes that restore a snapshot |
+//! | [`membership`] | The effect of a conf change on a region, and its encoding in the log |
+//! | [`entry`] | The encoding of commands as log entries, and the check that an entry can be applied |
+//! | [`event`] | The ordered stream of a region's events, through which all components learn of changes |
+//! | [`lease`] | Leader leases, under which reads need no quorum |
+//! | [`epoch`] | Which part of the region epoch each command is checked against |
+//! | [`flashback`] | Which requests a region rejects during a flashback |
+//! | [`split`] | When and where a region is split |
+//! | [`raft_storage`] | The replicated storage that client commands run on; each command becomes a future |
+//! | [`store`] | The store's identity, bootstrap, and the loading of peers at startup |
+//! | [`build()`] | Constructs the stages and the queues between them |
 //!
-//! Simplified: regions are split and never merged.
+//! Limitation: regions are split but never merged.
 
 pub mod apply;
 pub mod batch;
@@ -50,6 +50,7 @@ pub mod build;
 pub mod command;
 mod compat;
 pub mod config;
+mod display;
 pub mod entry;
 pub mod env;
 mod envelope;

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use proto::{metapb::Region, raft_serverpb::RaftMessage};
 
 use crate::{
+    display,
     event::{Cause, Change, Event, What},
     region::largest_id,
 };
@@ -30,7 +31,7 @@ pub struct SharedMeta(Mutex<StoreMeta>);
 impl SharedMeta {
     /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, StoreMeta> {
-        self.0.lock().expect("invariant: nobody panics while holding the store's regions")
+        self.0.lock().expect("invariant: the lock is not poisoned")
     }
 }
 
@@ -108,7 +109,7 @@ impl StoreMeta {
         // lab:begin 2B store_meta::put  hint="two maps that must say the same; out with the old one first"
         self.remove(region.id);
         if let Some(other) = self.overlapping(&region.start_key, &region.end_key).next() {
-            panic!("invariant S-DISJOINT: region {region:?} overlaps {other:?} on one store");
+            panic!("invariant S-DISJOINT: {} overlaps {}", display::region(&region), display::region(other));
         }
         self.by_start.insert(region.start_key.clone(), region.id);
         self.regions.insert(region.id, region);
@@ -152,7 +153,7 @@ impl StoreMeta {
     pub fn split<'a>(&mut self, parts: impl Iterator<Item = &'a Arc<Region>> + Clone) -> BTreeSet<u64> {
         // lab:begin 3B store_meta::split  hint="one part was known before; the keys of the others were its; who of them was made by a message?"
         let known = parts.clone().filter_map(|part| self.remove(part.id)).count();
-        assert!(known == 1, "invariant S-SPLIT-IDS: of the parts of a split {known} were known before");
+        assert!(known == 1, "invariant S-SPLIT-IDS: {known} regions of a split already existed, expected 1");
         let mut uninitialized = BTreeSet::new();
         for part in parts {
             self.put(part.clone());

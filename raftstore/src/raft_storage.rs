@@ -22,7 +22,7 @@ use crate::{
 /// leader again: a store that is cut off from the scheduler gives up its leaderships, and its commands fail before they could notice that.
 pub fn no_timestamp(cause: &str) -> Error {
     Error::Region(Box::new(errorpb::Error {
-        message: format!("no timestamp: {cause}; check that this store reaches the scheduler"),
+        message: format!("no timestamp: {cause}; check that this store can reach the scheduler"),
         not_leader: Some(errorpb::NotLeader::default()),
         ..Default::default()
     }))
@@ -149,7 +149,7 @@ impl<E: Engine> Storage for RaftStorage<E> {
 
     /// Other stores have the data: the peer steps back, and the client looks for the next leader.
     fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
-        let message = format!("{error}; another replica of region {region_id} is about to lead");
+        let message = format!("{error}; region {region_id} is moving its leadership to another replica");
         self.router.damaged(region_id, peer.id, error.to_string());
         let not_leader = Some(errorpb::NotLeader { region_id, leader: None });
         Error::Region(Box::new(errorpb::Error { message, not_leader, ..Default::default() }))

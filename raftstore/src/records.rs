@@ -21,7 +21,7 @@ pub(crate) fn read<R: Reader, M: Message + Default>(reader: &R, cf: Cf, key: &[u
 
 /// Decodes a record.
 pub(crate) fn decode<M: Message + Default>(value: Bytes, key: &[u8]) -> Result<M> {
-    M::decode(value).map_err(|e| Error::Corrupted(format!("record {key:02x?}: {e}")))
+    M::decode(value).map_err(|e| Error::Corrupted(format!("record {}: {e}", storage::hex::hex(key))))
 }
 
 /// What a kv engine says of a region.
@@ -58,7 +58,7 @@ pub fn region_states<R: Reader>(kv: &R) -> Result<Vec<RegionLocalState>> {
         let id = keys::region_id_of_state(cursor.key())?;
         let state: RegionLocalState = decode(Bytes::copy_from_slice(cursor.value()), cursor.key())?;
         if let Some(other) = state.region.as_ref().filter(|region| region.id != id) {
-            return Err(Error::Corrupted(format!("the record of region {id} is that of region {}", other.id)));
+            return Err(Error::Corrupted(format!("the record of region {id} describes region {}", other.id)));
         }
         states.push(state);
         cursor.next();

@@ -7,11 +7,13 @@
 use bytes::Bytes;
 use proto::{errorpb, metapb};
 
+use crate::display;
+
 /// See the module.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Refusal {
     /// This peer is not the leader. `leader` is the peer it believes to be the leader, if any.
-    #[error("peer is not leader of region {region_id}, leader may be {leader:?}")]
+    #[error("peer is not leader of region {region_id}; last known leader: {}", display::peer(leader.as_deref()))]
     NotLeader {
         /// The region asked for.
         region_id: u64,
@@ -25,7 +27,7 @@ pub enum Refusal {
         region_id: u64,
     },
     /// The request was meant for another store.
-    #[error("request is for store {request}, this is store {actual}")]
+    #[error("request is for store {request}, but this is store {actual}")]
     StoreNotMatch {
         /// Store id of the request.
         request: u64,
@@ -33,7 +35,7 @@ pub enum Refusal {
         actual: u64,
     },
     /// The request was meant for another peer of the region.
-    #[error("request is for peer {request} of region {region_id}, this store holds peer {actual}")]
+    #[error("request is for peer {request} of region {region_id}, but this store has peer {actual}")]
     MismatchPeerId {
         /// The region asked for.
         region_id: u64,
@@ -43,24 +45,22 @@ pub enum Refusal {
         actual: u64,
     },
     /// The term of the request is over, or the entry it became was replaced by another leader's.
-    #[error("command is stale: it was made for an older term")]
+    #[error("command is stale: the leader's term has changed")]
     StaleCommand,
     /// The write may have taken effect or not: this peer has received a snapshot that was made after it.
-    #[error("whether the command took effect in region {region_id} is not known to this peer any more")]
+    #[error("result undetermined: the command may or may not have been applied in region {region_id}")]
     OutcomeUnknown {
         /// The region.
         region_id: u64,
     },
     /// The region has been split, or its members have changed, since the client looked.
-    #[error("epoch of the request does not match the region's; current regions: {current:?}")]
+    #[error("region epoch does not match; current regions: {}", display::regions(current))]
     EpochNotMatch {
         /// The regions that now cover what the region of the request covered.
         current: Vec<metapb::Region>,
     },
     /// The region is closed for all but the flashback that began at this timestamp.
-    #[error(
-        "region {region_id} is closed: the flashback that began at {start_ts} takes its data back to an earlier version"
-    )]
+    #[error("region {region_id} is unavailable: a flashback with start_ts {start_ts} is in progress")]
     FlashbackInProgress {
         /// The region.
         region_id: u64,
@@ -68,13 +68,13 @@ pub enum Refusal {
         start_ts: u64,
     },
     /// The region was not closed for the flashback, or it is open again.
-    #[error("region {region_id} is not closed for a flashback")]
+    #[error("region {region_id} is not prepared for a flashback")]
     FlashbackNotPrepared {
         /// The region.
         region_id: u64,
     },
     /// A key outside of the region.
-    #[error("key {key:?} is not in region {} [{:?}, {:?})", region.id, region.start_key, region.end_key)]
+    #[error("key \"{}\" is not in {}", key.escape_ascii(), display::region(region))]
     KeyNotInRegion {
         /// The key.
         key: Bytes,
@@ -82,7 +82,7 @@ pub enum Refusal {
         region: Box<metapb::Region>,
     },
     /// The write is larger than a raft entry may be.
-    #[error("entry of {size} bytes for region {region_id} is over the limit of {limit} bytes")]
+    #[error("entry of {size} bytes for region {region_id} exceeds the limit of {limit} bytes")]
     EntryTooLarge {
         /// The region.
         region_id: u64,
@@ -106,7 +106,7 @@ pub enum Refusal {
         reason: String,
     },
     /// An admin command that this store does not carry out, or not with these arguments.
-    #[error("admin command for region {region_id} is refused: {reason}")]
+    #[error("admin command for region {region_id} was rejected: {reason}")]
     AdminRefused {
         /// The region.
         region_id: u64,

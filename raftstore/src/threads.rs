@@ -119,7 +119,7 @@ impl Watch {
         let outcome = catch_unwind(AssertUnwindSafe(run)).unwrap_or(Err(Error::Panicked { stage }));
         outcome
             .inspect_err(|error| {
-                crit!(self.logger, "a stage of the store has failed"; "stage" => stage, "error" => %error);
+                crit!(self.logger, "store stage failed"; "stage" => stage, "error" => %error);
             })
             .map_err(|error| self.report.try_send(error)) // only the first one counts
             .ok()

@@ -1,39 +1,42 @@
-//! What a store tells of the changes in its regions, as they are committed.
+//! Change data capture (CDC): streams the committed changes of a store's regions.
 //!
-//! A client subscribes to a region from a timestamp on, and gets rows: what was locked and written (`PREWRITE`), what has become of it (`COMMIT`, `ROLLBACK`), and
-//! now and then a *resolved timestamp*: nothing that was committed up to there will come any more.
+//! A client subscribes to a region from a timestamp and receives rows: prewrites (`PREWRITE`) and their outcomes
+//! (`COMMIT`, `ROLLBACK`). It also receives a periodic *resolved timestamp*: no further commit at or below that
+//! timestamp will follow.
 //!
 //! ```text
-//! apply stage ──► events of the region ──► Feeds ──► rows of each subscription ──► client
-//!                                            ▲
-//! snapshot at an index ──► Scan ─────────────┘ what was there before, in rows of the same kind
+//! apply stage ──► region events ───► Feeds ──► rows of each subscription ──► client
+//!                                      ▲
+//! snapshot at an index ──► Scan ───────┘ existing data, as rows of the same kind
 //! ```
 //!
-//! | file | what it does |
+//! | File | Responsibility |
 //! |---|---|
-//! | `feeds.rs` | all subscriptions of a store |
-//! | `subscription.rs` | one of them: which rows it gets, and up to where it is resolved |
-//! | `records.rs` | what an entry of the log has written, in the words of transactions |
-//! | `locks.rs` | the keys of transactions that are not decided |
-//! | `region.rs` | what a region is asked for |
-//! | `errors.rs` | why subscriptions end |
-//! | `scan.rs` | what a region holds when a subscription begins |
+//! | `feeds.rs` | All subscriptions of a store |
+//! | `subscription.rs` | One subscription: its rows and its resolved timestamp |
+//! | `records.rs` | Decodes the writes of a log entry into transaction records |
+//! | `locks.rs` | The locks of undecided transactions |
+//! | `region.rs` | The requests that a feed makes to a region |
+//! | `errors.rs` | The errors that end a subscription |
+//! | `scan.rs` | The initial scan of a region's existing data |
 //!
-//! Nothing here has a thread, a clock or a socket: the server drives it, and so does a test.
+//! The crate has no thread, clock or socket; the server or a test drives it.
 //!
-//! # The exact place
+//! # The starting index
 //!
-//! A subscription begins at an index of the region's log. The server has the region followed first, and then takes a snapshot, which says up to which entry it has
-//! the log applied. All up to this entry comes from the scan, and all behind it from events. So nothing is missed, and nothing comes twice.
+//! A subscription starts at an index of the region's log. The server first subscribes to the region's writes, and then
+//! takes an engine snapshot, which records its applied index. Changes up to that index come from the scan, and later
+//! ones from events, so none is missed or duplicated.
 //!
-//! While the scan goes on, rows of newer events are sent between its own. So a client may hear of a `COMMIT` before its `PREWRITE`, until the row `INITIALIZED` has
-//! come. This is how TiKV does it, and what its clients expect.
+//! During the scan, rows of newer events are interleaved with the scan's rows. Until the `INITIALIZED` row, a client
+//! may therefore receive a `COMMIT` before its `PREWRITE`. TiKV does the same, and its clients expect it.
 //!
 //! # Resolved timestamps
 //!
-//! The server takes a timestamp, waits for commits that were promised to come before it, and then asks the leader of the region up to where the log goes. When the events up to
-//! there have come in, each transaction that is committed up to the timestamp has left its versions in them, or still its locks. So the region is resolved
-//! up to the timestamp, or up to its oldest lock.
+//! The server takes a timestamp, waits for in-flight async commits at or below it, and then gets a read index from the
+//! region's leader. Once the events up to that index have arrived, every transaction that commits at or below the
+//! timestamp has either written its versions or still holds its locks. The region is then resolved up to the timestamp
+//! or up to its oldest lock, whichever is lower.
 
 pub mod errors;
 mod feeds;

@@ -65,8 +65,8 @@ impl<E: Engine> ApplyWorker<E> {
         match record.as_ref().map(RegionLocalState::state) {
             Some(PeerState::Normal) => {
                 let known = self.take(id)?.filter(|known| known.peer.id == peer.id);
-                let known =
-                    known.unwrap_or_else(|| panic!("invariant S-TOMB: peer {} is not that of region {id}", peer.id));
+                let known = known
+                    .unwrap_or_else(|| panic!("invariant S-TOMB: peer {} is not the peer of region {id}", peer.id));
                 self.bury(known, (0, 0))
             }
             // It has come to its own removal meanwhile.

@@ -21,11 +21,11 @@ impl<E: Engine> ApplyWorker<E> {
     pub(super) fn execute(&mut self, region: &mut ApplyRegion, entry: &Entry) -> Result<Result<Outcome, Refusal>> {
         assert!(
             region.removed_by.is_none(),
-            "invariant S-APPLY-STOP: region {} peer {}: entry {} to apply after its own removal at {:?}",
+            "invariant S-APPLY-STOP: region {} peer {}: applying entry {} after the peer was removed at index {}",
             region.region.id,
             region.peer.id,
             entry.index,
-            region.removed_by
+            region.removed_by.map_or(0, |(index, _)| index)
         );
         region.term = Some(entry.term);
         if entry.data.is_empty() {

@@ -206,7 +206,7 @@ impl<E: Engine> ApplyWorker<E> {
         self.apply_entries(&mut region, entries, proposals)?;
         assert!(
             region.state.applied_index == last || region.damaged || region.removed_by.is_some(),
-            "invariant R-APPLY-ORDER: region {region_id}: entries up to {last} were applied, and its apply state says {}",
+            "invariant R-APPLY-ORDER: region {region_id}: applied entries up to index {last}, but the applied index is {}",
             region.state.applied_index
         );
         match region.removed_by {
@@ -261,7 +261,7 @@ impl<E: Engine> ApplyWorker<E> {
             let expected = region.state.applied_index + 1;
             assert!(
                 entry.index == expected,
-                "invariant R-APPLY-ORDER: region {}: entry {} to apply, {expected} expected",
+                "invariant R-APPLY-ORDER: region {}: applying entry {}, expected entry {expected}",
                 region.region.id,
                 entry.index
             );
@@ -294,7 +294,7 @@ impl<E: Engine> ApplyWorker<E> {
         if let Err(refusal) = &outcome {
             assert!(
                 refusal.is_deterministic(),
-                "invariant R-APPLY-SAME: an entry ended with a local refusal: {refusal}"
+                "invariant R-APPLY-SAME: applying an entry gave a non-deterministic error: {refusal}"
             );
         }
         match (waiting, outcome) {
@@ -312,7 +312,9 @@ impl<E: Engine> ApplyWorker<E> {
             }
             (Waiting::Admin(callback), Err(refusal)) => self.answers.push(Answer::Admin(callback, Err(refusal))),
             (Waiting::Writes(_), Ok(Outcome::Changed(_))) | (Waiting::Admin(_), Ok(Outcome::Written(_))) => {
-                panic!("invariant S-CB-ONCE: an entry is not the one that somebody waits for at its index and term")
+                panic!(
+                    "invariant S-CB-ONCE: the applied entry is not the kind of command proposed at its index and term"
+                )
             }
         }
     }

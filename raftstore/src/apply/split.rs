@@ -63,7 +63,7 @@ impl<E: Engine> ApplyWorker<E> {
         for new in &request.requests {
             let known = region_state(&self.kv, new.new_region_id)?.and_then(|known| known.region);
             if let Some(other) = known.filter(|known| !comes_from(region, known)) {
-                let reason = format!("a split gives away an id that region {other:?} has");
+                let reason = format!("a split reuses the id of {}", crate::display::region(&other));
                 return Err(Error::Damaged { region_id: region.id, reason });
             }
         }

@@ -79,7 +79,7 @@ impl<F, M> Mailbox<F, M> {
     }
 
     fn queue(&self) -> MutexGuard<'_, VecDeque<M>> {
-        self.queue.lock().expect("invariant: nobody panics while holding the queue")
+        self.queue.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Asks for a tick.
@@ -158,7 +158,7 @@ impl<F, M> Mailbox<F, M> {
     }
 
     fn slot(&self) -> MutexGuard<'_, Option<Box<F>>> {
-        self.machine.lock().expect("invariant: nobody panics while holding the slot")
+        self.machine.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Puts the state machine back. True if something arrived meanwhile and the caller has to queue the mailbox again: this

@@ -216,15 +216,15 @@ impl<E: Engine> Router<E> {
     }
 
     fn peers(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
-        self.shared.peers.read().expect("invariant: nobody panics while holding the map of peers")
+        self.shared.peers.read().expect("invariant: the lock is not poisoned")
     }
 
     fn peers_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
-        self.shared.peers.write().expect("invariant: nobody panics while holding the map of peers")
+        self.shared.peers.write().expect("invariant: the lock is not poisoned")
     }
 
     fn awake(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
-        self.shared.awake.lock().expect("invariant: nobody panics while holding the peers that are awake")
+        self.shared.awake.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Notes whether a peer sleeps. Called by the poller that has it.
@@ -427,7 +427,7 @@ impl<E: Engine> Router<E> {
         };
         self.awake().values().for_each(tick);
         let (peers, mut round) = (self.peers(), self.shared.round.lock());
-        let round = round.as_mut().expect("invariant: nobody panics while holding the round");
+        let round = round.as_mut().expect("invariant: the lock is not poisoned");
         let count = round.next(peers.len() as u64) as usize;
         let turn = (Bound::Excluded(round.last), Bound::Unbounded);
         for (region_id, mailbox) in peers.range(turn).take(count) {
@@ -468,7 +468,7 @@ impl<E: Engine> Router<E> {
     }
 
     fn statuses_mut(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, PeerStatus>> {
-        self.shared.statuses.lock().expect("invariant: nobody panics while holding the statuses")
+        self.shared.statuses.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Counters of the store.

@@ -76,10 +76,10 @@ fn leave_joint(region: &mut Region) -> Result<u64, Refusal> {
 
 fn apply_one(region: &mut Region, change: &ChangePeerRequest, joint: bool) -> Result<(), Refusal> {
     let Some(wanted) = change.peer.filter(|peer| peer.id != 0 && peer.store_id != 0) else {
-        return refuse(region, "a change names no peer or no store");
+        return refuse(region, "a change has no peer id or no store id");
     };
     let Ok(change_type) = ConfChangeType::try_from(change.change_type) else {
-        return refuse(region, "a change of an unknown type");
+        return refuse(region, "unknown change type");
     };
     let known = peer_on_store(region, wanted.store_id).copied();
     if known.is_some_and(|known| known.id != wanted.id) {
@@ -90,12 +90,12 @@ fn apply_one(region: &mut Region, change: &ChangePeerRequest, joint: bool) -> Re
     }
     let role = match (known.map(|peer| peer.role()), change_type) {
         (None, ConfChangeType::RemoveNode) => return refuse(region, "the peer is not in the region"),
-        (Some(PeerRole::Voter), ConfChangeType::AddNode) => return refuse(region, "the peer is a voter already"),
+        (Some(PeerRole::Voter), ConfChangeType::AddNode) => return refuse(region, "the peer is already a voter"),
         (Some(PeerRole::Learner), ConfChangeType::AddLearnerNode) => {
-            return refuse(region, "the peer is a learner already");
+            return refuse(region, "the peer is already a learner");
         }
         (Some(PeerRole::Voter), ConfChangeType::RemoveNode) if joint => {
-            return refuse(region, "a voter is made a learner before it is removed, if other peers change with it");
+            return refuse(region, "a joint conf change cannot remove a voter; demote it to a learner first");
         }
         (Some(_), ConfChangeType::RemoveNode) => {
             region.peers.retain(|peer| peer.id != wanted.id);
@@ -124,7 +124,7 @@ fn check_together(region: &Region, next: &Region, changes: &[ChangePeerRequest])
         return refuse(region, "two changes for one store");
     }
     if !is_joint(next) {
-        return refuse(region, "changes that leave all votes as they are go one by one");
+        return refuse(region, "changes that affect no voter must be proposed one at a time");
     }
     Ok(())
 }

@@ -50,7 +50,7 @@ pub fn encode(command: &RaftCmdRequest) -> Option<Change> {
 /// [`Error::Corrupted`] if it carries none, or two that contradict each other: this version has not written it.
 pub fn decode(entry: &Entry) -> Result<(RaftCmdRequest, ConfChangeV2)> {
     // lab:begin 3B membership::decode  hint="the reverse of encode; what is not there is an error, not a default"
-    let broken = |what: String| Error::Corrupted(format!("change of members at index {}: {what}", entry.index));
+    let broken = |what: String| Error::Corrupted(format!("conf change at index {}: {what}", entry.index));
     let change = raft_core::decode_conf_change(entry)?;
     if change.context.is_empty() {
         return Err(broken("no command in its context".to_owned()));
@@ -61,7 +61,7 @@ pub fn decode(entry: &Entry) -> Result<(RaftCmdRequest, ConfChangeV2)> {
     };
     match command.admin_request.as_ref().and_then(changes_of) {
         Some(wanted) if same(wanted) => Ok((command, change)),
-        _ => Err(broken("its command is another one".to_owned())),
+        _ => Err(broken("the command in its context does not match it".to_owned())),
     }
     // lab:end
 }

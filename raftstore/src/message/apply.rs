@@ -101,7 +101,7 @@ impl ApplyWork {
             let committed = entries[place].term;
             assert!(
                 committed == *term,
-                "invariant S-CB-OWN: region {region_id}: entry {index} of term {committed} is to answer who proposed entry {index} of term {term}"
+                "invariant S-CB-OWN: region {region_id}: the client that proposed entry {index} in term {term} would get the result of entry {index} of term {committed}"
             );
         }
     }

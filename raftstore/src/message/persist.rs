@@ -35,7 +35,7 @@ impl PersistTask {
         let (Some(state), Some(last)) = (&self.raft_state, self.entries.last()) else { return };
         assert!(
             state.last_index == last.index,
-            "invariant R-ORDER: region {}: the log ends at {} from now on, and its raft state says {}",
+            "invariant R-ORDER: region {}: the last appended entry has index {}, but last_index in the Raft state is {}",
             self.region_id,
             last.index,
             state.last_index

@@ -40,7 +40,7 @@ impl<E: Engine> Peer<E> {
     /// Checks a command from outside, and completes it by what only the leader knows.
     fn check_admin(&self, mut request: AdminRequest, header: &crate::RequestHeader) -> Result<AdminRequest, Refusal> {
         let rule = EpochRule::of_admin(&request);
-        let rule = rule.ok_or_else(|| self.admin_refused("it is not known to this version".to_owned()))?;
+        let rule = rule.ok_or_else(|| self.admin_refused("this version does not support the command".to_owned()))?;
         self.check_header(header, rule)?;
         if changes_of(&request).is_some() {
             return Ok(request); // whether it makes sense is looked at when it is its turn
@@ -51,7 +51,9 @@ impl<E: Engine> Peer<E> {
                 let (truncated, applied) = (self.node.store().truncated().index, self.applied_index());
                 let term = self.node.raft.log_term(index).filter(|_| truncated < index && index <= applied);
                 compact.compact_term = term.ok_or_else(|| {
-                    self.admin_refused(format!("the log can be compacted to an index in ({truncated}, {applied}] only"))
+                    self.admin_refused(format!(
+                        "compact index must be above truncated index {truncated} and at most applied index {applied}"
+                    ))
                 })?;
             }
             // Its keys are checked, and its ids asked for, when it is its turn.
@@ -59,7 +61,7 @@ impl<E: Engine> Peer<E> {
             (AdminCmdType::TransferLeader, _) if request.transfer_leader.is_some() => {}
             (AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback, _) => {}
             (cmd_type, _) => {
-                return Err(self.admin_refused(format!("{} is not carried out yet", cmd_type.as_str_name())));
+                return Err(self.admin_refused(format!("{} is unsupported or incomplete", cmd_type.as_str_name())));
             }
         }
         Ok(request)
@@ -73,7 +75,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn propose_admin(&mut self, request: AdminRequest, waiting: Waiting) {
         let rule = EpochRule::of_admin(&request).expect("invariant: only known admin commands are proposed");
         if let Some(index) = self.proposals.changes.overtaking(rule) {
-            let reason = format!("region {} is being changed by entry {index}", self.region.id);
+            let reason = format!("region {} has a pending epoch change at index {index}", self.region.id);
             return waiting.refuse(Refusal::ServerIsBusy { reason });
         }
         if rule.moves_version {

@@ -36,7 +36,7 @@ impl<E: Engine> Peer<E> {
         match self.check_conf_change(&request) {
             Ok(()) => self.propose_admin(request, waiting),
             Err(refusal) => {
-                debug!(self.logger, "no change of members"; "why" => %refusal);
+                debug!(self.logger, "rejected a conf change"; "reason" => %refusal);
                 waiting.refuse(refusal);
             }
         }
@@ -44,7 +44,7 @@ impl<E: Engine> Peer<E> {
 
     fn check_conf_change(&mut self, request: &AdminRequest) -> Result<(), Refusal> {
         // lab:begin 3B conf_change::check_conf_change  hint="does it make sense here? and what if the leader itself would lose its vote?"
-        let changes = changes_of(request).expect("invariant: only changes of members come here");
+        let changes = changes_of(request).expect("invariant: the request is a conf change");
         let next = region_after(&self.region, changes)?;
         let votes = |role: PeerRole| matches!(role, PeerRole::Voter | PeerRole::IncomingVoter);
         // Where most voters are lost, learners lead, too.
@@ -53,10 +53,10 @@ impl<E: Engine> Peer<E> {
             return Ok(());
         }
         let to = self.best_successor(&next).ok_or_else(|| {
-            self.admin_refused("no other voter could lead the region in place of the one that goes".to_owned())
+            self.admin_refused("cannot remove or demote the leader: no other voter can take over".to_owned())
         })?;
         self.begin_transfer(to)?;
-        let reason = format!("region {}: its leader hands over to peer {to} before it goes", self.region.id);
+        let reason = format!("region {}: transferring leadership to peer {to} first; retry", self.region.id);
         Err(Refusal::ServerIsBusy { reason })
         // lab:end
     }
@@ -94,7 +94,7 @@ impl<E: Engine> Peer<E> {
         // lab:begin 3B conf_change::change_configuration  hint="raft-core has the members, too, and changes them when it is told"
         let applied = self.node.apply_conf_change(change.clone());
         applied.unwrap_or_else(|error| {
-            panic!("invariant R-CONF-KNOWN: region {} peer {}: {change:?}: {error}", self.region.id, self.peer.id)
+            panic!("invariant R-CONF-KNOWN: region {} peer {}: {error}", self.region.id, self.peer.id)
         });
         // lab:end
     }
@@ -109,7 +109,7 @@ impl<E: Engine> Peer<E> {
         let raft = self.node.raft.tracker().configuration();
         assert!(
             known == *raft,
-            "invariant R-CONF-KNOWN: region {} peer {} at {}: the region says {known}, raft {raft}",
+            "invariant R-CONF-KNOWN: region {} peer {} at index {}: the region has {known}, but Raft has {raft}",
             self.region.id,
             self.peer.id,
             self.applied_index()

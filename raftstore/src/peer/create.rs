@@ -115,7 +115,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         if let Err(error) = self.node.campaign() {
-            info!(self.logger, "cannot campaign"; "error" => %error);
+            info!(self.logger, "cannot start an election"; "error" => %error);
         }
     }
 
@@ -127,12 +127,12 @@ impl<E: Engine> Peer<E> {
         if self.is_initialized() || self.node.raft.pending_snapshot().is_some() {
             return; // a snapshot of the region was faster; it was made after the split
         }
-        info!(self.logger, "initialized by a split");
+        info!(self.logger, "initialised by a split");
         let metadata =
             SnapshotMetadata { conf_state: Some(conf_state(region)), index: INITIAL_INDEX, term: INITIAL_TERM };
         let data = RaftSnapshotData { region: Some(region.clone()), ..Default::default() }.encode_to_vec();
         let taken = self.node.restore(Snapshot { data: data.into(), metadata: Some(metadata) });
-        assert!(taken, "invariant S-SPLIT-IDS: region {} peer {} is not in {region:?}", region.id, self.peer.id);
+        assert!(taken, "invariant S-SPLIT-IDS: new region {} does not contain peer {}", region.id, self.peer.id);
         self.snapshots.taken_in = Some(super::snapshot::Origin::Split { campaign });
         // lab:end
     }

@@ -55,10 +55,10 @@ impl<E: Engine> Peer<E> {
         let started = self.try_successor(to);
         match &started {
             Ok(()) => {
-                warn!(self.logger, "transfers leadership because of a partition"; "to" => to, "reason" => reason);
+                warn!(self.logger, "transferring leadership because of a partition"; "to" => to, "reason" => reason);
                 self.next_escape = self.ticks.now() + RETRY_TIMEOUTS * self.context.config.election_ticks as u64;
             }
-            Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "why" => %error),
+            Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error),
         }
         started.is_ok()
     }
@@ -75,7 +75,7 @@ impl<E: Engine> Peer<E> {
         let problem = if self.is_on_cut_off_store(target) && self.is_connected(self.context.store_id) {
             "its store cannot reach the scheduler"
         } else if self.was_unreachable_for_clients(target) {
-            "clients could not reach it a moment ago"
+            "clients recently could not reach it"
         } else {
             return Ok(());
         };

@@ -30,7 +30,7 @@ impl<E: Engine> Peer<E> {
         if self.damaged || !self.is_initialized() || (peer_id != 0 && peer_id != self.peer.id) {
             return;
         }
-        error!(self.logger, "THE DATA OF THIS REPLICA IS DAMAGED: it steps back until it is replaced"; "error" => reason);
+        error!(self.logger, "replica is corrupted; it avoids leadership until it is replaced"; "error" => reason);
         self.damaged = true;
         self.context.metrics.replicas_damaged.inc();
         self.context.meta.lock().put_damaged(self.region.id);
@@ -42,7 +42,7 @@ impl<E: Engine> Peer<E> {
     /// A snapshot has replaced all data.
     pub(super) fn end_damage(&mut self) {
         if std::mem::take(&mut self.damaged) {
-            info!(self.logger, "the damaged data is replaced");
+            info!(self.logger, "a snapshot replaced the corrupted data");
             self.node.set_priority(0);
         }
     }
@@ -55,7 +55,10 @@ impl<E: Engine> Peer<E> {
             return;
         }
         self.acknowledged = self.acknowledged.max(message.commit);
-        let what = format!("its log ends at {last}, and it has acknowledged {}: its disk was set back", message.commit);
+        let what = format!(
+            "log ends at index {last}, but index {} was acknowledged: the disk has an older state",
+            message.commit
+        );
         self.on_damaged(0, &what);
         // Nothing here can be committed by that.
         message.commit = 0;
@@ -80,7 +83,7 @@ impl<E: Engine> Peer<E> {
         if self.damaged {
             error!(
                 self.logger,
-                "LEADS ALTHOUGH ITS DATA IS DAMAGED: no other member can lead; part of the data cannot be read"
+                "corrupted replica is still the leader: no other peer can take over; some data cannot be read"
             );
         }
     }

@@ -32,6 +32,7 @@ use storage::Engine;
 
 use super::{Effects, Peer};
 use crate::{
+    display,
     env::KnownRegion,
     event::{Event, What},
     message::{ApplyWork, DestroyTask, PeerMessage, PersistTask},
@@ -100,7 +101,7 @@ impl<E: Engine> Peer<E> {
                 return Some(message);
             }
             Verdict::Drop(reason) => {
-                debug!(self.logger, "dropped a message"; "why" => reason, "from" => ?message.from_peer);
+                debug!(self.logger, "dropped a message"; "reason" => reason, "from" => display::peer(message.from_peer.as_ref()));
                 self.context.metrics.messages_dropped.inc();
             }
             Verdict::Leave(_) if self.has_missed_a_split(&message) => self.ask_first(&message, effects),
@@ -122,18 +123,18 @@ impl<E: Engine> Peer<E> {
         // lab:begin 3B destroy::verdict  hint="ids of peers first, then conf_ver: who of the two does not belong to the region any more?"
         if to > self.peer.id {
             return match self.knows(message.from_peer) {
-                true => Verdict::Leave("a younger peer of the region is wanted on this store"),
+                true => Verdict::Leave("a newer peer of the region replaces it on this store"),
                 false => Verdict::AskAround,
             };
         }
         if to != self.peer.id {
-            return Verdict::Drop("it is for an earlier peer");
+            return Verdict::Drop("addressed to an older peer");
         }
         if message.is_tombstone {
             return match sent > own {
-                true if self.knows(message.from_peer) => Verdict::Leave("a member says so"),
+                true if self.knows(message.from_peer) => Verdict::Leave("a member reported its removal"),
                 true => Verdict::AskAround,
-                false => Verdict::Drop("a tombstone from before this peer came"),
+                false => Verdict::Drop("stale tombstone message"),
             };
         }
         // Who has no region yet is at conf_ver 0; it may be newer than what is known here.
@@ -152,7 +153,7 @@ impl<E: Engine> Peer<E> {
     }
 
     fn tombstone_for(&self, message: &RaftMessage) -> RaftMessage {
-        info!(self.logger, "tells a peer that it was removed"; "peer" => ?message.from_peer);
+        info!(self.logger, "notifying a stale peer of its removal"; "to" => display::peer(message.from_peer.as_ref()));
         RaftMessage {
             region_id: self.region.id,
             from_peer: Some(self.peer),
@@ -169,7 +170,7 @@ impl<E: Engine> Peer<E> {
         if !self.is_serving() || (self.snapshots.restoring.is_some() && !self.is_out_of_order()) {
             return; // whoever restores a snapshot writes what must not be written any more; it will be told again
         }
-        info!(self.logger, "is not wanted any more"; "why" => reason);
+        info!(self.logger, "peer was removed from the region; destroying it"; "reason" => reason);
         self.stop(Life::Ending);
         // Of what an uninitialised peer was told, the tombstone keeps this much.
         let mut region = (*self.region).clone();
@@ -184,7 +185,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         // lab:begin 3B destroy::tell_end  hint="who still waits for this peer (self.stop())? the log goes last, after everything that is still to be written"
-        info!(self.logger, "destroyed"; "index" => event.index);
+        info!(self.logger, "destroyed the peer"; "index" => event.index);
         self.stop(Life::Clearing);
         self.context.metrics.peers_destroyed.inc();
         self.readies.last += 1;
@@ -261,13 +262,13 @@ impl<E: Engine> Peer<E> {
             return;
         }
         self.membership.no_question_before = self.ticks.now() + self.context.config.election_ticks as u64;
-        warn!(self.logger, "is told that it is not wanted any more, and asks the scheduler first";
-            "from" => ?message.from_peer);
+        warn!(self.logger, "received an unconfirmed removal notice; checking with the scheduler";
+            "from" => display::peer(message.from_peer.as_ref()));
         self.ask_around(effects);
     }
 
     fn ask_around(&self, effects: &mut Effects<E>) {
-        info!(self.logger, "asks whether it is still a member"; "ticks" => self.membership.leader_missing);
+        info!(self.logger, "checking whether the peer is still a member"; "ticks_without_leader" => self.membership.leader_missing);
         effects.membership_questions.push(self.region.clone());
         for other in self.region.peers.iter().filter(|other| other.id != self.peer.id) {
             effects.messages.push(RaftMessage {
@@ -293,7 +294,7 @@ impl<E: Engine> Peer<E> {
         let says_more = known_conf_ver.is_some_and(|theirs| theirs > own || theirs == own && !self.is_initialized());
         if says_more && region.peers.iter().all(|peer| peer.id != self.peer.id) {
             self.keep_last_copies(&known.heirs, effects);
-            self.leave("the scheduler says so", effects);
+            self.leave("the scheduler reported its removal", effects);
         } else {
             self.ask_for_newer_replicas(known, effects);
         }

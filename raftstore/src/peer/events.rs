@@ -131,7 +131,7 @@ impl<E: Engine> Peer<E> {
         let What::Changed(change) = &event.what else { return };
         self.region = change.after.clone();
         self.peer = *peer_on_store(&self.region, self.context.store_id)
-            .expect("invariant S-MEMBER: a region that changes has this peer; its removal is another event");
+            .expect("invariant S-MEMBER: the changed region must contain this peer; its removal is a separate event");
         if matches!(change.cause, Cause::Members(_)) {
             // Who is removed has still to hear of it.
             let removed =

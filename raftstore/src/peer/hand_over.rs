@@ -42,7 +42,7 @@ impl<E: Engine> Peer<E> {
         let Some(to) = self.best_successor(&self.region) else { return };
         match self.try_successor(to) {
             Ok(()) => self.hand_over.begun = true,
-            Err(error) => debug!(self.logger, "cannot hand over yet"; "to" => to, "why" => %error),
+            Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error),
         }
     }
 

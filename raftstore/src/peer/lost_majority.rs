@@ -79,7 +79,7 @@ impl<E: Engine> Peer<E> {
         if versions[0] > versions[1] || !members.any(|store_id| is_lost(&store_id)) {
             return;
         }
-        info!(self.logger, "some replicas are lost: asks all stores for theirs"; "stores" => ?losses.silent);
+        info!(self.logger, "some replicas are lost; querying all stores for newer ones"; "stores" => ?Vec::from_iter(&losses.silent));
         effects.messages.extend(losses.silent.iter().map(|store_id| RaftMessage {
             from_peer: Some(self.peer),
             to_peer: Some(Member { store_id: *store_id, ..Default::default() }),
@@ -112,7 +112,7 @@ impl<E: Engine> Peer<E> {
         }
         let (own, theirs) = (self.region.region_epoch.unwrap_or_default(), answer.region_epoch);
         if theirs.is_some_and(|theirs| theirs.conf_ver > own.conf_ver || theirs.version > own.version) {
-            return info!(self.logger, "waits for a newer replica"; "store" => store_id, "epoch" => ?theirs);
+            return info!(self.logger, "waiting for a newer replica"; "store" => store_id, "epoch" => crate::display::epoch(theirs));
         }
         if self.losses.silent.remove(&store_id) {
             let gone = peer_on_store(&self.region, store_id).filter(|_| theirs.is_none());
@@ -139,7 +139,7 @@ impl<E: Engine> Peer<E> {
         match &self.losses.told {
             Some((tick, before)) if *before == lost => {
                 if now >= tick + self.context.config.election_ticks as u64 {
-                    error!(self.logger, "MOST REPLICAS ARE LOST: the region goes on with what the others have"; "lost" => ?lost);
+                    error!(self.logger, "majority of replicas lost; continuing with the survivors' data"; "lost_peers" => ?lost);
                     self.node.go_on_without(&lost, losses_known(&self.region));
                     // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
                     self.acknowledged = 0;

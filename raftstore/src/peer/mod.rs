@@ -241,14 +241,15 @@ impl<E: Engine> Peer<E> {
         }
         let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);
         let Some(inner) = inner.filter(|_| !self.is_out_of_order()) else {
-            debug!(self.logger, "dropped a raft message without content for this peer");
+            debug!(self.logger, "dropped a Raft message that this peer cannot handle");
             return self.context.metrics.messages_dropped.inc();
         };
         match entry::check_all(inner) {
             Ok(0) => {}
             Ok(largest_id) => self.context.meta.lock().note_id(largest_id),
             Err(what) => {
-                error!(self.logger, "refused entries that this version cannot apply"; "from" => ?message.from_peer, "why" => what);
+                error!(self.logger, "rejected entries that this version cannot apply";
+                    "from" => crate::display::peer(message.from_peer.as_ref()), "reason" => what);
                 return self.context.metrics.messages_dropped.inc();
             }
         }
@@ -279,17 +280,17 @@ impl<E: Engine> Peer<E> {
     pub(super) fn step(&mut self, mut message: eraftpb::Message) {
         self.check_memory(&mut message);
         if self.declines(&message) {
-            return debug!(self.logger, "neither leads nor votes: its data is damaged"; "asked" => ?message.msg_type());
+            return debug!(self.logger, "corrupted replica ignored an election message"; "type" => message.msg_type().as_str_name());
         }
         if let Err(error) = self.node.step(message) {
-            debug!(self.logger, "raft refused a message"; "error" => %error);
+            debug!(self.logger, "rejected a Raft message"; "error" => %error);
         }
     }
 
     fn on_persisted(&mut self, ready: u64) {
         assert!(
             ready <= self.readies.last,
-            "invariant R-PERSIST-ORDER: region {} peer {}: ready {ready} reported, {} handed out",
+            "invariant R-PERSIST-ORDER: region {} peer {}: Ready {ready} is reported as persisted, but the last Ready was {}",
             self.region.id,
             self.peer.id,
             self.readies.last

@@ -49,7 +49,9 @@ impl<E: Engine> Peer<E> {
             return Err(Refusal::EntryTooLarge { region_id: self.region.id, size, limit });
         }
         if self.proposals.write_bytes as u64 > config.max_uncommitted_bytes {
-            return Err(Refusal::ServerIsBusy { reason: format!("too many writes wait in region {}", self.region.id) });
+            return Err(Refusal::ServerIsBusy {
+                reason: format!("too many pending writes in region {}", self.region.id),
+            });
         }
         Ok(())
     }

@@ -122,7 +122,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn admit_read(&mut self, checked: Result<(), Refusal>, command: ReadCommand<E::Snapshot>, ts: u64) {
         let admitted = checked.and_then(|()| match self.reads.waiting.len() {
             0..MAX_WAITING => Ok(()),
-            _ => Err(Refusal::ServerIsBusy { reason: format!("too many reads wait in region {}", self.region.id) }),
+            _ => Err(Refusal::ServerIsBusy { reason: format!("too many pending reads in region {}", self.region.id) }),
         });
         match admitted {
             Ok(()) => {
@@ -235,7 +235,7 @@ impl<E: Engine> Peer<E> {
         let now = self.ticks.now();
         let is_over = |read: &mut Waiting<E::Snapshot>| read.deadline <= now;
         let mut expired: Vec<_> = self.reads.waiting.extract_if(.., is_over).collect();
-        let reason = "the leader has not committed in its own term yet".to_owned();
+        let reason = "the leader has not yet committed an entry in its term".to_owned();
         let mut refusal = Refusal::ReadIndexNotReady { region_id: self.region.id, reason };
         if !self.is_leader() {
             refusal = self.not_leader();

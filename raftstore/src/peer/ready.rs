@@ -78,7 +78,7 @@ impl<E: Engine> Peer<E> {
         }
         if self.leadership.role == Role::Follower && self.leadership.leader_id != 0 {
             self.count_gone_again();
-            info!(self.logger, "follows"; "leader" => self.leadership.leader_id, "term" => self.leadership.term);
+            info!(self.logger, "following a leader"; "leader" => self.leadership.leader_id, "term" => self.leadership.term);
         }
         Ok(())
     }

@@ -99,7 +99,7 @@ impl<E: Engine> Peer<E> {
     fn wake(&mut self) {
         let Sleep { asleep, .. } = std::mem::take(&mut self.sleep);
         if asleep {
-            debug!(self.logger, "wakes");
+            debug!(self.logger, "woke from hibernation");
             self.context.metrics.peers_woken.inc();
             self.node.ping();
         }
@@ -146,7 +146,7 @@ impl<E: Engine> Peer<E> {
     fn fall_asleep(&mut self, effects: &mut Effects<E>) {
         self.sleep.asleep = true;
         self.sleep.agreed = Vec::new();
-        debug!(self.logger, "sleeps"; "leads" => self.is_leader());
+        debug!(self.logger, "hibernating"; "is_leader" => self.is_leader());
         self.context.metrics.peers_fallen_asleep.inc();
         let applied = self.applied_index();
         // What was asked for since the last tick stays for one more.

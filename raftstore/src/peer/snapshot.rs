@@ -100,7 +100,7 @@ impl<E: Engine> Peer<E> {
         let Some(snapshot) = &message.snapshot else { return };
         let id = SnapshotId::of(self.region.id, snapshot);
         if id.index <= self.node.raft.committed() || self.snapshots.restoring.is_some() {
-            debug!(self.logger, "a snapshot is not needed"; "index" => id.index);
+            debug!(self.logger, "ignored an unneeded snapshot"; "index" => id.index);
             // It has to be answered all the same: the leader learns how far this peer is.
             return self.step(message);
         }
@@ -122,17 +122,17 @@ impl<E: Engine> Peer<E> {
         let epoch = |region: &Region| region.region_epoch.unwrap_or_default();
         let (theirs, ours) = (epoch(&region), epoch(&self.region));
         let reason = if region.id != self.region.id || !region.peers.iter().any(|peer| peer.id == self.peer.id) {
-            Some("this peer is not a member in it".to_owned())
+            Some("this peer is not a member of the snapshot's region".to_owned())
         } else if !names_members(snapshot, &region) {
-            Some("raft and its region would have different members".to_owned())
+            Some("its Raft configuration does not match its region's peers".to_owned())
         } else if theirs.version < ours.version || theirs.conf_ver < ours.conf_ver {
-            Some("its region is older than ours".to_owned())
+            Some("its region epoch is stale".to_owned())
         } else {
             let reserved = self.context.meta.lock().reserve(Arc::new(region));
-            reserved.err().map(|other| format!("its range is that of region {other}, too"))
+            reserved.err().map(|other| format!("its range overlaps region {other}"))
         };
         if let Some(reason) = &reason {
-            info!(self.logger, "refused a snapshot"; "reason" => reason);
+            info!(self.logger, "rejected a snapshot"; "reason" => reason);
         }
         reason.is_none()
         // lab:end
@@ -149,7 +149,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn begin_restore(&mut self, snapshot: &Snapshot, ready: u64) -> Option<WriteBatch> {
         let id = SnapshotId::of(self.region.id, snapshot);
         let region = decode_region(snapshot);
-        let source = self.snapshots.taken_in.take().expect("invariant R-SNAP-ONE: only what was accepted is taken in");
+        let source = self.snapshots.taken_in.take().expect("invariant R-SNAP-ONE: the snapshot was accepted first");
         self.node.mut_store().begin_restore(id);
         let kv = matches!(source, Origin::Received(_)).then(|| {
             let mut kv = WriteBatch::new();
@@ -235,7 +235,7 @@ impl<E: Engine> Peer<E> {
         }
         assert!(
             restoring.id == id && matches!(restoring.stage, Stage::Replacing),
-            "invariant R-SNAP-ONE: region {} peer {}: snapshot {id} is restored, {} was due",
+            "invariant R-SNAP-ONE: region {} peer {}: restored snapshot {id}, expected snapshot {}",
             self.region.id,
             self.peer.id,
             restoring.id
@@ -268,5 +268,5 @@ fn names_members(snapshot: &Snapshot, region: &Region) -> bool {
 /// The region of a snapshot that was accepted, or made by a split.
 fn decode_region(snapshot: &Snapshot) -> Region {
     let data = RaftSnapshotData::decode(snapshot.data.clone()).ok();
-    data.and_then(|data| data.region).expect("invariant R-SNAP-ONE: only a snapshot with a region is taken in")
+    data.and_then(|data| data.region).expect("invariant R-SNAP-ONE: an accepted snapshot has a region")
 }

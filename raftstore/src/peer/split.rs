@@ -138,7 +138,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn on_split_check_tick(&mut self, effects: &mut Effects<E>) {
         let now = self.ticks.now();
         if let Some(late) = self.splits.asked.take_if(|asked| asked.deadline <= now) {
-            let reason = "the scheduler has given no ids for the split";
+            let reason = "timed out waiting for the scheduler to allocate ids for the split";
             late.waiting.refuse(Refusal::ServerIsBusy { reason: reason.to_owned() });
         }
         let limits = self.context.config.split;
@@ -165,7 +165,7 @@ impl<E: Engine> Peer<E> {
         effects: &mut Effects<E>,
     ) {
         if self.is_splitting() || self.splits.halving.is_some() || self.splits.size.is_walking() {
-            let reason = format!("region {} is being split or looked at already", self.region.id);
+            let reason = format!("region {} already has a split or a split check in progress", self.region.id);
             return callback(Err(Refusal::ServerIsBusy { reason }));
         }
         if request.requests.is_empty() {
@@ -203,10 +203,10 @@ impl<E: Engine> Peer<E> {
             effects.heartbeats.push(self.heartbeat());
         }
         if self.is_splitting() {
-            return waiting.refuse(Refusal::ServerIsBusy { reason: "the region is being split already".to_owned() });
+            return waiting.refuse(Refusal::ServerIsBusy { reason: "the region is already being split".to_owned() });
         }
         if found.cuts.is_empty() {
-            return waiting.refuse(self.admin_refused("there is no key between its pairs to cut it at".to_owned()));
+            return waiting.refuse(self.admin_refused("the region has no possible split key".to_owned()));
         }
         let requests = found.cuts.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() });
         self.ask_ids(requests.collect(), waiting, effects);
@@ -230,9 +230,9 @@ impl<E: Engine> Peer<E> {
         let Some(asked) = self.splits.asked.as_ref().filter(|asked| asked.question == question) else { return Ok(ids) };
         let each = || ids.iter().flat_map(|ids| ids.new_peer_ids.iter().chain([&ids.new_region_id]).copied());
         if let Some(used) = each().find(|id| *id <= asked.known_id) {
-            error!(self.logger, "the scheduler gives ids out a second time; was it set back to an older state?";
-                "id" => used, "largest known id" => asked.known_id);
-            return Err(format!("it gave out id {used}, and ids up to {} are in use", asked.known_id));
+            error!(self.logger, "the scheduler allocated an id twice; was it restored from an old backup?";
+                "id" => used, "largest_known_id" => asked.known_id);
+            return Err(format!("allocated id {used}, but ids up to {} are in use", asked.known_id));
         }
         let mut meta = self.context.meta.lock();
         each().for_each(|id| meta.note_id(id));
@@ -249,7 +249,7 @@ impl<E: Engine> Peer<E> {
             Ok(ids) if ids.len() == request.requests.len() => ids,
             Ok(ids) => {
                 let (given, wanted) = (ids.len(), request.requests.len());
-                return waiting.refuse(self.admin_refused(format!("the scheduler gave ids for {given} of {wanted}")));
+                return waiting.refuse(self.admin_refused(format!("got ids for {given} of {wanted} new regions")));
             }
             Err(reason) => return waiting.refuse(Refusal::ServerIsBusy { reason: format!("scheduler: {reason}") }),
         };

@@ -42,8 +42,8 @@ impl<E: Engine> Peer<E> {
         match &event.what {
             What::Changed(change) => {
                 let region = &change.after;
-                info!(self.logger, "the region has changed"; "why" => change.cause.name(), "index" => event.index,
-                    "epoch" => ?region.region_epoch, "peers" => ?region.peers);
+                info!(self.logger, "region changed"; "reason" => change.cause.name(), "index" => event.index,
+                    "epoch" => crate::display::epoch(region.region_epoch), "peers" => crate::display::peers(&region.peers));
                 match &change.cause {
                     Cause::Split(split) => {
                         metrics.regions_split.inc();

@@ -39,7 +39,7 @@ impl<E: Engine> Peer<E> {
         self.log_locks();
         // lab:begin 3B transfer::begin_transfer  hint="not an entry: raft does it by itself. Which peers may be told to lead, which of them now, and may two transfers run? Subscribers hear that the leader hands over"
         if let Some(running) = self.node.raft.transfer_target().filter(|running| *running != target) {
-            let reason = format!("region {} is being handed to peer {running}", self.region.id);
+            let reason = format!("region {} is transferring leadership to peer {running}", self.region.id);
             return Err(Refusal::ServerIsBusy { reason });
         }
         if target == self.peer.id {
@@ -50,7 +50,7 @@ impl<E: Engine> Peer<E> {
             raft_core::Error::TransferRefused { reason } => self.admin_refused(reason.to_owned()),
             other => self.proposal_error(&other),
         })?;
-        info!(self.logger, "hands over the leadership"; "to" => target);
+        info!(self.logger, "transferring leadership"; "to" => target);
         self.context.metrics.transfers_begun.inc();
         self.context.subscribers.tell(&self.happened(What::HandsOver { to: target }));
         Ok(())
@@ -68,7 +68,7 @@ impl<E: Engine> Peer<E> {
         self.node.tick();
         let raft = &self.node.raft;
         if target.is_some() && raft.transfer_target().is_none() && raft.role() == Role::Leader {
-            info!(self.logger, "leads on: nothing has come of the transfer"; "to" => target);
+            info!(self.logger, "leader transfer timed out"; "to" => target);
             self.silent_successor = target;
             effects.heartbeats.push(self.heartbeat());
         }
@@ -77,7 +77,7 @@ impl<E: Engine> Peer<E> {
     /// Can a peer lead soon? Not if it lacks what only a snapshot can bring, or many entries, or may be dead.
     fn check_up_to_date(&self, target: u64) -> Result<(), Refusal> {
         if self.silent_successor == Some(target) {
-            let reason = format!("region {}: peer {target} was told to lead, and is silent since", self.region.id);
+            let reason = format!("region {}: peer {target} has not responded since a failed transfer", self.region.id);
             return Err(Refusal::ServerIsBusy { reason });
         }
         let Some(progress) = self.node.raft.tracker().get(target) else { return Ok(()) }; // raft refuses a stranger
@@ -90,7 +90,7 @@ impl<E: Engine> Peer<E> {
         }
         let (id, matched) = (self.region.id, progress.matched);
         let reason =
-            format!("region {id}: peer {target} has the log up to {matched} of {last} and has to catch up first");
+            format!("region {id}: peer {target} must catch up first: match index {matched}, last index {last}");
         Err(Refusal::ServerIsBusy { reason })
     }
 }

@@ -66,10 +66,12 @@ impl<E: Engine> PeerStorage<E> {
         let last = raft_state.last_index;
         let (id, truncated_index, applied) = (region.id, truncated.index, apply.applied_index);
         if truncated_index > applied {
-            return Err(Error::Corrupted(format!("region {id}: {truncated_index} is truncated, {applied} is applied")));
+            return Err(Error::Corrupted(format!(
+                "region {id}: truncated index {truncated_index} is above applied index {applied}"
+            )));
         }
         if applied > last {
-            return Err(Error::LogLost(format!("region {id} has applied entry {applied}, and its log ends at {last}")));
+            return Err(Error::LogLost(format!("region {id} has applied entry {applied}, but its log ends at {last}")));
         }
         // The commit index is written along with entries only, so what is applied may be ahead of it.
         let hard_state = raft_state.hard_state.get_or_insert_default();
@@ -163,7 +165,7 @@ impl<E: Engine> PeerStorage<E> {
     pub fn compact(&mut self, truncated: RaftTruncatedState, applied: u64) -> u64 {
         assert!(
             self.truncated.index < truncated.index && truncated.index <= applied,
-            "invariant R-ORDER: region {}: compaction to {} with the log truncated at {} and applied up to {}",
+            "invariant R-ORDER: region {}: compact index {} must be above truncated index {} and at most applied index {}",
             self.region_id,
             truncated.index,
             self.truncated.index,

@@ -46,7 +46,7 @@ impl Place {
     }
 
     fn given_up(&self) -> MutexGuard<'_, Vec<String>> {
-        self.given_up.lock().expect("invariant: nobody panics while holding the names without an owner")
+        self.given_up.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// What was given up so far.

@@ -128,13 +128,13 @@ impl MemDir {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("invariant: no thread panics while it holds the folder's lock")
+        self.state.lock().expect("invariant: no thread panics while it holds the directory's lock")
     }
 
     fn running(&self) -> Result<MutexGuard<'_, State>> {
         let mut state = self.state();
         if state.stopped {
-            return Err(Error::other("the folder's store has crashed"));
+            return Err(Error::other("the store that owns the directory has crashed"));
         }
         if state.failing > 0 {
             state.failing -= 1;

@@ -95,11 +95,11 @@ impl SnapshotId {
 /// [`Error::Snapshot`] if it does not decode, names no region or files, or its region can have no keys.
 pub fn decode_data(snapshot: &Snapshot) -> Result<(Region, SnapshotMeta)> {
     let data = <RaftSnapshotData as prost::Message>::decode(snapshot.data.clone())
-        .map_err(|e| Error::Snapshot(format!("its data does not decode: {e}")))?;
-    let meta = data.meta.ok_or_else(|| Error::Snapshot("it names no files".to_owned()))?;
-    let region = data.region.ok_or_else(|| Error::Snapshot("it names no region".to_owned()))?;
+        .map_err(|e| Error::Snapshot(format!("cannot decode its metadata: {e}")))?;
+    let meta = data.meta.ok_or_else(|| Error::Snapshot("its metadata has no file list".to_owned()))?;
+    let region = data.region.ok_or_else(|| Error::Snapshot("its metadata has no region".to_owned()))?;
     if !has_keys(&region.start_key, &region.end_key) {
-        return Err(Error::Snapshot("its region ends before it begins".to_owned()));
+        return Err(Error::Snapshot("its region has an empty or reversed key range".to_owned()));
     }
     Ok((region, meta))
 }

@@ -86,7 +86,9 @@ impl PairCutter {
         self.rest.drain(..done);
         // Before its bytes are collected.
         match announced(&self.rest) {
-            Some(length) if length > MAX_PAIR => Err(Error::Snapshot(format!("a pair is said to have {length} bytes"))),
+            Some(length) if length > MAX_PAIR => {
+                Err(Error::Snapshot(format!("key-value pair too large: {length} bytes")))
+            }
             _ => Ok(()),
         }
     }

@@ -31,14 +31,14 @@ pub(crate) fn recover<E: Engine>(
     state: &RegionLocalState,
     logger: &Logger,
 ) -> Result<bool> {
-    let region = state.region.clone().ok_or_else(|| Error::Corrupted("a region state holds no region".to_owned()))?;
+    let region = state.region.clone().ok_or_else(|| Error::Corrupted("a region state has no region".to_owned()))?;
     let copy_key = keys::snapshot_raft_state(region.id);
     let copy: Option<RaftLocalState> = read(&engines.kv, Cf::Raft, &copy_key)?;
     let Some(copy) = copy else { return Ok(false) };
     let apply: Option<RaftApplyState> = read(&engines.kv, Cf::Raft, &keys::apply_state(region.id))?;
     let truncated = apply
         .and_then(|apply| apply.truncated_state)
-        .ok_or_else(|| Error::Corrupted(format!("region {} restores a snapshot and has no apply state", region.id)))?;
+        .ok_or_else(|| Error::Corrupted(format!("region {} is mid-snapshot but has no apply state", region.id)))?;
     let id = SnapshotId { region_id: region.id, term: truncated.term, index: truncated.index };
     let Some(tables) = snapshots.find(id)? else {
         let mut batch = WriteBatch::new();
@@ -49,7 +49,7 @@ pub(crate) fn recover<E: Engine>(
     let raft: Option<RaftLocalState> = read(&engines.raft, Cf::Default, &keys::raft_state(region.id))?;
     let commit = |state: &RaftLocalState| state.hard_state.map_or(0, |hard_state| hard_state.commit);
     if raft.as_ref().is_none_or(|raft| commit(raft) < commit(&copy)) {
-        warn!(logger, "the raft log was not cleared yet for a snapshot"; "region" => region.id, "index" => truncated.index);
+        warn!(logger, "clearing the Raft log to resume an interrupted snapshot"; "region" => region.id, "index" => truncated.index);
         let mut batch = WriteBatch::new();
         clear_log(&mut batch, region.id);
         batch.put(Cf::Default, keys::raft_state(region.id), copy.encode_to_vec());

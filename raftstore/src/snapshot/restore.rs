@@ -36,7 +36,7 @@ pub(crate) fn restore<E: Engine>(kv: &E, task: RestoreTask, logger: &Logger) -> 
     match &restored {
         Ok(()) => {
             if let Err(error) = task.tables.remove() {
-                warn!(logger, "the tables of a restored snapshot are removed later"; "region" => task.id.region_id, "error" => %error);
+                warn!(logger, "cannot remove the SST files of a restored snapshot; will retry"; "region" => task.id.region_id, "error" => %error);
             }
             info!(logger, "restored a snapshot"; "region" => task.id.region_id, "index" => task.id.index);
         }

@@ -54,7 +54,7 @@ impl SnapshotStore {
     }
 
     fn offers(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, Offer>> {
-        self.offers.lock().expect("invariant: nobody panics while holding the offered snapshots")
+        self.offers.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Begins a snapshot that is made here.
@@ -78,7 +78,7 @@ impl SnapshotStore {
     /// [`Error::Snapshot`] if it is not offered.
     pub fn source(&self, id: SnapshotId) -> Result<SnapshotSource> {
         let made = self.offers().get(&id).map(|offer| offer.made.clone());
-        let made = made.ok_or_else(|| Error::Snapshot(format!("{id} is not offered any more")))?;
+        let made = made.ok_or_else(|| Error::Snapshot(format!("{id} is no longer available")))?;
         Ok(SnapshotSource::new(self.clone(), id, made))
     }
 
@@ -129,7 +129,7 @@ impl SnapshotStore {
         let mut bytes = Vec::new();
         let read = self.place.dir.open(file).and_then(|mut file| file.read_to_end(&mut bytes));
         read.map_err(|error| {
-            let remedy = "if this does not pass, delete the file: the region's replica here has to be replaced then";
+            let remedy = "if the error persists, delete the file; this replica must then be replaced";
             io::Error::new(error.kind(), format!("cannot read {file}: {error}; {remedy}"))
         })?;
         let encoded = bytes.split_at_checked(4).filter(|(sum, encoded)| *sum == crc32fast::hash(encoded).to_le_bytes());

@@ -151,7 +151,7 @@ struct PartialFile {
 impl SnapshotSink {
     pub(super) fn new(message: RaftMessage, place: &Arc<Place>) -> Result<Self> {
         let snapshot = message.message.as_ref().and_then(|inner| inner.snapshot.as_ref());
-        let snapshot = snapshot.ok_or_else(|| Error::Snapshot("the message holds none".to_owned()))?;
+        let snapshot = snapshot.ok_or_else(|| Error::Snapshot("the message contains no snapshot".to_owned()))?;
         let (region, meta) = decode_data(snapshot)?;
         let files = place.claim(RECEIVED, SnapshotId::of(message.region_id, snapshot));
         Ok(SnapshotSink { current: None, files, message, region, meta, done: 0 })
@@ -165,7 +165,7 @@ impl SnapshotSink {
     pub fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             let Some(expected) = self.meta.cf_files.get(self.done) else {
-                return Err(Error::Snapshot(format!("more bytes came than region {} has", self.region.id)));
+                return Err(Error::Snapshot(format!("more data than announced for region {}", self.region.id)));
             };
             let mut file = match self.current.take() {
                 Some(file) => file,
@@ -213,7 +213,7 @@ impl PartialFile {
         let table = &mut self.table;
         self.cutter.feed(bytes, |key, value| {
             if !contains_key(region, key) {
-                return Err(Error::Snapshot(format!("a pair does not belong to region {}", region.id)));
+                return Err(Error::Snapshot(format!("a key is outside region {}", region.id)));
             }
             match table.put(key, value) {
                 Err(error @ storage::Error::Unsorted { .. }) => Err(Error::Snapshot(error.to_string())),
@@ -224,7 +224,7 @@ impl PartialFile {
 
     fn finish(self, expected: &SnapshotCfFile) -> Result<()> {
         if !self.cutter.is_empty() || (self.size, self.checksum.finalize()) != (expected.size, expected.checksum) {
-            return Err(Error::Snapshot(format!("file {} arrived damaged", expected.cf)));
+            return Err(Error::Snapshot(format!("the file of column family {} is corrupted", expected.cf)));
         }
         Ok(self.table.finish()?)
     }

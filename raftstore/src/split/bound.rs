@@ -64,10 +64,10 @@ pub fn check_split_keys<'a>(region: &Region, keys: impl IntoIterator<Item = &'a 
     let mut count = 0;
     for key in keys {
         if key <= before {
-            return refuse(key, "is not after the start of the region and the key before it");
+            return refuse(key, "is not after the region's start key and the previous split key");
         }
         if !region.end_key.is_empty() && *key >= region.end_key {
-            return refuse(key, "is not before the end of the region");
+            return refuse(key, "is not before the region's end key");
         }
         if !storage::codec::is_encoded(key) {
             return refuse(key, "is not a memcomparable encoding");
@@ -76,7 +76,7 @@ pub fn check_split_keys<'a>(region: &Region, keys: impl IntoIterator<Item = &'a 
         count += 1;
     }
     match count {
-        0 => Err(Refusal::AdminRefused { region_id: region.id, reason: "there is no key to split at".to_owned() }),
+        0 => Err(Refusal::AdminRefused { region_id: region.id, reason: "no split key was given".to_owned() }),
         _ => Ok(()),
     }
     // lab:end

@@ -68,7 +68,7 @@ fn check_ids(region: &Region, request: &BatchSplitRequest) -> Result<(), Refusal
     for new in &request.requests {
         let (ids, members) = (new.new_peer_ids.len(), region.peers.len());
         if ids != members {
-            return refuse(format!("{ids} peer ids for a new region of {members} peers"));
+            return refuse(format!("wrong number of peer ids for a new region: got {ids}, expected {members}"));
         }
         regions.push(new.new_region_id);
         peers.extend(&new.new_peer_ids);
@@ -76,12 +76,12 @@ fn check_ids(region: &Region, request: &BatchSplitRequest) -> Result<(), Refusal
     let known = region.peers.iter().map(|peer| peer.id).fold(region.id, u64::max);
     let (new_regions, new_peers) = (&regions[1..], &peers[region.peers.len()..]);
     if let Some(id) = new_regions.iter().chain(new_peers).find(|id| **id <= known && **id != 0) {
-        return refuse(format!("the id {id} of its parts is not new: the region has ids up to {known}"));
+        return refuse(format!("id {id} is not new: the region already has ids up to {known}"));
     }
     for ids in [&mut regions, &mut peers] {
         ids.sort_unstable();
         if ids.first() == Some(&0) || ids.windows(2).any(|pair| pair[0] == pair[1]) {
-            return refuse("the ids of its parts are missing or not unique".to_owned());
+            return refuse("the new region and peer ids are missing or not unique".to_owned());
         }
     }
     Ok(())

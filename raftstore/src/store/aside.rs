@@ -71,7 +71,7 @@ pub(crate) fn copy_aside<E: Engine>(
     if ranges.is_empty() {
         return Ok(removal);
     }
-    let _turn = TURN.lock().expect("invariant: nobody panics while setting data aside");
+    let _turn = TURN.lock().expect("invariant: the lock is not poisoned");
     let last = names(kv)?.last().and_then(|name| number(name)).unwrap_or_default();
     let name = format!("{PREFIX}{}", last + 1);
     for cf in Cf::DATA {
@@ -80,8 +80,8 @@ pub(crate) fn copy_aside<E: Engine>(
     if !removal.is_empty() {
         metrics.sets_aside.inc();
         metrics.pairs_set_aside.add(pairs);
-        warn!(logger, "data of which no region may have another copy was set aside; `tinykv-ctl aside show` with this store's data folder prints it";
-            "name" => name, "pairs" => pairs, "ranges" => ?ranges);
+        warn!(logger, "quarantined data that may have no other copy; print it with `tinykv-ctl aside show` on this store's data directory";
+            "name" => name, "keys" => pairs, "ranges" => crate::display::ranges(ranges));
     }
     Ok(removal)
 }

@@ -37,13 +37,13 @@ pub fn read_ident<E: Engine>(engines: &Engines<E>) -> Result<Option<StoreIdent>>
         // The raft engine is written first: a crash in between leaves an identity that nothing was done with.
         (None, None) | (None, Some(_)) => Ok(None),
         (Some(kv), None) => Err(Error::Corrupted(format!(
-            "the kv engine belongs to {} but the raft engine is empty. Put the store's newest folder back, all of it. If it is lost, take the store out \
-             (tinykv-ctl store remove {} --force) and start with an empty folder: it joins as a new one",
+            "the KV engine belongs to {} but the Raft engine is empty. Restore the store's complete, most recent data directory. If it is lost, remove the store \
+             (tinykv-ctl store remove {} --force) and start with an empty directory to join as a new store",
             describe(&kv),
             kv.store_id
         ))),
         (Some(kv), Some(raft)) => Err(Error::Corrupted(format!(
-            "the kv engine belongs to {}, the raft engine to {}",
+            "the KV engine belongs to {}, but the Raft engine belongs to {}",
             describe(&kv),
             describe(&raft)
         ))),

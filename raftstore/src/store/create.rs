@@ -70,12 +70,12 @@ pub(super) fn on_raft_message<E: Engine>(
         drop(meta);
         router.metrics().messages_dropped.inc();
         let from = message.from_peer.as_ref().map_or(0, |p| p.store_id);
-        debug!(context.logger, "dropped a message for a region without a peer here";
+        debug!(context.logger, "dropped a message for a region with no peer on this store";
             "region" => message.region_id, "from_store" => from);
         return Ok(record.as_ref().and_then(Tombstone::of_state).and_then(|tombstone| tombstone.answer(&message)));
     };
     let peer = Peer::uninitialized(context.clone(), message.region_id, to)?;
-    info!(context.logger, "made a peer for a message"; "region" => message.region_id, "peer" => to.id);
+    info!(context.logger, "created an uninitialised peer"; "region" => message.region_id, "peer" => to.id);
     router.metrics().peers_created.inc();
     meta.put_uninitialized(message.region_id, to.id);
     router.register(Box::new(peer));

@@ -73,7 +73,7 @@ fn take_in<E: Engine>(context: &PeerContext<E>, region: &Arc<Region>) -> Result<
     let mut meta = context.meta.lock();
     if let Some(other) = meta.overlapping(&region.start_key, &region.end_key).next() {
         let (id, other) = (region.id, other.id);
-        return Err(Error::Corrupted(format!("the records of regions {id} and {other} name the same keys")));
+        return Err(Error::Corrupted(format!("the key ranges of regions {id} and {other} overlap")));
     }
     meta.put(region.clone());
     Ok(())
@@ -91,7 +91,7 @@ fn finish_snapshot<E: Engine>(
         context.metrics.snapshots_restored.inc();
     } else {
         let region = state.region.as_ref().map_or(0, |region| region.id);
-        error!(context.logger, "a snapshot cannot be restored; the replica is out of order until it is replaced"; "region" => region);
+        error!(context.logger, "cannot restore a snapshot; the replica is unavailable until it is replaced"; "region" => region);
     }
     Ok(whole)
 }
@@ -107,7 +107,7 @@ fn bury_again<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()>
     let mut log = raft.cursor(Cf::Default, Some(&start), Some(&end))?;
     log.seek_to_first();
     if log.valid() || state.is_some_and(|state| state.last_index > 0) {
-        info!(context.logger, "clears the log of a removed peer"; "region" => region_id);
+        info!(context.logger, "clearing the log of a removed peer"; "region" => region_id);
         let mut batch = WriteBatch::new();
         clear_region(&mut batch, region_id);
         raft.write(batch, Durability::Sync)?;

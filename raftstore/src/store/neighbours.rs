@@ -42,7 +42,7 @@ impl LivingStores {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeSet<u64>> {
-        self.heard.lock().expect("invariant: nobody panics while holding the living stores")
+        self.heard.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// A store's contact with the scheduler; uncertain if the store is not heard.
@@ -56,7 +56,7 @@ impl LivingStores {
     }
 
     fn contacts(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Contact>> {
-        self.contacts.lock().expect("invariant: nobody panics while holding the contacts")
+        self.contacts.lock().expect("invariant: the lock is not poisoned")
     }
 }
 

@@ -72,7 +72,7 @@ fn sort<E: Engine>(kv: &E) -> Result<(Vec<RegionLocalState>, Vec<RegionLocalStat
             (PeerState::Normal | PeerState::Applying, _) => {
                 let id = state.region.unwrap_or_default().id;
                 return Err(Error::Corrupted(format!(
-                    "the other replicas of region {id} are no majority without this one"
+                    "the other replicas of region {id} do not form a quorum without this one"
                 )));
             }
             _ => {}

@@ -57,7 +57,7 @@ pub(super) fn end<E: Engine>(
 ) -> Result<Option<RegionLocalState>> {
     let region = record.region.unwrap_or_default();
     let peer = peer_on_store(&region, context.store_id).copied().unwrap_or_default();
-    info!(context.logger, "removes a replica that is out of order"; "region" => region.id, "peer" => peer.id);
+    info!(context.logger, "removing an unavailable replica"; "region" => region.id, "peer" => peer.id);
     let mut whole = WriteBatch::new();
     put_tombstone(&mut whole, &region, peer, (0, 0));
     let records = whole.into_ops().into_iter().filter(|op| !matches!(op, Modify::DeleteRange { .. }));

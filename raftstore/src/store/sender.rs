@@ -18,12 +18,12 @@ pub fn check_sender(own: &StoreIdent, sender: Option<&StoreIdent>) -> Result<(),
     match sender {
         Some(sender) if sender.cluster_id == *cluster_id => Ok(()),
         Some(sender) => Err(format!(
-            "store {} of cluster {} has reached store {store_id} of cluster {cluster_id}: this address has changed hands. Stop the \
-             store whose cluster is not wanted any more",
+            "store {} of cluster {} connected to store {store_id} of cluster {cluster_id}: another cluster now uses this address. Stop the \
+             store of the cluster that is no longer in use",
             sender.store_id, sender.cluster_id
         )),
         None => Err(format!(
-            "a sender that names no cluster has reached store {store_id} of cluster {cluster_id}; stores have to run the same version"
+            "a sender without a cluster id connected to store {store_id} of cluster {cluster_id}; all stores must run the same version"
         )),
     }
 }
@@ -38,6 +38,6 @@ mod tests {
         assert_eq!(check_sender(&ident(7, 1), Some(&ident(7, 2))), Ok(()));
         let refused = check_sender(&ident(7, 1), Some(&ident(8, 2))).unwrap_err();
         assert!(refused.contains("store 2 of cluster 8") && refused.contains("store 1 of cluster 7"), "{refused}");
-        assert!(check_sender(&ident(7, 1), None).unwrap_err().contains("names no cluster"));
+        assert!(check_sender(&ident(7, 1), None).unwrap_err().contains("without a cluster id"));
     }
 }

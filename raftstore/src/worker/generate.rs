@@ -29,13 +29,13 @@ impl<E: Engine> Worker<E> {
         let ticket = task.ticket.clone();
         let snapshot = match self.write_snapshot(id, task) {
             Ok(snapshot) => {
-                info!(self.logger, "made a snapshot"; "region" => region_id, "index" => id.index);
+                info!(self.logger, "generated a snapshot"; "region" => region_id, "index" => id.index);
                 self.router.metrics().snapshots_generated.inc();
                 Some(Box::new(snapshot))
             }
             Err(error) => {
                 self.router.metrics().snapshots_cancelled.inc();
-                warn!(self.logger, "made no snapshot"; "region" => region_id, "index" => id.index, "error" => %error);
+                warn!(self.logger, "did not generate a snapshot"; "region" => region_id, "index" => id.index, "error" => %error);
                 if let Error::Damaged { reason, .. } = Error::from_data_of(region_id, error) {
                     self.router.damaged(region_id, 0, reason);
                 }
@@ -70,7 +70,7 @@ impl<E: Engine> Worker<E> {
             cursor.seek_to_first();
             while cursor.valid() {
                 if pairs % PAIRS_BETWEEN_LOOKS == 0 && task.ticket.is_cancelled() {
-                    return Err(Error::Snapshot(format!("{id} is no longer wanted")));
+                    return Err(Error::Snapshot(format!("{id} was cancelled")));
                 }
                 pairs += 1;
                 builder.add(cf, cursor.key(), cursor.value())?;

@@ -21,7 +21,7 @@ impl<E: Engine> Worker<E> {
             Ok(()) => true,
             Err(Error::Engine(error)) => return Err(Error::Engine(error)),
             Err(error) => {
-                error!(self.logger, "a snapshot cannot be restored; the replica is out of order until it is replaced";
+                error!(self.logger, "cannot restore a snapshot; the replica is unavailable until it is replaced";
                     "region" => id.region_id, "index" => id.index, "error" => %error);
                 self.router.metrics().snapshots_damaged.inc();
                 false
