@@ -16,7 +16,7 @@ Ok(Fate::RolledBack)
 let mut txn = input.txn(self.start_version);
 for user_key in &self.keys {
     if let Fate::Committed(commit_ts) = decide::roll_back(&mut txn, &Key::new(user_key))? {
-        return Err(refusals::abort(format!("the transaction is committed since {commit_ts}")));
+        return Err(refusals::abort(format!("the transaction committed at commit_ts {commit_ts}")));
     }
 }
 Ok((BatchRollbackResponse::default(), txn.into_changes()))

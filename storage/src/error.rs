@@ -27,19 +27,19 @@ pub enum Error {
     Corrupted { message: String },
 
     /// A value of the raw API that was not written by the raw API. All replicas have it.
-    #[error("a raw value of {len} bytes holds no expiry: it was not written by this version's raw commands")]
+    #[error("a raw value of {len} bytes has no expiry field: it was not written by this version's raw commands")]
     RawValue { len: usize },
 
     /// Records of transactions that make no sense, or contradict each other. All replicas have them.
-    #[error("the records of transactions make no sense, on any replica: {message}")]
+    #[error("invalid MVCC data on all replicas: {message}")]
     TxnRecord { message: String },
 
     /// A key has more records than this thread may pass (see [`crate::mvcc::within`]). Nothing was changed.
-    #[error("a key has very many records of transactions; the command takes longer than others can wait")]
+    #[error("scan limit exceeded: a key has too many MVCC records for this thread to read")]
     ManyRecords,
 
     /// Another process holds the data folder.
-    #[error("data folder {} is in use by another process: stop that process or choose another folder", path.display())]
+    #[error("data directory {} is in use by another process: stop that process or choose another directory", path.display())]
     Busy { path: PathBuf },
 
     /// Any other failure that the engine reports.
@@ -47,7 +47,7 @@ pub enum Error {
     Engine { message: String },
 
     /// Pairs of a table have to come in ascending order of their keys, none twice.
-    #[error("the pairs of a table in column family {cf} are not sorted: key {} comes behind {}", Hex(key), Hex(before))]
+    #[error("SST keys in column family {cf} are not sorted: key {} was added after {}", Hex(key), Hex(before))]
     Unsorted { cf: Cf, before: Vec<u8>, key: Vec<u8> },
 
     /// The engine or the storage was shut down (or has crashed, in the simulator).
@@ -60,7 +60,7 @@ pub enum Error {
 
     /// A column family that belongs to transactions was named in a raw command.
     #[error(
-        "column family {name:?} belongs to transactions and is closed to raw commands: use \"default\" (or leave it empty)"
+        "column family {name:?} is reserved for transactions and not available to raw commands: use \"default\" (or leave it empty)"
     )]
     TransactionalCf { name: String },
 
@@ -78,23 +78,23 @@ pub enum Error {
     ValueTooLarge { len: usize, limit: usize },
 
     /// A scan asked for more pairs than one request may.
-    #[error("the scan limit is too high: {limit} pairs, the limit is {max}")]
+    #[error("the scan limit is too high: {limit} keys, the maximum is {max}")]
     ScanLimit { limit: usize, max: usize },
 
     /// The pairs found do not fit into one response. Cutting them short would read as "no more pairs in this region".
-    #[error("the response is too large: it would take more than {max} bytes; ask for fewer pairs")]
+    #[error("the response is too large: it would exceed {max} bytes; request fewer keys")]
     ResponseTooLarge { max: usize },
 
     /// A range whose start lies behind its end.
-    #[error("the range is reversed: its lower bound {} lies behind its upper bound {}", Hex(lower), Hex(upper))]
+    #[error("the range is reversed: lower bound {} is greater than upper bound {}", Hex(lower), Hex(upper))]
     ReversedRange { lower: Vec<u8>, upper: Vec<u8> },
 
     /// A batch put must name no time to live, one for all pairs, or one a pair.
-    #[error("{ttls} times to live given for {pairs} pairs: give none, one, or one for each pair")]
+    #[error("wrong number of TTLs (TTLs: {ttls}, keys: {pairs}): give none, one, or one for each key")]
     TtlCount { ttls: usize, pairs: usize },
 
     /// The data refuses a command of a transaction: a lock is in the way, say, or somebody has written since.
-    #[error("the transaction is refused: {0:?}")]
+    #[error("transaction rejected: {}", describe_key_error(.0))]
     Key(Box<KeyError>),
 
     /// A replicated storage refused the request; the client's region cache needs the details.
@@ -142,6 +142,48 @@ impl Error {
             | Error::Unsorted { .. }
             | Error::Stopped => false,
         }
+    }
+}
+
+/// A key error as text, for logs and for responses whose error field is a string.
+pub(crate) fn describe_key_error(error: &KeyError) -> String {
+    match error {
+        // TiDB recognises the failure of an `RCCheckTS` query by the words "write conflict".
+        KeyError { conflict: Some(conflict), .. } => format!(
+            "write conflict: key {}, start_ts {}, conflict_start_ts {}, conflict_commit_ts {}, reason {}",
+            Hex(&conflict.key),
+            conflict.start_ts,
+            conflict.conflict_ts,
+            conflict.conflict_commit_ts,
+            conflict.reason().as_str_name()
+        ),
+        KeyError { abort, .. } if !abort.is_empty() => abort.clone(),
+        KeyError { retryable, .. } if !retryable.is_empty() => retryable.clone(),
+        KeyError { locked: Some(lock), .. } => format!(
+            "key {} is locked by transaction {} (primary key {})",
+            Hex(&lock.key),
+            lock.lock_version,
+            Hex(&lock.primary_lock)
+        ),
+        KeyError { already_exist: Some(existing), .. } => format!("key {} already exists", Hex(&existing.key)),
+        KeyError { deadlock: Some(deadlock), .. } => {
+            format!("deadlock: key {} is locked by transaction {}", Hex(&deadlock.lock_key), deadlock.lock_ts)
+        }
+        KeyError { commit_ts_expired: Some(expired), .. } => format!(
+            "commit_ts {} of transaction {} is below min_commit_ts {} of key {}",
+            expired.attempted_commit_ts,
+            expired.start_ts,
+            expired.min_commit_ts,
+            Hex(&expired.key)
+        ),
+        KeyError { txn_not_found: Some(missing), .. } => {
+            format!("transaction {} not found at primary key {}", missing.start_ts, Hex(&missing.primary_key))
+        }
+        KeyError { assertion_failed: Some(failed), .. } => {
+            format!("assertion of transaction {} failed on key {}", failed.start_ts, Hex(&failed.key))
+        }
+        KeyError { primary_mismatch: Some(_), .. } => "the key is not the transaction's primary key".to_owned(),
+        _ => "unknown key error".to_owned(),
     }
 }
 

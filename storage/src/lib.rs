@@ -1,17 +1,19 @@
-//! Where data lives on one node: the engines, the interface that replicated and standalone stores share, and the commands
-//! of the raw and the transactional API.
+//! The storage layer of one node: the engines, the interface that replicated and standalone stores share, and the
+//! commands of the raw and transactional APIs.
 //!
-//! Layers, lowest first:
+//! The layers, lowest first:
 //!
-//! - [`engine`]: column families, atomic batches, snapshots and cursors, with an explicit durability per write. `RocksEngine` is the
-//!   production engine (feature `rocksdb`), [`MemEngine`] the one of the simulator, which also models what a crash loses.
-//! - [`Storage`]: what commands run on. A replicated store sends writes through a log; [`Standalone`] (project 1) writes straight
-//!   into an engine.
-//! - [`raw`]: the raw key-value commands over any [`Storage`].
-//! - [`mvcc`]: how the versions of transactional data lie in an engine; [`txn`]: the commands of transactions over any [`Storage`].
+//! - [`engine`]: column families, atomic write batches, snapshots and cursors, with explicit durability for each write.
+//!   `RocksEngine` is the production engine (feature `rocksdb`). [`MemEngine`] is the simulator's engine, which also
+//!   models the writes that a crash loses.
+//! - [`Storage`]: the interface that commands run on. A replicated store sends writes through the Raft log;
+//!   [`Standalone`] (project 1) writes directly to an engine.
+//! - [`raw`]: the raw key-value commands, over any [`Storage`].
+//! - [`mvcc`]: the encoding of multi-version data in an engine.
+//! - [`txn`]: the transactional commands (Percolator's two-phase commit), over any [`Storage`].
 //!
-//! Nothing here reads a clock, sleeps or draws unseeded random numbers: time comes in through [`raw::WallClock`] or a parameter, so
-//! the simulator can replay every step.
+//! The crate never reads a clock, sleeps or draws unseeded random numbers. Time comes in through [`raw::WallClock`] or
+//! a parameter, so the simulator can replay every step.
 
 pub mod cf;
 pub mod codec;

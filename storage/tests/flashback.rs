@@ -160,9 +160,9 @@ fn what_cannot_be_taken_back_stays_as_it_is() {
     fixture.committed("a", "second", 3, 9);
     for (version, start_ts, commit_ts) in [(0, 10, 11), (10, 10, 11), (2, 10, 10)] {
         let refused = fixture.flash_back(version, start_ts, commit_ts);
-        assert!(refused.contains("have to grow"), "{refused}");
+        assert!(refused.contains("must satisfy 0 < version < start_ts"), "{refused}");
     }
-    assert!(fixture.flash_back(2, 7, 8).contains("take a newer timestamp"));
+    assert!(fixture.flash_back(2, 7, 8).contains("use a newer commit_ts"));
     fixture.store.safe_point().advance(5);
     assert!(fixture.flash_back(4, 10, 11).contains("GC life time"));
     assert_eq!(fixture.records(), (2, 0, 2));

@@ -141,7 +141,7 @@ fn what_stores_do_not_implement_is_rejected_by_name() {
         (PrewriteRequest { txn_file_chunks: vec![1], ..prewrite() }, "txn_file_chunks"),
         (PrewriteRequest { assertion_level: 9, ..prewrite() }, "assertion_level 9"),
         (PrewriteRequest { pessimistic_actions: vec![9, 9], ..prewrite() }, "pessimistic_actions 9"),
-        (PrewriteRequest { pessimistic_actions: vec![1], ..prewrite() }, "1 pessimistic_actions for 2"),
+        (PrewriteRequest { pessimistic_actions: vec![1], ..prewrite() }, "pessimistic_actions has length 1 for 2"),
         (PrewriteRequest { mutations: only(99, 0), ..prewrite() }, "op 99"),
         (PrewriteRequest { mutations: only(0, 9), ..prewrite() }, "assertion 9"),
         (PrewriteRequest { mutations: only(Op::SharedLock as i32, 0), ..prewrite() }, "SharedLock"),

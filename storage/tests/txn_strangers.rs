@@ -61,7 +61,7 @@ fn a_record_without_its_value_is_no_damage_of_the_disk() {
     fixture.record("k", WriteKind::Put, 10, 20);
     let answer = fixture.run(GetRequest { key: "k".into(), version: 100, ..Default::default() });
     assert_eq!(answer.region_error, None, "no other replica has it either");
-    assert!(answer.error.unwrap().abort.contains("on any replica"));
+    assert!(answer.error.unwrap().abort.contains("on all replicas"));
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn nothing_is_committed_before_it_began() {
     fixture.prewritten("k", "v", 10, 0);
     let infos = vec![TxnInfo { txn: 10, status: 5, ..Default::default() }];
     let resolve = ResolveLockRequest { txn_infos: infos, keys: keys(&["k"]), ..Default::default() };
-    assert!(fixture.run(resolve).error.unwrap().abort.contains("cannot be committed at 5"));
+    assert!(fixture.run(resolve).error.unwrap().abort.contains("commit_ts 5 must be greater than start_ts"));
     assert!(fixture.lock_on("k").is_some());
 }
 

@@ -36,6 +36,19 @@ pub enum Kind {
     Json,
 }
 
+impl Kind {
+    /// The name in error messages.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Int => "integer",
+            Self::Real => "floating-point",
+            Self::Decimal => "decimal",
+            Self::Text => "string",
+            Self::Json => "JSON",
+        }
+    }
+}
+
 /// A column's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Type {
@@ -89,7 +102,7 @@ impl Type {
     pub fn bytewise(self, collation: i32) -> Result<Self> {
         const BINARY: i32 = -63;
         match self.kind == Kind::Text && collation < 0 && collation != BINARY {
-            true => Err(Error::Unsupported(format!("texts of collation {collation} are not supported"))),
+            true => Err(Error::Unsupported(format!("strings with collation {collation} are not supported"))),
             false => Ok(self),
         }
     }
@@ -157,7 +170,7 @@ impl Column {
             (Self::Decimal(values), Datum::Int(value)) => values.push(Some(Decimal::new(value.into(), 0))),
             (Self::Decimal(values), Datum::Uint(value)) => values.push(Some(Decimal::new(value.into(), 0))),
             (Self::Text(values), Datum::Text(value) | Datum::Json(value)) => values.push(Some(value)),
-            (_, value) => return Err(Error::malformed(format!("{value:?} stands in a column of another type"))),
+            _ => return Err(Error::malformed("a value does not match the type of its column")),
         }
         Ok(())
     }

@@ -77,13 +77,13 @@ pub fn real_to_ordered(value: f64) -> [u8; 8] {
 
 /// The first eight bytes, which are taken from `rest`.
 pub(crate) fn eight(rest: &mut &[u8]) -> Result<[u8; 8]> {
-    let (bytes, behind) = rest.split_first_chunk().ok_or_else(|| Error::malformed("a number ends too early"))?;
+    let (bytes, behind) = rest.split_first_chunk().ok_or_else(|| Error::malformed("truncated number"))?;
     *rest = behind;
     Ok(*bytes)
 }
 
 fn short_uint(rest: &mut &[u8]) -> Result<u64> {
-    prost::encoding::decode_varint(rest).map_err(|_| Error::malformed("a number ends too early"))
+    prost::encoding::decode_varint(rest).map_err(|_| Error::malformed("truncated number"))
 }
 
 fn short_int(rest: &mut &[u8]) -> Result<i64> {
@@ -93,7 +93,7 @@ fn short_int(rest: &mut &[u8]) -> Result<i64> {
 
 /// The length of the JSON document at the beginning of `data`. Its first byte, the type, says how to find the end.
 fn json_length(data: &[u8]) -> Result<usize> {
-    let too_short = || Error::malformed("a JSON document ends too early");
+    let too_short = || Error::malformed("truncated JSON document");
     let (kind, body) = data.split_first().ok_or_else(too_short)?;
     let counted_after = |skipped: usize| {
         let mut rest = body.get(skipped..).ok_or_else(too_short)?;
@@ -140,7 +140,7 @@ pub fn decode(rest: &mut &[u8]) -> Result<Datum> {
         }
         SHORT_BYTES => {
             let length = usize::try_from(short_int(rest)?).ok().filter(|length| *length <= rest.len());
-            let (text, behind) = rest.split_at(length.ok_or_else(|| Error::malformed("a text ends too early"))?);
+            let (text, behind) = rest.split_at(length.ok_or_else(|| Error::malformed("truncated string"))?);
             *rest = behind;
             Datum::Text(Bytes::copy_from_slice(text))
         }
@@ -149,7 +149,7 @@ pub fn decode(rest: &mut &[u8]) -> Result<Datum> {
             *rest = behind;
             Datum::Json(Bytes::copy_from_slice(document))
         }
-        other => return Err(Error::Unsupported(format!("values of kind {other} are not supported"))),
+        other => return Err(Error::Unsupported(format!("datums with flag {other} are not supported"))),
     })
 }
 

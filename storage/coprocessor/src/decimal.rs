@@ -76,7 +76,7 @@ impl Decimal {
     /// # Errors
     /// [`Error::Malformed`].
     pub fn read(rest: &mut &[u8]) -> Result<Self> {
-        let wrong = || Error::malformed("a decimal is not written as it should be");
+        let wrong = || Error::malformed("invalid decimal encoding");
         let [digits, places, behind @ ..] = *rest else { return Err(wrong()) };
         let (digits, places) = (usize::from(*digits), usize::from(*places));
         let whole = digits.checked_sub(places).filter(|whole| *whole <= MOST_DIGITS && places <= MOST_PLACES);

@@ -1,31 +1,31 @@
-//! The coprocessor: a SQL layer sends a plan to the rows, and gets what comes of it, instead of fetching them.
+//! The coprocessor: executes query plans that a SQL layer pushes down, so that it need not fetch the rows.
 //!
-//! A plan (`tipb.DAGRequest`) begins with a scan of a table or an index; filters, an aggregation, an order or a limit may follow. Rows flow through it in
-//! [batches](batch) of some thousand, each column an array:
+//! A plan (`tipb.DAGRequest`) starts with a table or index scan, which filters, an aggregation, a top N or a limit may
+//! follow. Rows flow through it in columnar [batches](batch) of up to 1,024 rows:
 //!
 //! ```text
-//! ranges ──► scan: keys and values become columns ──► selection ──► aggregation, top N or limit ──► rows as bytes
+//! ranges ──► scan: decodes keys and values ──► selection ──► aggregation, top N or limit ──► encoded rows
 //! ```
 //!
-//! The data is the same snapshot that all reads of a transaction see, and a lock in the way is reported as reads report it. Nothing here waits, writes, or
-//! remembers anything.
+//! A plan reads the same MVCC snapshot as the transaction's other reads, and reports a blocking lock as they do. The
+//! crate never waits or writes, and keeps no state between requests.
 //!
-//! | file | what it knows |
+//! | File | Responsibility |
 //! |---|---|
-//! | `datum.rs` | how single values are written in keys, plans and answers |
-//! | `decimal.rs` | exact numbers |
-//! | `text.rs` | text as a number |
-//! | `row.rs` | how a row is written |
-//! | `zone.rs` | what a user's clock shows |
-//! | `batch.rs` | columns |
-//! | `scan.rs` | which keys and values belong to a table or an index |
-//! | `expression/` | functions of columns |
-//! | `operators/` | what follows a scan |
-//! | `wire/` | which fields of a request are honoured, ignored or refused |
-//! | `flags.rs` | whether a statement fails or only warns |
-//! | `plan.rs` | a request becomes a chain of them |
-//! | `statistics/` | what values a table has |
-//! | `command.rs` | the request as a command of a store |
+//! | `datum.rs` | The encoding of single values in keys, plans and responses |
+//! | `decimal.rs` | Fixed-point decimals |
+//! | `text.rs` | Conversion of strings to numbers |
+//! | `row.rs` | The row format |
+//! | `zone.rs` | The session's time zone |
+//! | `batch.rs` | Columns and batches |
+//! | `scan.rs` | The keys and values of tables and indexes |
+//! | `expression/` | Expressions over columns |
+//! | `operators/` | The executors that follow a scan |
+//! | `wire/` | Which request fields are honoured, ignored or rejected |
+//! | `flags.rs` | Whether a statement fails or only warns |
+//! | `plan.rs` | Builds the chain of executors from a request |
+//! | `statistics/` | Table statistics for `ANALYZE TABLE` |
+//! | `command.rs` | The request as a command of the store |
 
 pub mod batch;
 mod command;

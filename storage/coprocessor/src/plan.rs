@@ -51,7 +51,7 @@ fn answer<S: Source>(
     let ((mut last, types), produced) = chain(plan, ranges, source)?;
     let wanted: Vec<usize> = plan.output_offsets.iter().map(|offset| *offset as usize).collect();
     if wanted.iter().any(|offset| *offset >= types.len()) {
-        return Err(Error::malformed("a plan wants a column that it has not got"));
+        return Err(Error::malformed("output offset is out of range"));
     }
     let (mut chunks, mut written, mut taken, mut count) = (Vec::new(), Vec::new(), 0, 0);
     let mut finish = |written: &mut Vec<u8>, taken: usize| {
@@ -93,11 +93,11 @@ fn summary(produced: &Produced) -> ExecutorExecutionSummary {
 }
 
 fn chain<'a, S: Source>(plan: &DagRequest, ranges: Vec<KeyRange>, source: &'a S) -> Result<(Chain<'a>, Vec<Produced>)> {
-    let (first, others) = plan.executors.split_first().ok_or_else(|| Error::malformed("a plan without a scan"))?;
+    let (first, others) = plan.executors.split_first().ok_or_else(|| Error::malformed("the plan has no scan"))?;
     if plan.executors.len() > STEPS {
-        return Err(Error::Unsupported(format!("plans of more than {STEPS} steps are not supported")));
+        return Err(Error::Unsupported(format!("plans of more than {STEPS} executors are not supported")));
     }
-    let missing = || Error::malformed("a part of the plan is missing");
+    let missing = || Error::malformed("an executor lacks a required field");
     let scan = match ExecType::try_from(first.tp) {
         Ok(ExecType::TypeTableScan) => Scan::table(source, ranges, first.tbl_scan.as_ref().ok_or_else(missing)?)?,
         Ok(ExecType::TypeIndexScan) => Scan::index(source, ranges, first.idx_scan.as_ref().ok_or_else(missing)?)?,
@@ -142,7 +142,7 @@ pub(crate) fn expressions(step: &Executor) -> impl Iterator<Item = &Expr> {
 
 fn follow<'a>((from, types): Chain<'a>, next: &Executor, zone: Option<Zone>, flags: u64) -> Result<Chain<'a>> {
     let scope = Scope { columns: &types, zone };
-    let missing = || Error::malformed("a part of the plan is missing");
+    let missing = || Error::malformed("an executor lacks a required field");
     Ok(match ExecType::try_from(next.tp) {
         Ok(ExecType::TypeSelection) => {
             let conditions = &next.selection.as_ref().ok_or_else(missing)?.conditions;
@@ -172,5 +172,5 @@ fn follow<'a>((from, types): Chain<'a>, next: &Executor, zone: Option<Zone>, fla
 }
 
 fn unsupported(executor: &Executor) -> Error {
-    Error::Unsupported(format!("executors of type {} are not supported there", executor.tp))
+    Error::Unsupported(format!("executors of type {} are not supported at this position in a plan", executor.tp))
 }

@@ -66,7 +66,7 @@ impl<'a> Row<'a> {
     /// [`Error::Malformed`].
     #[inline]
     pub fn parse(value: &'a [u8]) -> Result<Self> {
-        let too_short = || Error::malformed("a row ends too early");
+        let too_short = || Error::malformed("truncated row");
         let [VERSION, flags, counts @ ..] = value else { return Self::parse_list(value) };
         let (counts, rest) = counts.split_at_checked(4).ok_or_else(too_short)?;
         let widths = if flags & 1 == 1 { (4, 4) } else { (1, 2) };
@@ -110,7 +110,7 @@ impl Table<'_> {
         if let Some(place) = self.find(id, 0, self.present) {
             let end = |place: usize| little_endian(&self.ends[place * self.widths.1..][..self.widths.1]) as usize;
             let begin = if place == 0 { 0 } else { end(place - 1) };
-            let value = self.values.get(begin..end(place)).ok_or_else(|| Error::malformed("a row ends too early"))?;
+            let value = self.values.get(begin..end(place)).ok_or_else(|| Error::malformed("truncated row"))?;
             return read(value, of).map(Found::Value);
         }
         let is_null = self.find(id, self.present, self.present + self.absent).is_some();
@@ -131,7 +131,7 @@ impl Table<'_> {
 
 #[inline]
 fn read(value: &[u8], of: Type) -> Result<Datum> {
-    let wrong = || Error::malformed(format!("{} bytes are no {:?}", value.len(), of.kind));
+    let wrong = || Error::malformed(format!("invalid {} value of length {}", of.kind.name(), value.len()));
     Ok(match of.kind {
         Kind::Text => Datum::Text(Bytes::copy_from_slice(value)),
         Kind::Json => Datum::Json(Bytes::copy_from_slice(value)),

@@ -48,7 +48,7 @@ fn is_handle(column: &ColumnInfo) -> Result<bool> {
 pub(crate) fn index_columns(key: &[u8]) -> Result<&[u8]> {
     match key.split_at_checked(PREFIX + 8) {
         Some((prefix, columns)) if prefix[PREFIX - 1] == b'i' => Ok(columns),
-        _ => Err(Error::malformed("a range of an index has other keys")),
+        _ => Err(Error::malformed("an index range contains a non-index key")),
     }
 }
 
@@ -122,7 +122,7 @@ impl<'a, S: Source> Scan<'a, S> {
     pub fn table(source: &'a S, ranges: Vec<KeyRange>, scan: &TableScan) -> Result<Self> {
         let mut ids = BTreeSet::new();
         if !scan.columns.iter().all(|column| ids.insert(column.column_id)) {
-            return Err(Error::malformed("a scan has a column twice"));
+            return Err(Error::malformed("duplicate column in a scan"));
         }
         let column = |column: &ColumnInfo| {
             let of = Type::of_column(column)?;
@@ -206,7 +206,7 @@ fn read(columns: &[(From, Type)], key: &[u8], value: &[u8], batch: &mut Batch) -
             }
             (From::Handle | From::Key, None) => datum::decode(&mut rest)?,
             (From::Key, Some(_)) | (From::Row(..), None) => {
-                return Err(Error::malformed("the range of an index scan has rows, or that of a table scan an index"));
+                return Err(Error::malformed("row key in an index scan, or index key in a table scan"));
             }
         };
         column.push(value)?;

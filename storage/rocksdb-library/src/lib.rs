@@ -1,1 +1,2 @@
-//! RocksDB's C++, compiled once per machine. There is no Rust here: the build script does the work, and its comment says how.
+//! RocksDB's C++ library, compiled once per machine. This crate has no Rust code: its build script does the work, and
+//! documents how.

@@ -15,9 +15,7 @@ use crate::{Cf, Error, Result};
 
 /// Somebody has used the name.
 pub(super) fn taken(name: &str, cf: Cf) -> Error {
-    Error::Engine {
-        message: format!("there are tables {name} of column family {cf}, finished or not; remove them first"),
-    }
+    Error::Engine { message: format!("SST files named {name} already exist for column family {cf}; remove them first") }
 }
 
 /// Writes the pairs of one column family into tables of a name. Dropping it without [`finish`](TableWriter::finish) removes them.
@@ -60,7 +58,7 @@ impl Ascending {
 pub(super) fn check_name(name: &str) -> Result<()> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-';
     if name.is_empty() || !name.bytes().all(fits) {
-        return Err(Error::Engine { message: format!("{name:?} is no name for tables: use letters, digits, - and _") });
+        return Err(Error::Engine { message: format!("invalid SST name {name:?}: use letters, digits, - and _") });
     }
     Ok(())
 }

@@ -69,7 +69,7 @@ pub(super) fn to_user_in(encoded: &[u8], user_key: &mut Vec<u8>) -> Result<()> {
 pub fn split_versioned(stored: &[u8]) -> Result<(&[u8], u64)> {
     match stored.split_last_chunk::<TIMESTAMP>() {
         Some((encoded, ts)) if !encoded.is_empty() => Ok((encoded, !u64::from_be_bytes(*ts))),
-        _ => Err(Error::TxnRecord { message: format!("\"{}\" is no key with a timestamp", stored.escape_ascii()) }),
+        _ => Err(Error::TxnRecord { message: format!("\"{}\" is not a key with a timestamp", stored.escape_ascii()) }),
     }
 }
 

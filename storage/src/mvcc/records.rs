@@ -174,7 +174,7 @@ pub(super) struct StoredWrite<'a> {
 impl<'a> StoredWrite<'a> {
     #[inline]
     pub(super) fn parse(stored: &'a [u8]) -> Result<Self> {
-        Self::decode(stored).ok_or_else(|| no_record("write", stored, "a field is cut short, or of an unknown kind"))
+        Self::decode(stored).ok_or_else(|| no_record("write", stored, "truncated field or unknown write type"))
     }
 
     #[inline]
@@ -199,7 +199,7 @@ impl<'a> StoredWrite<'a> {
 }
 
 fn no_record(what: &str, stored: &[u8], why: &str) -> Error {
-    Error::TxnRecord { message: format!("\"{}\" is no {what} record: {why}", stored.escape_ascii()) }
+    Error::TxnRecord { message: format!("\"{}\" is not a {what} record: {why}", stored.escape_ascii()) }
 }
 
 #[cfg(test)]

@@ -207,7 +207,7 @@ pub(super) fn value_of<R: Reader>(reader: &R, key: &Key, start_ts: u64, short: O
         return Ok(value);
     }
     let missing = || Error::TxnRecord {
-        message: format!("key \"{}\" has no value of transaction {start_ts}", key.encoded().escape_ascii()),
+        message: format!("key \"{}\" has no value for transaction {start_ts}", key.encoded().escape_ascii()),
     };
     reader.get(Cf::Default, &key.at(start_ts))?.ok_or_else(missing)
 }

@@ -104,12 +104,7 @@ impl Answer for proto::coprocessor::Response {
 }
 
 fn text(error: KeyError) -> String {
-    match error.conflict {
-        // TiDB recognises the failure of an `RCCheckTS` query by these words.
-        Some(conflict) => format!("write conflict: {conflict:?}"),
-        None if error.abort.is_empty() => format!("{error:?}"),
-        None => error.abort,
-    }
+    crate::error::describe_key_error(&error)
 }
 
 fn one(error: KeyError) -> Vec<KeyError> {

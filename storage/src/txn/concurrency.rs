@@ -137,7 +137,7 @@ impl Concurrency {
     /// A timestamp behind all that were given out.
     pub(super) async fn new_timestamp(&self) -> Result<u64> {
         let Some(timestamps) = &self.timestamps else {
-            return Err(Error::Engine { message: "there is nobody to take timestamps from".to_owned() });
+            return Err(Error::Engine { message: "no timestamp source is configured".to_owned() });
         };
         let earlier = self.state().max_ts.earlier_reads();
         let ts = timestamps.take().await?;

@@ -78,7 +78,9 @@ impl<S: Storage> TxnStore<S> {
     /// Checks that timestamps grow, that the scheduler can have given them out, and that the data is there that was seen at the first one.
     async fn check_order<const N: usize>(&self, timestamps: [u64; N]) -> Result<()> {
         if timestamps[0] == 0 || !timestamps.is_sorted_by(|earlier, later| earlier < later) {
-            return Err(refusals::abort(format!("the timestamps of a flashback have to grow: {timestamps:?}")));
+            return Err(refusals::abort(format!(
+                "flashback timestamps must satisfy 0 < version < start_ts < commit_ts, got {timestamps:?}"
+            )));
         }
         self.concurrency.check(timestamps[N - 1]).await?;
         self.safe_point.check(Some(timestamps[0]))
@@ -167,7 +169,7 @@ fn replace<R: Reader>(reader: &R, key: &Key, request: &FlashbackToVersionRequest
         Some((_, newest)) if newest.start_ts == start_ts => return Ok(Vec::new()), // the request has come twice
         Some((newest, _)) if newest >= commit_ts => {
             return Err(refusals::abort(format!(
-                "a key was written at {newest}, and a flashback cannot be committed at {commit_ts}: take a newer timestamp"
+                "cannot commit the flashback at timestamp {commit_ts}: a key was written at timestamp {newest}; use a newer commit_ts"
             )));
         }
         _ => {}

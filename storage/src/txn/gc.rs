@@ -76,7 +76,7 @@ impl Chore for GcRequest {
         let (known, shared) = (store.safe_point.get(), store.safe_point.0.shared.load(Ordering::Acquire));
         if self.safe_point > known {
             return Err(refusals::abort(format!(
-                "nothing is removed up to {}: the scheduler's safe point is {known} as far as this store knows",
+                "cannot run GC up to timestamp {}: this store's GC safe point is {known}",
                 self.safe_point
             )));
         }

@@ -89,7 +89,7 @@ impl InMemoryLocks {
     }
 
     fn regions(&self) -> MutexGuard<'_, BTreeMap<u64, Led>> {
-        self.0.regions.lock().expect("invariant: nobody panics while holding the locks in memory")
+        self.0.regions.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// The locks on these encoded keys; without keys all of the region.
@@ -123,7 +123,7 @@ impl InMemoryLocks {
         }
         for change in changes {
             let Modify::Put { cf: Cf::Lock, key, value } = change else {
-                unreachable!("invariant: a command that may be lost does nothing but lock keys: {change:?}")
+                unreachable!("invariant: a command that uses in-memory locks only puts locks")
             };
             self.0.remove(led, key);
             self.0.put(led, key.clone(), value.clone());

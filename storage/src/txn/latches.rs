@@ -66,7 +66,7 @@ pub struct Latched {
 
 impl Latches {
     fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.0.lock().expect("invariant: nobody panics while holding the queues")
+        self.0.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Takes keys, when everybody who wanted one of them before is done.

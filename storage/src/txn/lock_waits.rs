@@ -126,7 +126,7 @@ impl LockWaits {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("invariant: nobody panics while holding the queues")
+        self.state.lock().expect("invariant: the lock is not poisoned")
     }
 
     fn changed(&self) {
@@ -202,7 +202,7 @@ impl State {
     /// Takes note of a wait, and ends those that have to end for it.
     fn wait_for(&mut self, number: u64, wait: WaitForEntry) {
         for Victim { source, circle } in self.graph.add(number, wait) {
-            let victim = circle.last().expect("invariant: a circle has waits");
+            let victim = circle.last().expect("invariant: a deadlock cycle is not empty");
             let queue = self.queues.get_mut(Key::new(&victim.key).encoded());
             let waiting = queue.and_then(|queue| queue.get_mut(&(victim.txn, source)));
             // Who has been called already tries again, and finds out by itself.

@@ -26,28 +26,29 @@ pub(super) fn abort(why: impl Into<String>) -> Error {
 /// Who reads or locks is older than the safe point of garbage collection. The words are those with which the official Go client says the same.
 pub(super) fn too_old(as_of: u64, safe_point: u64) -> Error {
     abort(format!(
-        "GC life time is shorter than transaction duration: this is as of timestamp {as_of}, and what was replaced before the GC safe point \
-         {safe_point} is gone"
+        "GC life time is shorter than transaction duration: timestamp {as_of} is older than the GC safe point \
+         {safe_point}"
     ))
 }
 
 /// The same, but nobody knows yet. The client comes again.
 pub(super) fn perhaps_too_old(as_of: u64) -> Error {
     Error::server_is_busy(format!(
-        "this store has not reached the scheduler for a while, and what a reader as of timestamp {as_of} needs may have been removed meanwhile"
+        "this store cannot get the GC safe point from the scheduler; versions at timestamp {as_of} may have been deleted"
     ))
 }
 
 /// Nothing is committed before it begins.
 pub(super) fn commit_before_start(start_ts: u64, commit_ts: u64) -> Error {
-    abort(format!("a transaction that began at {start_ts} cannot be committed at {commit_ts}"))
+    abort(format!("commit_ts {commit_ts} must be greater than start_ts {start_ts}"))
 }
 
 /// Not everything is known yet that will be committed up to `ts`, in the region as this store has it. The client asks the leader.
 pub(super) fn not_resolved(ctx: &Context, ts: u64, safe_ts: u64) -> Error {
     let (region_id, peer_id) = (ctx.region_id, ctx.peer.unwrap_or_default().id);
-    let message =
-        format!("region {region_id} cannot be read here at timestamp {ts} yet: it is resolved up to {safe_ts}");
+    let message = format!(
+        "region {region_id} is not ready for a stale read at timestamp {ts}: its resolved timestamp is {safe_ts}"
+    );
     let data_is_not_ready = Some(errorpb::DataIsNotReady { region_id, peer_id, safe_ts });
     Error::Region(Box::new(errorpb::Error { message, data_is_not_ready, ..Default::default() }))
 }

@@ -47,7 +47,7 @@ struct Region {
 
 impl Resolved {
     fn regions(&self) -> MutexGuard<'_, BTreeMap<u64, Region>> {
-        self.0.lock().expect("invariant: nobody panics while holding the resolved timestamps")
+        self.0.lock().expect("invariant: the lock is not poisoned")
     }
 
     /// Up to where a region is resolved; 0 if that is not known.

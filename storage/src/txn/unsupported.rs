@@ -51,7 +51,9 @@ pub(super) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result
     // The official Rust client sends the actions of the whole transaction to every region, so there may be more.
     let (actions, mutations) = (request.pessimistic_actions.len(), request.mutations.len());
     if (1..mutations).contains(&actions) {
-        return Err(refusals::abort(format!("{actions} pessimistic_actions for {mutations} mutations; send one each")));
+        return Err(refusals::abort(format!(
+            "pessimistic_actions has length {actions} for {mutations} mutations; send one for each mutation"
+        )));
     }
     check_mutations(&request.mutations)
 }

@@ -76,8 +76,7 @@ impl Expression {
             ExprType::ColumnRef => {
                 let place = usize::try_from(datum::ordered_int(datum::eight(&mut bytes)?)).ok();
                 let found = place.and_then(|place| Some((place, *scope.columns.get(place)?)));
-                let (place, of) =
-                    found.ok_or_else(|| Error::malformed("a plan refers to a column that it has not got"))?;
+                let (place, of) = found.ok_or_else(|| Error::malformed("column reference is out of range"))?;
                 let collation = expr.field_type.as_ref().map_or(0, |field| field.collate);
                 Ok(Self { node: Node::Column(place), of: of.bytewise(collation)? })
             }
@@ -95,7 +94,7 @@ impl Expression {
                 Ok(Self { node: Node::Function(function, inner), of })
             }
             ExprType::Count | ExprType::Sum | ExprType::Avg | ExprType::Min | ExprType::Max | ExprType::First => {
-                Err(Error::malformed("an aggregate stands among the functions"))
+                Err(Error::malformed("aggregate function in a scalar expression"))
             }
         }
     }
@@ -169,7 +168,7 @@ fn mixes_clocks(expr: &Expr) -> bool {
 
 /// What a function is given, all of it as the user's clock shows it.
 fn on_one_clock(expr: &Expr, given: Vec<Expression>, scope: Scope<'_>) -> Result<Vec<Expression>> {
-    let unknown = || Error::Unsupported("times are compared in a time zone that is not known here".to_owned());
+    let unknown = || Error::Unsupported("cannot compare times: unknown time zone".to_owned());
     let zone = scope.zone.ok_or_else(unknown)?;
     let local = |(expr, given): (&Expr, Expression)| match is_timestamp(expr) {
         true => Expression { of: given.of, node: Node::Local(zone, Box::new(given)) },
@@ -179,7 +178,7 @@ fn on_one_clock(expr: &Expr, given: Vec<Expression>, scope: Scope<'_>) -> Result
 }
 
 fn not_compared() -> Error {
-    Error::Unsupported("JSON documents are not compared here".to_owned())
+    Error::Unsupported("comparing JSON documents is not supported".to_owned())
 }
 
 fn unsupported(expr: &Expr) -> Error {
@@ -193,5 +192,5 @@ fn nulls<T: Clone>(column: &Column, wanted: Kind) -> Result<Cow<'static, [Option
 }
 
 fn mismatch(wanted: Kind) -> Error {
-    Error::malformed(format!("a function of {wanted:?} columns has got another one"))
+    Error::malformed(format!("wrong argument type: the function expects {} values", wanted.name()))
 }

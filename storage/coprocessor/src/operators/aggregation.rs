@@ -80,7 +80,7 @@ fn aggregates(expr: &Expr, scope: Scope<'_>) -> Result<Vec<Aggregate>> {
     let [of] = &expr.children[..] else { return Err(unsupported()) };
     if expr.has_distinct {
         return Err(Error::Unsupported(
-            "only the SQL layer knows whether values of other regions are the same".to_owned(),
+            "DISTINCT aggregates are not supported: the SQL layer must deduplicate across regions".to_owned(),
         ));
     }
     let can_be_added = of.field_type.as_ref().is_none_or(|field| is_number(field.tp));
@@ -149,7 +149,7 @@ impl Aggregate {
                     *best = Some(value);
                 }
             }
-            (state, value) => return Err(Error::Unsupported(format!("{:?} of {value:?} as {state:?}", self.kept))),
+            _ => return Err(Error::Unsupported(format!("cannot sum {} values", self.of.of.kind.name()))),
         }
         Ok(())
         // lab:end
@@ -191,7 +191,7 @@ impl Operator for Aggregation<'_> {
                 for value in common() {
                     datum::encode(&value, &mut name);
                     if bytes + name.len() > TOO_MUCH {
-                        return Err(Error::Unsupported(format!("rows are grouped by more than {TOO_MUCH} bytes")));
+                        return Err(Error::Unsupported(format!("GROUP BY keys exceed {TOO_MUCH} bytes")));
                     }
                 }
                 let place = match places.get(&name) {

@@ -37,7 +37,7 @@ impl Histogram {
         }
         match self.buckets.last() {
             Some(_) if !self.last_is_full(count) => {
-                let last = self.buckets.last_mut().expect("there is one");
+                let last = self.buckets.last_mut().expect("invariant: a last bucket exists");
                 *last = Bucket {
                     count,
                     repeats: 1,

@@ -32,7 +32,7 @@ pub fn analyze<S: Source>(
     source: &S,
     take: impl Fn(usize) -> Result<()>,
 ) -> Result<Bytes> {
-    let missing = || Error::malformed("a request for statistics does not say of what");
+    let missing = || Error::malformed("the analyze request lacks idx_req or col_req");
     let answer = match AnalyzeType::try_from(request.tp) {
         Ok(AnalyzeType::TypeIndex) => {
             of_index(request.idx_req.as_ref().ok_or_else(missing)?, &ranges, source)?.encode_to_vec()

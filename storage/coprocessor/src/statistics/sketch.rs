@@ -27,7 +27,7 @@ impl Frequencies {
         match i64::from(rows) * i64::from(columns) {
             _ if rows <= 0 || columns <= 0 => Ok(None),
             count if count > MOST_COUNTERS => {
-                Err(Error::malformed(format!("a sketch of {count} counters, the most is {MOST_COUNTERS}")))
+                Err(Error::malformed(format!("sketch too large: {count} counters, the limit is {MOST_COUNTERS}")))
             }
             _ => Ok(Some(Self(vec![vec![0; columns as usize]; rows as usize]))),
         }

@@ -122,7 +122,7 @@ fn take_value<'a>(wire_type: WireType, data: &mut &'a [u8]) -> Result<Value<'a>>
         WireType::LengthDelimited => usize::try_from(decode_varint(data).map_err(unreadable)?).unwrap_or(usize::MAX),
         WireType::StartGroup | WireType::EndGroup => return Err(unreadable("tipb has no groups")),
     };
-    let (bytes, rest) = data.split_at_checked(length).ok_or_else(|| unreadable("a field ends too early"))?;
+    let (bytes, rest) = data.split_at_checked(length).ok_or_else(|| unreadable("truncated field"))?;
     *data = rest;
     Ok(Value::Bytes(bytes))
 }
@@ -132,7 +132,7 @@ fn unsupported(what: &str) -> Error {
 }
 
 fn unreadable(cause: impl std::fmt::Display) -> Error {
-    Error::malformed(format!("a request cannot be read: {cause}"))
+    Error::malformed(format!("cannot decode the request: {cause}"))
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ fn a_row_of_format_1_may_have_json_columns() {
         assert_eq!(rows(&found, 2), [[Datum::Json(document.into()), Datum::Int(7)]]);
         for cut in 0..document.len() {
             let refused = query(&both, &table([b"\x08\x02\x0a", &document[..cut]].concat())).unwrap_err();
-            assert!(refused.contains("ends too early"), "{document:?} cut at {cut}: {refused}");
+            assert!(refused.contains("truncated"), "{document:?} cut at {cut}: {refused}");
         }
     }
 }

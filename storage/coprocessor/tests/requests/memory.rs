@@ -37,7 +37,7 @@ fn a_column_is_read_once() {
     let columns = &mut scan.tbl_scan.as_mut().unwrap().columns;
     columns.push(columns[3].clone());
     let refused = run(&plan(vec![scan], &[0]), ranges(&[]), &table(), |_| Ok(())).unwrap_err();
-    assert!(refused.to_string().contains("a column twice"), "{refused}");
+    assert!(refused.to_string().contains("duplicate column"), "{refused}");
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn groups_that_do_not_fit_are_handed_on_and_begin_anew() {
 fn a_group_is_not_named_by_a_column_again_and_again() {
     let groups = aggregation([], vec![column(3); 10_000]);
     let refused = run(&plan(vec![table_scan(false), groups], &[0]), ranges(&[]), &table(), |_| Ok(())).unwrap_err();
-    assert!(refused.to_string().contains("grouped by more than"), "{refused}");
+    assert!(refused.to_string().contains("GROUP BY keys exceed"), "{refused}");
 }
 
 #[test]
@@ -82,5 +82,5 @@ fn a_plan_is_no_longer_than_there_is_stack_for() {
     let limit = Executor { tp: ExecType::TypeLimit as i32, limit: Some(Limit { limit: 1 }), ..Default::default() };
     let steps = [vec![table_scan(false)], vec![limit; 50_000]].concat();
     let refused = run(&plan(steps, &[0]), ranges(&[]), &Table::of(&[]), |_| Ok(())).unwrap_err();
-    assert!(refused.to_string().contains("more than 64 steps"), "{refused}");
+    assert!(refused.to_string().contains("more than 64 executors"), "{refused}");
 }

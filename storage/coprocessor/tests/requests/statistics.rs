@@ -58,5 +58,5 @@ fn an_index_is_read_in_order() {
     assert!(histogram.buckets.iter().all(|bucket| bucket.repeats == 10));
 
     let rows = analyze(&request, ranges(&[]), &Table::of(&[vec![Datum::Int(1)]]), |_| Ok(())).unwrap_err();
-    assert!(rows.to_string().contains("other keys"), "{rows}");
+    assert!(rows.to_string().contains("non-index key"), "{rows}");
 }

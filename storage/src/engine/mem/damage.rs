@@ -14,7 +14,7 @@ static DAMAGED: &[u8] = b"\xde\xad damaged pair of a modelled disk \xbe\xef";
 /// The value, if it can be read.
 pub(super) fn readable(key: &[u8], value: &Bytes) -> Result<Bytes> {
     match value == DAMAGED {
-        true => Err(Error::Corrupted { message: format!("the pair with key \"{}\" is damaged", key.escape_ascii()) }),
+        true => Err(Error::Corrupted { message: format!("key \"{}\" is corrupted", key.escape_ascii()) }),
         false => Ok(value.clone()),
     }
 }

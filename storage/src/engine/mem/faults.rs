@@ -67,7 +67,7 @@ impl MemFaults {
         if let Some(free) = state.free_bytes {
             let Some(rest) = free.checked_sub(bytes as u64) else {
                 state.injected += 1;
-                return Err(Error::DiskFull { message: format!("{bytes} bytes do not fit, {free} are free") });
+                return Err(Error::DiskFull { message: format!("{bytes} bytes needed, {free} bytes free") });
             };
             state.free_bytes = Some(rest);
         }

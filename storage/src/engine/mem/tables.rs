@@ -94,10 +94,10 @@ impl MemEngine {
         let found = state.finished.get(name).and_then(|tables| tables.get(&cf));
         let problem = match found {
             Some(tables) if !tables.damaged => return Ok(tables.clone()),
-            Some(_) => "damaged",
+            Some(_) => "corrupted",
             None => "missing",
         };
-        Err(Error::Corrupted { message: format!("the tables {name} of column family {cf} are {problem}") })
+        Err(Error::Corrupted { message: format!("the SST files {name} of column family {cf} are {problem}") })
     }
 
     pub(super) fn add_tables(&self, name: &str, cfs: &[Cf]) -> Result<()> {

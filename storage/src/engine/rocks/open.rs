@@ -17,11 +17,11 @@ const VALUES: &str = "values";
 
 pub(super) fn open(path: &Path, options: &RocksOptions) -> Result<Inner> {
     std::fs::create_dir_all(path)
-        .map_err(|error| Error::Io { message: format!("cannot create the folder {}: {error}", path.display()) })?;
+        .map_err(|error| Error::Io { message: format!("cannot create directory {}: {error}", path.display()) })?;
     let block_cache = options.block_cache();
     let descriptors = descriptors(options, &block_cache);
     let database = options.database();
-    let no_mark = |error| Error::Io { message: format!("cannot change the folder {}: {error}", path.display()) };
+    let no_mark = |error| Error::Io { message: format!("cannot modify directory {}: {error}", path.display()) };
     let was_primed = unmark_primed(path).map_err(no_mark)?;
     let db = DB::open_cf_descriptors(&database, path, descriptors).map_err(|error| {
         // Nothing was changed there. If the mark is not put back, less is noticed.

@@ -111,7 +111,7 @@ impl RocksRenewal {
     /// Those of the disk.
     pub fn replace(&mut self, cf: Cf) -> Result<()> {
         self.engine.check_tables(NAME, cf)?;
-        let in_use = || Error::Engine { message: "a database that is being renewed is in use".to_owned() };
+        let in_use = || Error::Engine { message: "cannot rebuild a column family: the database is in use".to_owned() };
         let inner = Arc::get_mut(&mut self.engine.inner).ok_or_else(in_use)?;
         let options = inner.options.column_family(cf, &inner.block_cache);
         let name = inner.name(cf);

@@ -55,7 +55,7 @@ impl RocksTableWriter {
         check_name(name)?;
         engine.inner.handle(cf)?;
         let folder = folder(&engine.inner);
-        fs::create_dir_all(&folder).map_err(io("make the folder", &folder))?;
+        fs::create_dir_all(&folder).map_err(io("create directory", &folder))?;
         claim(&engine.inner, name, cf)?;
         let mut options = engine.inner.options.column_family(cf, &engine.inner.block_cache);
         options.set_writable_file_max_buffer_size(STEP_BYTES);
@@ -99,7 +99,7 @@ impl TableWriter for RocksTableWriter {
         self.finish_file()?;
         let mut sizes = String::new();
         for path in &self.files {
-            let size = fs::metadata(path).map_err(io("look at", path))?.len();
+            let size = fs::metadata(path).map_err(io("stat", path))?.len();
             sizes.push_str(&format!("{size}\n"));
         }
         let path = list_path(&self.engine.inner, &self.name, self.cf);
@@ -109,7 +109,7 @@ impl TableWriter for RocksTableWriter {
         });
         list.map_err(io("write", &path))?;
         for path in [folder(&self.engine.inner), self.engine.inner.path.clone()] {
-            File::open(&path).and_then(|folder| folder.sync_all()).map_err(io("sync the folder", &path))?;
+            File::open(&path).and_then(|folder| folder.sync_all()).map_err(io("sync directory", &path))?;
         }
         self.finished = true;
         remove(&open_path(&self.engine.inner, &self.name, self.cf))
@@ -142,8 +142,9 @@ fn claim(inner: &Inner, name: &str, cf: Cf) -> Result<()> {
 /// The finished table files of a name and column family.
 pub(super) fn finished(inner: &Inner, name: &str, cf: Cf) -> Result<Vec<PathBuf>> {
     check_name(name)?;
-    let corrupted =
-        |problem: &str| Error::Corrupted { message: format!("the tables {name} of column family {cf} are {problem}") };
+    let corrupted = |problem: &str| Error::Corrupted {
+        message: format!("the SST files {name} of column family {cf} are {problem}"),
+    };
     let list = list_path(inner, name, cf);
     let sizes = match fs::read_to_string(&list) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Err(corrupted("missing")),
@@ -153,8 +154,8 @@ pub(super) fn finished(inner: &Inner, name: &str, cf: Cf) -> Result<Vec<PathBuf>
         let path = table_path(inner, name, cf, number);
         match fs::metadata(&path) {
             Ok(metadata) if size.parse() == Ok(metadata.len()) => Ok(path),
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(io("look at", &path)(error)),
-            _ => Err(corrupted("damaged")),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(io("stat", &path)(error)),
+            _ => Err(corrupted("corrupted")),
         }
     });
     paths.collect()
@@ -213,14 +214,14 @@ impl RocksEngine {
     pub fn ingest_copies(&self, path: &Path, name: &str) -> Result<()> {
         check_name(name)?;
         let (from, to) = (path.join(FOLDER), folder(&self.inner));
-        fs::create_dir_all(&to).map_err(io("make the folder", &to))?;
+        fs::create_dir_all(&to).map_err(io("create directory", &to))?;
         for file in files(path)?.iter().filter(|file| file.starts_with(&format!("{name}."))) {
             fs::copy(from.join(file), to.join(file)).map_err(io("copy", &from.join(file)))?;
         }
         let cfs: Vec<Cf> = Cf::ALL.into_iter().filter(|cf| list_path(&self.inner, name, *cf).is_file()).collect();
         if cfs.is_empty() {
             return Err(Error::Corrupted {
-                message: format!("there are no finished tables {name} in {}", from.display()),
+                message: format!("no complete SST files named {name} in {}", from.display()),
             });
         }
         self.ingest(name, &cfs)?;
@@ -248,10 +249,10 @@ fn files(path: &Path) -> Result<Vec<String>> {
     let folder = path.join(FOLDER);
     let entries = match fs::read_dir(&folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(io("read the folder", &folder))?,
+        entries => entries.map_err(io("read directory", &folder))?,
     };
     let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    names.collect::<std::io::Result<_>>().map_err(io("read the folder", &folder))
+    names.collect::<std::io::Result<_>>().map_err(io("read directory", &folder))
 }
 
 fn prefix(name: &str, cf: Cf) -> String {

@@ -83,7 +83,7 @@ impl Command for PessimisticLockRequest {
     /// All keys are locked, or none. Values are told only to who asks for them; the official Rust client accepts no others.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PessimisticLockResponse> {
         if self.start_version == 0 {
-            return Err(refusals::abort("a transaction cannot begin at timestamp 0"));
+            return Err(refusals::abort("start_ts must not be 0"));
         }
         let mut txn = input.txn(self.start_version);
         let mut answer = PessimisticLockResponse::default();
@@ -136,7 +136,7 @@ fn lock<R: Reader>(
     let own = match txn.lock(&key)? {
         Some(lock) if lock.start_ts != start_ts => return Err(refusals::locked(lock.info(mutation.key.clone()))),
         Some(lock) if !lock.is_pessimistic() => {
-            return Err(refusals::abort(format!("transaction {start_ts} is being committed and locks no more keys")));
+            return Err(refusals::abort(format!("transaction {start_ts} is committing and cannot lock more keys")));
         }
         own => own,
     };
@@ -191,7 +191,7 @@ fn check_newer<R: Reader>(
     let start_ts = txn.start_ts();
     if let Some((_, write)) = txn.own_write(key)? {
         let how = if write.kind() == WriteKind::Rollback { "was rolled back" } else { "is committed" };
-        return Err(refusals::abort(format!("transaction {start_ts} {how} and locks no more keys")));
+        return Err(refusals::abort(format!("transaction {start_ts} {how} and cannot lock more keys")));
     }
     match txn.committed_since(key, request.for_update_ts)? {
         Some((commit_ts, _)) if is_forced(request) => Ok(commit_ts),

@@ -62,7 +62,7 @@ impl Command for PrewriteRequest {
     /// All keys are locked, or none. The answer names every lock that is in the way, so that the client can settle all of them at once.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PrewriteResponse> {
         if self.start_version == 0 {
-            return Err(refusals::abort("a transaction cannot begin at timestamp 0"));
+            return Err(refusals::abort("start_ts must not be 0"));
         }
         let (min_commit_ts, least) = (self.min_commit_ts, self.least_promise().unwrap_or_default());
         let request = async_commit::grant(self, input.promise);
@@ -189,7 +189,9 @@ fn check_for_update<R: Reader>(txn: &MvccTxn<'_, R>, request: &PrewriteRequest) 
     for ForUpdateTsConstraint { index, expected_for_update_ts } in &request.for_update_ts_constraints {
         let Some(mutation) = request.mutations.get(*index as usize) else {
             let count = request.mutations.len();
-            return Err(refusals::abort(format!("mutation {index} is to be checked, and there are {count}")));
+            return Err(refusals::abort(format!(
+                "for_update_ts constraint index {index} is out of range (mutations: {count})"
+            )));
         };
         let lock = txn.lock(&Key::new(&mutation.key))?.filter(|lock| lock.start_ts == txn.start_ts());
         if lock.is_some_and(|lock| lock.is_pessimistic() && lock.for_update_ts != *expected_for_update_ts) {
@@ -275,7 +277,7 @@ fn put_lock_and_value<R: Reader>(
         Op::Del => LockKind::Delete,
         Op::Lock => LockKind::Lock,
         Op::CheckNotExists => return Ok(()),
-        other => return Err(refusals::abort(format!("{} is no mutation to prewrite", other.as_str_name()))),
+        other => return Err(refusals::abort(format!("cannot prewrite a {} mutation", other.as_str_name()))),
     };
     let own = own.unwrap_or_default();
     // A promise is behind all that the transaction has seen when it locked the key, also if the client does not say when that was.

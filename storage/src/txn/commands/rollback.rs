@@ -42,7 +42,7 @@ impl Command for BatchRollbackRequest {
             if let Fate::Committed(commit_ts) = decide::roll_back(&mut txn, &Key::new(&user_key))? {
                 let (start_ts, key) = (txn.start_ts(), user_key.escape_ascii());
                 return Err(refusals::abort(format!(
-                    "transaction {start_ts} is committed at \"{key}\" since {commit_ts} and cannot be rolled back"
+                    "transaction {start_ts} committed key \"{key}\" at commit_ts {commit_ts} and cannot be rolled back"
                 )));
             }
         }
