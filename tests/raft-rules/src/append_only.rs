@@ -13,7 +13,8 @@ impl Rule for LeaderAppendOnly {
         let (before, now) = (look.before(), look.node().numbers());
         match look.changed_from() {
             Some(from) if now.same_reign(&before) && from <= before.last => Err(format!(
-                "leader n{}@{} changed its log at {from}, it ended at {}",
+                "node {}, the leader of term {}, overwrote or deleted its log from index {from} (last index \
+                 before: {}); a leader only appends",
                 look.node().id(),
                 now.term,
                 before.last

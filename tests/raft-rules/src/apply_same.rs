@@ -27,7 +27,8 @@ impl Rule for CommitSame {
             let (first, by) = *self.committed.entry(index).or_insert((entry, node.id()));
             if first.contradicts(&entry) {
                 return Err(format!(
-                    "n{by} and n{} hold different entries for committed at {index}: terms {} and {}",
+                    "different entries were committed at index {index}: node {by} committed one of term {1}, node \
+                     {0} one of term {2}",
                     node.id(),
                     first.term,
                     entry.term
@@ -63,7 +64,10 @@ impl ApplySame {
     /// What is wrong, in words.
     pub fn applied(&mut self, node: u64, before: u64, index: u64, term: u64, digest: u64) -> Result<(), String> {
         if index != before + 1 {
-            return Err(format!("n{node} has applied {before} and is handed entry {index}"));
+            return Err(format!(
+                "node {node} applied index {index} directly after index {before}; entries are applied in \
+                 order, once each"
+            ));
         }
         self.restored(node, index, term, digest)
     }
@@ -77,6 +81,10 @@ impl ApplySame {
         if (first.term, first.digest) == (term, digest) {
             return Ok(());
         }
-        Err(format!("n{} and n{node} applied different entries at {index}: terms {} and {term}", first.by, first.term))
+        Err(format!(
+            "node {} and node {node} applied different entries up to index {index} (terms at that index: \
+             {} and {term})",
+            first.by, first.term
+        ))
     }
 }

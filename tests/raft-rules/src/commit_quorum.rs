@@ -34,11 +34,11 @@ fn check_halves(look: &impl Look, voters: &Voters) -> Result<(), String> {
         let holders: Vec<u64> = half.iter().filter(holds).copied().collect();
         if holders.len() <= half.len() / 2 {
             return Err(format!(
-                "leader n{}@{} committed {}@{}, which of the voters {half:?} only the disks of {holders:?} hold",
+                "node {}, the leader of term {}, committed index {} before a majority had persisted it \
+                 (voters: {half:?}, persisted on: {holders:?})",
                 node.id(),
                 now.term,
-                now.commit,
-                now.term
+                now.commit
             ));
         }
     }

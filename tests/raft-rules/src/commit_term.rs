@@ -18,7 +18,8 @@ impl Rule for CommitOwnTerm {
         }
         match node.term(now.commit) {
             Some(term) if term != now.term => Err(format!(
-                "leader n{}@{} moved its commit index from {} to {}, an entry of term {term}",
+                "node {}, the leader of term {}, advanced its commit index from {} to {}, an entry of term \
+                 {term}; a leader counts replicas only for entries of its own term",
                 node.id(),
                 now.term,
                 before.commit,

@@ -41,7 +41,8 @@ impl LeaderCompleteness {
                 Occupied(known) => {
                     let Committed { term: first, known_in } = known.get();
                     return Err(format!(
-                        "n{} takes {index}@{term} for committed, but {index}@{first} was committed in term {known_in}",
+                        "node {} committed an entry of term {term} at index {index}, but an entry of term {first} was \
+                         already committed there in term {known_in}",
                         node.id()
                     ));
                 }
@@ -63,9 +64,10 @@ fn holds(leader: &impl Node, index: u64, entry: Committed) -> Result<(), String>
     if index < now.first || leader.term(index) == Some(entry.term) {
         return Ok(());
     }
-    let held = leader.term(index).map_or_else(|| "nothing".to_owned(), |term| format!("term {term}"));
+    let held = leader.term(index).map_or_else(|| "no entry".to_owned(), |term| format!("an entry of term {term}"));
     Err(format!(
-        "leader n{}@{} holds {held} at {index}, where an entry of term {} was committed in term {}",
+        "node {}, the leader of term {}, has {held} at index {index}, but an entry of term {} was \
+         committed there in term {}; a leader must have all committed entries",
         leader.id(),
         now.term,
         entry.term,

@@ -19,7 +19,8 @@ impl Rule for OneChange {
         let Some(new) = (from..=now.last).rfind(is_change) else { return Ok(()) };
         match (now.applied + 1..new).find(is_change) {
             Some(pending) if node.term(new) == Some(now.term) => Err(format!(
-                "leader n{}@{} appends a change at {new}, and has not applied the one at {pending}",
+                "node {}, the leader of term {}, appended a conf change at index {new} before it applied the \
+                 one at index {pending}",
                 node.id(),
                 now.term
             )),

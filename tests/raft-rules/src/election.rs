@@ -22,6 +22,9 @@ impl Rule for ElectionSafety {
         if first == id {
             return Ok(());
         }
-        Err(format!("n{first} and n{id} both lead term {}", now.term))
+        Err(format!(
+            "node {first} and node {id} both became leader in term {}; a term has at most one leader",
+            now.term
+        ))
     }
 }

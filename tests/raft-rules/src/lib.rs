@@ -1,29 +1,16 @@
-//! The rules of Raft, written once, for everything that puts groups to the test.
+//! Raft's safety invariants, implemented once for every harness that tests Raft groups.
 //!
-//! | id | rule | from |
-//! |---|---|---|
-//! | R-VOTE | a node votes once a term, also across crashes | Raft, section 5.2; figure 2, persistent state |
-//! | R-ELECT | at most one leader a term | Raft, figure 3, election safety |
-//! | R-MONO | term, commit, applied and first index never go back | Raft, figure 2 |
-//! | R-ORDER | truncated ≤ applied ≤ commit ≤ last | Raft, figure 2 and section 7 |
-//! | R-APPEND-ONLY | a leader never overwrites its log | Raft, figure 3, leader append-only |
-//! | R-CONF-ONE | a leader proposes no change of membership before it has applied the last one | thesis, section 4.1 |
-//! | R-XFER-QUIET | a leader that hands over appends nothing meanwhile | thesis, section 3.10 |
-//! | R-XFER-BOUND | a transfer is over after one election timeout | thesis, section 3.10 |
-//! | R-LOG-MATCH | logs with an entry in common are equal up to it | Raft, figure 3, log matching |
-//! | R-COMMIT-TERM | a leader commits by counting only entries of its own term | Raft, section 5.4.2, figure 8 |
-//! | R-COMMIT-QUORUM | what a leader commits is on the disks of a quorum of each half | Raft, section 5.3; thesis, section 10.2.1 |
-//! | R-APPLY-SAME | an index is committed, and applied, as the same entry everywhere | Raft, figure 3, state machine safety |
-//! | R-COMPLETE | a leader holds what was committed in earlier terms | Raft, figure 3, leader completeness |
-//! | R-READ | a read sees everything that was committed when it was asked | thesis, section 6.4 |
+//! `docs/reference/invariants.md` defines each invariant under its id, with its source in the Raft paper or thesis.
 //!
-//! Whoever drives a group shows it through two small traits: [`Node`] is what one node believes, [`Look`] is a node that something has
-//! happened to, with the group around it. A [`Rule`] looks at that and remembers the little that it must; what a node has told others, which
-//! it may never take back, it hears as [`Said`]. [`Rules`] are all of them together. The rules know nothing of raft-core: they watch other implementations as well.
+//! A harness exposes its group through two small traits: [`Node`] is the state of one node, and [`Look`] is a node that
+//! has just handled an event, together with the rest of its group. A [`Rule`] checks one invariant against that, and
+//! keeps only the history that it needs. It also sees the terms and votes that a node sends, which the node must never
+//! retract, as [`Said`]. [`Rules`] combines the checks. The crate does not depend on raft-core, so it can check other
+//! implementations as well.
 //!
-//! [`LogMirror`] tells a harness what has become of a log between two looks.
+//! [`LogMirror`] shows a harness how a log has changed between two checks.
 //!
-//! What a rule remembers is part of a state when all states of a group are searched, therefore each is [`Hash`] and [`Clone`].
+//! A rule's history is part of the state during model checking, so every rule is [`Hash`] and [`Clone`].
 
 #![deny(missing_docs)]
 
@@ -67,7 +54,7 @@ pub use vote::OneVote;
 
 /// One rule.
 pub trait Rule: Clone + Default + Hash {
-    /// Its id, as the table above lists it.
+    /// Its id, as `docs/reference/invariants.md` lists it.
     const ID: &'static str;
 
     /// Looks at a node that something has happened to.

@@ -45,12 +45,17 @@ impl LogMatching {
             *first = now;
         }
         if matches!((first.digest, now.digest), (Some(left), Some(right)) if left != right) {
-            return Err(format!("n{} and n{id} hold different entries at {index}@{term}", first.node));
+            return Err(format!(
+                "node {} and node {id} both have an entry of term {term} at index {index}, but with different \
+                 contents",
+                first.node
+            ));
         }
         first.digest = first.digest.or(now.digest);
         match (first.previous_term, now.previous_term) {
             (Some(left), Some(right)) if left != right => Err(format!(
-                "n{} and n{id} agree at {index}@{term}, but hold terms {left} and {right} in front of it",
+                "node {} and node {id} both have an entry of term {term} at index {index}, but their preceding \
+                 entries differ (terms {left} and {right})",
                 first.node
             )),
             _ => {

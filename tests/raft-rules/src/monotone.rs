@@ -18,7 +18,11 @@ impl Rule for Monotone {
         let (id, before, now) = (look.node().id(), look.before(), look.node().numbers());
         let spoken = self.spoken.get(&id).copied().unwrap_or(0);
         if now.term < spoken {
-            return Err(format!("n{id} is in term {} and has spoken in term {spoken}", now.term));
+            return Err(format!(
+                "node {id} is in term {}, but it has already sent a message in term {spoken}; a term never \
+                 decreases, even across crashes",
+                now.term
+            ));
         }
         let numbers = [
             ("term", before.term, now.term),
@@ -28,7 +32,7 @@ impl Rule for Monotone {
             ("truncated index", before.truncated, now.truncated),
         ];
         let back = numbers.iter().find(|(_, old, new)| before.life == now.life && new < old);
-        back.map_or(Ok(()), |(name, old, new)| Err(format!("n{id}'s {name} went from {old} back to {new}")))
+        back.map_or(Ok(()), |(name, old, new)| Err(format!("the {name} of node {id} decreased from {old} to {new}")))
     }
 
     fn hear(&mut self, said: &Said) -> Result<(), String> {

@@ -17,7 +17,8 @@ impl Rule for IndexOrder {
         }
         let id = look.node().id();
         Err(format!(
-            "n{id}: truncated {}, applied {}, commit {}, last {}",
+            "node {id} has truncated index {}, applied index {}, commit index {} and last index {}; each \
+             must be at most the next",
             now.truncated, now.applied, now.commit, now.last
         ))
     }

@@ -61,7 +61,7 @@ impl<K: Clone + Ord + Display> ReadsAreFresh<K> {
     pub fn answered(&mut self, node: u64, read: &K, index: u64) -> Result<(), String> {
         let asked = self.asked.get(read).filter(|asked| asked.node == node);
         let Some(asked) = asked.copied() else {
-            return Err(format!("n{node} answers read {read}, which nobody waits for"));
+            return Err(format!("node {node} returned a read index for read {read}, which is not pending there"));
         };
         if asked.owed_in.is_some() {
             self.asked.remove(read);
@@ -69,7 +69,8 @@ impl<K: Clone + Ord + Display> ReadsAreFresh<K> {
         if index < asked.committed {
             let committed = asked.committed;
             return Err(format!(
-                "n{node} lets read {read} see up to {index}, but {committed} was committed when it was asked"
+                "node {node} returned read index {index} for read {read}, but index {committed} was already \
+                 committed when the read was requested"
             ));
         }
         Ok(())
@@ -82,7 +83,7 @@ impl<K: Clone + Ord + Display> ReadsAreFresh<K> {
     pub fn dropped(&mut self, node: u64, read: &K) -> Result<(), String> {
         match self.asked.remove(read) {
             Some(asked) if asked.node == node && asked.owed_in.is_some() => Ok(()),
-            _ => Err(format!("n{node} gives up read {read}, which nobody asked of it")),
+            _ => Err(format!("node {node} reported read {read} as dropped, but has no such read pending as leader")),
         }
     }
 }

@@ -23,7 +23,8 @@ impl Rule for QuietTransfer {
     fn look(&mut self, look: &impl Look) -> Result<(), String> {
         match (since_last_look(look), look.changed_from()) {
             (Some((transfer, expected)), Some(from)) if transfer.elapsed == expected => Err(format!(
-                "leader n{}@{} hands over to n{}, and appends at {from} meanwhile",
+                "node {}, the leader of term {}, appended at index {from} during its leadership transfer to \
+                 node {}",
                 look.node().id(),
                 look.node().numbers().term,
                 transfer.to
@@ -45,14 +46,16 @@ impl Rule for BoundTransfer {
         let Some(Transfer { to, elapsed, limit }) = now.transfer else { return Ok(()) };
         if elapsed >= limit {
             return Err(format!(
-                "leader n{id}@{} hands over to n{to} for {elapsed} ticks, {limit} are allowed",
+                "node {id}, the leader of term {}, did not abort its leadership transfer to node {to} in time \
+                 (ticks elapsed: {elapsed}, election timeout: {limit})",
                 now.term
             ));
         }
         // A transfer ends before its time when the target loses its vote; then another one may have begun.
         match since_last_look(look).filter(|_| look.voters_before().is_none()) {
             Some((_, expected)) if elapsed != expected && expected < limit => Err(format!(
-                "leader n{id}@{} hands over to n{to} since {elapsed} ticks by its own count, and {expected} by its clock",
+                "node {id}, the leader of term {}, miscounted the duration of its leadership transfer to node \
+                 {to} (ticks counted: {elapsed}, ticks elapsed: {expected})",
                 now.term
             )),
             _ => Ok(()),

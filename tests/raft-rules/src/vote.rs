@@ -22,6 +22,6 @@ impl Rule for OneVote {
         if first == candidate {
             return Ok(());
         }
-        Err(format!("n{} voted for n{first} and n{candidate} in term {term}", said.by))
+        Err(format!("node {} voted for both node {first} and node {candidate} in term {term}", said.by))
     }
 }
