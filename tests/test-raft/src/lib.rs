@@ -1,22 +1,24 @@
-//! raft-core put to the test from outside.
+//! Black-box tests of raft-core.
 //!
-//! raft-core's own tests look inside one node. What stands here sees nodes as their owner does, through
-//! [`raft_core::RawNode`], and asks what only whole groups can answer.
+//! raft-core's unit tests inspect a single node. This crate drives nodes as an application does, through
+//! [`raft_core::RawNode`], and checks the properties of whole groups.
 //!
-//! - `tests/scenarios/`: one story for each behaviour, to be read and run; `docs/contribute/scenarios.md` explains them. After a change that is meant,
-//!   `UPDATE_GOLDENFILES=1 cargo test -p test-raft --test scenarios` writes their output anew.
-//! - `tests/conformance.rs`: quorums and membership changes against the data files of another implementation, where they are present.
+//! - `tests/scenarios/`: one readable golden test for each behaviour, explained in `docs/contribute/scenarios.md`.
+//!   After an intended change, `UPDATE_GOLDENFILES=1 cargo test -p test-raft --test scenarios` regenerates their
+//!   output.
+//! - `tests/conformance.rs`: compares quorums and conf changes with the test data of etcd's Raft library, where it is
+//!   present.
 //!
-//! | module | what it does |
+//! | Module | Purpose |
 //! |---|---|
 //! | [`group`] | nodes with disks, state machines and a network, driven one action at a time |
-//! | [`invariants`] | what must hold after each action |
-//! | [`campaign`] | draws actions from a seed, and heals the group at the end: `make sim-raft` |
-//! | [`check`] | walks through every order of events of a small group: `make check-raft` |
-//! | [`contract`] | what a node owes to its owner, while its code is being written: `make check-contract` |
-//! | [`panics`] | makes a panic of the code under test a result |
+//! | [`invariants`] | the invariants that are checked after each action |
+//! | [`campaign`] | randomised simulation: draws actions from a seed, then ends all faults (`make sim-raft`) |
+//! | [`check`] | model checking: explores every order of events in a small group (`make check-raft`) |
+//! | [`contract`] | checks an unfinished node for determinism, panics and persistence (`make check-contract`) |
+//! | [`panics`] | turns a panic in the code under test into a result |
 //!
-//! Nothing here is part of what runs in a cluster.
+//! None of this code runs in a cluster.
 
 #![deny(missing_docs)]
 

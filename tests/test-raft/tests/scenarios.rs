@@ -29,7 +29,8 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 fn collect(folder: &Path, prefix: &str, trials: &mut Vec<Trial>) -> Result<(), Box<dyn Error>> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        let name = path.file_name().and_then(|name| name.to_str()).ok_or("a file name that is not text")?;
+        let name =
+            path.file_name().and_then(|name| name.to_str()).ok_or("a scenario's file name is not valid UTF-8")?;
         let name = format!("{prefix}{name}");
         if path.is_dir() {
             collect(&path, &format!("{name}::"), trials)?;
@@ -44,7 +45,7 @@ fn collect(folder: &Path, prefix: &str, trials: &mut Vec<Trial>) -> Result<(), B
 fn run(path: PathBuf) -> Result<(), Failed> {
     let text = fs::read_to_string(&path)?;
     if !text.starts_with("# ") {
-        return Err("a scenario opens with a comment that says what is to be seen".into());
+        return Err("a scenario must start with a `# ` comment that says what it shows".into());
     }
     let output = goldenscript::generate(&mut script::Script::default(), &text)?;
     if std::env::var("UPDATE_GOLDENFILES").is_ok_and(|value| value == "1") {
@@ -72,8 +73,8 @@ fn first_difference(expected: &str, actual: &str) -> Option<String> {
     let block =
         |text: &str| text.lines().skip(start).take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
     Some(format!(
-        "{}: the output is another one\n\n{}\n\n... is expected, but this came:\n\n{}\n\n\
-         If that is right, UPDATE_GOLDENFILES=1 writes it into the file.",
+        "{}: the output differs\n\nexpected:\n\n{}\n\nactual:\n\n{}\n\n\
+         If the new output is correct, run again with UPDATE_GOLDENFILES=1 to record it.",
         position + 1,
         block(expected),
         block(actual)

@@ -1,20 +1,20 @@
-//! Looks whether raft-core keeps what its owner relies on.
+//! Checks that raft-core keeps its contract with the application: determinism, no panics, and persistence.
 //!
-//! Exit code 0: as far as it is written, it does. 1: it does not, and standard output says why. 2: bad usage.
+//! Exit code 0: the code that is written so far does. 1: it does not, and standard output says why. 2: invalid usage.
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use test_raft::contract::{Outcome, Stage, check};
 
-/// Looks whether the code does the same twice, panics on no legal message, and forgets no promise in a crash.
+/// Checks that a Raft node is deterministic, does not panic on valid messages, and persists its state before sending.
 #[derive(Parser)]
 #[command(name = "check-contract")]
 struct Arguments {
-    /// Only this seed.
+    /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
-    /// How many seeds, if none is named.
+    /// Number of seeds to run, unless --seed is given.
     #[arg(long, default_value_t = 100)]
     runs: u64,
 }
@@ -24,10 +24,10 @@ fn main() -> ExitCode {
     let seeds = arguments.seed.map_or(0..arguments.runs, |seed| seed..seed + 1);
     for stage in Stage::ALL {
         match seeds.clone().map(|seed| check(stage, seed)).find(|outcome| !matches!(outcome, Outcome::Kept)) {
-            None | Some(Outcome::Kept) => println!("{:<45} kept", stage.title()),
-            Some(Outcome::Unwritten(piece)) => println!("{:<45} waits for {piece}", stage.title()),
+            None | Some(Outcome::Kept) => println!("{:<45} ok", stage.title()),
+            Some(Outcome::Unwritten(piece)) => println!("{:<45} skipped, not implemented yet: {piece}", stage.title()),
             Some(Outcome::Broken(breach)) => {
-                println!("{:<45} BROKEN\n\n{breach}", stage.title());
+                println!("{:<45} FAILED\n\n{breach}", stage.title());
                 return ExitCode::FAILURE;
             }
         }

@@ -1,6 +1,7 @@
-//! Walks through every order of events of a small group, and checks every rule in every state.
+//! Model checker: explores every order of events in a small Raft group, and checks the invariants in every state.
 //!
-//! Exit code 0: no rule broke. 1: one did; a shortest list of events is on standard output. 2: bad usage.
+//! Exit code 0: no invariant was violated. 1: one was, and a shortest sequence of events is on standard output. 2:
+//! invalid usage.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -9,39 +10,39 @@ use clap::Parser;
 use test_raft::check::{Bounds, check};
 use test_raft::group::Breakage;
 
-/// Walks through every order of events of a small Raft group.
+/// Model-checks a Raft group of three nodes: explores every order of events within the given bounds.
 #[derive(Parser)]
 #[command(name = "check-raft")]
 struct Arguments {
-    /// Elections take place up to this term; the group starts in term 1.
+    /// Highest term in which an election may start; the group starts in term 1.
     #[arg(long)]
     terms: Option<u64>,
-    /// Proposals.
+    /// Maximum number of proposals.
     #[arg(long)]
     proposals: Option<u8>,
-    /// Crashes.
+    /// Maximum number of crashes, each followed by a restart.
     #[arg(long)]
     crashes: Option<u8>,
-    /// Messages that arrive twice.
-    #[arg(long)]
+    /// Maximum number of duplicated messages.
+    #[arg(long = "duplicates", alias = "copies", value_name = "DUPLICATES")]
     copies: Option<u8>,
-    /// Times that a disk takes its time.
-    #[arg(long)]
+    /// Maximum number of times that a disk is slow, so that other events can happen before a write completes.
+    #[arg(long = "slow-writes", alias = "delays", value_name = "SLOW_WRITES")]
     delays: Option<u8>,
-    /// Changes of membership: the last node is removed, in one step or through a joint configuration.
+    /// Maximum number of conf changes. Each removes the last node, in one step or through joint consensus.
     #[arg(long)]
     changes: Option<u8>,
-    /// Reads, of leaders and through them.
+    /// Maximum number of ReadIndex requests, at the leader or through a follower.
     #[arg(long)]
     reads: Option<u8>,
-    /// Messages under way.
-    #[arg(long)]
+    /// Maximum number of messages in flight; states with more are not explored.
+    #[arg(long = "in-flight", alias = "wire", value_name = "IN_FLIGHT")]
     wire: Option<usize>,
-    /// States after which the search ends.
+    /// Stop after this many distinct states.
     #[arg(long)]
     states: Option<usize>,
-    /// Breaks a promise of the nodes' owner on purpose, to see that it is noticed.
-    #[arg(long)]
+    /// Inject this fault into the code that drives the nodes, to check that it is detected.
+    #[arg(long, value_name = "FAULT")]
     broken: Option<String>,
 }
 
@@ -50,7 +51,10 @@ fn main() -> ExitCode {
     let large = Bounds::large();
     let breakage = match arguments.broken.as_deref().map(|name| (name, Breakage::named(name))) {
         Some((name, None)) => {
-            eprintln!("error: {name} is no promise that can be broken");
+            eprintln!(
+                "error: unknown fault {name:?}; expected one of {}",
+                Breakage::ALL.map(Breakage::name).join(", ")
+            );
             return ExitCode::from(2);
         }
         Some((_, breakage)) => breakage,
@@ -69,23 +73,52 @@ fn main() -> ExitCode {
         breakage,
         ..large
     };
-    println!("{bounds:?}");
+    print_bounds(&bounds);
     let started = Instant::now();
     let outcome = check(&bounds);
     let seconds = started.elapsed().as_secs_f64();
     match outcome {
         Ok(summary) => {
-            let end =
-                if summary.complete { "all states within the bounds" } else { "as many states as were asked for" };
+            let end = if summary.complete {
+                "explored all states within the bounds"
+            } else {
+                "stopped at the --states limit"
+            };
             println!(
-                "no rule broke: {} states, {} moves, depth {}, {seconds:.1} s, {end}",
+                "no invariant violated (states: {}, transitions: {}, depth: {}, time: {seconds:.1} s); {end}",
                 summary.states, summary.moves, summary.depth
             );
             ExitCode::SUCCESS
         }
         Err(counterexample) => {
-            println!("{counterexample}\n{seconds:.1} s");
+            println!("{counterexample}\ntime: {seconds:.1} s");
             ExitCode::FAILURE
+        }
+    }
+}
+
+fn print_bounds(bounds: &Bounds) {
+    let Bounds { nodes, max_term, proposals, crashes, copies, delays, changes, reads, wire, states, .. } = bounds;
+    print!("bounds: nodes {nodes}, highest term {max_term}, proposals {proposals}, crashes {crashes}, ");
+    print!("duplicates {copies}, slow writes {delays}, conf changes {changes}, reads {reads}, ");
+    println!("messages in flight {wire}, states {states}");
+    if let Some(breakage) = bounds.breakage {
+        println!("injected fault: {}", breakage.name());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_keep_their_old_names() {
+        for [copies, delays, wire] in
+            [["--duplicates", "--slow-writes", "--in-flight"], ["--copies", "--delays", "--wire"]]
+        {
+            let arguments =
+                Arguments::try_parse_from(["check-raft", copies, "1", delays, "2", wire, "3"]).expect("known flags");
+            assert_eq!((arguments.copies, arguments.delays, arguments.wire), (Some(1), Some(2), Some(3)));
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Runs groups under faults over a range of seeds, or one seed again.
+//! Simulates Raft groups under faults for a range of seeds, or replays one seed.
 //!
-//! Exit code 0: every seed held every rule. 1: a seed failed; its verdict is on standard output. 2: bad usage.
+//! Exit code 0: no seed violated an invariant. 1: a seed failed, and its report is on standard output. 2: invalid
+//! usage.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -10,23 +11,23 @@ use clap::Parser;
 use test_raft::campaign::{Campaign, Failure, Options, run_seed};
 use test_raft::group::{Breakage, Counts};
 
-/// Runs Raft groups under faults and checks every rule after every step.
+/// Simulates Raft groups under faults, and checks the invariants after every step.
 #[derive(Parser)]
 #[command(name = "sim-raft")]
 struct Arguments {
-    /// The seeds to run: `a..b`, or one seed.
+    /// The seeds to run: one seed, or a range `a..b` that excludes `b`.
     #[arg(long, value_parser = parse_seeds, default_value = "0..5000")]
     seeds: Range<u64>,
-    /// Runs this seed twice, compares the two, and prints what came of it.
-    #[arg(long)]
+    /// Run this seed twice, check that both runs are identical, and print the result.
+    #[arg(long, value_name = "SEED")]
     replay: Option<u64>,
-    /// Prints every step of the replayed seed.
+    /// Print every step of the replayed seed.
     #[arg(long, requires = "replay")]
     trace: bool,
-    /// Breaks a promise of the nodes' owner on purpose, to see that it is noticed.
-    #[arg(long, value_parser = parse_breakage)]
+    /// Inject this fault into the code that drives the nodes, to check that it is detected.
+    #[arg(long, value_name = "FAULT", value_parser = parse_breakage)]
     broken: Option<Breakage>,
-    /// Lists these promises, each with the rules of which one must notice it.
+    /// List the faults for --broken, each with the invariants that are expected to detect it.
     #[arg(long)]
     list_broken: bool,
 }
@@ -41,7 +42,7 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
 
 fn parse_breakage(name: &str) -> Result<Breakage, String> {
     let names: Vec<_> = Breakage::ALL.iter().map(|breakage| breakage.name()).collect();
-    Breakage::named(name).ok_or_else(|| format!("not one of {}", names.join(", ")))
+    Breakage::named(name).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
 fn main() -> ExitCode {
@@ -88,7 +89,7 @@ fn fail(failure: &Failure) -> ExitCode {
 
 fn print_totals(clean: u64, counts: &Counts, started: Instant) {
     let seconds = started.elapsed().as_secs_f64().max(0.001);
-    println!("{clean} seeds clean, {:.0} seeds/s; {counts}", clean as f64 / seconds);
+    println!("seeds passed: {clean} ({:.0}/s), {counts}", clean as f64 / seconds);
 }
 
 fn replay(seed: u64, options: &Options) -> ExitCode {
@@ -102,9 +103,9 @@ fn replay(seed: u64, options: &Options) -> ExitCode {
             let same = report == other;
             println!(
                 "seed {seed}: digest {digest:016x}, the second run is {}",
-                if same { "the same" } else { "DIFFERENT" }
+                if same { "identical" } else { "DIFFERENT: the code is not deterministic" }
             );
-            println!("clean: {}", report.counts);
+            println!("no invariant violated; {}", report.counts);
             if same { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         (Err(failure), _) | (_, Err(failure)) => {

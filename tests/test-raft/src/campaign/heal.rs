@@ -29,7 +29,9 @@ impl Campaign {
                 break;
             }
         }
-        let Some(leader) = leader else { return Err(self.stuck("L-LEADER", "no leader is known to a quorum")) };
+        let Some(leader) = leader else {
+            return Err(self.stuck("L-LEADER", "all faults have ended, but no leader is recognised by a quorum"));
+        };
         self.serve(leader, COMMIT_TIMEOUTS * timeout)
     }
 
@@ -63,12 +65,15 @@ impl Campaign {
             }
         }
         if self.is_joint(leader) {
-            return Err(self.stuck("L-CONF", &format!("n{leader} does not leave the joint configuration")));
+            return Err(
+                self.stuck("L-CONF", &format!("the leader, node {leader}, did not leave the joint configuration"))
+            );
         }
         if self.world.group.members[&leader].seen.marks.commit < target.0 {
-            return Err(self.stuck("L-COMMIT", &format!("n{leader} has not committed {}@{}", target.0, target.1)));
+            let what = format!("the leader, node {leader}, did not commit index {} (term {})", target.0, target.1);
+            return Err(self.stuck("L-COMMIT", &what));
         }
-        Err(self.stuck("L-APPLY", &format!("{}@{} is not applied everywhere", target.0, target.1)))
+        Err(self.stuck("L-APPLY", &format!("not all members applied index {} (term {})", target.0, target.1)))
     }
 
     /// Every running node has said what became of the reads that were asked of it, after one more round of heartbeats.
@@ -81,7 +86,8 @@ impl Campaign {
         let running = self.world.group.members.values().filter(|member| member.node().is_some());
         for member in running {
             if let Some(number) = self.world.rules.owed_read(member.id, member.life) {
-                return Err(self.stuck("L-READ", &format!("n{} says nothing about read {number}", member.id)));
+                let what = format!("node {} neither served read {number} nor reported it as dropped", member.id);
+                return Err(self.stuck("L-READ", &what));
             }
         }
         Ok(())
@@ -139,7 +145,7 @@ impl Campaign {
                 return Ok(());
             }
         }
-        Err(self.stuck("L-REST", "messages go round and round"))
+        Err(self.stuck("L-REST", "the nodes keep exchanging messages without any tick or new request"))
     }
 
     /// The leader that a quorum of its configuration follows.

@@ -143,13 +143,13 @@ impl fmt::Display for Mix {
             (*cuts, "partitions"),
             (*changes, "membership changes"),
             (*priorities, "priorities"),
-            (config.apply_unpersisted_limit > 0, "early applying"),
+            (config.apply_unpersisted_limit > 0, "apply before persist"),
         ] {
             if on {
                 write!(f, ", {what}")?;
             }
         }
-        write!(f, "; of 1000 messages {drop} lost, {copy} doubled, {hold_up} held up, {reorder} reordered")?;
-        if slow_disks.is_empty() { Ok(()) } else { write!(f, "; slow disks {slow_disks:?}") }
+        write!(f, "; per 1000 messages: {drop} lost, {copy} duplicated, {hold_up} delayed, {reorder} reordered")?;
+        if slow_disks.is_empty() { Ok(()) } else { write!(f, "; nodes with slow disks: {slow_disks:?}") }
     }
 }

@@ -17,7 +17,7 @@ impl Campaign {
             write!(message, "\n{status}\n    {}", self.waits_for(member)).expect("writing to a string does not fail");
         }
         for waiting in self.world.group.wire.iter().take(10) {
-            write!(message, "\nunder way: {}", describe(waiting)).expect("writing to a string does not fail");
+            write!(message, "\nin flight: {}", describe(waiting)).expect("writing to a string does not fail");
         }
         Violation { id, message }
     }
@@ -26,22 +26,23 @@ impl Campaign {
         let Some(node) = member.node() else { return format!("n{} waits to be started", member.id) };
         let (id, marks) = (member.id, member.marks());
         if !member.writes.is_empty() {
-            return format!("n{id} waits for its disk: {} writes", member.writes.len());
+            return format!("n{id} waits for its disk (pending writes: {})", member.writes.len());
         }
         if !member.to_apply.is_empty() {
-            return format!("n{id} waits for its state machine: {} entries", member.to_apply.len());
+            return format!("n{id} waits for its state machine (entries to apply: {})", member.to_apply.len());
         }
         match marks.role {
             Role::Leader => {
                 let behind = |(other, progress): (u64, &raft_core::progress::Progress)| {
                     (other != id && progress.matched < marks.last)
-                        .then(|| format!("n{other} ({} at {})", progress.state_name(), progress.matched))
+                        .then(|| format!("n{other} ({}, match index {})", progress.state_name(), progress.matched))
                 };
                 let behind: Vec<String> = node.raft.tracker().iter().filter_map(behind).collect();
-                format!(
-                    "n{id} leads and waits for {}",
-                    if behind.is_empty() { "nobody".into() } else { behind.join(", ") }
-                )
+                if behind.is_empty() {
+                    format!("n{id} is the leader, and no follower is lagging")
+                } else {
+                    format!("n{id} is the leader and waits for {}", behind.join(", "))
+                }
             }
             Role::Candidate | Role::PreCandidate => format!("n{id} waits for votes in term {}", marks.term),
             Role::Follower if marks.leader == 0 => format!("n{id} waits for a leader"),

@@ -7,7 +7,7 @@ use proto::eraftpb::MessageType;
 use raft_core::Role;
 
 use super::Bounds;
-use crate::group::{Action, Member, MemberRole, Reshape, Transition, World, describe, digest_of};
+use crate::group::{Action, Member, MemberRole, Reshape, Transition, World, counted, describe, digest_of};
 use crate::invariants::Violation;
 
 /// One move: an event, and everything that the node does about it at once.
@@ -40,9 +40,11 @@ impl fmt::Display for Move {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Move::Act(action, node) => write!(f, "n{node}: {action}"),
-            Move::ActSlowly(action, node) => write!(f, "n{node}: {action}, its disk takes its time"),
-            Move::Crash(node, 0) => write!(f, "n{node} crashes and starts again"),
-            Move::Crash(node, kept) => write!(f, "n{node} crashes, {kept} more writes were done, and starts again"),
+            Move::ActSlowly(action, node) => write!(f, "n{node}: {action}, and its disk is slow"),
+            Move::Crash(node, 0) => write!(f, "n{node} crashes and restarts"),
+            Move::Crash(node, kept) => {
+                write!(f, "n{node} crashes after {}, and restarts", counted(*kept, "more write", "more writes"))
+            }
         }
     }
 }
@@ -173,10 +175,12 @@ pub(super) fn in_words(world: &World, step: &Move) -> String {
     let message = |position: &usize| world.group.wire.get(*position).map(describe).unwrap_or_default();
     match step {
         Move::ActSlowly(action, node) => {
-            format!("{}, its disk takes its time", in_words(world, &Move::Act(action.clone(), *node)))
+            format!("{}, and the node's disk is slow", in_words(world, &Move::Act(action.clone(), *node)))
         }
         Move::Act(Action::Deliver(position), _) => format!("{} arrives", message(position)),
-        Move::Act(Action::DeliverCopy(position), _) => format!("{} arrives, a copy stays behind", message(position)),
+        Move::Act(Action::DeliverCopy(position), _) => {
+            format!("{} arrives, and a duplicate stays in flight", message(position))
+        }
         Move::Act(action, _) => action.to_string(),
         Move::Crash(..) => step.to_string(),
     }

@@ -10,7 +10,7 @@ use raft_core::Config;
 use super::moves::{Used, in_words, make, moves};
 use super::{Bounds, Move};
 use crate::campaign::panics;
-use crate::group::{Digest, Trace, World};
+use crate::group::{Digest, Trace, World, counted};
 use crate::invariants::Violation;
 use crate::panics::capture;
 
@@ -41,7 +41,8 @@ pub struct Counterexample {
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Counterexample { violation, events, states } = self;
-        writeln!(f, "FAIL check-raft  {}  after {} moves, {states} states", violation.id, events.len())?;
+        let (length, states) = (counted(events.len(), "event", "events"), counted(*states, "state", "states"));
+        writeln!(f, "FAIL check-raft  {}  after {length}, {states}", violation.id)?;
         writeln!(f, "  {}", violation.message)?;
         events.iter().enumerate().try_for_each(|(number, event)| writeln!(f, "{:>3}. {event}", number + 1))
     }

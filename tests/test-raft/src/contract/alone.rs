@@ -39,8 +39,12 @@ fn live(stage: Stage, seed: u64, steps: &mut Vec<Step>) -> Result<(), Trouble> {
                 node.tick();
             }
             4 => {
-                steps.push(Step { node: LISTENER, words: "n1 is told to campaign".to_owned(), function: CAMPAIGN });
-                node.campaign().expect("an order that is always possible");
+                steps.push(Step {
+                    node: LISTENER,
+                    words: "n1 is asked to start an election".to_owned(),
+                    function: CAMPAIGN,
+                });
+                node.campaign().expect("campaign must not return an error");
             }
             _ => {
                 let message = neighbours.say(node.raft.term(), &campaigns);
@@ -49,7 +53,7 @@ fn live(stage: Stage, seed: u64, steps: &mut Vec<Step>) -> Result<(), Trouble> {
                     words: format!("{} arrives", describe(&message)),
                     function: function_for(&message),
                 });
-                node.step(message).expect("all who speak are members");
+                node.step(message).expect("step must accept a message from a member");
             }
         }
         if node.raft.role() != Role::Follower {

@@ -76,7 +76,7 @@ fn check_sync(member: &Member) -> Result<(), Trouble> {
         return Ok(());
     };
     Err(Trouble::Unsaved(format!(
-        "n{}'s Ready has {what} in it, and must_sync is false: a crash forgets them",
+        "a Ready of node {} contains {what}, but must_sync is false, so a crash can lose the write",
         member.id
     )))
 }

@@ -47,11 +47,11 @@ impl Stage {
     /// What is looked at, in a few words.
     pub fn title(self) -> &'static str {
         match self {
-            Stage::Elections => "votes and heartbeats",
-            Stage::Log => "entries of one leader after the other",
-            Stage::Crashes => "groups whose members crash",
-            Stage::Snapshots => "the same with logs that are cut",
-            Stage::Members => "the same with new members and new leaders",
+            Stage::Elections => "one node: elections and heartbeats",
+            Stage::Log => "one node: entries from successive leaders",
+            Stage::Crashes => "groups: crashes",
+            Stage::Snapshots => "groups: log compaction and snapshots",
+            Stage::Members => "groups: conf changes and leader transfers",
         }
     }
 }

@@ -25,7 +25,7 @@ fn two_runs_are_compared_step_by_step() {
     let one = steps(&["a", "b", "c"]);
     assert!(Breach::of_two(&one, &one, 7).is_none());
     let told = Breach::of_two(&one, &steps(&["a", "x", "c"]), 7).expect("they differ").to_string();
-    assert!(told.contains("once   b") && told.contains("again  x") && told.contains("SEED=7"), "{told}");
+    assert!(told.contains("run 1: b") && told.contains("run 2: x") && told.contains("SEED=7"), "{told}");
     assert!(Breach::of_two(&one, &one[..2], 7).is_some(), "one of them ended early");
 }
 

@@ -29,19 +29,17 @@ impl Breach {
     pub(super) fn of(steps: &[Step], trouble: Trouble, seed: u64) -> Self {
         let function = steps.last().map_or("", |step| step.function).to_owned();
         let (promise, what, look_at) = match trouble {
-            Trouble::Panic(panic) => {
-                ("The code panics, and has met nothing but what honest nodes do.", panic, function)
-            }
+            Trouble::Panic(panic) => ("The node panicked, although it received only valid inputs.", panic, function),
             Trouble::Unsaved(what) => {
-                let mut look_at = "raw_node.rs: collect. Is all in the Ready that is new?".to_owned();
-                if what.contains("acknowledges") {
-                    look_at.push_str(" Then replication.rs: handle_append. Does it say more than it has?");
+                let mut look_at = "raw_node.rs: collect. Does the Ready contain all new state?".to_owned();
+                if what.contains("acknowledged") {
+                    look_at.push_str(" Then replication.rs: handle_append. Does it acknowledge entries that it lacks?");
                 }
-                ("A crash would take back what the node has promised.", what, look_at)
+                ("A crash would lose state that the node must persist.", what, look_at)
             }
             Trouble::Rule(violation) => {
                 let what = format!("{}: {}", violation.id, violation.message);
-                ("The contract holds so far, but a rule of Raft is broken.", what, function)
+                ("The contract holds so far, but a Raft invariant is violated.", what, function)
             }
         };
         Breach { promise, what, look_at, before: last(steps), seed }
@@ -50,12 +48,13 @@ impl Breach {
     /// Where two runs of a seed differ, if they do.
     pub(super) fn of_two(one: &[Step], other: &[Step], seed: u64) -> Option<Self> {
         let at = (0..one.len().max(other.len())).find(|at| one.get(*at) != other.get(*at))?;
-        let words = |steps: &[Step]| steps.get(at).map_or("nothing more".to_owned(), |step| step.words.clone());
+        let words = |steps: &[Step]| steps.get(at).map_or("(the run has ended)".to_owned(), |step| step.words.clone());
         let function = one.get(at).or(other.get(at)).map_or("", |step| step.function);
-        let why = "A HashMap or HashSet has another order each time: take a BTreeMap. Clocks differ, too, and all random numbers but those of self.rng";
+        let why = "Common causes: iterating over a HashMap or HashSet (use a BTreeMap or BTreeSet), reading a \
+                   clock, or drawing random numbers from a source other than self.rng";
         Some(Breach {
-            promise: "The same inputs do not make it do the same.",
-            what: format!("once   {}\n           again  {}", words(one), words(other)),
+            promise: "The node is not deterministic: two runs with the same inputs differ.",
+            what: format!("run 1: {}\n           run 2: {}", words(one), words(other)),
             look_at: format!("{function}. {why}"),
             before: last(&one[..at.min(one.len())]),
             seed,
@@ -75,10 +74,10 @@ fn last(steps: &[Step]) -> Vec<String> {
 impl fmt::Display for Breach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n", self.promise)?;
-        writeln!(f, "  what     {}", self.what)?;
+        writeln!(f, "  error    {}", self.what)?;
         writeln!(f, "  look at  raft-core/src/{}", self.look_at)?;
-        writeln!(f, "  again    make check-contract SEED={}\n", self.seed)?;
-        writeln!(f, "  The last steps of this node. What it believes after each stands behind the bar.")?;
+        writeln!(f, "  replay   make check-contract SEED={}\n", self.seed)?;
+        writeln!(f, "  The node's last steps, each with its resulting state after the bar (5@2 is index 5, term 2):")?;
         self.before.iter().try_for_each(|step| writeln!(f, "    {step}"))
     }
 }
@@ -87,7 +86,7 @@ impl fmt::Display for Breach {
 pub(super) fn note(steps: &mut [Step], said: &[Message], marks: Marks) {
     let Some(step) = steps.last_mut() else { return };
     for message in said {
-        step.words.push_str(&format!("; says {}", describe(message)));
+        step.words.push_str(&format!("; sends {}", describe(message)));
     }
     step.words.push_str(&format!(" | {marks}"));
 }

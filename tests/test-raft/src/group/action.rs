@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Reshape;
+use super::{Reshape, counted};
 
 /// One thing that happens. A campaign is a list of these; so is a counterexample.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -77,41 +77,41 @@ impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Action::Tick(node) => write!(f, "n{node} ticks"),
-            Action::Campaign(node) => write!(f, "n{node} is told to campaign"),
-            Action::Beat(node) => write!(f, "n{node} is told to send heartbeats"),
+            Action::Campaign(node) => write!(f, "n{node} is asked to start an election"),
+            Action::Beat(node) => write!(f, "n{node} is asked to send heartbeats"),
             Action::Deliver(_) => f.write_str("arrives"),
-            Action::DeliverCopy(_) => f.write_str("arrives, a copy stays behind"),
+            Action::DeliverCopy(_) => f.write_str("arrives, and a duplicate stays in flight"),
             Action::Drop(_) => f.write_str("is lost"),
-            Action::HoldUp(_) => f.write_str("is held up"),
-            Action::Release(_) => f.write_str("goes on"),
+            Action::HoldUp(_) => f.write_str("a message is delayed"),
+            Action::Release(_) => f.write_str("a delayed message is released"),
             Action::TakeReady(node) => write!(f, "n{node} takes a Ready"),
             Action::Write(node, usize::MAX) => write!(f, "n{node} finishes all writes"),
-            Action::Apply(node, usize::MAX) => write!(f, "n{node} applies all there is"),
-            Action::Write(node, count) => write!(f, "n{node} finishes {count} writes"),
-            Action::Apply(node, count) => write!(f, "n{node} applies {count} entries"),
-            Action::Save(node) => write!(f, "n{node} makes its state machine durable"),
-            Action::Compact(node, keep) => write!(f, "n{node} cuts its log, keeps {keep} applied entries"),
+            Action::Apply(node, usize::MAX) => write!(f, "n{node} applies all pending entries"),
+            Action::Write(node, count) => write!(f, "n{node} finishes up to {}", counted(*count, "write", "writes")),
+            Action::Apply(node, count) => write!(f, "n{node} applies up to {}", counted(*count, "entry", "entries")),
+            Action::Save(node) => write!(f, "n{node} persists its state machine"),
+            Action::Compact(node, keep) => write!(f, "n{node} compacts its log (applied entries kept: {keep})"),
             Action::Crash(node, kept, newest) => {
-                write!(f, "n{node} crashes, {kept} more writes were done")?;
-                if *newest { Ok(()) } else { f.write_str(", the lazy commit index was not") }
+                write!(f, "n{node} crashes (pending writes that survive: at most {kept})")?;
+                if *newest { Ok(()) } else { f.write_str(" and loses any unsynced commit index") }
             }
-            Action::Restart(node) => write!(f, "n{node} starts again"),
-            Action::Propose(node, size) => write!(f, "n{node} is given a proposal of {size} bytes"),
+            Action::Restart(node) => write!(f, "n{node} restarts"),
+            Action::Propose(node, size) => write!(f, "n{node} receives a proposal of {size} bytes"),
             Action::Change(node, reshape) => write!(f, "n{node} is asked to {reshape}"),
-            Action::Transfer(node, to) => write!(f, "n{node} is asked to hand over to n{to}"),
-            Action::Read(node) => write!(f, "n{node} is asked for a read"),
-            Action::ForwardRead(node) => write!(f, "n{node} is asked for a read through its leader"),
-            Action::RequestSnapshot(node) => write!(f, "n{node} wants a snapshot"),
-            Action::Ping(node) => write!(f, "n{node} is told to give a sign of life"),
-            Action::SetPriority(node, priority) => write!(f, "n{node} is given priority {priority}"),
-            Action::SkipCommitBroadcast(node, true) => write!(f, "n{node} saves messages about commits"),
-            Action::SkipCommitBroadcast(node, false) => write!(f, "n{node} tells of commits at once"),
-            Action::Unreachable(node, peer) => write!(f, "n{node} is told that n{peer} cannot be reached"),
-            Action::Cut(from, to) => write!(f, "n{from} cannot reach n{to} any more"),
-            Action::Isolate { node, hears: true, .. } => write!(f, "n{node} hears, but is not heard any more"),
-            Action::Isolate { node, speaks: true, .. } => write!(f, "n{node} is heard, but hears nothing any more"),
-            Action::Isolate { node, .. } => write!(f, "n{node} is cut off"),
-            Action::Mend => f.write_str("all links work again"),
+            Action::Transfer(node, to) => write!(f, "n{node} is asked to transfer leadership to n{to}"),
+            Action::Read(node) => write!(f, "n{node} receives a ReadIndex request"),
+            Action::ForwardRead(node) => write!(f, "n{node} receives a ReadIndex request to forward to its leader"),
+            Action::RequestSnapshot(node) => write!(f, "n{node} requests a snapshot"),
+            Action::Ping(node) => write!(f, "n{node} is asked to ping its followers"),
+            Action::SetPriority(node, priority) => write!(f, "n{node} gets election priority {priority}"),
+            Action::SkipCommitBroadcast(node, true) => write!(f, "n{node} turns commit broadcasts off"),
+            Action::SkipCommitBroadcast(node, false) => write!(f, "n{node} turns commit broadcasts on"),
+            Action::Unreachable(node, peer) => write!(f, "n{node} is notified that n{peer} is unreachable"),
+            Action::Cut(from, to) => write!(f, "the link from n{from} to n{to} is cut"),
+            Action::Isolate { node, hears: true, .. } => write!(f, "all links from n{node} are cut"),
+            Action::Isolate { node, speaks: true, .. } => write!(f, "all links to n{node} are cut"),
+            Action::Isolate { node, .. } => write!(f, "n{node} is isolated"),
+            Action::Mend => f.write_str("all links are restored"),
         }
     }
 }

@@ -57,12 +57,10 @@ impl fmt::Display for Counts {
         let Counts { actions, leaders, applied, crashes, restored, changes, transfers, reads, delivered, lost, .. } =
             self;
         let Counts { requested, forwarded, reads_dropped, .. } = self;
-        write!(f, "{actions} actions, {leaders} leaders, {transfers} transfers, {applied} entries applied, ")?;
-        write!(
-            f,
-            "{changes} changes of membership, {reads} reads ({forwarded} forwarded), {reads_dropped} given up, "
-        )?;
-        write!(f, "{restored} snapshots taken over, {requested} asked for, ")?;
-        write!(f, "{crashes} crashes, {delivered} messages delivered, {lost} lost")
+        write!(f, "actions: {actions}, leaders elected: {leaders}, leader transfers: {transfers}, ")?;
+        write!(f, "entries applied: {applied}, conf changes applied: {changes}, ")?;
+        write!(f, "reads served: {reads} ({forwarded} forwarded), reads dropped: {reads_dropped}, ")?;
+        write!(f, "snapshots restored: {restored}, snapshots requested: {requested}, ")?;
+        write!(f, "crashes: {crashes}, messages delivered: {delivered}, messages lost: {lost}")
     }
 }

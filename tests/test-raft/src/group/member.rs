@@ -55,7 +55,7 @@ impl Member {
         let mut storage = MemStorage::new();
         let machine = founded_on.cloned().unwrap_or_default();
         if founded_on.is_some() {
-            storage.apply_snapshot(machine.to_snapshot()).expect("an empty storage takes any snapshot");
+            storage.apply_snapshot(machine.to_snapshot()).expect("an empty storage accepts any snapshot");
         }
         let synced = *storage.hard_state();
         let mut member = Member {
@@ -128,7 +128,8 @@ impl Member {
         // Every life draws other timeouts.
         let seed = self.config.seed.wrapping_add(self.life << 32);
         let config = Config { applied: self.machine.applied, seed, ..self.config.clone() };
-        let node = RawNode::new(&config, storage, logger).expect("R-RESTART violated: a node refuses its own disk");
+        let node = RawNode::new(&config, storage, logger)
+            .expect("R-RESTART violated: a node cannot restart from the state that it persisted");
         self.power = Power::On(Box::new(node));
     }
 
@@ -205,7 +206,9 @@ impl Member {
         let store = node.mut_store();
         self.saved = self.machine.clone();
         store.set_conf_state(self.saved.conf.clone());
-        store.create_snapshot(self.saved.applied, self.saved.data()).expect("a saved state stands in the log");
+        store
+            .create_snapshot(self.saved.applied, self.saved.data())
+            .expect("the applied index is within the persisted log");
         true
     }
 
@@ -226,7 +229,8 @@ impl Member {
 /// Writes what a Ready contains. What is lazy stays so until the next write that must be durable.
 fn write(disk: &mut MemStorage, ready: &Ready, synced: &mut HardState) {
     if let Some(snapshot) = ready.snapshot.as_deref() {
-        disk.apply_snapshot(snapshot.clone()).expect("R-MONO violated: a snapshot older than the disk");
+        disk.apply_snapshot(snapshot.clone())
+            .expect("R-MONO violated: a Ready has a snapshot that is older than the persisted one");
     }
     disk.append(&ready.entries);
     if let Some(hard_state) = ready.hard_state {

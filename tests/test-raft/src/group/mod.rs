@@ -34,6 +34,7 @@ pub use digest::{Digest, digest_of};
 pub use machine::Machine;
 pub use member::{Member, Power};
 pub use messages::describe;
+pub(crate) use messages::{counted, describe_conf, describe_vote};
 pub use raft_rules::{LogChange, LogMirror};
 pub use reshape::{Reshape, Role as MemberRole, Transition};
 pub use rng::Rng;

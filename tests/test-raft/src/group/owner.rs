@@ -4,7 +4,7 @@ use proto::eraftpb::{Entry, Message, MessageType};
 use raft_core::{Ready, membership};
 
 use super::perform::Outcome;
-use super::{Action, Breakage, World, describe};
+use super::{Action, Breakage, World, describe, describe_vote};
 use crate::invariants::{Cause, Event, Violation};
 
 impl World {
@@ -147,14 +147,19 @@ impl World {
 fn summary(ready: &Ready) -> String {
     let mut parts = Vec::new();
     if let Some(state) = &ready.hard_state {
-        parts.push(format!("ballot {}/n{} commit {}", state.term, state.vote, state.commit));
+        parts.push(format!(
+            "hard state term={} vote={} commit={}",
+            state.term,
+            describe_vote(state.vote),
+            state.commit
+        ));
     }
     if let (Some(first), Some(last)) = (ready.entries.first(), ready.entries.last()) {
-        parts.push(format!("entries {}..={}", first.index, last.index));
+        parts.push(format!("entries {} to {}", first.index, last.index));
     }
     if let Some(metadata) = ready.snapshot.as_ref().and_then(|s| s.metadata.as_ref()) {
-        parts.push(format!("snapshot {}", metadata.index));
+        parts.push(format!("snapshot at index {}", metadata.index));
     }
-    parts.extend(ready.persisted_messages.iter().map(|m| format!("after the write {}", describe(m))));
+    parts.extend(ready.persisted_messages.iter().map(|m| format!("once persisted, send {}", describe(m))));
     parts.join(", ")
 }

@@ -82,7 +82,17 @@ impl fmt::Display for Reshape {
         if self.changes.is_empty() {
             return f.write_str("leave the joint configuration");
         }
-        write!(f, "change members ({:?}):", self.transition)?;
-        self.changes.iter().try_for_each(|(role, node)| write!(f, " n{node} {role:?}"))
+        let transition = match self.transition {
+            Transition::Auto => "auto",
+            Transition::Implicit => "implicit",
+            Transition::Explicit => "explicit",
+        };
+        let describe = |(role, node): &(Role, u64)| match role {
+            Role::Voter => format!("make n{node} a voter"),
+            Role::Learner => format!("make n{node} a learner"),
+            Role::Gone => format!("remove n{node}"),
+        };
+        let changes: Vec<String> = self.changes.iter().map(describe).collect();
+        write!(f, "{} (transition: {transition})", changes.join(", "))
     }
 }

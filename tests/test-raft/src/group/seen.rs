@@ -7,7 +7,7 @@ use raft_core::membership::is_conf_change;
 use raft_core::{MemStorage, Raft, Role};
 use raft_rules::{LogChange, LogMirror, Transfer};
 
-use super::digest_of;
+use super::{describe_vote, digest_of};
 
 /// The marks of one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -74,10 +74,14 @@ impl Marks {
 impl fmt::Display for Marks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Marks { role, term, vote, first, last, last_term, commit, applied, persisted, .. } = self;
-        write!(
-            f,
-            "{role:?} @{term} vote n{vote} log [{first}, {last}@{last_term}] disk {persisted} commit {commit} applied {applied}"
-        )
+        let role = match role {
+            Role::Follower => "follower",
+            Role::PreCandidate => "pre-candidate",
+            Role::Candidate => "candidate",
+            Role::Leader => "leader",
+        };
+        write!(f, "{role} term={term} vote={} first={first} last={last}@{last_term} ", describe_vote(*vote))?;
+        write!(f, "persisted={persisted} commit={commit} applied={applied}")
     }
 }
 

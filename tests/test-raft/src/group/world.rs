@@ -65,7 +65,7 @@ impl World {
         };
         let mut world = World { group, rules: Rules::default(), trace, step: 0, counts: Counts::default(), logger };
         for config in configs {
-            world.observe_start(config.id).expect("a group that did nothing yet breaks no rule");
+            world.observe_start(config.id).expect("a new group passes all checks");
         }
         world
     }

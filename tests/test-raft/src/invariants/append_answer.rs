@@ -17,7 +17,7 @@ pub struct AppendsAreAnswered {
 
 impl AppendsAreAnswered {
     fn fail(node: u64, to: u64) -> Result<(), String> {
-        Err(format!("n{node} owes n{to} an answer to an append, and has nothing more to say"))
+        Err(format!("node {node} did not respond to an AppendEntries from node {to}"))
     }
 }
 

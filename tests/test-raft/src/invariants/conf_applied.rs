@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use proto::eraftpb::ConfState;
 
 use super::{Event, Rule};
+use crate::group::describe_conf;
 
 /// Remembers the configuration behind each change.
 #[derive(Clone, Debug, Default, Hash)]
@@ -24,7 +25,12 @@ impl Rule for ConfIsApplied {
                 if first == *after {
                     return Ok(());
                 }
-                Err(format!("n{node} comes to {after:?} at {index}, another node to {first:?}"))
+                Err(format!(
+                    "after the conf change at index {index}, node {node} has the configuration {}, but another \
+                     node had {}",
+                    describe_conf(after),
+                    describe_conf(first)
+                ))
             }
             Event::Step(step) => {
                 let Some(node) = step.member.node() else { return Ok(()) };
@@ -34,8 +40,11 @@ impl Rule for ConfIsApplied {
                     return Ok(());
                 }
                 Err(format!(
-                    "n{} goes by {in_force:?}, but what it has applied, {}, says {applied:?}",
-                    step.member.id, step.member.machine.applied
+                    "node {} uses the configuration {}, but the one at its applied index {} is {}",
+                    step.member.id,
+                    describe_conf(&in_force),
+                    step.member.machine.applied,
+                    describe_conf(applied)
                 ))
             }
             _ => Ok(()),

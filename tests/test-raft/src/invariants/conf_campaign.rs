@@ -4,6 +4,7 @@
 use raft_core::Role;
 
 use super::{Event, Rule};
+use crate::group::describe_conf;
 
 /// Remembers nothing.
 #[derive(Clone, Debug, Default, Hash)]
@@ -20,7 +21,8 @@ impl Rule for MayCampaign {
         }
         if let Some(pending) = step.member.seen.log.changes(now.applied + 1, before.commit).next() {
             return Err(format!(
-                "n{id} campaigns in term {}, and has not applied the committed change at {pending}",
+                "node {id} started an election in term {} before it applied the committed conf change at index \
+                 {pending}",
                 now.term
             ));
         }
@@ -28,6 +30,10 @@ impl Rule for MayCampaign {
         if conf.voters.contains(&id) || conf.voters_outgoing.contains(&id) {
             return Ok(());
         }
-        Err(format!("n{id} campaigns in term {} without a vote in {conf:?}", now.term))
+        Err(format!(
+            "node {id} started an election in term {}, but is not a voter in its configuration {}",
+            now.term,
+            describe_conf(conf)
+        ))
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use proto::eraftpb::ConfState;
 
 use super::{Event, Rule};
+use crate::group::describe_conf;
 
 /// Remembers nothing.
 #[derive(Clone, Debug, Default, Hash)]
@@ -18,7 +19,10 @@ impl Rule for QuorumsOverlap {
         let Event::Configured { node, index, before, after } = event else { return Ok(()) };
         match disjoint_quorums(before, after) {
             Some((left, right)) => Err(format!(
-                "n{node} goes at {index} from {before:?} to {after:?}: {left:?} could decide in the one and {right:?} in the other"
+                "node {node} changed its configuration at index {index} from {} to {}; the old quorum {left:?} \
+                 and the new quorum {right:?} do not intersect",
+                describe_conf(before),
+                describe_conf(after)
             )),
             None => Ok(()),
         }

@@ -16,7 +16,9 @@ impl Rule for ProposersAreTold {
         let (id, now) = (member.id, member.seen.marks);
         match told {
             None if now.last == *last => Ok(()),
-            None => Err(format!("n{id} refuses a proposal, and appends at {}", last + 1)),
+            None => {
+                Err(format!("node {id} reported a proposal as dropped, but appended an entry at index {}", last + 1))
+            }
             Some((index, term)) => {
                 let entries = member.node().and_then(|node| node.raft.log_entries(*index, index + 1, u64::MAX).ok());
                 let entry = entries.as_deref().and_then(<[_]>::first);
@@ -25,7 +27,8 @@ impl Rule for ProposersAreTold {
                     return Ok(());
                 }
                 Err(format!(
-                    "n{id} says that a proposal is at {index}@{term}, where it is not; its log ends at {}",
+                    "node {id} accepted a proposal for index {index} in term {term}, but did not append it there \
+                     (last index: {})",
                     now.last
                 ))
             }

@@ -25,8 +25,15 @@ impl Rule for LeaseKept {
         let moved = (step.before.term, step.before.vote) != (step.now.term, step.now.vote);
         if asks && sworn && moved {
             return Err(format!(
-                "n{} heard its leader n{} {} ticks ago, and yet n{}'s request for votes moved it from term {} to {}",
-                step.member.id, step.before.leader, step.quiet_ticks, message.from, step.before.term, step.now.term
+                "node {} acted on a RequestVote from node {} (term before: {}, after: {}), although it had \
+                 recently heard from its leader, node {} (ticks since: {}, election timeout: {})",
+                step.member.id,
+                message.from,
+                step.before.term,
+                step.now.term,
+                step.before.leader,
+                step.quiet_ticks,
+                config.election_tick
             ));
         }
         Ok(())

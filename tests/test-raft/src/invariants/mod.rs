@@ -1,22 +1,9 @@
-//! The rules that hold between any two actions. Those that hold in every group, whoever drives it, are in the crate [`raft_rules`]; these look closer at
-//! one node and its owner, one small file each.
+//! The invariants that are checked after every action. Those that apply to any Raft group are in the crate
+//! [`raft_rules`]. The ones here, one per file, inspect a node and its application more closely.
+//! `docs/reference/invariants.md` defines them all, with their sources.
 //!
-//! | id | rule | from |
-//! |---|---|---|
-//! | R-VOTE-LOG | a vote goes only to a log that holds at least what the voter's does | Raft, section 5.4.1 |
-//! | R-VOTE-QUORUM | a leader has the votes of a majority of each half of its configuration | Raft, sections 5.2 and 6 |
-//! | R-LEASE | with check-quorum, who has just heard a leader is moved by nobody's request for votes | thesis, section 4.2.3 |
-//! | R-TRUNCATE | a follower deletes entries only where an append contradicts them | Raft, section 5.3, figure 2 |
-//! | R-PERSIST | what a node says is on its disk before it says it | Raft, figure 2, "before responding to RPCs" |
-//! | R-CONF-APPLIED | the configuration in force is the one of the applied index, the same on all nodes | Raft, section 6 |
-//! | R-CONF-OVERLAP | every quorum of a configuration meets every quorum of the next one | Raft, section 6; thesis, section 4.1 |
-//! | R-CONF-CAMPAIGN | nobody campaigns without a vote, or over a committed change that it has not applied | thesis, section 4.1 |
-//! | R-SNAP-ONE | while a snapshot is not on the disk, no second one and no append is taken in | Raft, section 7 |
-//! | R-APPEND-ANSWER | every append that reaches a node is answered | Raft, figure 2, AppendEntries |
-//! | R-DROP-TOLD | a proposal is in the log, or its proposer was told that it is not | Raft, section 8 |
-//!
-//! All of them are incremental: they look at the node that something happened to. What they remember is part of a state when all states
-//! are searched, therefore each is [`Hash`] and [`Clone`].
+//! Every check is incremental: it inspects only the node that handled the event. Its history is part of the state
+//! during model checking, so each is [`Hash`] and [`Clone`].
 
 mod append_answer;
 mod apply_same;
@@ -39,7 +26,7 @@ pub use raft_rules::Violation;
 
 /// One rule.
 trait Rule {
-    /// Its id, as the table above lists it.
+    /// Its id, as `docs/reference/invariants.md` lists it.
     const ID: &'static str;
 
     /// Looks at something that happened. The error says in words what is wrong.

@@ -8,7 +8,7 @@ use proto::eraftpb::{Message, MessageType};
 use raft_core::Storage;
 
 use super::{Event, Rule};
-use crate::group::Member;
+use crate::group::{Member, describe_vote};
 
 /// Remembers nothing.
 #[derive(Clone, Debug, Default, Hash)]
@@ -20,11 +20,14 @@ impl Rule for PersistFirst {
     fn check(&mut self, event: &Event<'_>) -> Result<(), String> {
         let Event::Sent { member, message } = event else { return Ok(()) };
         let hard_state = member.disk().hard_state();
-        let missing = |what: String| Err(format!("n{} {what}, its disk says {hard_state:?}", member.id));
+
         use MessageType::*;
         match message.msg_type() {
             MsgRequestPreVote | MsgRequestPreVoteResponse => Ok(()),
-            _ if hard_state.term < message.term => missing(format!("speaks in term {}", message.term)),
+            _ if hard_state.term < message.term => Err(format!(
+                "node {} sent a message to node {} in term {} before it persisted that term (persisted term: {})",
+                member.id, message.to, message.term, hard_state.term
+            )),
             MsgRequestVote => check_vote(member, message.term, member.id),
             MsgRequestVoteResponse if !message.reject => check_vote(member, message.term, message.to),
             MsgAppendResponse if !message.reject => check_entry(member, message),
@@ -38,7 +41,13 @@ fn check_vote(member: &Member, term: u64, candidate: u64) -> Result<(), String> 
     if hard_state.term > term || hard_state.vote == candidate {
         return Ok(());
     }
-    Err(format!("n{} votes for n{candidate} in term {term}, its disk says {hard_state:?}", member.id))
+    Err(format!(
+        "node {} voted for node {candidate} in term {term} before it persisted that vote (persisted \
+         term: {}, persisted vote: {})",
+        member.id,
+        hard_state.term,
+        describe_vote(hard_state.vote)
+    ))
 }
 
 fn check_entry(member: &Member, message: &Message) -> Result<(), String> {
@@ -54,5 +63,8 @@ fn check_entry(member: &Member, message: &Message) -> Result<(), String> {
     if held {
         return Ok(());
     }
-    Err(format!("n{} acknowledges {} in term {} before it is on its disk", member.id, message.index, message.term))
+    Err(format!(
+        "node {} acknowledged index {} to node {} in term {} before it persisted that entry",
+        member.id, message.index, message.to, message.term
+    ))
 }

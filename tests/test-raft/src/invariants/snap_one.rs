@@ -18,7 +18,7 @@ impl Rule for OneSnapshot {
         let Event::Step(step) = event else { return Ok(()) };
         let (id, before, now) = (step.member.id, step.before, step.now);
         if writes_with_snapshot(step.member) > 1 {
-            return Err(format!("n{id} has handed out a second snapshot before the first one was written"));
+            return Err(format!("node {id} returned a second snapshot in a Ready before the first was persisted"));
         }
         if before.snapshot == 0 || before.life != now.life {
             return Ok(());
@@ -29,14 +29,19 @@ impl Rule for OneSnapshot {
             return if written {
                 Ok(())
             } else {
-                Err(format!("n{id} forgets its snapshot at {at} before it is written"))
+                Err(format!("node {id} discarded its snapshot at index {at} before it was persisted"))
             };
         }
         if now.snapshot != at {
-            return Err(format!("n{id} takes in a snapshot at {} while the one at {at} is not written", now.snapshot));
+            return Err(format!(
+                "node {id} accepted a snapshot at index {} before the one at index {at} was persisted",
+                now.snapshot
+            ));
         }
         match step.change.from {
-            Some(from) => Err(format!("n{id} appends at {from} while its snapshot at {at} is not written")),
+            Some(from) => {
+                Err(format!("node {id} appended at index {from} before its snapshot at index {at} was persisted"))
+            }
             None => Ok(()),
         }
     }

@@ -31,7 +31,8 @@ impl Rule for TruncateOnConflict {
             return Ok(());
         }
         Err(format!(
-            "n{} deleted {from}@{old_term} and all behind it, though nothing contradicts it; its log ended at {}",
+            "node {} truncated its log from index {from} (term {old_term}), although no AppendEntries \
+             conflicted with that entry (last index before: {})",
             step.member.id, step.before.last
         ))
     }

@@ -19,7 +19,8 @@ impl Rule for VoteNeedsLog {
         let behind = (message.log_term, message.index) < (before.last_term, before.last);
         if message.msg_type() == MessageType::MsgRequestVote && voted && behind {
             return Err(format!(
-                "n{}, whose log ends at {}@{}, votes in term {} for n{}, whose log ends at {}@{}",
+                "node {} (last index {}, last term {}) voted in term {} for node {} (last index {}, last term \
+                 {}), whose log is less up to date",
                 step.member.id, before.last, before.last_term, now.term, message.from, message.index, message.log_term
             ));
         }

@@ -44,7 +44,9 @@ impl VoteQuorum {
             let yes = half.iter().filter(|voter| **voter == id || votes.contains(voter)).count();
             if !half.is_empty() && yes <= half.len() / 2 {
                 return Err(format!(
-                    "n{id} leads term {term} with the votes of {votes:?} and its own, voters {half:?}"
+                    "node {id} became leader in term {term} without a majority (voters: {half:?}, votes besides \
+                     its own: {:?})",
+                    Vec::from_iter(votes)
                 ));
             }
         }

@@ -78,7 +78,7 @@ impl Cluster {
         let node = self.node(id)?;
         if let Err(error) = act(node, &mut events) {
             let again = if error.is_retryable() { " (retryable)" } else { "" };
-            node.line(&mut events, &format!("refuses: {error}{again}"));
+            node.line(&mut events, &format!("rejects: {error}{again}"));
         }
         node.work(&mut events);
         self.publish(events);
@@ -143,7 +143,7 @@ impl Cluster {
                 return Ok(());
             }
         }
-        Err(format!("messages still go back and forth after {ENOUGH} rounds"))
+        Err(format!("messages are still in flight after {ENOUGH} rounds"))
     }
 
     /// Loses messages that are on the wire.

@@ -14,7 +14,10 @@ impl FromStr for Ids {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let number = |part: &str| part.parse::<u64>().map_err(|_| format!("{part:?} is no node"));
+        let number = |part: &str| {
+            part.parse::<u64>()
+                .map_err(|_| format!("invalid node id {part:?}: select nodes with 2, 1-3, \"1 3 5\" or all"))
+        };
         if text == "all" {
             return Ok(Ids::All);
         }

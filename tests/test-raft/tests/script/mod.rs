@@ -173,7 +173,7 @@ impl Script {
                 "disk" => show.disk = true,
                 "progress" => show.progress = true,
                 "nothing" => show = Show::default(),
-                other => return Err(format!("cannot show {other:?}; there are disk, progress and nothing")),
+                other => return Err(format!("cannot show {other:?}: expected one of disk, progress, nothing")),
             }
         }
         self.cluster.nodes.values_mut().for_each(|node| node.show = show);
@@ -258,5 +258,9 @@ fn filter(from: Option<u64>, to: Option<u64>, kind: &Option<String>, count: Opti
 }
 
 fn check_word(word: &str, known: &[&str]) -> Outcome {
-    if known.contains(&word) { Ok(()) } else { Err(format!("{word:?} is none of {}", known.join(", "))) }
+    if known.contains(&word) {
+        Ok(())
+    } else {
+        Err(format!("invalid argument {word:?}: expected one of {}", known.join(", ")))
+    }
 }

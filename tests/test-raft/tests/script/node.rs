@@ -185,10 +185,10 @@ impl Node {
         out.extend(self.sealed(messages).into_iter().map(Event::send));
         for read in &ready.read_states {
             let context = String::from_utf8_lossy(&read.request_ctx).into_owned();
-            self.line(out, &format!("may answer read {context:?} at index {}", read.index));
+            self.line(out, &format!("may serve read {context:?} at index {}", read.index));
         }
         for context in &ready.dropped_reads {
-            self.line(out, &format!("gives up read {:?}", String::from_utf8_lossy(context)));
+            self.line(out, &format!("aborts read {:?}", String::from_utf8_lossy(context)));
         }
         let committed_entries = std::mem::take(&mut ready.committed_entries);
         self.write(ready, out);
@@ -352,7 +352,7 @@ pub fn describe(member: &raft_core::MemberStatus) -> String {
 
 fn put(store: &mut MemStorage, write: &Write) {
     if let Some(snapshot) = write.snapshot.as_deref() {
-        store.apply_snapshot(snapshot.clone()).expect("a snapshot that raft has taken in");
+        store.apply_snapshot(snapshot.clone()).expect("the storage accepts a snapshot that Raft has accepted");
     }
     store.append(&write.entries);
     if let Some(hard_state) = write.hard_state {

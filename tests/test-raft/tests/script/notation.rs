@@ -25,12 +25,12 @@ pub fn entry(entry: &Entry) -> String {
         EntryType::EntryNormal => format!("{position} {:?}", String::from_utf8_lossy(&entry.data)),
         EntryType::EntryConfChange => match ConfChange::decode(&entry.data[..]) {
             Ok(change) => format!("{position} member({})", single(change.change_type(), change.node_id)),
-            Err(_) => format!("{position} member(damaged)"),
+            Err(_) => format!("{position} member(corrupted)"),
         },
         EntryType::EntryConfChangeV2 => match ConfChangeV2::decode(&entry.data[..]) {
             Ok(change) if change.changes.is_empty() => format!("{position} members(leave joint)"),
             Ok(change) => format!("{position} members({})", changes(&change)),
-            Err(_) => format!("{position} members(damaged)"),
+            Err(_) => format!("{position} members(corrupted)"),
         },
     }
 }
@@ -114,12 +114,12 @@ pub fn kind(message: &Message) -> String {
 /// A message without sender and receiver.
 pub fn message(message: &Message) -> String {
     let kind = kind(message);
-    let granted = if message.reject { "refused" } else { "granted" };
+    let granted = if message.reject { "rejected" } else { "granted" };
     let priority = if message.priority == 0 { String::new() } else { format!(" priority={}", message.priority) };
     let context = context(message);
     let detail = match message.msg_type() {
         MessageType::MsgRequestVote if !message.context.is_empty() => {
-            format!("last={}@{}{priority} by order of the leader", message.index, message.log_term)
+            format!("last={}@{}{priority} for a leader transfer", message.index, message.log_term)
         }
         MessageType::MsgRequestVote => format!("last={}@{}{priority}", message.index, message.log_term),
         MessageType::MsgReadIndex => read(message),
@@ -149,9 +149,9 @@ fn append(message: &Message) -> String {
 }
 
 fn append_response(message: &Message) -> String {
-    let wants = if message.request_snapshot > 0 { " wants a snapshot" } else { "" };
+    let wants = if message.request_snapshot > 0 { " requests a snapshot" } else { "" };
     if message.reject {
-        return format!("refused prev={} hint={}@{}{wants}", message.index, message.reject_hint, message.log_term);
+        return format!("rejected prev={} hint={}@{}{wants}", message.index, message.reject_hint, message.log_term);
     }
     format!("match={}{wants}", message.index)
 }

@@ -43,7 +43,9 @@ impl Rules {
         if role == Role::Leader {
             let first = *self.leaders.entry(term).or_insert(id);
             if first != id {
-                return Err(format!("election safety is broken: n{first} and n{id} both lead in term {term}"));
+                return Err(format!(
+                    "Election Safety is violated: n{first} and n{id} both became leader in term {term}"
+                ));
             }
         }
         Ok(())
@@ -55,7 +57,10 @@ impl Rules {
             let first = self.committed.entry(*index).or_insert_with(|| entry.clone());
             if first != entry {
                 let (first, entry) = (notation::entry(first), notation::entry(entry));
-                return Err(format!("state machine safety is broken: {first} was committed, n{} has {entry}", node.id));
+                return Err(format!(
+                    "State Machine Safety is violated: {first} was committed, but n{} committed {entry}",
+                    node.id
+                ));
             }
         }
         Ok(())
@@ -68,7 +73,11 @@ fn logs_match(a: &Node, b: &Node) -> Result<(), String> {
     let Some(last) = a.log.keys().rev().copied().find(same_term) else { return Ok(()) };
     for (index, entry) in a.log.range(..=last) {
         if b.log.get(index).is_some_and(|other| other != entry) {
-            return Err(format!("log matching is broken: n{} and n{} agree at {last}, not at {index}", a.id, b.id));
+            return Err(format!(
+                "Log Matching is violated: n{} and n{} have the same term at index {last}, but different \
+                 entries at index {index}",
+                a.id, b.id
+            ));
         }
     }
     Ok(())

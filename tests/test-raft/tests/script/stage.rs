@@ -42,7 +42,7 @@ impl Stage {
                 cluster.say(line);
                 Ok(())
             }
-            _ => Err("not a command of the stage".to_owned()),
+            _ => Err("expected a `cluster` or `given` command".to_owned()),
         }
     }
 
@@ -112,7 +112,7 @@ fn forged(command: &Command) -> Result<Message, String> {
     let Command::Forge { to, from, kind, term, index, log_term, commit, reject, hint, entries, snapshot, voters } =
         command
     else {
-        return Err("not a forged message".to_owned());
+        return Err("expected a `forge` command".to_owned());
     };
     let index = index.unwrap_or(0);
     let received = snapshot.as_deref().map(parse_position).transpose()?.map(|(index, term)| {
@@ -142,12 +142,16 @@ fn message_type(kind: &str) -> Result<i32, String> {
         let known = MessageType::try_from(*number).is_ok();
         known && notation::kind(&Message { msg_type: *number, ..Message::default() }) == kind
     };
-    (0..100).find(named).or_else(|| kind.parse().ok()).ok_or_else(|| format!("there is no message {kind:?}"))
+    (0..100)
+        .find(named)
+        .or_else(|| kind.parse().ok())
+        .ok_or_else(|| format!("unknown message type {kind:?}: expected a number, or a name such as Append or Vote"))
 }
 
 /// Entries behind `index`: `1`, `1:a` by their terms, or `7@2` wherever one likes.
 fn parse_entries(text: &str, mut index: u64) -> Result<Vec<Entry>, String> {
-    let number = |part: &str| part.parse::<u64>().map_err(|_| format!("{part:?} is no number"));
+    let number =
+        |part: &str| part.parse::<u64>().map_err(|_| format!("invalid index or term {part:?}: expected a number"));
     let mut entries = Vec::new();
     for word in text.split_whitespace() {
         let (position, data) = word.split_once(':').unwrap_or((word, ""));
@@ -167,8 +171,9 @@ fn parse_entries(text: &str, mut index: u64) -> Result<Vec<Entry>, String> {
 }
 
 fn parse_position(text: &str) -> Result<(u64, u64), String> {
-    let (index, term) = text.split_once('@').ok_or_else(|| format!("{text:?} is no position"))?;
-    Ok((index.parse().map_err(|_| text)?, term.parse().map_err(|_| text)?))
+    let invalid = || format!("invalid log position {text:?}: expected INDEX@TERM, such as 5@2");
+    let (index, term) = text.split_once('@').ok_or_else(invalid)?;
+    Ok((index.parse().map_err(|_| invalid())?, term.parse().map_err(|_| invalid())?))
 }
 
 /// The change that a `conf` asks for.
@@ -178,14 +183,15 @@ pub fn parse_change(words: &[String], transition: Option<&str>) -> Result<Change
     }
     let mut changes = Vec::new();
     for word in words {
-        let (kind, id) = word.split_at_checked(1).ok_or_else(|| format!("{word:?} is no change"))?;
+        let invalid = || format!("invalid conf change {word:?}: expected v, l or r and a node id, such as v4");
+        let (kind, id) = word.split_at_checked(1).ok_or_else(invalid)?;
         let change_type = match kind {
             "v" => ConfChangeType::AddNode,
             "l" => ConfChangeType::AddLearnerNode,
             "r" => ConfChangeType::RemoveNode,
-            _ => return Err(format!("{word:?} is no change")),
+            _ => return Err(invalid()),
         };
-        let node_id = id.parse().map_err(|_| format!("{word:?} is no change"))?;
+        let node_id = id.parse().map_err(|_| invalid())?;
         changes.push(ConfChangeSingle { change_type: change_type as i32, node_id });
     }
     let transition = match transition {
@@ -193,12 +199,12 @@ pub fn parse_change(words: &[String], transition: Option<&str>) -> Result<Change
         Some("implicit") => ConfChangeTransition::Implicit,
         Some("explicit") => ConfChangeTransition::Explicit,
         Some("v1") => {
-            let [one] = changes[..] else { return Err("the older form has one change".to_owned()) };
+            let [one] = changes[..] else { return Err("transition=v1 takes exactly one change".to_owned()) };
             return Ok(
                 ConfChange { change_type: one.change_type, node_id: one.node_id, ..ConfChange::default() }.into()
             );
         }
-        Some(other) => return Err(format!("there is no transition {other:?}")),
+        Some(other) => return Err(format!("unknown transition {other:?}: expected auto, implicit, explicit or v1")),
     };
     Ok(ConfChangeV2 { transition: transition as i32, changes, ..ConfChangeV2::default() }.into())
 }
