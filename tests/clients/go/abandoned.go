@@ -29,7 +29,7 @@ const (
 func leaveBehind(ctx context.Context, after, prefix string) error {
 	output, err := exec.CommandContext(ctx, os.Args[0], dieAfter, after, prefix).Output()
 	if err != nil {
-		return fmt.Errorf("the client that was to die has failed: %w: %s", err, output)
+		return fmt.Errorf("the child client failed before it could abandon its transaction: %w: %s", err, output)
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (c *client) commitKey(ctx context.Context, startTS uint64, key []byte) erro
 		return err
 	}
 	if committed := answer.Resp.(*kvrpcpb.CommitResponse); committed.Error != nil || committed.RegionError != nil {
-		return fmt.Errorf("the commit is refused: %v", committed)
+		return fmt.Errorf("the commit was rejected: %v", committed)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func abandonedCommit(ctx context.Context, c *client, p string) error {
 	}
 	found, err := c.scan(p, "", "d", false)
 	if err == nil && found != "a=new b=2 c=new" {
-		err = fmt.Errorf("a transaction is committed, and its keys are %q", found)
+		err = fmt.Errorf("the primary key is committed, but a scan returned %q", found)
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func set(txn *transaction.KVTxn, pairs ...string) error {
 func expect(ctx context.Context, txn *transaction.KVTxn, key, value string) error {
 	found, err := get(ctx, txn, key)
 	if err == nil && found != value {
-		err = fmt.Errorf("%s is %q, not %q", key, found, value)
+		err = fmt.Errorf("key %s has the value %q, expected %q", key, found, value)
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func stand(ctx context.Context, etcd *clientv3.Client, prefix, name string) (*ca
 func (c *candidate) expectOwner(ctx context.Context, name string) error {
 	answer, err := c.election.Leader(ctx)
 	if err == nil && string(answer.Kvs[0].Value) != name {
-		err = fmt.Errorf("the owner is %s, not %s", answer.Kvs[0].Value, name)
+		err = fmt.Errorf("the owner is %s, expected %s", answer.Kvs[0].Value, name)
 	}
 	return err
 }
@@ -144,7 +144,7 @@ func mutexes(ctx context.Context, etcd *clientv3.Client, p string) error {
 	}
 	answer, err := etcd.Get(ctx, p+"sum")
 	if err == nil && string(answer.Kvs[0].Value) != strconv.Itoa(clients*rounds) {
-		err = fmt.Errorf("the sum is %s", answer.Kvs[0].Value)
+		err = fmt.Errorf("the sum is %s, expected %d", answer.Kvs[0].Value, clients*rounds)
 	}
 	return err
 }
@@ -156,7 +156,7 @@ func watches(ctx context.Context, etcd *clientv3.Client, p string) error {
 	}
 	now := etcd.Watch(ctx, p, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
 	if answer := <-now; !answer.Created {
-		return fmt.Errorf("the watch begins with %v", answer)
+		return fmt.Errorf("expected the watch to be created, got %v", answer)
 	}
 	if _, err := etcd.Put(ctx, p+"a", "2"); err != nil {
 		return err
@@ -184,7 +184,7 @@ func watches(ctx context.Context, etcd *clientv3.Client, p string) error {
 			}
 		}
 		if text != expected.text {
-			return fmt.Errorf("the watch from %s tells %s", name, text)
+			return fmt.Errorf("the watch %q delivered %q, expected %q", name, text, expected.text)
 		}
 	}
 	last, err := etcd.Get(ctx, p+"a")
@@ -196,7 +196,7 @@ func watches(ctx context.Context, etcd *clientv3.Client, p string) error {
 	}
 	compacted := <-etcd.Watch(ctx, p, clientv3.WithPrefix(), clientv3.WithRev(begin.Header.Revision))
 	if !errors.Is(compacted.Err(), rpctypes.ErrCompacted) {
-		return fmt.Errorf("a watch from a compacted revision tells %v", compacted)
+		return fmt.Errorf("expected ErrCompacted for a watch from a compacted revision, got %v", compacted)
 	}
 	return nil
 }

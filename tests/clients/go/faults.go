@@ -61,7 +61,7 @@ func faults(ctx context.Context, c *client, p string) error {
 			// Transfers go on after every fault, and the total stands.
 			for goal := moved.Load() + 20; moved.Load() < goal; time.Sleep(10 * time.Millisecond) {
 				if ctx.Err() != nil {
-					return fmt.Errorf("transfers do not go on: %w", ctx.Err())
+					return fmt.Errorf("transfers made no progress after a fault: %w", ctx.Err())
 				}
 			}
 			if err := c.expectTotal(p); err != nil {
@@ -132,7 +132,7 @@ func (c *client) expectTotal(p string) error {
 		total += value
 	}
 	if total != accounts*balance {
-		return fmt.Errorf("the total is %d, not %d: %s", total, accounts*balance, found)
+		return fmt.Errorf("the total is %d, expected %d: %s", total, accounts*balance, found)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func flashback(ctx context.Context, c *client, p string) error {
 	}
 	get := &kvrpcpb.GetRequest{Key: []byte(p + "a"), Version: startTS}
 	if err := c.sendToRegion(ctx, tikvrpc.CmdGet, get, first); err == nil {
-		return errors.New("somebody reads while a flashback is prepared")
+		return errors.New("a read succeeded while a flashback was prepared")
 	}
 	commitTS, err := c.GetTimestamp(ctx)
 	if err != nil {
@@ -71,7 +71,7 @@ func (c *client) sendToRegion(ctx context.Context, command tikvrpc.CmdType, requ
 			return nil
 		}
 		if refused.EpochNotMatch == nil {
-			return fmt.Errorf("%v is refused: %v", command, refused)
+			return fmt.Errorf("%v was rejected: %v", command, refused)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

@@ -36,7 +36,7 @@ func collectGarbage(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if now != safePoint {
-		return fmt.Errorf("the safe point is %d, not %d", now, safePoint)
+		return fmt.Errorf("the safe point is %d, expected %d", now, safePoint)
 	}
 	if err := expectLeft(c, p, "a=new b=only"); err != nil {
 		return err
@@ -48,7 +48,7 @@ func collectGarbage(ctx context.Context, c *client, p string) error {
 			return nil
 		}
 		if err != nil || valueOf(found) != "old" {
-			return fmt.Errorf("a read below the safe point gives %q, %v", valueOf(found), err)
+			return fmt.Errorf("a read below the safe point returned the value %q and the error %v", valueOf(found), err)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

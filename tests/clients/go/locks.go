@@ -34,7 +34,7 @@ func waiting(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if _, err := c.beginLocked(ctx, p+"a"); !errors.Is(err, tikverr.ErrLockAcquireFailAndNoWaitSet) {
-		return fmt.Errorf("who does not want to wait is told: %v", err)
+		return fmt.Errorf("expected a no-wait lock request to fail on the held lock, got: %v", err)
 	}
 	waiter, err := c.Begin()
 	if err != nil {
@@ -42,7 +42,7 @@ func waiting(ctx context.Context, c *client, p string) error {
 	}
 	waiter.SetPessimistic(true)
 	if _, err := c.lock(ctx, waiter, 300, p+"a"); !errors.Is(err, tikverr.ErrLockWaitTimeout) {
-		return fmt.Errorf("who waits for 0.3 s is told: %v", err)
+		return fmt.Errorf("expected a lock wait timeout after 0.3 s, got: %v", err)
 	}
 	type locked struct {
 		values map[string]string
@@ -64,7 +64,7 @@ func waiting(ctx context.Context, c *client, p string) error {
 		return got.err
 	}
 	if got.values[p+"a"] != "held" {
-		return fmt.Errorf("the waiter reads %v", got.values)
+		return fmt.Errorf("the waiting transaction read %v, expected the lock holder's value", got.values)
 	}
 	return waiter.Rollback()
 }
@@ -95,14 +95,14 @@ func deadlocks(ctx context.Context, c *client, p string) error {
 	loser := <-ends
 	deadlock := new(tikverr.ErrDeadlock)
 	if !errors.As(loser.err, &deadlock) {
-		return fmt.Errorf("nobody is told of a deadlock, but: %v", loser.err)
+		return fmt.Errorf("expected a deadlock error, got: %v", loser.err)
 	}
 	if err := loser.txn.Rollback(); err != nil {
 		return err
 	}
 	winner := <-ends
 	if winner.err != nil {
-		return fmt.Errorf("the other one cannot go on: %w", winner.err)
+		return fmt.Errorf("the surviving transaction could not acquire its lock: %w", winner.err)
 	}
 	return winner.txn.Rollback()
 }
@@ -119,7 +119,7 @@ func heartbeats(ctx context.Context, c *client, p string) error {
 	// Others may take the lock once it has expired, and try to all the time.
 	for begin := time.Now(); time.Since(begin) < 3*ttl; {
 		if _, err := c.beginLocked(ctx, p+"a"); !errors.Is(err, tikverr.ErrLockAcquireFailAndNoWaitSet) {
-			return fmt.Errorf("after %v somebody else gets: %v", time.Since(begin), err)
+			return fmt.Errorf("expected the lock to be still held after %v, but another transaction got: %v", time.Since(begin), err)
 		}
 		time.Sleep(ttl / 10)
 	}

@@ -34,19 +34,19 @@ var checks = []check{
 	{"one-phase commit", onePhaseCommit},
 	{"async commit", asyncCommit},
 	{"write conflicts", conflicts},
-	{"inserts of keys that exist", inserts},
+	{"inserts of existing keys", inserts},
 	{"20,000 keys in one transaction", manyKeys},
-	{"scans over regions, both ways", scans},
-	{"locks that are waited for", waiting},
+	{"forward and reverse scans across regions", scans},
+	{"waiting for locks", waiting},
 	{"deadlocks", deadlocks},
 	{"heartbeats of a long transaction", heartbeats},
-	{"locks of a client that died", abandonedLocks},
-	{"a commit that its client did not finish", abandonedCommit},
+	{"locks of a crashed client", abandonedLocks},
+	{"unfinished commit of a crashed client", abandonedCommit},
 	{"delete range", deleteRange},
-	{"leaders that move, a store that is killed", faults},
+	{"leader transfers and a killed store", faults},
 	{"garbage collection", collectGarbage},
 	{"unsafe destroy range", unsafeDestroyRange},
-	{"etcd: owners and their successors", withEtcd(owners)},
+	{"etcd: owner election and failover", withEtcd(owners)},
 	{"etcd: mutexes", withEtcd(mutexes)},
 	{"etcd: watches", withEtcd(watches)},
 }
@@ -56,7 +56,7 @@ const patience = 2 * time.Minute
 func main() {
 	logger, properties, err := log.InitLogger(&log.Config{Level: "info", File: log.FileLogConfig{Filename: os.Getenv("CLIENT_LOG")}})
 	if err != nil {
-		fmt.Printf("%s: cannot log: %v\n", clientName, err)
+		fmt.Printf("%s: cannot set up logging: %v\n", clientName, err)
 		os.Exit(1)
 	}
 	log.ReplaceGlobals(logger, properties)

@@ -32,13 +32,13 @@ func scans(ctx context.Context, c *client, p string) error {
 			return err
 		}
 		if expected := strings.Join(forward, " "); found != expected {
-			return fmt.Errorf("found %q, not %q", found, expected)
+			return fmt.Errorf("the scan returned %q, expected %q", found, expected)
 		}
 		slices.Reverse(forward)
 	}
 	found, err := c.scan(p, "b", "f", true)
 	if err == nil && found != "e=5 c=3 b=2" {
-		err = fmt.Errorf("from b to f there is %q", found)
+		err = fmt.Errorf("the reverse scan of [b, f) returned %q", found)
 	}
 	return err
 }
@@ -66,7 +66,7 @@ func unsafeDestroyRange(ctx context.Context, c *client, p string) error {
 func expectLeft(c *client, p, expected string) error {
 	found, err := c.scan(p, "", end, false)
 	if err == nil && found != expected {
-		err = fmt.Errorf("%q is left, not %q", found, expected)
+		err = fmt.Errorf("the remaining keys are %q, expected %q", found, expected)
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func optimistic(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if len(found) != 2 || valueOf(found[p+"a"]) != "1" || valueOf(found[p+"b"]) != "2" {
-		return fmt.Errorf("an older transaction reads %v", found)
+		return fmt.Errorf("an earlier transaction did not read its snapshot: got %v", found)
 	}
 	return old.Rollback()
 }
@@ -65,7 +65,7 @@ func pessimistic(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if values[p+"a"] != "2" || values[p+"new"] != "" {
-		return fmt.Errorf("locked values are %v", values)
+		return fmt.Errorf("the lock request did not return the latest values: got %v", values)
 	}
 	if err := set(txn, p+"a", "3", p+"new", "1", p+"unlocked", "1"); err != nil {
 		return err
@@ -127,7 +127,7 @@ func inMode(ctx context.Context, c *client, p, wanted string, enable func(*trans
 			return err
 		}
 		if *mode != wanted {
-			return fmt.Errorf("committed as %s", *mode)
+			return fmt.Errorf("the commit mode was %s, expected %s", *mode, wanted)
 		}
 		for _, key := range []string{"a", "b"} {
 			if err := c.expect(ctx, p+key, value); err != nil {
@@ -162,7 +162,7 @@ func conflicts(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if err := first.Commit(ctx); !tikverr.IsErrWriteConflict(err) {
-		return fmt.Errorf("no write conflict, but: %v", err)
+		return fmt.Errorf("expected a write conflict, got: %v", err)
 	}
 	for _, key := range []string{"a", "b"} {
 		if err := c.expect(ctx, p+key, fmt.Sprint(second.StartTS())); err != nil {
@@ -182,7 +182,7 @@ func inserts(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if err := insert("a"); !tikverr.IsErrKeyExist(err) {
-		return fmt.Errorf("the second insert gives no \"key exists\", but: %v", err)
+		return fmt.Errorf("expected \"key exists\" from the second insert, got: %v", err)
 	}
 	return insert("b")
 }
@@ -209,7 +209,7 @@ func manyKeys(ctx context.Context, c *client, p string) error {
 		return err
 	}
 	if count := len(strings.Fields(found)); count != keys {
-		return fmt.Errorf("%d keys are there", count)
+		return fmt.Errorf("the number of scanned keys is %d, expected %d", count, keys)
 	}
 	return c.expect(ctx, key(keys-1), fmt.Sprint(keys-1))
 }

@@ -68,7 +68,7 @@ def pairs_in(reader, prefix, limit=100):
 
 def expect(found, wanted):
     if found != wanted:
-        raise AssertionError(f"{found!r} instead of {wanted!r}")
+        raise AssertionError(f"got {found!r}, expected {wanted!r}")
 
 
 def refused(run):
@@ -77,7 +77,7 @@ def refused(run):
         run()
     except Exception as error:
         return str(error)
-    raise AssertionError("it was not refused")
+    raise AssertionError("expected an error, but the call succeeded")
 
 
 def split(*keys):
@@ -141,16 +141,16 @@ def conflicts(client, prefix):
     refusal = refused(first.commit)
     first.rollback()
     if "conflict" not in refusal.lower():
-        raise AssertionError(f"no write conflict, but: {refusal}")
+        raise AssertionError(f"expected a write conflict, got: {refusal}")
     expect(newest(client).get(key), b"second")
 
 
-@check("inserts of keys that exist")
+@check("inserts of existing keys")
 def inserts(client, prefix):
     transact(client, lambda txn: txn.insert(prefix + b"a", b"1"))
     refusal = refused(lambda: transact(client, lambda txn: txn.insert(prefix + b"a", b"2")))
     if "exist" not in refusal.lower():
-        raise AssertionError(f"the second insert gives: {refusal}")
+        raise AssertionError(f"expected 'key exists' from the second insert, got: {refusal}")
 
 
 @check("5,000 keys in one transaction")
@@ -162,7 +162,7 @@ def many_keys(client, prefix):
     expect(reader.get(prefix + b"04999"), b"4999")
 
 
-@check("scans over regions")
+@check("scans across regions")
 def scans(client, prefix):
     split(prefix + b"c", prefix + b"e")
     put(client, {prefix + key: key for key in (b"a", b"b", b"c", b"d", b"e", b"f")})
@@ -172,7 +172,7 @@ def scans(client, prefix):
     expect(list(keys), [prefix + b"c", prefix + b"e"])
 
 
-@check("locks of a client that died")
+@check("locks of a crashed client")
 def abandoned_locks(client, prefix):
     key = prefix + b"a"
     put(client, {key: b"1"})
@@ -194,7 +194,7 @@ def die_with_lock_on(key):
     os._exit(0)
 
 
-@check("a copy in SQLite, stopped and started")
+@check("SQLite mirror, stopped and resumed")
 def mirror(client, prefix):
     """client/tinykv/examples/mirror.py, which goes on from where it was."""
     here = os.path.dirname(os.path.abspath(__file__))
@@ -216,7 +216,7 @@ def mirror(client, prefix):
         expect(update(), [(b"b", "3"), (b"c", "4")])
 
 
-@check("leaders that move, a store that is killed")
+@check("transactions while a store is killed")
 def faults(client, prefix):
     accounts = [prefix + b"%02d" % i for i in range(12)]
     split(accounts[4], accounts[8])

@@ -1,11 +1,13 @@
-//! Messages and bytes that no honest sender would make, for the tests of those who read them.
+//! Generators of malformed messages and bytes, for fuzzing decoders and request handlers.
 //!
-//! Noise is refused at the first byte and finds little. What finds bugs is a message that is right but for a few places. So a test gives a valid
-//! one, of any type, and [`Edits`] change some of its fields: to nothing, to extremes, to a little more or less, to what stands elsewhere in it.
-//! They work on the encoded form, so that there is nothing to be written for a new message.
+//! Random bytes are rejected at once and find few bugs. Messages that are valid except in a few places find more. So a
+//! test supplies a valid message of any type, and [`Edits`] mutate some of its fields: they clear them, set them to
+//! extremes, change them slightly, or copy values from elsewhere in the message. The edits work on the encoded form, so
+//! a new message type needs no new code.
 //!
-//! [`cases`] is the configuration of all tests that do so. A case that failed is kept beside the test, in a file of its name with the ending `seeds`, is
-//! to be committed, and comes first from then on. `TINYKV_FUZZ_CASES` sets how many follow.
+//! [`cases`] configures all such tests. A failing case is saved next to the test, in a file of the same name with the
+//! extension `seeds`. Commit that file: its cases run first from then on. `TINYKV_FUZZ_CASES` sets the number of new
+//! cases that follow.
 
 mod edit;
 #[cfg(feature = "grpc")]

@@ -5,7 +5,7 @@
 //! described, node by node.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use proto::eraftpb::{ConfChangeV2, ConfState};
 
@@ -42,6 +42,18 @@ pub struct Outcome {
     pub members: (usize, usize),
 }
 
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Outcome { trace, events, committed, term, reads, forwarded_reads, snapshot_requests, .. } = self;
+        let leader = self.last_leader.map_or("none".to_owned(), |kind| kind.to_string());
+        writeln!(f, "digest: {trace:016x}, events: {events}, commit index: {committed}, term: {term}")?;
+        write!(f, "leader reads: {reads}, forwarded reads: {forwarded_reads}, ")?;
+        writeln!(f, "snapshots requested: {snapshot_requests}, recovery in ticks: {}", self.recovered_in)?;
+        let (ours, theirs) = self.members;
+        write!(f, "last leader: {leader}, raft-core nodes: {ours}, raft crate nodes: {theirs}")
+    }
+}
+
 impl Group {
     /// The whole run: the storm, the calm, the verdict.
     ///
@@ -52,7 +64,7 @@ impl Group {
         self.mend();
         let (start, answered) = (self.now, self.rules.answered_reads());
         let mut marker = None;
-        self.wait_for("elect, commit and read", |group, tick| {
+        self.wait_for("elect a leader, commit an entry and serve a read", |group, tick| {
             // What a leader has accepted may be lost with it, so it is asked again.
             if let Some(leader) = group.leader().filter(|_| tick % 10 == 0) {
                 group.leave_joint(leader);
@@ -63,14 +75,18 @@ impl Group {
         });
         let recovered_in = (self.now - start) / TICK;
         // Nothing is asked any more.
-        self.wait_for("come to equal logs", |group, _| group.is_equal());
+        self.wait_for("converge on one log", |group, _| group.is_equal());
         self.outcome(recovered_in)
     }
 
     /// Lets ticks pass until something is so.
     fn wait_for(&mut self, what: &str, mut is_so: impl FnMut(&mut Group, u64) -> bool) {
         for tick in 0.. {
-            assert!(tick < PATIENCE, "R-LIVE: the group does not {what}\n{}", self.stuck_report());
+            assert!(
+                tick < PATIENCE,
+                "R-LIVE: the group did not {what} within {PATIENCE} ticks\n{}",
+                self.stuck_report()
+            );
             if is_so(self, tick) {
                 return;
             }
@@ -162,18 +178,16 @@ impl Group {
     pub(crate) fn stuck_report(&self) -> String {
         let mut report = String::new();
         for (id, node) in &self.nodes {
-            let kind = self.kinds.get(id);
-            let machine = &node.machine;
-            match node.view() {
-                Some(view) => writeln!(
-                    report,
-                    "  n{id} {kind:?} {view:?}, machine at {}, {:?}",
-                    machine.applied,
-                    machine.members()
-                ),
-                None => writeln!(report, "  n{id} {kind:?} is down, machine at {}", machine.applied),
-            }
-            .expect("a string takes everything");
+            let kind = self.kinds.get(id).map_or("not started".to_owned(), Kind::to_string);
+            let state = node.view().map_or("down".to_owned(), |view| view.to_string());
+            let (applied, conf) = (node.machine.applied, node.machine.members());
+            writeln!(
+                report,
+                "  n{id} ({kind}) {state} state_machine={applied} voters={:?} outgoing={:?} learners={:?} \
+                 next_learners={:?} auto_leave={}",
+                conf.voters, conf.voters_outgoing, conf.learners, conf.learners_next, conf.auto_leave
+            )
+            .expect("writing to a string does not fail");
         }
         report
     }

@@ -116,7 +116,9 @@ impl Group {
         self.act_now(id, |member| accepted = member.request_snapshot());
         self.chaos.snapshot_requests += u64::from(accepted);
         let now = self.now;
-        self.trace.note(now, &[11, id, u64::from(accepted)], &[], || format!("n{id} wants a snapshot: {accepted}"));
+        self.trace.note(now, &[11, id, u64::from(accepted)], &[], || {
+            format!("n{id} requests a snapshot: {}", verdict(accepted))
+        });
     }
 
     fn flush_and_compact(&mut self) {
@@ -127,7 +129,7 @@ impl Group {
         if let Some(running) = node.running.as_mut().filter(|_| self.dice.chance(60)) {
             let to = running.member.disk().machine().applied.saturating_sub(keep);
             running.member.disk_mut().compact(to);
-            self.trace.note(self.now, &[4, id, to], &[], || format!("n{id} compacts to {to}"));
+            self.trace.note(self.now, &[4, id, to], &[], || format!("n{id} compacts its log up to index {to}"));
         }
     }
 
@@ -171,7 +173,10 @@ impl Group {
             }
         }
         let both_ways = self.dice.chance(70);
-        self.trace.note(self.now, &[6, u64::from(both_ways)], &[], || format!("cut {left:?} {right:?} {both_ways}"));
+        self.trace.note(self.now, &[6, u64::from(both_ways)], &[], || {
+            let direction = if both_ways { "both directions" } else { "this direction only" };
+            format!("the links from nodes {left:?} to nodes {right:?} are cut, in {direction}")
+        });
         self.network.cut(&left, &right, both_ways);
     }
 
@@ -186,7 +191,7 @@ impl Group {
         // Any node, also one that cannot lead.
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         if let Some(to) = self.dice.pick(&ids) {
-            self.trace.note(self.now, &[7, id, to], &[], || format!("n{id} is asked to hand over to n{to}"));
+            self.trace.note(self.now, &[7, id, to], &[], || format!("n{id} is asked to transfer leadership to n{to}"));
             self.act_now(id, |member| member.transfer(to));
         }
     }
@@ -200,7 +205,13 @@ impl Group {
         let mut at = None;
         self.act_now(id, |member| at = member.propose_change(&change, single));
         let (now, accepted) = (self.now, at.is_some());
-        self.trace.note(now, &[8, id, u64::from(accepted)], &[], || format!("n{id} proposes {change:?}: {at:?}"));
+        self.trace.note(now, &[8, id, u64::from(accepted)], &[], || {
+            format!(
+                "n{id} proposes to {}: {}",
+                describe(&change),
+                at.map_or("rejected".to_owned(), |(index, term)| format!("appended at index {index} in term {term}"))
+            )
+        });
         let joins = change.changes.iter().any(|one| one.node_id == next);
         if accepted && joins {
             self.chaos.joined += 1;
@@ -232,7 +243,7 @@ impl Group {
             .map(|node| node.id)
             .collect();
         for id in gone {
-            self.trace.note(self.now, &[9, id], &[], || format!("n{id} is taken away"));
+            self.trace.note(self.now, &[9, id], &[], || format!("n{id}, no longer a member, is shut down"));
             self.nodes.remove(&id);
         }
     }
@@ -281,4 +292,22 @@ fn draw_change(dice: &mut Dice, members: &ConfState, next: u64) -> Option<ConfCh
 
 fn single(kind: ConfChangeType, node_id: u64) -> ConfChangeSingle {
     ConfChangeSingle { change_type: kind as i32, node_id }
+}
+
+fn verdict(accepted: bool) -> &'static str {
+    if accepted { "accepted" } else { "rejected" }
+}
+
+/// A conf change as text, for the trace.
+fn describe(change: &ConfChangeV2) -> String {
+    if change.changes.is_empty() {
+        return "leave the joint configuration".to_owned();
+    }
+    let one = |one: &ConfChangeSingle| match one.change_type() {
+        ConfChangeType::AddNode => format!("make n{} a voter", one.node_id),
+        ConfChangeType::AddLearnerNode => format!("make n{} a learner", one.node_id),
+        ConfChangeType::RemoveNode => format!("remove n{}", one.node_id),
+    };
+    let changes: Vec<String> = change.changes.iter().map(one).collect();
+    format!("{} (transition: {})", changes.join(", "), change.transition().as_str_name().to_lowercase())
 }

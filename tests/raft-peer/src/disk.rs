@@ -118,7 +118,12 @@ impl Log {
 
     fn apply(&mut self, write: &Write) {
         if let Some(image) = &write.snapshot {
-            assert!(image.index >= self.truncated.0, "R-SNAP: a snapshot behind the log's start is written");
+            assert!(
+                image.index >= self.truncated.0,
+                "R-SNAP: a snapshot at index {} was written, but the log is already compacted up to index {}",
+                image.index,
+                self.truncated.0
+            );
             self.entries.clear();
             self.truncated = (image.index, image.term);
             self.hard.commit = self.hard.commit.max(image.index);
@@ -127,7 +132,8 @@ impl Log {
             let start = self.truncated.0 + 1;
             assert!(
                 start <= first.index && first.index <= self.last() + 1,
-                "R-LOG: entries written at {} into the log [{start}, {}]",
+                "R-LOG: entries were written at index {}, which is neither in the log nor directly after it \
+                 (first index: {start}, last index: {})",
                 first.index,
                 self.last()
             );

@@ -16,7 +16,7 @@ use crate::chaos::Chaos;
 use crate::dice::Dice;
 use crate::disk::Disk;
 use crate::machine::Machine;
-use crate::member::{Kind, Member, Packet, Role};
+use crate::member::{Form, Kind, Member, Packet, Role};
 use crate::network::Network;
 use crate::node::Node;
 use crate::plan::{Plan, TICK};
@@ -95,7 +95,8 @@ impl Group {
         let life = node.life;
         self.kinds.insert(id, kind);
         self.trace.note(self.now, &[1, id, kind as u64, setup.form as u64], &[], || {
-            format!("n{id} starts as {kind:?}, {:?}", setup.form)
+            let writes = if setup.form == Form::Sync { "synchronous" } else { "asynchronous" };
+            format!("n{id} starts ({kind}, {writes} writes)")
         });
         let first_tick = self.dice.between(1, TICK);
         self.schedule(first_tick, Event::Tick { id, life });
@@ -195,7 +196,7 @@ impl Group {
         let (now, Some(node)) = (self.now, self.nodes.get(&id)) else { return };
         if let Some(view) = node.view() {
             let numbers = [2, id, view.term, view.vote, view.role as u64, view.commit, view.last, node.machine.applied];
-            self.trace.note(now, &numbers, &[], || format!("n{id} {view:?} machine={}", node.machine.applied));
+            self.trace.note(now, &numbers, &[], || format!("n{id} {view} state_machine={}", node.machine.applied));
         }
     }
 

@@ -1,16 +1,16 @@
-//! raft-core beside the `raft` crate, its peer.
+//! Interoperability and differential tests of raft-core against the `raft` crate.
 //!
-//! Both speak the same messages, so they can stand in one group; both are driven in the same way, so they can be fed the same schedule
-//! and measured with the same work. raft-core itself never depends on its peer.
+//! Both use the same messages, so their nodes can form one group. Both are driven in the same way, so they can run the
+//! same schedule and the same benchmark workloads. raft-core itself never depends on the `raft` crate.
 //!
-//! | module | what is in it |
+//! | Module | Contents |
 //! |---|---|
-//! | `member`, `ours`, `theirs` | either implementation behind one trait; messages are bytes |
-//! | `disk`, `machine` | what a member's node writes, what a crash leaves, and what the entries do |
-//! | `node` | a member with its owner: the Ready contract in both forms |
-//! | `group`, `chaos`, `calm`, `network`, `plan` | mixed groups in a hostile world that a seed makes |
-//! | `rules` | what must hold in it at every step |
-//! | `differential` | one schedule for a group of either kind |
+//! | `member`, `ours`, `theirs` | both implementations behind one trait, exchanging encoded messages |
+//! | `disk`, `machine` | a node's storage, what of it survives a crash, and its state machine |
+//! | `node` | the application around a member: handles each `Ready`, synchronously or asynchronously |
+//! | `group`, `chaos`, `calm`, `network`, `plan` | mixed groups under faults that a seed determines |
+//! | `rules` | the invariants that are checked at every step |
+//! | `differential` | runs one schedule on a group of each implementation |
 
 #![deny(missing_docs)]
 

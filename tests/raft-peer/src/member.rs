@@ -5,6 +5,8 @@
 //!
 //! A member owns its disk. [`Member::ready`] puts what has to be written on it; making it durable is the driver's business.
 
+use std::fmt;
+
 use bytes::Bytes;
 use prost::Message as _;
 use proto::eraftpb::{ConfChangeV2, ConfState, Message, MessageType};
@@ -18,6 +20,15 @@ pub enum Kind {
     Ours,
     /// The `raft` crate.
     Theirs,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Kind::Ours => "raft-core",
+            Kind::Theirs => "raft crate",
+        })
+    }
 }
 
 /// How a member's Readies are handled.
@@ -59,6 +70,20 @@ pub struct View {
     pub last: u64,
     /// Highest index that was reported as applied.
     pub applied: u64,
+}
+
+impl fmt::Display for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let View { term, vote, role, leader, commit, first, last, applied } = *self;
+        let role = match role {
+            Role::Follower => "follower",
+            Role::Candidate => "candidate",
+            Role::Leader => "leader",
+        };
+        let name = |id: u64| if id == 0 { "none".to_owned() } else { format!("n{id}") };
+        write!(f, "{role} term={term} vote={} leader={} ", name(vote), name(leader))?;
+        write!(f, "first={first} last={last} commit={commit} applied={applied}")
+    }
 }
 
 /// How one member is set up. Both implementations understand all of it.
@@ -122,18 +147,20 @@ impl Packet {
     /// The message in a line, for people.
     pub fn describe(&self) -> String {
         let message = Message::decode(self.bytes.clone()).unwrap_or_default();
-        let entries: Vec<(u64, u64)> = message.entries.iter().map(|entry| (entry.index, entry.term)).collect();
+        let entries: Vec<String> =
+            message.entries.iter().map(|entry| format!("{}@{}", entry.index, entry.term)).collect();
         format!(
-            "n{} -> n{} {:?} term {} index {} log_term {} commit {} reject {} hint {} entries {entries:?}",
+            "n{} -> n{} {} term={} index={} log_term={} commit={} reject={} hint={} entries=[{}]",
             self.from,
             self.to,
-            self.kind,
+            self.kind.as_str_name(),
             self.term,
             message.index,
             message.log_term,
             message.commit,
             self.reject,
-            message.reject_hint
+            message.reject_hint,
+            entries.join(", ")
         )
     }
 }

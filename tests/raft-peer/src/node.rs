@@ -163,7 +163,7 @@ impl Node {
             self.install(image, rules);
             self.apply_queued(usize::MAX, rules);
             let light = self.running.as_mut().and_then(|running| running.member.advance());
-            assert!(light.is_none(), "who applies first has nothing left over");
+            assert!(light.is_none(), "advance returned more work, although the entries were already applied");
             return;
         }
         let light = running.member.advance().unwrap_or_default();
@@ -177,7 +177,7 @@ impl Node {
     }
 
     fn report_applied(&mut self) {
-        let running = self.running.as_mut().expect("what applies is running");
+        let running = self.running.as_mut().expect("a node that applies entries is running");
         running.member.on_applied(self.machine.applied);
     }
 

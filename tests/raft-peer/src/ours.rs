@@ -37,7 +37,7 @@ impl Ours {
             ..Config::default()
         };
         let logger = Logger::root(slog::Discard, slog::o!());
-        let node = RawNode::new(&config, disk, &logger).expect("raft-core starts on what it has written");
+        let node = RawNode::new(&config, disk, &logger).expect("raft-core must restart from the persisted state");
         Ours { node, form: setup.form, current: None }
     }
 }
@@ -96,7 +96,7 @@ impl Member for Ours {
     }
 
     fn step(&mut self, bytes: &Bytes) {
-        let message = Message::decode(bytes.clone()).expect("raft-core reads what its peers write");
+        let message = Message::decode(bytes.clone()).expect("raft-core must decode its peers' messages");
         match self.node.step(message) {
             // A request that a follower of the other kind has forwarded, or an answer of a node that has left.
             Ok(()) | Err(Error::StepLocalMessage | Error::StepPeerNotFound(_)) => {}
@@ -187,7 +187,7 @@ impl Member for Ours {
     }
 
     fn advance(&mut self) -> Option<Work> {
-        self.node.advance(self.current.take().expect("a Ready is being dealt with"));
+        self.node.advance(self.current.take().expect("a Ready is in progress"));
         None
     }
 

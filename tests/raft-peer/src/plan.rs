@@ -1,5 +1,7 @@
 //! What a seed decides before the run begins: how large the group is, who its members are, and how hostile the world is.
 
+use std::fmt;
+
 use crate::dice::Dice;
 use crate::member::{Form, Kind, Setup};
 
@@ -102,6 +104,35 @@ impl Plan {
             check_quorum: self.check_quorum,
             skip_commit_broadcast: self.skip_commit_broadcast,
         }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Plan { seed, duration, loss, duplicates, stragglers, delay, sync_time, apply_time, .. } = self;
+        let founders: Vec<String> = self.founders.iter().map(|(id, kind)| format!("n{id} ({kind})")).collect();
+        writeln!(f, "seed {seed}; initial members: {}", founders.join(", "))?;
+        writeln!(f, "a tick is {TICK} time units; faults end at time {duration}")?;
+        writeln!(f, "messages: {loss}% lost, {duplicates}% duplicated, {stragglers}% delayed for long")?;
+        writeln!(f, "longest times: ordinary message {delay}, sync {sync_time}, apply {apply_time}")?;
+        let features = [
+            (self.crashes, "crashes"),
+            (self.partitions, "partitions"),
+            (self.changes, "conf changes"),
+            (self.transfers, "leader transfers"),
+            (self.wishes, "priorities, forwarded reads, snapshot requests"),
+            (self.conversions, "restarts as the other implementation"),
+            (self.pre_vote, "pre-vote"),
+            (self.check_quorum, "check-quorum"),
+            (self.skip_commit_broadcast, "no commit broadcast"),
+        ];
+        let enabled: Vec<&str> = features.iter().filter(|(on, _)| *on).map(|(_, name)| *name).collect();
+        writeln!(f, "enabled: {}", if enabled.is_empty() { "nothing".to_owned() } else { enabled.join(", ") })?;
+        write!(
+            f,
+            "max_size_per_msg={} max_inflight_msgs={} max_committed_size_per_ready={} heartbeat_tick={}",
+            self.max_size_per_msg, self.max_inflight_msgs, self.max_committed_size_per_ready, self.heartbeat_tick
+        )
     }
 }
 

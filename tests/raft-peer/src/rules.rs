@@ -72,12 +72,16 @@ impl Rules {
             return;
         }
         let at = *self.applied.entry(entry.data.clone()).or_insert(entry.index);
-        assert_eq!(at, entry.index, "R-ONCE: n{id} applies a proposal again");
+        let (index, term) = (entry.index, entry.term);
+        assert!(
+            at == index,
+            "R-ONCE: node {id} applied a proposal at index {index} that was already applied at index {at}"
+        );
         let promised = self.promised.get(&entry.data).copied();
-        assert_eq!(
-            promised,
-            Some((entry.index, entry.term)),
-            "R-ONCE: n{id} applies a proposal where it was not promised"
+        assert!(
+            promised == Some((index, term)),
+            "R-ONCE: node {id} applied a proposal at index {index} (term {term}), but it was reported as {}",
+            promised.map_or("dropped".to_owned(), |(index, term)| format!("appended at index {index} (term {term})"))
         );
     }
 

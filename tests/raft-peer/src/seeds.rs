@@ -17,7 +17,7 @@ use crate::trace::Trace;
 pub fn run(seed: u64, print: bool) -> Outcome {
     let plan = Plan::new(seed);
     if print {
-        println!("{plan:#?}");
+        println!("{plan}");
     }
     Group::new(plan, Trace::new(print)).run()
 }
@@ -51,6 +51,6 @@ fn guard<T>(run: impl FnOnce() -> T) -> std::result::Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
-            .unwrap_or_else(|| "a panic without words".to_owned())
+            .unwrap_or_else(|| "a panic without a message".to_owned())
     })
 }

@@ -55,7 +55,7 @@ impl Theirs {
             ..Config::default()
         };
         let logger = Logger::root(slog::Discard, slog::o!());
-        let node = RawNode::new(&config, disk, &logger).expect("the raft crate starts on what is written");
+        let node = RawNode::new(&config, disk, &logger).expect("the raft crate must restart from the persisted state");
         let mut member = Theirs {
             node,
             form: setup.form,
@@ -150,7 +150,7 @@ impl Member for Theirs {
     }
 
     fn step(&mut self, bytes: &Bytes) {
-        let message = eraftpb::Message::decode(bytes.clone()).expect("the raft crate reads what its peers write");
+        let message = eraftpb::Message::decode(bytes.clone()).expect("the raft crate must decode its peers' messages");
         match self.node.step(message) {
             // Answers of nodes that have left, and forwarded proposals that come too late.
             Ok(()) | Err(raft::Error::StepPeerNotFound | raft::Error::ProposalDropped) => {}
@@ -259,7 +259,7 @@ impl Member for Theirs {
     }
 
     fn advance(&mut self) -> Option<Work> {
-        let ready = self.current.take().expect("a Ready is being dealt with");
+        let ready = self.current.take().expect("a Ready is in progress");
         let light: LightReady = self.node.advance_append(ready);
         let (mut light, mut work) = (light, Work::default());
         work.committed = light.take_committed_entries().iter().map(stored).collect();

@@ -15,7 +15,7 @@ fn check(range: std::ops::Range<u64>) -> Vec<raft_peer::Outcome> {
         .iter()
         .filter_map(|(seed, result)| {
             let why = result.as_ref().err()?;
-            Some(format!("seed {seed}: {why}\n  again: {}", seeds::replay_command(*seed)))
+            Some(format!("seed {seed}: {why}\n  replay: {}", seeds::replay_command(*seed)))
         })
         .collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));

@@ -15,9 +15,9 @@ fn text(kvs: &[KeyValue]) -> String {
 /// Fails unless the call was refused with these words.
 fn expect_refusal<T>(outcome: Result<T, Error>, words: &str) -> Outcome {
     match outcome {
-        Err(Error::GRpcStatus(status)) => expect("the refusal", status.message(), words),
+        Err(Error::GRpcStatus(status)) => expect("error message", status.message(), words),
         Err(error) => Err(error.into()),
-        Ok(_) => Err(format!("not refused with {words:?}").into()),
+        Ok(_) => Err(format!("expected the error {words:?}, but the call succeeded").into()),
     }
 }
 
@@ -28,14 +28,14 @@ pub async fn keys(mut client: Client) -> Outcome {
     }
     let first = client.get("keys/b", None).await?.kvs()[0].mod_revision();
     let answer = client.put("keys/b", "4", Some(PutOptions::new().with_prev_key())).await?;
-    expect("the value before", answer.prev_key().map(KeyValue::value), Some(&b"1"[..]))?;
+    expect("previous value", answer.prev_key().map(KeyValue::value), Some(&b"1"[..]))?;
     let all = GetOptions::new().with_prefix();
     let newest = all.clone().with_sort(SortTarget::Create, SortOrder::Descend).with_limit(2);
     let answer = client.get("keys/", Some(newest)).await?;
-    expect("the newest", text(answer.kvs()), "keys/c=3 keys/a=2".into())?;
-    expect("more, of how many", (answer.more(), answer.count()), (true, 3))?;
+    expect("most recently created keys", text(answer.kvs()), "keys/c=3 keys/a=2".into())?;
+    expect("(more, count)", (answer.more(), answer.count()), (true, 3))?;
     let answer = client.get("keys/", Some(all.clone().with_revision(first))).await?;
-    expect("an old revision", text(answer.kvs()), "keys/b=1".into())?;
+    expect("keys at an old revision", text(answer.kvs()), "keys/b=1".into())?;
 
     let when = [Compare::version("keys/b", CompareOp::Equal, 2), Compare::value("keys/a", CompareOp::Greater, "1")];
     let inner = Txn::new().when([Compare::create_revision("keys/x", CompareOp::NotEqual, 0)]);
@@ -45,16 +45,24 @@ pub async fn keys(mut client: Client) -> Outcome {
         TxnOp::txn(inner.or_else([TxnOp::get("keys/", Some(all.clone()))])),
     ]);
     let answer = client.txn(txn).await?;
-    expect("the comparison", answer.succeeded(), true)?;
-    let Some(TxnOpResponse::Txn(inner)) = answer.op_responses().pop() else { return Err("no inner answer".into()) };
-    let Some(TxnOpResponse::Get(seen)) = inner.op_responses().pop() else { return Err("nothing was read".into()) };
-    expect("what the transaction sees", text(seen.kvs()), "keys/b=4 keys/c=3 keys/d=5".into())?;
+    expect("comparison succeeded", answer.succeeded(), true)?;
+    let Some(TxnOpResponse::Txn(inner)) = answer.op_responses().pop() else {
+        return Err("the nested transaction has no response".into());
+    };
+    let Some(TxnOpResponse::Get(seen)) = inner.op_responses().pop() else {
+        return Err("the nested get has no response".into());
+    };
+    expect("keys read in the transaction", text(seen.kvs()), "keys/b=4 keys/c=3 keys/d=5".into())?;
     expect_refusal(
         client.txn(Txn::new().and_then([TxnOp::put("k", "", None), TxnOp::put("k", "", None)])).await,
         "etcdserver: duplicate key given in txn request",
     )?;
     let answer = client.delete("keys/", Some(DeleteOptions::new().with_prefix().with_prev_key())).await?;
-    expect("the deleted ones", (answer.deleted(), text(answer.prev_kvs())), (3, "keys/b=4 keys/c=3 keys/d=5".into()))
+    expect(
+        "(count, deleted keys)",
+        (answer.deleted(), text(answer.prev_kvs())),
+        (3, "keys/b=4 keys/c=3 keys/d=5".into()),
+    )
 }
 
 pub async fn leases(mut client: Client) -> Outcome {
@@ -65,13 +73,13 @@ pub async fn leases(mut client: Client) -> Outcome {
     for _ in 0..3 {
         keeper.keep_alive().await?;
         let answer = answers.message().await?.ok_or("the stream has ended")?;
-        expect("the renewed time", (answer.id(), answer.ttl()), (lease, 60))?;
+        expect("(lease id, renewed TTL)", (answer.id(), answer.ttl()), (lease, 60))?;
     }
     let left = client.lease_time_to_live(lease, Some(LeaseTimeToLiveOptions::new().with_keys())).await?;
-    expect("the granted time, and the keys", (left.granted_ttl(), left.keys()), (60, &[b"leases/a".to_vec()][..]))?;
+    expect("(granted TTL, keys)", (left.granted_ttl(), left.keys()), (60, &[b"leases/a".to_vec()][..]))?;
     client.lease_revoke(lease).await?;
-    expect("keys without their lease", client.get("leases/a", None).await?.count(), 0)?;
-    expect("a lease that is over", client.lease_time_to_live(lease, None).await?.ttl(), -1)?;
+    expect("keys left after the lease was revoked", client.get("leases/a", None).await?.count(), 0)?;
+    expect("TTL of a revoked lease", client.lease_time_to_live(lease, None).await?.ttl(), -1)?;
     let put = client.put("leases/a", "1", Some(PutOptions::new().with_lease(lease))).await;
     expect_refusal(put, "etcdserver: requested lease not found")?;
 
@@ -93,7 +101,7 @@ async fn events(stream: &mut WatchStream, watch_id: i64, count: usize) -> Outcom
     while told.len() < count {
         let answer = stream.message().await?.ok_or("the stream has ended")?;
         if answer.watch_id() != watch_id {
-            return Err(format!("told to watch {} before watch {watch_id}", answer.watch_id()).into());
+            return Err(format!("got a response for watch {}, expected watch {watch_id}", answer.watch_id()).into());
         }
         for event in answer.events() {
             let value = event.kv().map(KeyValue::value_str).transpose()?.unwrap_or_default();
@@ -108,27 +116,31 @@ pub async fn watches(mut client: Client) -> Outcome {
     client.put("watches/a", "2", None).await?;
     let options = WatchOptions::new().with_watch_id(7).with_start_revision(begin);
     let mut stream = client.watch("watches/a", Some(options)).await?;
-    expect("the first watch", events(&mut stream, 7, 2).await?, "+1 +2".into())?;
+    expect("events of the first watch", events(&mut stream, 7, 2).await?, "+1 +2".into())?;
 
     stream.watch("watches/b", Some(WatchOptions::new().with_watch_id(8))).await?;
     let created = stream.message().await?.ok_or("the stream has ended")?;
-    expect("the second one", (created.watch_id(), created.created(), created.canceled()), (8, true, false))?;
+    expect(
+        "second watch (id, created, canceled)",
+        (created.watch_id(), created.created(), created.canceled()),
+        (8, true, false),
+    )?;
     client.put("watches/b", "3", None).await?;
     client.delete("watches/b", None).await?;
-    expect("the second watch", events(&mut stream, 8, 2).await?, "+3 -".into())?;
+    expect("events of the second watch", events(&mut stream, 8, 2).await?, "+3 -".into())?;
 
     let now = client.put("elsewhere", "", None).await?.header().ok_or("no header")?.revision();
     stream.request_progress().await?;
     let progress = stream.message().await?.ok_or("the stream has ended")?;
     let revision = progress.header().map_or(0, |header| header.revision());
-    expect("progress", (progress.watch_id(), revision >= now), (-1, true))?;
+    expect("progress (watch id, revision is current)", (progress.watch_id(), revision >= now), (-1, true))?;
 
     stream.cancel(8).await?;
     let canceled = stream.message().await?.ok_or("the stream has ended")?;
-    expect("the end of the second one", (canceled.watch_id(), canceled.canceled()), (8, true))?;
+    expect("cancellation (watch id, canceled)", (canceled.watch_id(), canceled.canceled()), (8, true))?;
     client.put("watches/b", "4", None).await?;
     client.put("watches/a", "5", None).await?;
-    expect("the first watch alone", events(&mut stream, 7, 1).await?, "+5".into())
+    expect("events after the second watch was cancelled", events(&mut stream, 7, 1).await?, "+5".into())
 }
 
 pub async fn members(mut client: Client, schedulers: usize) -> Outcome {
@@ -136,7 +148,7 @@ pub async fn members(mut client: Client, schedulers: usize) -> Outcome {
     expect("members", members.members().len(), schedulers)?;
     let status = client.status().await?;
     let is_leader_known = members.members().iter().any(|member| member.id() == status.leader());
-    expect("a leader among them", is_leader_known, true)?;
+    expect("the leader is a member", is_leader_known, true)?;
     let alarms = client.alarm(etcd_client::AlarmAction::Get, etcd_client::AlarmType::None, None).await?;
     expect("alarms", alarms.alarms().len(), 0)
 }

@@ -18,7 +18,7 @@ const WRITES: usize = 300;
 async fn cluster(command: &str, member: &str) -> Outcome {
     let script = std::env::var("CLUSTER")?;
     let output = Command::new(script).args([command, member]).output().await?;
-    expect(&format!("{command} {member}"), output.status.success(), true)
+    expect(&format!("`{command} {member}` succeeded"), output.status.success(), true)
 }
 
 /// The cluster's name for the scheduler that leads.
@@ -29,7 +29,7 @@ async fn leader(addresses: &[&str]) -> Outcome<String> {
             return Ok(if number == 0 { "scheduler".to_owned() } else { format!("scheduler-{}", number + 1) });
         }
     }
-    Err("no scheduler leads".into())
+    Err("no scheduler is the leader".into())
 }
 
 /// Waits after a call that was not answered, or gives up: a missing leader is a reason to ask again, and so is a connection that has broken, for which
@@ -54,7 +54,7 @@ async fn write(mut client: Client) -> Outcome<BTreeMap<i64, String>> {
                 Ok(answer) => {
                     let revision = answer.header().ok_or("no header")?.revision();
                     let last = written.last_key_value().map_or(0, |(last, _)| *last);
-                    expect("a revision that grows", revision > last, true)?;
+                    expect("the revision increased", revision > last, true)?;
                     written.insert(revision, key);
                     break;
                 }
@@ -89,7 +89,7 @@ async fn follow(mut client: Client, mut next: i64) -> Outcome<BTreeMap<i64, Stri
                 }
             };
             for kv in answer.events().iter().filter_map(|event| event.kv()) {
-                expect("an event that was not told before", kv.mod_revision() >= next, true)?;
+                expect("the event is not a duplicate", kv.mod_revision() >= next, true)?;
                 next = kv.mod_revision() + 1;
                 told.insert(kv.mod_revision(), kv.key_str()?.to_owned());
             }
@@ -113,7 +113,7 @@ pub async fn survives(addresses: &[&str]) -> Outcome {
     let written = writer.await??;
     let told = follower.await??;
     for (revision, key) in &written {
-        expect("what the follower was told", told.get(revision), Some(key))?;
+        expect("key that the watch delivered", told.get(revision), Some(key))?;
     }
     loop {
         match client.get("owner", None).await {

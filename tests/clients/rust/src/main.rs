@@ -1,9 +1,10 @@
-//! The official Rust client of etcd, against the schedulers of a cluster that runs.
+//! Tests the schedulers of a running cluster with etcd's official Rust client.
 //!
-//! Each check prints a line: its name, and "ok" or what went wrong. `scripts/test-clients.sh` starts the cluster and says here where it is:
-//! `SCHEDULERS_AT` are the addresses of all schedulers, with commas; `CLUSTER` is the script that kills and starts them.
+//! Each check prints one line: its name, and "ok" or the error. `scripts/test-clients.sh` starts the cluster and sets
+//! two environment variables: `SCHEDULERS_AT` is the comma-separated list of all scheduler addresses, and `CLUSTER` is
+//! the script that kills and starts the schedulers.
 //!
-//! Arguments are words that a check's name must contain one of; none = all checks run.
+//! With arguments, only the checks whose names contain one of them run. Without arguments, all checks run.
 
 mod checks;
 mod failover;
@@ -21,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Fails with the values if they differ.
 fn expect<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> Outcome {
-    if found == expected { Ok(()) } else { Err(format!("{what}: {found:?}, not {expected:?}").into()) }
+    if found == expected { Ok(()) } else { Err(format!("{what}: got {found:?}, expected {expected:?}").into()) }
 }
 
 async fn report(name: &str, run: impl Future<Output = Outcome>) -> bool {
@@ -30,7 +31,7 @@ async fn report(name: &str, run: impl Future<Output = Outcome>) -> bool {
         return true;
     }
     let begin = Instant::now();
-    let outcome = tokio::time::timeout(PATIENCE, run).await.unwrap_or_else(|_| Err("it takes too long".into()));
+    let outcome = tokio::time::timeout(PATIENCE, run).await.unwrap_or_else(|_| Err("timed out".into()));
     let text = outcome.as_ref().map_or_else(|error| format!("FAILED: {error}"), |()| "ok".to_owned());
     println!("etcd-client {name:<42} {:6.2} s  {text}", begin.elapsed().as_secs_f64());
     outcome.is_ok()
@@ -52,7 +53,7 @@ async fn main() -> ExitCode {
         report("etcd: leases", checks::leases(client.clone())).await,
         report("etcd: several watches on a stream", checks::watches(client.clone())).await,
         report("etcd: members", checks::members(client.clone(), addresses.len())).await,
-        report("etcd: the leading scheduler is killed", failover::survives(&addresses)).await,
+        report("etcd: the scheduler leader is killed", failover::survives(&addresses)).await,
     ];
     if passed.contains(&false) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

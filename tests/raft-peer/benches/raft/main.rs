@@ -1,17 +1,18 @@
-//! raft-core beside the `raft` crate, with the same work in one process: `make bench-raft`.
+//! Benchmarks raft-core against the `raft` crate, with the same workloads in one process: `make bench-raft`.
 //!
-//! Both libraries get the same driver ([`group`]), the same lean log for a storage ([`store`]), settings of the same values, and no
-//! logging. Messages are handed over as structs: nothing is encoded, nothing waits for a disk, so what is measured is the consensus code
-//! alone. A proposal is a fresh buffer on both sides, as it would come from a client. The `raft` crate is driven as its documentation
-//! asks for the fastest form: appends are batched, entries are moved out of a Ready, and the light Ready is used.
+//! Both libraries get the same driver ([`group`]), the same minimal in-memory log ([`store`]), the same settings, and
+//! no logging. Messages are passed as structs: nothing is encoded and nothing waits for a disk, so only the consensus
+//! code is measured. On both sides a proposal is a fresh buffer, as it would be if it came from a client. The `raft`
+//! crate is driven in the way that its documentation recommends for speed: appends are batched, entries are moved out
+//! of the Ready, and the light Ready is used.
 //!
-//! Every workload is measured by criterion in short phases that alternate between the two sides, so that the noise of the machine hits
-//! both; what is measured is processor time, which other programs do not take part in. A side's figure is the median over its phases of
-//! the phase's median sample, and the ratio is the median of the ratios of neighbouring phases. Allocations and messages are counted, not
-//! sampled; the messages show whether both sides do the same work.
+//! Criterion measures each workload in short phases that alternate between the libraries, so that machine noise affects
+//! both. It measures CPU time, which excludes other programs. A library's result is the median of its phases' median
+//! samples, and the ratio is the median of the ratios of adjacent phases. Allocations and messages are counted, not
+//! sampled; the message counts show whether both libraries do the same work.
 //!
-//! Environment: `REPEATS` (phases of a side, 5), `SECONDS` (of one phase, 0.5), `OUT` (a folder for `raft.json`). A word as argument
-//! runs only the workloads with this word in their names.
+//! Environment: `REPEATS` (phases per library, default 5), `SECONDS` (duration of a phase, default 0.5), `OUT` (a
+//! directory for `raft.json`). An argument selects the workloads whose names contain it.
 
 mod allocations;
 mod group;

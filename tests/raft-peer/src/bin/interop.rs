@@ -1,8 +1,8 @@
-//! Mixed groups from the command line: many seeds, or one with everything that happens in it.
+//! Simulates groups that mix raft-core and `raft` crate nodes: runs a range of seeds, or replays one.
 //!
 //! ```text
-//! interop --seeds 0..500       run these seeds, tell which of them broke a rule
-//! interop --replay 17          run this one twice, compare, and print every event of it
+//! interop --seeds 0..500       runs these seeds, and reports those that violate an invariant
+//! interop --replay 17          runs this seed twice, compares the runs, and prints every event
 //! ```
 
 use std::ops::Range;
@@ -26,7 +26,9 @@ fn main() -> ExitCode {
 }
 
 fn usage() -> ExitCode {
-    eprintln!("usage: interop --seeds FIRST..END | interop --replay SEED");
+    eprintln!("Simulates Raft groups that mix raft-core and `raft` crate nodes, under faults.\n");
+    eprintln!("usage: interop --seeds FIRST..END  run these seeds, excluding END, and report the failures");
+    eprintln!("       interop --replay SEED       run one seed twice, compare the runs, and print every event");
     ExitCode::from(2)
 }
 
@@ -54,7 +56,7 @@ fn run_many(range: Range<u64>) -> ExitCode {
             Err(why) => {
                 failed += 1;
                 println!(
-                    "seed {seed}: {}\n  again: {}",
+                    "seed {seed}: {}\n  replay: {}",
                     why.lines().next().unwrap_or_default(),
                     seeds::replay_command(*seed)
                 );
@@ -62,8 +64,9 @@ fn run_many(range: Range<u64>) -> ExitCode {
         }
     }
     println!(
-        "{} seeds, {failed} failed: {events} events, {committed} entries, {reads} reads and {forwarded} through the leader, \
-         {requests} snapshots asked for, recovered within {slowest} ticks",
+        "seeds run: {}, failed: {failed}, events: {events}, entries committed: {committed}, leader \
+         reads: {reads}, forwarded reads: {forwarded}, snapshots requested: {requests}, longest \
+         recovery in ticks: {slowest}",
         results.len()
     );
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -72,10 +75,10 @@ fn run_many(range: Range<u64>) -> ExitCode {
 fn replay(seed: u64) -> ExitCode {
     let outcome = seeds::run(seed, true);
     let again = seeds::run(seed, false);
-    println!("{outcome:?}");
+    println!("{outcome}");
     if outcome == again {
         return ExitCode::SUCCESS;
     }
-    println!("the second run was another one: {again:?}");
+    println!("the run is not deterministic; the second run ended with:\n{again}");
     ExitCode::FAILURE
 }
