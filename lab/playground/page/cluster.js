@@ -43,7 +43,7 @@ function ask(list) {
   } catch (error) {
     // The stores have panicked. What is left of them is of no use.
     simulator = null;
-    return { broken: { rule: 'PANIC', means: 'the code of a store panics', details: read() || String(error) }, done: list.length - 1 };
+    return { broken: { rule: 'PANIC', means: 'the code under test panicked', details: read() || String(error) }, done: list.length - 1 };
   }
 }
 

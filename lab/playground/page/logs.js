@@ -14,7 +14,7 @@ function drawLogs() {
       const [term, isDurable, says] = log.get(index) ?? [];
       if (term === undefined) return el('td', { className: 'none' });
       const is = index <= peer.applied ? 'applied' : index <= peer.commit ? 'committed' : '';
-      const title = `${index}: ${says ?? ''}, ${is || 'not committed as far as this store knows'}${isDurable ? '' : ', not on its disk yet'}`;
+      const title = `index ${index}, term ${term}: ${says ?? ''}, ${is || 'not known to be committed'}${isDurable ? '' : ', not persisted yet'}`;
       return el('td', { className: `${is} ${isDurable ? '' : 'wet'}`, style: `--hue: ${(term * 67) % 360}`, title }, term);
     };
     return el('tr', {}, el('th', {}, `Store ${store.id}`), ...indices.map(cell));
@@ -22,6 +22,6 @@ function drawLogs() {
   // Where logs differ, what the newest term has there.
   const says = index => peers.flatMap(({ peer }) => peer.log.filter(([at]) => at === index)).sort((a, b) => b[1] - a[1])[0]?.[3] ?? '';
   $('logs').replaceChildren(el('table', {},
-    el('tr', {}, el('th', {}, 'Logs'), ...indices.map(index => el('th', { className: 'index' }, index))), ...rows,
-    el('tr', {}, el('th', {}, 'says'), ...indices.map(index => el('td', { className: 'none says', title: says(index) }, says(index))))));
+    el('tr', {}, el('th', {}, 'Log index'), ...indices.map(index => el('th', { className: 'index' }, index))), ...rows,
+    el('tr', {}, el('th', {}, 'Command'), ...indices.map(index => el('td', { className: 'none says', title: says(index) }, says(index))))));
 }

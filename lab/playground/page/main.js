@@ -26,10 +26,10 @@ function drawVerdict() {
   verdict.className = broken ? 'wrong' : '';
   $('why').hidden = !broken;
   $('why').textContent = broken?.details ?? '';
-  verdict.textContent = broken ? `Broken: ${broken.rule}${broken.means ? ` (${broken.means})` : ''}. Go back to see how it came to that.` : 'all rules hold';
+  verdict.textContent = broken ? `Violated: ${broken.rule}${broken.means ? ` (${broken.means})` : ''}. Step back to find the cause.` : 'all invariants hold';
 }
 
-const OUTCOMES = { ok: '✓ done', unknown: '? no answer: nobody knows whether it is done', failed: '✗ not done' };
+const OUTCOMES = { ok: '✓ done', unknown: '? result undetermined: it may or may not have taken effect', failed: '✗ failed' };
 const EVENTS = 60;
 
 function drawPast() {
@@ -38,7 +38,7 @@ function drawPast() {
   $('events').replaceChildren(...newest.map(one => el('li', { className: isFault(one) && one.kind !== 'fault' ? 'wrong' : '' },
     el('small', {}, `${(one.vtime / 1000).toFixed(0)} ms`), one.store ? `Store ${one.store} ` : '', words(one))));
   $('operations').replaceChildren(...run.picture.operations.slice(-4).map(({ what, outcome }) =>
-    el('li', {}, `${what}: ${outcome === null ? '… waits' : OUTCOMES[outcome] ?? outcome}`)));
+    el('li', {}, `${what}: ${outcome === null ? '… pending' : OUTCOMES[outcome] ?? outcome}`)));
 }
 
 function show() {
@@ -52,7 +52,7 @@ function show() {
   $('back').disabled = $('first').disabled = at === 0;
   for (const id of ['step', 'news', 'play', 'put', 'get', 'split']) $(id).disabled = !!broken;
   $('clock').value = `${(picture.now / 1000).toFixed(1)} ms`;
-  $('play').textContent = playing ? '❚❚ Stop' : '▶ Play';
+  $('play').textContent = playing ? '❚❚ Pause' : '▶ Play';
 }
 
 // ---- hands ----
@@ -103,7 +103,7 @@ function open(address) {
   }
   $('scenario').value = isMoment ? '' : name;
   const leader = run.picture.stores.find(store => store.peers[0]?.role === 'leader')?.id ?? '';
-  const story = isMoment ? ['Somebody has shown you this moment.', 'Go back to see how it came to it, or on from here.'] : scenario.story;
+  const story = isMoment ? ['This state was restored from a shared link.', 'Step back to see what led to it, or continue from here.'] : scenario.story;
   $('story').innerHTML = isMoment || scenario ? story.map(text => `<p>${text.replace('%leader', leader)}</p>`).join('') : '';
   show();
 }

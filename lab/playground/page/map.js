@@ -21,32 +21,32 @@ function spot(at, count) {
 const places = () => new Map(run.picture.stores.map((store, at, all) => [store.id, spot(at, all.length)]));
 
 const peerOf = store => store.peers.find(peer => peer.region === region);
-const ROLES = { leader: '★ leads', candidate: '? asks for votes', follower: 'follows', down: 'down' };
+const ROLES = { leader: '★ leader', candidate: '? candidate', follower: 'follower', down: 'down' };
 const FAST = 1000;
 
 /** What a store says of itself. */
 function card(store, at) {
   const peer = peerOf(store), role = store.runs ? peer?.role : 'down';
-  const disk = store.disk_micros > FAST ? `disk takes ${store.disk_micros / 1000} ms` : '';
-  const lease = peer?.lease_ms != null ? `may read alone for ${peer.lease_ms} ms` : '';
+  const disk = store.disk_micros > FAST ? `disk: ${store.disk_micros / 1000} ms` : '';
+  const lease = peer?.lease_ms != null ? `lease: ${peer.lease_ms} ms left` : '';
   const vote = peer?.vote ? `voted for ${peer.vote === store.id ? 'itself' : `store ${peer.vote}`}` : peer ? 'has not voted' : '';
   // What stands in the same place has the same id: whoever uses the keyboard stays there.
   const button = (name, text, line, title = '') => el('button', { id: `${name}-${store.id}`, type: 'button', title, disabled: !!run.broken, onclick: () => does(line) }, text);
   const isAlone = run.picture.stores.every(other => other.id === store.id || isCut(store.id, other.id));
-  const more = el('select', { ariaLabel: `More for store ${store.id}`, title: 'More', disabled: !!run.broken, onchange: event => {
+  const more = el('select', { ariaLabel: `More actions for store ${store.id}`, title: 'More actions', disabled: !!run.broken, onchange: event => {
     event.target.blur();
     does(`${event.target.value} ${store.id} ${keyOfRegion()}`.trim());
   } },
     el('option', { value: '', selected: true }, '⋯'),
-    ...(peer ? [el('option', { value: 'lead' }, 'let it lead'), el('option', { value: 'remove' }, 'take its replica away')] : [el('option', { value: 'add' }, 'give it a replica')]));
+    ...(peer ? [el('option', { value: 'lead' }, 'transfer leadership here'), el('option', { value: 'remove' }, 'remove its replica')] : [el('option', { value: 'add' }, 'add a replica here')]));
   const article = el('article', { className: role ?? 'empty' },
-    el('h2', {}, `Store ${store.id}`, el('b', {}, role ? ROLES[role] : 'has no replica')),
-    el('p', {}, peer ? `term ${peer.term}, ${vote}${peer.votes ? '' : ', has no vote'}` : ''),
-    el('p', {}, peer && store.runs ? `committed ${peer.commit}, applied ${peer.applied}` : ''),
+    el('h2', {}, `Store ${store.id}`, el('b', {}, role ? ROLES[role] : 'no replica')),
+    el('p', {}, peer ? `term ${peer.term}, ${vote}${peer.votes ? '' : ', non-voter'}` : ''),
+    el('p', {}, peer && store.runs ? `commit index ${peer.commit}, applied ${peer.applied}` : ''),
     el('p', {}, [lease, disk].filter(Boolean).join(', ')),
     el('nav', {},
-      store.runs ? button('power', 'Crash', `crash ${store.id}`, 'The power fails: memory is lost, and so is what was not on the disk yet') : button('power', 'Start', `start ${store.id}`),
-      isAlone ? button('links', 'Join', `rejoin ${store.id}`, 'Mend all its links') : button('links', 'Cut off', `isolate ${store.id}`, 'Cut all its links'),
+      store.runs ? button('power', 'Crash', `crash ${store.id}`, 'Simulate a power failure: memory and unsynced writes are lost') : button('power', 'Restart', `start ${store.id}`),
+      isAlone ? button('links', 'Rejoin', `rejoin ${store.id}`, 'Restore all its links') : button('links', 'Isolate', `isolate ${store.id}`, 'Cut all its links'),
       disk ? button('disk', 'Fast disk', `disk ${store.id} 0`) : button('disk', 'Slow disk', `disk ${store.id} 300`, 'Each write takes 300 ms'),
       more));
   article.style.cssText = `left: ${at.x}px; top: ${at.y}px`;
@@ -60,7 +60,7 @@ function link(one, other, from, to) {
   const cut = isCut(one, other), middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
   const course = (by = middle) => `M${from.x} ${from.y}Q${2 * by.x - middle.x} ${2 * by.y - middle.y} ${to.x} ${to.y}`;
   const wire = draw('path', { class: 'wire', d: course() }), grip = draw('path', { class: 'grip', d: course() });
-  const label = `${cut ? 'Mend' : 'Cut'} the link between stores ${one} and ${other}`;
+  const label = `${cut ? 'Restore' : 'Cut'} the link between stores ${one} and ${other}`;
   const group = draw('g', { class: `link ${cut ? 'cut' : ''}`, tabindex: 0, role: 'button', 'aria-label': label, id: `link-${one}-${other}` },
     draw('title', {}, label), wire, grip, ...cut ? [draw('text', { x: middle.x, y: middle.y + 5 }, '✂ cut')] : []);
   const toggle = () => does(`${cut ? 'mend' : 'cut'} ${one} ${other}`);
@@ -85,13 +85,13 @@ const shapeOf = one => /Vote|Timeout/.test(one.type) ? 'vote' : one.entries || o
 function label(one) {
   if (one.type === 'MsgSnapshot') return 'snapshot';
   if (/Heartbeat/.test(one.type)) return '♥';
-  if (/Response/.test(one.type)) return one.reject ? 'no' : 'yes';
-  if (/Vote/.test(one.type)) return /Pre/.test(one.type) ? 'would you vote for me?' : 'vote for me!';
-  return one.says?.length ? one.says.join(', ') : one.type === 'MsgAppend' ? `committed: ${one.commit}` : content(one);
+  if (/Response/.test(one.type)) return one.reject ? 'rejected' : /Vote/.test(one.type) ? 'granted' : 'ack';
+  if (/Vote/.test(one.type)) return /Pre/.test(one.type) ? 'PreVote' : 'RequestVote';
+  return one.says?.length ? one.says.join(', ') : one.type === 'MsgAppend' ? `commit index ${one.commit}` : content(one);
 }
 
 /** What a message says, with its entries. */
-const tell = one => `${one.from} → ${one.to}: ${one.type === 'MsgSnapshot' ? 'a snapshot of all the data' : content(one)}${one.says?.length ? ` (${one.says.join('; ')})` : ''}`;
+const tell = one => `store ${one.from} → ${one.to}: ${one.type === 'MsgSnapshot' ? 'snapshot of the region’s data' : content(one)}${one.says?.length ? ` (${one.says.join('; ')})` : ''}`;
 
 const dots = new Map();
 
@@ -119,7 +119,7 @@ function drawMessages(at, messages) {
     dot.remove();
     dots.delete(id);
   }
-  $('messages').replaceChildren(...messages.length ? messages.map(one => el('li', { id: `message-${one.id}`, title: tell(one) }, tell(one))) : [el('li', {}, 'nothing')]);
+  $('messages').replaceChildren(...messages.length ? messages.map(one => el('li', { id: `message-${one.id}`, title: tell(one) }, tell(one))) : [el('li', {}, 'none')]);
 }
 
 function drawMap() {

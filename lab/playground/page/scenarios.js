@@ -2,43 +2,43 @@
 
 const SCENARIOS = {
   'an-election': {
-    title: 'an election', stores: 3, list: [],
-    story: ['Three stores have just started, and nobody leads.', 'Press <b>Step</b> and watch: who asks first, who votes for whom, and what the others do when they hear of the new leader. A store has one vote in each term.'],
+    title: 'leader election', stores: 3, list: [],
+    story: ['Three stores have just started, and there is no leader yet.', 'Press <b>Step</b> and watch which store becomes a candidate first, how the others vote, and what they do when they hear from the new leader. A store votes at most once per term.'],
   },
   'a-write': {
-    title: 'a write', stores: 3, list: ['wait 2000', 'put colour blue'],
-    story: ['Store %leader leads, and a client writes <b>colour = blue</b>.', 'Follow the entry, step by step: into the leader’s log, to the others, onto a majority of the disks. Only then it is committed, and the client has its answer.'],
+    title: 'log replication', stores: 3, list: ['wait 2000', 'put colour blue'],
+    story: ['Store %leader is the leader, and a client writes <b>colour = blue</b>.', 'Step through the write: the leader appends an entry and replicates it to the followers. The entry is committed once a majority has persisted it. The leader then applies it and responds to the client.'],
   },
   'leader-cut-off': {
-    title: 'a leader that is cut off', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'isolate leader'],
-    story: ['The leader has just lost both of its links, and does not know it.', '<b>Write</b> something at once: the client still asks the old leader, which takes the entry and cannot commit it. Press <b>Until something changes</b> a few times: the others elect a leader in a higher term.', 'Then let store %leader <b>join</b> again. What becomes of the entry that it took alone?'],
+    title: 'isolated leader', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'isolate leader'],
+    story: ['The leader has just lost both of its links, and has not noticed yet.', '<b>Write</b> a value now: the client still sends it to the old leader, which appends the entry but cannot commit it. Press <b>Next change</b> a few times: the other stores elect a leader in a higher term.', 'Then press <b>Rejoin</b> on store %leader. What happens to its uncommitted entry?'],
   },
   'a-store-comes-back': {
-    title: 'a store that comes back', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'crash follower', 'put colour green', 'wait 300', 'put shape round', 'wait 300'],
-    story: ['A store was down while two entries were written. Two of three are enough for that.', 'Start it again, and step: how does the leader find out what is missing?'],
+    title: 'follower catch-up', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'crash follower', 'put colour green', 'wait 300', 'put shape round', 'wait 300'],
+    story: ['A follower was down while two entries were committed: two of three stores are a quorum.', '<b>Restart</b> it and step: how does the leader find out which entries the follower is missing?'],
   },
   'a-slow-disk': {
-    title: 'a slow disk', stores: 3, list: ['wait 2000', 'disk leader 400', 'put colour blue'],
-    story: ['The leader’s disk takes 400 ms for each write, those of the others are fast.', 'Step, and watch the striped entry in the leader’s log: it is not on its disk yet. Is it committed before that?'],
+    title: 'slow disk on the leader', stores: 3, list: ['wait 2000', 'disk leader 400', 'put colour blue'],
+    story: ['The leader’s disk takes 400 ms per write. The followers’ disks are fast.', 'Step, and watch the striped entry in the leader’s log: the leader has not persisted it yet. Can it be committed before the leader does?'],
   },
   'two-sides': {
-    title: 'five stores, two sides', stores: 5, list: ['wait 2000', 'add 4', 'wait 2500', 'add 5', 'wait 2500', 'cut 1 3', 'cut 1 4', 'cut 1 5', 'cut 2 3', 'cut 2 4', 'cut 2 5'],
-    story: ['Stores 1 and 2 cannot reach 3, 4 and 5.', 'Which side can elect a leader? Write, and see which side can commit.'],
+    title: 'network partition', stores: 5, list: ['wait 2000', 'add 4', 'wait 2500', 'add 5', 'wait 2500', 'cut 1 3', 'cut 1 4', 'cut 1 5', 'cut 2 3', 'cut 2 4', 'cut 2 5'],
+    story: ['Stores 1 and 2 are partitioned from stores 3, 4 and 5.', 'Which side can elect a leader? <b>Write</b> a value, and see which side can commit.'],
   },
   'a-new-member': {
-    title: 'a new member', stores: 4, list: ['wait 2000', 'put colour blue', 'wait 300', 'add 4'],
-    story: ['Store 4 is to have a replica, too. It has nothing yet.', 'Step: it first comes as a learner, which has no vote, gets a snapshot of all the data, and votes when it has caught up.'],
+    title: 'conf change: adding a replica', stores: 4, list: ['wait 2000', 'put colour blue', 'wait 300', 'add 4'],
+    story: ['A replica is being added on store 4, which has no data yet.', 'Step: the replica joins as a learner, which does not vote. It receives a snapshot of the region’s data, and is promoted to voter once it has caught up.'],
   },
   'a-new-leader-by-order': {
-    title: 'a leader that hands over', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'lead follower'],
-    story: ['Another store is to lead, and nobody has to wait for a timeout.', 'Step: the leader sees to it that the other one has the whole log, and then tells it to stand for election at once.'],
+    title: 'leader transfer', stores: 3, list: ['wait 2000', 'put colour blue', 'wait 300', 'lead follower'],
+    story: ['The leader transfers leadership to a follower, without waiting for an election timeout.', 'Step: the leader brings the follower’s log up to date, and then sends it MsgTimeoutNow, which makes it start an election at once.'],
   },
   'a-split': {
-    title: 'a region that is split', stores: 3, list: ['wait 2000', 'put apple red', 'wait 300', 'put plum blue', 'wait 300', 'split m'],
-    story: ['The region is to be cut in two before the key <b>m</b>. That is an entry of its log like any other.', 'Press <b>Until something changes</b> until there are two regions, and choose above which one you see. Each has a leader and a log of its own.'],
+    title: 'region split', stores: 3, list: ['wait 2000', 'put apple red', 'wait 300', 'put plum blue', 'wait 300', 'split m'],
+    story: ['The region is about to be split at the key <b>m</b>. The split is replicated as a log entry, like any write.', 'Press <b>Next change</b> until there are two regions, and select one under <b>Region</b> above. Each is a Raft group with its own leader and log.'],
   },
   'a-lost-write': {
-    title: 'a bug: an answer too early', stores: 3, list: ['wait 2000', 'bug acknowledge-early', 'isolate leader', 'put colour blue', 'wait 200'],
-    story: ['These stores have a bug: they tell the client “done” as soon as the leader has heard of a write.', 'The leader is cut off, and the client has its answer. Let the others elect a leader, and <b>read</b> the colour: the page names the rule that is broken.'],
+    title: 'bug: write acknowledged too early', stores: 3, list: ['wait 2000', 'bug acknowledge-early', 'isolate leader', 'put colour blue', 'wait 200'],
+    story: ['These stores have a bug: the leader acknowledges a write as soon as it receives it, before the write is committed.', 'The leader is isolated, but it has acknowledged the write. Let the other stores elect a leader, then <b>Read</b> the key <b>colour</b>: the page names the invariant that is violated.'],
   },
 };

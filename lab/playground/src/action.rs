@@ -62,7 +62,7 @@ pub enum Want {
 
 /// A line that says nothing to the playground.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the playground does not understand {0:?}")]
+#[error("invalid playground command {0:?}")]
 pub struct NotUnderstood(pub String);
 
 impl Action {

@@ -1,14 +1,15 @@
-//! The playground: the simulator in a browser, where a person cuts links, crashes stores and goes through what follows, step by step, forwards and
-//! backwards.
+//! The playground: the cluster simulator in a browser. A user cuts links, crashes stores, and steps forwards and
+//! backwards through the result.
 //!
-//! The page (`page/`) keeps the list of all that was done. It hands over the whole list each time, and is told what the cluster looks like after it:
-//! the same list gives the same cluster, to the byte. So a step back is a shorter list, and a link to a moment is the list in the page's address.
+//! The web page (`page/`) keeps the list of all actions so far. It sends the whole list with each request, and receives
+//! the state of the cluster after it. The simulation is deterministic: the same list gives the same state, byte for
+//! byte. Stepping back is therefore a shorter list, and a shared link is the list in the page's URL.
 //!
-//! | file | what it does |
+//! | File | Purpose |
 //! |---|---|
-//! | `action.rs` | what a person can do, in words |
-//! | `session.rs` | does what is new in a list, or all of it again |
-//! | `exports.rs` | what the page calls: bytes in, bytes out |
+//! | `action.rs` | the user's actions and their text form |
+//! | `session.rs` | runs the new actions of a list, or replays all of it |
+//! | `exports.rs` | the WebAssembly interface that the page calls: bytes in, bytes out |
 
 mod action;
 #[cfg(target_family = "wasm")]

@@ -55,13 +55,13 @@ try {
   $('get').click();
   check('a bug breaks a rule, which is named', until('news', () => $('verdict').textContent.includes('LINEARIZABLE')));
   $('back').click();
-  check('before that all rules hold', $('verdict').textContent === 'all rules hold');
+  check('before that all rules hold', $('verdict').textContent === 'all invariants hold');
 
   simulator = { ...simulator, show() { throw new Error('unreachable'); } };
   $('step').click();
   check('a panic is told', $('verdict').textContent.includes('PANIC'));
   $('back').click();
-  check('and what was before it can be seen', $('verdict').textContent === 'all rules hold' && leaders().length > 0);
+  check('and what was before it can be seen', $('verdict').textContent === 'all invariants hold' && leaders().length > 0);
 
   for (const name of Object.keys(SCENARIOS)) {
     open(name);
