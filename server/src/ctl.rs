@@ -96,8 +96,8 @@ impl Ctl {
         let bootstrapped = self.scheduler.is_bootstrapped().await?;
         let (id, leader) = (self.scheduler.cluster_id(), self.scheduler.get_members().await?.1);
         let url = leader.and_then(|leader| leader.client_urls.into_iter().next()).unwrap_or_default();
-        let standing = if bootstrapped { "" } else { "not bootstrapped yet, it needs more stores; " };
-        let told = format!("cluster {id}: {standing}{url}/ shows it in a browser");
+        let standing = if bootstrapped { "" } else { "not bootstrapped yet, waiting for more stores; " };
+        let told = format!("cluster {id}: {standing}dashboard at {url}/");
         let facts = vec![("id", id.into()), ("bootstrapped", Cell::new("", bootstrapped)), ("page", url.into())];
         let mut page = vec![("cluster", Output::Words(told, facts))];
         page.push(("stores", self.stores().await?));

@@ -1,4 +1,4 @@
-//! `tinykv-ctl raft` and `tinykv-ctl aside`: what is in the data folder of a store, without a cluster.
+//! `tinykv-ctl raft` and `tinykv-ctl quarantine`: commands that read a store's data directory and need no cluster.
 
 use std::path::PathBuf;
 
@@ -7,46 +7,46 @@ use server::ctl::{Output, Result, StoppedStore, show_aside};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Raft {
-    /// One line for each region: term, vote, how far the log is compacted, applied, committed and written, and the peers.
+    /// Prints each region's term, vote, log indexes (truncated, applied, commit, last) and peers.
     State {
-        /// The data folder, such as .cluster/store-1.
-        #[arg(long, value_name = "FOLDER")]
+        /// The store's data directory, such as .cluster/store-1.
+        #[arg(long, value_name = "DIR")]
         data: PathBuf,
-        /// This region alone.
-        #[arg(long)]
+        /// Print only this region.
+        #[arg(long, value_name = "ID")]
         region: Option<u64>,
     },
-    /// The entries of a region's log.
+    /// Decodes the entries of a region's Raft log.
     Log {
-        /// The data folder, such as .cluster/store-1.
-        #[arg(long, value_name = "FOLDER")]
+        /// The store's data directory, such as .cluster/store-1.
+        #[arg(long, value_name = "DIR")]
         data: PathBuf,
-        /// Whose log.
-        #[arg(long)]
+        /// The region's id.
+        #[arg(long, value_name = "ID")]
         region: u64,
-        /// First index.
-        #[arg(long, default_value_t = 0)]
+        /// The first log index to print.
+        #[arg(long, value_name = "INDEX", default_value_t = 0)]
         from: u64,
-        /// Most entries to print.
-        #[arg(long, default_value_t = 100)]
+        /// The maximum number of entries to print.
+        #[arg(long, value_name = "N", default_value_t = 100)]
         limit: usize,
     },
 }
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Aside {
-    /// The names of all sets, the oldest first.
+    /// Lists the sets of quarantined data, oldest first.
     List {
-        /// The data folder, such as .cluster/store-1.
-        #[arg(long, value_name = "FOLDER")]
+        /// The store's data directory, such as .cluster/store-1.
+        #[arg(long, value_name = "DIR")]
         data: PathBuf,
     },
-    /// The pairs of one set: column family, key, value.
+    /// Prints the column family, key and value of each pair in a set.
     Show {
-        /// As `list` prints it, such as aside-1.
+        /// The set's name as `list` prints it, such as aside-1.
         name: String,
-        /// The data folder, such as .cluster/store-1.
-        #[arg(long, value_name = "FOLDER")]
+        /// The store's data directory, such as .cluster/store-1.
+        #[arg(long, value_name = "DIR")]
         data: PathBuf,
     },
 }

@@ -11,23 +11,23 @@ const OLDEST_TIMESTAMP: u64 = 1 << 42;
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Raw {
-    /// Prints the value of a key; exit code 1 if there is none.
+    /// Prints the value of a key. Exits with 1 if the key does not exist.
     Get { key: String },
-    /// Sets a key.
+    /// Writes a value.
     Put {
         key: String,
         value: String,
-        /// Seconds until it expires; 0 = never.
-        #[arg(long, default_value_t = 0)]
+        /// The time to live; 0 means that the value never expires.
+        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
         ttl: u64,
     },
-    /// Removes a key.
+    /// Deletes a key.
     Delete { key: String },
-    /// Prints keys and values in order.
+    /// Lists the key-value pairs of a range, in key order.
     Scan {
         #[command(flatten)]
         pairs: Pairs,
-        /// Print one line for each key, with a tab before the value and without a header.
+        /// Print tab-separated lines without a header.
         #[arg(long)]
         tsv: bool,
     },
@@ -35,65 +35,68 @@ pub enum Raw {
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Txn {
-    /// Prints the newest committed value of a key; exit code 1 if there is none.
+    /// Prints the latest committed value of a key. Exits with 1 if the key does not exist.
     Get { key: String },
-    /// Sets a key in a transaction of its own, and prints when it was committed.
+    /// Writes a value in its own transaction, and prints the commit timestamp.
     Put { key: String, value: String },
-    /// Prints keys and values in order, as of one moment.
+    /// Lists the key-value pairs of a range from one snapshot, in key order.
     Scan(Pairs),
-    /// Locks that transactions have, or have left behind.
+    /// Inspects the locks of running and abandoned transactions.
     #[command(subcommand)]
     Lock(Lock),
-    /// Takes keys back to what they were at an earlier moment, and prints from which timestamp on. Their regions are closed meanwhile, and
-    /// transactions with locks in the range are rolled back.
+    /// Reverts a key range to its state at an earlier timestamp, and prints the commit timestamp of the flashback.
+    ///
+    /// The range's regions reject reads and writes until it finishes. Transactions that hold locks in the range are
+    /// rolled back.
     Flashback {
-        /// A timestamp, as `txn put` and `txn mvcc` print them, or how long ago, such as 10m.
+        /// A timestamp, as `txn put` and `txn mvcc` print them, or an age such as 10m.
         to: String,
-        /// First key.
+        /// The start of the range, inclusive.
         #[arg(default_value = "")]
         start: String,
-        /// End, exclusive; empty = to the last key.
+        /// The end of the range, exclusive; empty means unbounded.
         #[arg(default_value = "")]
         end: String,
     },
-    /// Prints all that is stored for a key: its lock, and every version and rollback; exit code 1 if there is nothing.
+    /// Prints a key's lock, versions and rollback records. Exits with 1 if it has none.
     Mvcc { key: String },
 }
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Lock {
-    /// One line for each.
+    /// Lists the locks in a key range.
     List(Range),
 }
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Gc {
-    /// The safe point, and the services that need older versions.
+    /// Shows the GC safe point and the service safe points.
     Status,
-    /// Ends transactions that began before, and lets all stores remove what was replaced before. The stores do that by themselves, too, if
-    /// gc.keep is set.
+    /// Rolls back older transactions and advances the GC safe point, so that the stores delete older versions.
+    ///
+    /// The stores also do this periodically if gc.keep is set.
     Run {
-        /// Nobody will read what was replaced longer ago than this.
+        /// How much history to keep: the safe point advances to this long ago.
         #[arg(long, value_name = "TIME", default_value = "10m")]
         keep: Millis,
     },
-    /// Removes the safe point of a service that is gone, gc_worker included. GC may then delete the versions that it kept.
+    /// Removes a service safe point, even that of gc_worker. GC may then delete the versions that it protected.
     Remove {
-        /// Its name in `gc status`.
+        /// The service's name in `gc status`.
         service: String,
     },
 }
 
 #[derive(Args, Clone, Debug)]
 pub struct Range {
-    /// First key.
+    /// The start of the range, inclusive.
     #[arg(default_value = "")]
     start: String,
-    /// End, exclusive; empty = to the last key.
+    /// The end of the range, exclusive; empty means unbounded.
     #[arg(default_value = "")]
     end: String,
-    /// Most lines to print.
-    #[arg(long, default_value_t = 100)]
+    /// The maximum number of rows to print.
+    #[arg(long, value_name = "N", default_value_t = 100)]
     limit: u32,
 }
 
@@ -101,7 +104,7 @@ pub struct Range {
 pub struct Pairs {
     #[command(flatten)]
     range: Range,
-    /// Print the keys alone.
+    /// Print only the keys.
     #[arg(long)]
     keys_only: bool,
 }
@@ -148,7 +151,9 @@ impl Txn {
                     }
                     (Ok(timestamp), _) => timestamp,
                     (_, Ok(time)) => ctl.ago(time.duration()).await?,
-                    (_, Err(error)) => return Err(Error::Setting(format!("neither a timestamp nor a time: {error}"))),
+                    (_, Err(error)) => {
+                        return Err(Error::Setting(format!("neither a timestamp nor a duration: {error}")));
+                    }
                 };
                 Some(committed(ctl.txn_flashback(version, unescape(&start)?, unescape(&end)?).await?))
             }
@@ -175,7 +180,7 @@ impl Gc {
             Self::Run { keep } => {
                 let done = ctl.advance_safe_point(keep.duration(), Duration::ZERO).await?;
                 let (safe_point, locks) = (done.safe_point, done.locks);
-                let mut told = format!("safe point {safe_point}; {locks} locks of older transactions were removed");
+                let mut told = format!("safe point {safe_point}; locks of older transactions resolved: {locks}");
                 let mut facts = vec![("safe point", safe_point.into()), ("removed locks", locks.into())];
                 if let Some(service) = done.held_back_by {
                     told += &format!(

@@ -1,7 +1,7 @@
-//! `tinykv-ctl`: looks at a cluster and touches single keys, from a terminal.
+//! `tinykv-ctl`: the command-line tool that inspects and administers a cluster, and reads and writes single keys.
 //!
-//! Here is the command line; what the commands do is in [`server::ctl`]. Each group of commands has a file, with the words that people write and what they
-//! call. All of them come to an [`Output`], which this file prints.
+//! This crate defines the command line; [`server::ctl`] implements the commands. Each group of commands has a file that
+//! declares its arguments and calls the implementation. Every command returns an [`Output`], which this file prints.
 
 mod folders;
 mod keys;
@@ -19,19 +19,19 @@ use clap_complete::Shell;
 use security::{CertificateFlags, Settings as SecuritySettings};
 use server::ctl::{self, Ctl, Output};
 
-/// Looks at a tinykv cluster and reads and writes single keys.
+/// Inspects and administers a tinykv cluster.
 ///
-/// Keys and values are plain text; bytes that are not printable are written \xNN.
+/// Keys and values are plain text. Write an unprintable byte as \xNN.
 #[derive(Parser, Debug)]
 #[command(name = "tinykv-ctl", version)]
 struct Flags {
-    /// Address of the scheduler; several are separated by commas.
+    /// Scheduler addresses, separated by commas.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
     scheduler: Vec<String>,
-    /// Print JSON.
+    /// Print JSON instead of a table.
     #[arg(long, global = true)]
     json: bool,
-    /// Look again every so many seconds [default: 2], until Ctrl-C.
+    /// Repeat a read-only command at this interval [default: 2], until Ctrl-C.
     #[arg(long, global = true, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", require_equals = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     watch: Option<u64>,
@@ -43,47 +43,50 @@ struct Flags {
 
 #[derive(Subcommand, Clone, Debug)]
 enum Command {
-    /// One page about the whole cluster.
+    /// Shows the stores, the regions, and certificates that expire soon.
     Status,
-    /// Stores of the cluster.
+    /// Lists, labels and removes stores.
     #[command(subcommand)]
     Store(stores::Command),
-    /// Regions of the cluster.
+    /// Lists and splits regions, and moves their replicas and leaders.
     #[command(subcommand)]
     Region(regions::Command),
-    /// The scheduler itself.
+    /// Inspects, configures and recovers the scheduler.
     #[command(subcommand)]
     Scheduler(schedulers::Command),
     /// Reads and writes keys of the raw API.
     #[command(subcommand)]
     Raw(keys::Raw),
-    /// Reads and writes keys of the transactional API, and shows what transactions have left.
+    /// Reads and writes keys of the transactional API, and shows their locks and versions.
     #[command(subcommand)]
     Txn(keys::Txn),
-    /// Garbage collection: versions that nobody reads any more.
+    /// Inspects and runs the garbage collection (GC) of old versions.
     #[command(subcommand)]
     Gc(keys::Gc),
-    /// The Raft state and log in the data folder of a stopped store.
+    /// Reads the Raft state and log in the data directory of a stopped store.
     #[command(subcommand)]
     Raft(folders::Raft),
-    /// Data that a store has set aside because it belonged to no region. The store may be running.
-    #[command(subcommand)]
-    Aside(folders::Aside),
-    /// Makes certificates for a cluster, or new ones in a folder that has some: an authority, and one each for the scheduler, the stores,
-    /// operators and clients.
+    /// Reads data that a store quarantined because it belonged to no region. The store may be running.
+    #[command(subcommand, alias = "aside")]
+    Quarantine(folders::Aside),
+    /// Creates or renews a cluster's TLS certificates.
+    ///
+    /// These are a certificate authority (CA), and one certificate each for schedulers, stores, administrators and
+    /// clients.
     Certificates {
-        /// Where to.
+        /// The directory for the certificates and their keys.
+        #[arg(value_name = "DIR")]
         folder: PathBuf,
-        /// Name or address of a machine of the cluster other than this one; may be given several times.
+        /// The host name or IP address of another machine in the cluster; may be repeated.
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
-        /// How long they are good for.
+        /// The validity period in days.
         #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36500))]
         days: u32,
     },
-    /// Prints what a shell needs to complete these commands, as in: source <(tinykv-ctl completion bash)
+    /// Prints a shell completion script. To enable it in bash: source <(tinykv-ctl completion bash)
     Completion {
-        /// Which one.
+        /// The shell to print the script for.
         shell: Shell,
     },
 }
@@ -92,7 +95,7 @@ impl Command {
     /// Does it only look, so that it may be done again and again?
     fn only_looks(&self) -> bool {
         match self {
-            Self::Status | Self::Aside(_) | Self::Raft(_) => true,
+            Self::Status | Self::Quarantine(_) | Self::Raft(_) => true,
             Self::Store(command) => command.only_looks(),
             Self::Region(command) => command.only_looks(),
             Self::Scheduler(command) => command.only_looks(),
@@ -113,7 +116,7 @@ fn main() -> ExitCode {
         return io::stdout().write_all(&script).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     if flags.watch.is_some() && !flags.command.only_looks() {
-        eprintln!("tinykv-ctl: --watch is for commands that only look, and this one changes something");
+        eprintln!("tinykv-ctl: --watch works only with read-only commands");
         return ExitCode::from(2);
     }
     // clap's `conflicts_with` misses a global flag that precedes the subcommand.
@@ -175,7 +178,7 @@ impl Cluster {
             }
             self.connected = Some(ctl);
         }
-        Ok(self.connected.as_ref().expect("invariant: connected a moment ago"))
+        Ok(self.connected.as_ref().expect("invariant: the connection was just opened"))
     }
 }
 
@@ -191,11 +194,14 @@ async fn execute(cluster: &mut Cluster, command: Command) -> ctl::Result<Option<
         Command::Txn(command) => command.run(cluster.connect().await?).await,
         Command::Gc(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Raft(command) => command.run().map(Some),
-        Command::Aside(command) => command.run().map(Some),
+        Command::Quarantine(command) => command.run().map(Some),
         Command::Certificates { folder, hosts, days } => {
             security::make::make(&folder, &hosts, days)?;
             let authority = folder.join("ca-key.pem");
-            let told = format!("made; whoever has {} can make more: keep it safe", authority.display());
+            let told = format!(
+                "certificates written; keep the CA key {} secret, because it can issue more",
+                authority.display()
+            );
             Ok(Some(Output::words(told)))
         }
         Command::Completion { .. } => Ok(None),
@@ -209,5 +215,18 @@ mod tests {
     #[test]
     fn the_command_line_is_sound() {
         Flags::command().debug_assert();
+    }
+
+    #[test]
+    fn old_names_are_aliases_of_the_new_ones() {
+        let parse =
+            |line: &str| format!("{:?}", Flags::try_parse_from(format!("tinykv-ctl {line}").split(' ')).unwrap());
+        for (old, new) in [
+            ("aside list --data d", "quarantine list --data d"),
+            ("store keep 3", "store cancel-removal 3"),
+            ("scheduler recover --data-dir d --with-holes s", "scheduler recover --data-dir d --allow-gaps s"),
+        ] {
+            assert_eq!(parse(old), parse(new));
+        }
     }
 }

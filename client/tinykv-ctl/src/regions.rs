@@ -5,38 +5,38 @@ use server::ctl::{Ctl, Order, Output, Result, SplitAt, unescape};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// One line for each.
+    /// Lists the regions with their epoch (conf_ver/version), leader, size, stores and range.
     List,
-    /// All that is known of one.
+    /// Shows everything that the scheduler knows about a region.
     Show { id: u64 },
-    /// Splits the region of KEY, so that KEY and what comes after it are in a region of their own.
+    /// Splits a region at KEY, which becomes the start of the right-hand region, or into halves.
     #[command(group = ArgGroup::new("where").required(true))]
     Split {
-        /// A key of the raw API. Keys that share their first eight bytes stay together.
+        /// The split key. A split does not separate raw keys that share their first eight bytes.
         #[arg(group = "where")]
         key: Option<String>,
-        /// KEY is one of the transactional API.
+        /// Treat KEY as a transactional key instead of a raw key.
         #[arg(long, requires = "key")]
         txn: bool,
-        /// Cuts this region where half of its bytes are on either side.
+        /// Split this region into halves by size.
         #[arg(long, group = "where", value_name = "ID")]
         middle_of: Option<u64>,
     },
-    /// Has the peer on STORE lead the region.
+    /// Transfers the region's leadership to its replica on STORE.
     TransferLeader { region: u64, store: u64 },
-    /// Gives the region a peer on STORE. It gets the data first, and votes then.
+    /// Adds a replica on STORE, which becomes a voter once it has caught up.
     AddPeer {
         region: u64,
         store: u64,
-        /// It gets the data and no vote.
+        /// Add a learner, which receives the log but does not vote.
         #[arg(long)]
         learner: bool,
     },
-    /// Removes the region's peer on STORE, with its data there. If it leads, another one leads first.
+    /// Removes the replica on STORE and its data, after transferring leadership if necessary.
     RemovePeer { region: u64, store: u64 },
-    /// Has a peer on store TO take the place of that on store FROM.
+    /// Replaces the replica on store FROM by one on store TO.
     MovePeer { region: u64, from: u64, to: u64 },
-    /// What was ordered last for the region, and how that stands.
+    /// Shows the region's latest operator and its state.
     Operator { region: u64 },
 }
 

@@ -8,37 +8,37 @@ use server::ctl::{Ctl, Output, Result, recover_scheduler_with};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// Says why something moves, or does not.
+    /// Explains the scheduler's decisions about a region or a store.
     #[command(subcommand)]
     Why(Why),
-    /// What is done with regions now and by whom, then what was done last.
+    /// Lists running and recent operators, with their origin and reason.
     Operators,
-    /// What the scheduler does by itself.
+    /// Shows the dynamic settings.
     Settings,
-    /// Changes one of the settings, as in: set balance-regions off.
+    /// Changes a dynamic setting, for example: set balance-regions off.
     Set { name: String, value: String },
-    /// The schedulers that keep the cluster's state together.
+    /// Lists and removes members of the schedulers' Raft group.
     #[command(subcommand)]
     Member(Member),
-    /// Makes the state of a new scheduler from what the stores know, when the old one's disks are gone.
+    /// Rebuilds the scheduler's state from the stores, after the data of all schedulers is lost.
     Recover(Recover),
 }
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Why {
-    /// Why a region's replicas and leader are where they are.
+    /// Explains the placement of a region's replicas and leader.
     Region { id: u64 },
-    /// How a store is, and what it waits for.
+    /// Explains a store's state and what it is waiting for.
     Store { id: u64 },
 }
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Member {
-    /// One line for each.
+    /// Lists the schedulers and marks the leader.
     List,
-    /// Takes one out for good. To add one, start tinykv-scheduler on an empty folder with --join.
+    /// Removes a scheduler permanently. To add one, start tinykv-scheduler with --join on an empty directory.
     Remove {
-        /// Its id, name or address.
+        /// The scheduler's id, name or address.
         #[arg(value_name = "SCHEDULER")]
         who: String,
     },
@@ -46,19 +46,20 @@ pub enum Member {
 
 #[derive(Args, Clone, Debug)]
 pub struct Recover {
-    /// Empty folder for the state; start tinykv-scheduler on it afterwards.
-    #[arg(long, value_name = "FOLDER")]
+    /// An empty directory for the rebuilt state; start tinykv-scheduler on it afterwards.
+    #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Every store of the cluster: the data folder of one that is stopped, the status port (HOST:PORT) of one that runs.
+    /// Every store of the cluster: its data directory if it is stopped, or its status address (HOST:PORT) if it is
+    /// running.
     #[arg(required = true, value_name = "STORE")]
     stores: Vec<String>,
-    /// Seconds that new timestamps are ahead of this machine's clock, and of all that the stores have taken. More if a store is lost, and the old
-    /// scheduler's clock may have been ahead of this one.
+    /// How far new timestamps start ahead of this machine's clock and of the stores' latest timestamp. Raise it if a
+    /// store is lost and the old scheduler's clock may have been ahead of this one.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     timestamp_margin: u64,
-    /// Some keys are in no region of these stores, and the others are lost.
-    #[arg(long)]
-    with_holes: bool,
+    /// Continue even if the stores' regions do not cover all keys. Use only when the other stores are lost.
+    #[arg(long, alias = "with-holes")]
+    allow_gaps: bool,
 }
 
 impl Command {
@@ -84,6 +85,6 @@ impl Recover {
     /// Needs no scheduler.
     pub async fn run(self) -> Result<Output> {
         let margin = Duration::from_secs(self.timestamp_margin);
-        recover_scheduler_with(&self.data_dir, &self.stores, margin, self.with_holes, scheduler::shell::restore).await
+        recover_scheduler_with(&self.data_dir, &self.stores, margin, self.allow_gaps, scheduler::shell::restore).await
     }
 }

@@ -6,38 +6,42 @@ use server::ctl::{Ctl, Output, Result};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// One line for each.
+    /// Lists the stores with their state, addresses and corrupted replicas.
     List,
-    /// Takes a store out of the cluster for good, after its replicas have moved to others: its id never comes back, its address is free.
+    /// Moves a store's replicas to other stores, then removes it permanently.
+    ///
+    /// The store's id is never reused. Its address becomes free.
     Remove {
         id: u64,
-        /// At once, although regions have peers on it: its data is lost. It must not run.
+        /// Remove the store now, without moving its replicas. Use only when the store is stopped and its data is lost.
         #[arg(long)]
         force: bool,
-        /// With --force: also if regions are left without a majority. They go on with what the other replicas have. The store must never run again.
+        /// With --force: proceed even if regions lose their quorum. They recover from their surviving replicas, which
+        /// can lose acknowledged writes. The store must never run again.
         #[arg(long, requires = "force")]
         accept_loss: bool,
     },
-    /// A store that was to leave stays.
-    Keep { id: u64 },
-    /// Sets where a store is, which keeps replicas of a region apart; without any labels shows them.
+    /// Cancels a removal that has not finished.
+    #[command(alias = "keep")]
+    CancelRemoval { id: u64 },
+    /// Sets a store's location labels, or shows them. The scheduler spreads a region's replicas over locations.
     Label {
         id: u64,
-        /// Such as zone=a rack=7 host=m3; `rack=` removes one.
+        /// Labels such as zone=a rack=7 host=m3; `rack=` deletes that label.
         #[arg(value_name = "KEY=VALUE")]
         labels: Vec<String>,
     },
-    /// Says which regions a store is to lead, such as none before its machine is restarted.
+    /// Sets which regions a store leads, for example none before a restart.
     Leaders { id: u64, which: Leaders },
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
 pub enum Leaders {
-    /// About as many as the other stores.
+    /// About as many regions as each other store.
     Balanced,
-    /// None: others take over.
+    /// No regions: transfer all leaderships to other stores.
     None,
-    /// All in which it has a vote.
+    /// Every region in which the store has a voter.
     All,
 }
 
@@ -64,7 +68,7 @@ impl Command {
         match self {
             Self::List => ctl.stores().await,
             Self::Remove { id, force, accept_loss } => ctl.remove_store(id, force, accept_loss).await,
-            Self::Keep { id } => ctl.keep_store(id).await,
+            Self::CancelRemoval { id } => ctl.keep_store(id).await,
             Self::Label { id, labels } => ctl.label_store(id, &labels).await,
             Self::Leaders { id, which } => ctl.assign_leaders(id, which.into()).await,
         }

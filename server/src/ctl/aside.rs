@@ -18,14 +18,14 @@ use crate::{Error, Result};
 pub fn show_aside(data: &Path, name: Option<&str>) -> Result<Output> {
     let kv = data.join("kv");
     if !kv.is_dir() {
-        let reason = "it is not the data folder of a store; name one such as DATA/store-1".to_owned();
+        let reason = "not a store's data directory; give a path such as .cluster/store-1".to_owned();
         return Err(Error::DataDir { path: data.to_path_buf(), reason });
     }
     let Some(name) = name else {
         let names = aside::sorted(RocksEngine::table_names_beside(&kv)?);
         return Ok(Output::list(["name"], names.into_iter().map(|name| [name.into()])));
     };
-    let scratch = tempfile::tempdir().map_err(Error::io("make a folder in", &std::env::temp_dir()))?;
+    let scratch = tempfile::tempdir().map_err(Error::io("create a directory in", &std::env::temp_dir()))?;
     let engine = RocksEngine::open(scratch.path(), RocksOptions::kv())?;
     engine.ingest_copies(&kv, name)?;
     let mut rows = Vec::new();

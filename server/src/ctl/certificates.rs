@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::{Ctl, Output, Result};
 
-const REMEDY: &str = "tinykv-ctl certificates FOLDER makes new ones";
+const REMEDY: &str = "renew it with `tinykv-ctl certificates DIR`";
 
 impl Ctl {
     /// That this program needs a new certificate soon; `None` if there is time.

@@ -28,10 +28,10 @@ pub enum Error {
     #[error("{0}")]
     Setting(String),
     /// The scheduler does not know the region.
-    #[error("the scheduler knows no region {0}: `tinykv-ctl region list` shows all")]
+    #[error("region {0} not found; `tinykv-ctl region list` lists the regions")]
     UnknownRegion(u64),
     /// What was ordered was not done.
-    #[error("region {region_id}: {what}: {how}; `tinykv-ctl scheduler why region {region_id}` tells more")]
+    #[error("region {region_id}: {what}: {how}; for details, run `tinykv-ctl scheduler why region {region_id}`")]
     NotDone {
         /// The region.
         region_id: u64,
@@ -42,7 +42,8 @@ pub enum Error {
     },
     /// Nobody could serve the key; the text says what the last try met.
     #[error(
-        "the request timed out. {last}. `tinykv-ctl status` shows stores and leaders, `txn lock list` locks, and `gc status` an interrupted flashback"
+        "the request timed out. {last}. Check `tinykv-ctl status` for stores and leaders, `txn lock list` for locks, \
+         and `gc status` for an interrupted flashback"
     )]
     Unavailable {
         /// How many calls were made, each with retries of its own.
@@ -56,7 +57,7 @@ impl From<client::CallError> for Error {
     fn from(error: client::CallError) -> Self {
         match error {
             client::CallError::TimedOut { spent, last } => {
-                Self::Unavailable { tries: 1, last: format!("Waits: {spent}. Last response: {last}") }
+                Self::Unavailable { tries: 1, last: format!("Backoff: {spent}. Last response: {last}") }
             }
             client::CallError::Refused(reason) => Self::Refused(reason),
             error => Self::Refused(error.to_string()),
@@ -84,13 +85,14 @@ impl Error {
 /// What a person can do about it, where the client's own words do not say it.
 fn remedy(error: &client::Error) -> &'static str {
     match error {
-        client::Error::Unreachable { .. } => "; start it, or name the address of one that runs: --scheduler HOST:PORT",
-        client::Error::NoLeader { .. } => "; most of the schedulers must run: start those that are down",
+        client::Error::Unreachable { .. } => "; check that a scheduler is running at the address given by --scheduler",
+        client::Error::NoLeader { .. } => "; a majority of the schedulers must be running: start those that are down",
         client::Error::NotBootstrapped { .. } => {
-            "; a new cluster begins when it has enough stores: start them. If there was one, and this scheduler has lost its folder: start it on an empty \
-             one with --join and the address of another, or, if it was the only one: tinykv-ctl scheduler recover"
+            "; a new cluster bootstraps once enough stores have registered, so start them. If the cluster existed and \
+             this scheduler lost its data, restart it on an empty directory with --join and another scheduler's \
+             address, or, if it was the only one, run `tinykv-ctl scheduler recover`"
         }
-        client::Error::StoreNotFound { .. } => "; `tinykv-ctl store list` shows all",
+        client::Error::StoreNotFound { .. } => "; `tinykv-ctl store list` lists the stores",
         _ => "",
     }
 }

@@ -65,17 +65,23 @@ impl Ctl {
         let (state, now) = (self.scheduler.get_gc_state().await?, self.now().await?);
         let ago = |ts| {
             let seconds = physical(now).saturating_sub(physical(ts)) / 1000;
-            if ts == 0 { Cell::new("never", ()) } else { Cell::new(format!("{seconds} s ago"), seconds) }
+            if ts == 0 { Cell::none() } else { Cell::from(seconds) }
         };
         let safe_point = vec![("safe point", state.gc_safe_point.into()), ("seconds ago", ago(state.gc_safe_point))];
         let services = state.gc_barriers.into_iter().map(|GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds }| {
             let rest = match ttl_seconds {
-                i64::MAX => Cell::new("ever", ()),
+                i64::MAX => Cell::new("never", ()),
                 seconds => Cell::new(format!("{seconds} s"), seconds),
             };
             [barrier_ts.into(), ago(barrier_ts), barrier_id.into(), rest]
         });
-        let services = Output::list(["keeps versions from", "seconds ago", "service", "for seconds"], services);
+        let columns = [
+            ("keeps versions from", "service safe point"),
+            ("seconds ago", "seconds ago"),
+            ("service", "service"),
+            ("for seconds", "expires in"),
+        ];
+        let services = Output::list_with_headings(columns, services);
         Ok(Output::Page(vec![("state", Output::Facts(safe_point)), ("services", services)]))
     }
 }

@@ -19,17 +19,24 @@ impl Ctl {
             let ends = physical(lock.lock_version).saturating_add(lock.lock_ttl);
             let ends = match ends.checked_sub(physical(now)) {
                 Some(rest @ 1..) => Cell::new(format!("{rest} ms"), rest),
-                _ => Cell::new("now, if somebody wants the key", 0),
+                _ => Cell::new("expired", 0),
             };
             let wants = match lock.lock_type() {
-                Op::Put => "write",
-                Op::Del => "remove",
-                Op::PessimisticLock => "write later",
-                _ => "keep others out",
+                Op::Put => Cell::new("put", "write"),
+                Op::Del => Cell::new("delete", "remove"),
+                Op::PessimisticLock => Cell::new("pessimistic", "write later"),
+                _ => Cell::new("lock", "keep others out"),
             };
-            [lock.lock_version.into(), wants.into(), Cell::bytes(&lock.key), Cell::bytes(&lock.primary_lock), ends]
+            [lock.lock_version.into(), wants, Cell::bytes(&lock.key), Cell::bytes(&lock.primary_lock), ends]
         });
-        Ok(Output::list(["transaction", "wants to", "key", "decided at key", "given up in"], rows))
+        let columns = [
+            ("transaction", "start ts"),
+            ("wants to", "type"),
+            ("key", "key"),
+            ("decided at key", "primary"),
+            ("given up in", "expires in"),
+        ];
+        Ok(Output::list_with_headings(columns, rows))
     }
 
     /// Resolves the locks of all transactions that began up to `ts`, rolling back those that still run. Returns the

@@ -6,7 +6,7 @@ use proto::metapb::{Leadership, StoreLabel};
 use proto::operatorpb::{AddOperatorRequest, OperatorKind};
 use proto::pdpb::OperatorStatus;
 
-use super::{Ctl, Error, Output, Result};
+use super::{Cell, Ctl, Error, Output, Result};
 
 /// How long a command waits for what it has ordered.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -68,7 +68,7 @@ impl Ctl {
                 other => return Err(Error::NotDone { region_id, what, how: name(other) }),
             }
         }
-        Err(Error::NotDone { region_id, what, how: "it takes longer than a minute" })
+        Err(Error::NotDone { region_id, what, how: "still running after one minute" })
     }
 
     /// What was ordered last for a region, and how it stands.
@@ -87,7 +87,7 @@ impl Ctl {
     pub async fn label_store(&self, id: u64, labels: &[String]) -> Result<Output> {
         let label = |text: &String| match text.split_once('=') {
             Some((key, value)) if !key.is_empty() => Ok(StoreLabel { key: key.to_owned(), value: value.to_owned() }),
-            _ => Err(Error::Setting(format!("a label is written zone=a, not `{text}`"))),
+            _ => Err(Error::Setting(format!("invalid label `{text}`: expected KEY=VALUE, such as zone=a"))),
         };
         let labels = labels.iter().map(label).collect::<Result<Vec<_>>>()?;
         let store = self.scheduler.change_store(id, labels, None).await?;
@@ -102,9 +102,11 @@ impl Ctl {
     pub async fn assign_leaders(&self, id: u64, leadership: Leadership) -> Result<Output> {
         self.scheduler.change_store(id, Vec::new(), Some(leadership)).await?;
         let leads = match leadership {
-            Leadership::Balanced => "leads as many regions as the others",
-            Leadership::Evicted => "leads nothing any more, as soon as others have taken over",
-            Leadership::Granted => "leads all regions in which it has a vote, as soon as they are handed over",
+            Leadership::Balanced => "will lead about as many regions as each other store",
+            Leadership::Evicted => "will lead no regions once its leaderships are transferred",
+            Leadership::Granted => {
+                "will lead every region in which it has a voter, once the leaderships are transferred"
+            }
         };
         Ok(Output::words(format!("store {id} {leads}")))
     }
@@ -118,15 +120,18 @@ impl Ctl {
         let told = match self.scheduler.remove_store(id, force, accept_loss).await? {
             0 => format!("store {id} is removed"),
             regions if accept_loss => format!(
-                "store {id} is removed; {regions} regions had a replica there. Those that are left without a majority go on by themselves with what the other \
-                 replicas have, in a minute or two: tinykv-ctl status"
+                "store {id} is removed; regions that had a replica on it: {regions}. Those that lost their quorum \
+                 recover from their surviving replicas in a minute or two. Follow the recovery on the dashboard, or \
+                 with `tinykv-ctl scheduler why region ID`"
             ),
             regions if force => format!(
-                "store {id} is removed; {regions} regions get another replica in place of theirs there: tinykv-ctl scheduler operators"
+                "store {id} is removed; replicas to rebuild on other stores: {regions}. Follow the progress with \
+                 `tinykv-ctl scheduler operators`"
             ),
             regions => format!(
-                "store {id} leaves: {regions} regions have a replica there, which moves to another store. Then the store is removed, and its \
-                 process ends. tinykv-ctl scheduler why store {id} tells how far it is, store keep {id} stops it"
+                "store {id} is being removed; replicas to move to other stores first: {regions}. Its process exits \
+                 afterwards. Follow the progress with `tinykv-ctl scheduler why store {id}`, or cancel with \
+                 `tinykv-ctl store cancel-removal {id}`"
             ),
         };
         Ok(Output::words(told))
@@ -136,15 +141,27 @@ impl Ctl {
 /// How an operator stands.
 fn standing(region_id: u64, what: String, status: OperatorStatus) -> Output {
     let told = format!("region {region_id}: {what}: {}", name(status));
-    Output::Words(told, vec![("region", region_id.into()), ("what", what.into()), ("state", name(status).into())])
+    Output::Words(told, vec![("region", region_id.into()), ("what", what.into()), ("state", state(status))])
 }
 
-pub(super) fn name(status: OperatorStatus) -> &'static str {
+fn name(status: OperatorStatus) -> &'static str {
     match status {
+        OperatorStatus::Success => "done",
+        OperatorStatus::Timeout => "timed out",
+        OperatorStatus::Cancel => "cancelled",
+        OperatorStatus::Replace => "replaced by another operator",
+        OperatorStatus::Running => "running",
+    }
+}
+
+/// An operator's state. The JSON values differ from the text, because programs depend on them.
+pub(super) fn state(status: OperatorStatus) -> Cell {
+    let value = match status {
         OperatorStatus::Success => "done",
         OperatorStatus::Timeout => "given up after too long a time",
         OperatorStatus::Cancel => "impossible by now",
         OperatorStatus::Replace => "replaced by another order",
         OperatorStatus::Running => "under way",
-    }
+    };
+    Cell::new(name(status), value)
 }

@@ -27,7 +27,10 @@ pub type Facts = Vec<(&'static str, Cell)>;
 /// Lines with the same columns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct List {
+    /// The names from which the JSON fields are derived. Programs depend on them.
     columns: Vec<&'static str>,
+    /// The headings of the text table.
+    headings: Vec<&'static str>,
     rows: Vec<Vec<Cell>>,
 }
 
@@ -44,7 +47,16 @@ impl Output {
         columns: [&'static str; COLUMNS],
         rows: impl IntoIterator<Item = [Cell; COLUMNS]>,
     ) -> Self {
-        Self::List(List { columns: columns.to_vec(), rows: rows.into_iter().map(Vec::from).collect() })
+        Self::list_with_headings(columns.map(|name| (name, name)), rows)
+    }
+
+    /// A list whose columns are `(name, heading)`: JSON uses the name, and the text table the heading.
+    pub(super) fn list_with_headings<const COLUMNS: usize>(
+        columns: [(&'static str, &'static str); COLUMNS],
+        rows: impl IntoIterator<Item = [Cell; COLUMNS]>,
+    ) -> Self {
+        let (columns, headings) = columns.into_iter().unzip();
+        Self::List(List { columns, headings, rows: rows.into_iter().map(Vec::from).collect() })
     }
 
     /// Words without facts.
@@ -96,7 +108,7 @@ impl Output {
 
     /// As programs read it.
     pub fn to_json(&self) -> String {
-        serde_json::to_string_pretty(self).expect("invariant: these values can be written as JSON") + "\n"
+        serde_json::to_string_pretty(self).expect("invariant: the output can be serialised as JSON") + "\n"
     }
 }
 
@@ -104,7 +116,7 @@ impl List {
     /// Numbers stand on the right.
     fn to_text(&self) -> String {
         let mut table = Table::new();
-        table.load_style(presets::NOTHING).set_header(self.columns.iter().map(|name| name.to_uppercase()));
+        table.load_style(presets::NOTHING).set_header(self.headings.iter().map(|name| name.to_uppercase()));
         table.add_rows(self.rows.iter().map(|row| row.iter().map(|cell| &cell.text)));
         for (at, column) in table.column_iter_mut().enumerate() {
             if self.rows.iter().all(|row| row.get(at).is_some_and(|cell| cell.value.is_number())) {
@@ -256,6 +268,13 @@ mod tests {
         let expected =
             json!([{"region": 9, "damaged_on": [1, 2], "why": null}, {"region": 10, "damaged_on": [], "why": "x"}]);
         assert_eq!(serde_json::from_str::<Value>(&list.to_json()).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_heading_does_not_change_the_json_field() {
+        let list = Output::list_with_headings([("decided at key", "primary")], [["p".into()]]);
+        assert_eq!(list.to_text(), " PRIMARY\n p\n");
+        assert_eq!(serde_json::from_str::<Value>(&list.to_json()).unwrap(), json!([{"decided_at_key": "p"}]));
     }
 
     #[test]

@@ -58,7 +58,9 @@ pub async fn recover_scheduler_with(
     let cluster_id = known.first().map_or(0, |first| first.cluster_id);
     if let Some(other) = known.iter().find(|other| other.cluster_id != cluster_id) {
         let (store, its) = (other.store_id, other.cluster_id);
-        return Err(Error::Recovery(format!("store {store} is of cluster {its}, others of cluster {cluster_id}")));
+        return Err(Error::Recovery(format!(
+            "store {store} belongs to cluster {its}, but the first store given belongs to cluster {cluster_id}"
+        )));
     }
     no_scheduler_leads(cluster_id, known.iter().flat_map(|store| &store.schedulers).collect()).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -77,7 +79,8 @@ pub async fn recover_scheduler_with(
         return Err(Error::Recovery(error));
     }
     let told = format!(
-        "cluster {cluster_id}: {} regions from {stores} stores, ids up to {ids} are in use\nStart it: tinykv-scheduler --data-dir {}",
+        "recovered cluster {cluster_id} (regions: {}, stores: {stores}); ids up to {ids} are in use\n\
+         Start the scheduler with: tinykv-scheduler --data-dir {}",
         regions.len(),
         folder.display()
     );
@@ -93,8 +96,8 @@ async fn no_scheduler_leads(cluster_id: u64, addresses: BTreeSet<&String>) -> Re
         match SchedulerClient::connect(vec![address.clone()], log).await {
             Ok(scheduler) if scheduler.cluster_id() == cluster_id => {
                 return Err(Error::Recovery(format!(
-                    "the scheduler at {address} serves cluster {cluster_id}, or knows one that does. Another one joins it, on an empty folder: \
-                     tinykv-scheduler --join {address}"
+                    "cluster {cluster_id} still has a scheduler leader, reachable through {address}, so it needs no \
+                     recovery. To add a scheduler, start it on an empty directory: tinykv-scheduler --join {address}"
                 )));
             }
             _ => {}
@@ -115,7 +118,9 @@ fn ask(store: &str) -> Result<Known> {
         return Ok(StoppedStore::open(path)?.known()?);
     }
     let unreachable = |reason: String| {
-        Error::Recovery(format!("{store} is neither a data folder nor the status port of a running store: {reason}"))
+        Error::Recovery(format!(
+            "{store} is neither a data directory nor the status address of a running store: {reason}"
+        ))
     };
     let report = read_status(store).map_err(|error| unreachable(error.to_string()))?;
     if report.store_id == 0 {
@@ -129,7 +134,7 @@ fn ask(store: &str) -> Result<Known> {
         newest_timestamp: report.newest_timestamp,
         regions: regions
             .collect::<Option<_>>()
-            .ok_or_else(|| unreachable("its keys are not hexadecimal".to_owned()))?,
+            .ok_or_else(|| unreachable("the region keys in its response are not hexadecimal".to_owned()))?,
         address: Some((report.addr, store.to_owned())),
         schedulers: report.schedulers,
     })

@@ -54,7 +54,14 @@ impl Ctl {
                 Cell::ids(stats.damaged_regions_id),
             ]);
         }
-        Ok(Output::list(["store", "state", "address", "status port", "damaged regions"], rows))
+        let columns = [
+            ("store", "store"),
+            ("state", "state"),
+            ("address", "address"),
+            ("status port", "status address"),
+            ("damaged regions", "corrupted regions"),
+        ];
+        Ok(Output::list_with_headings(columns, rows))
     }
 
     /// One line for each region.
@@ -93,7 +100,7 @@ impl Ctl {
             ("mib", known.approximate_size.into()),
             ("keys", known.approximate_keys.into()),
             ("leader", leader(&known)),
-            ("reads", self.reads_of(&known, id).await?.into()),
+            ("reads", self.reads_of(&known, id).await?),
             ("flashback", flashback(&region)),
         ];
         let peers = region.peers.iter().map(|peer| {
@@ -102,24 +109,25 @@ impl Ctl {
             let lags = Cell::new(if lags { "yes" } else { "" }, lags);
             [peer.id.into(), peer.store_id.into(), role.into(), lags]
         });
-        let peers = Output::list(["peer", "store", "role", "lags behind"], peers);
+        let columns = [("peer", "peer"), ("store", "store"), ("role", "role"), ("lags behind", "lagging")];
+        let peers = Output::list_with_headings(columns, peers);
         Ok(Output::Page(vec![("region", Output::Facts(facts)), ("peers", peers)]))
     }
 
     /// Whether the leader of a region answers reads by itself.
-    async fn reads_of(&self, known: &pdpb::Region, id: u64) -> Result<String> {
+    async fn reads_of(&self, known: &pdpb::Region, id: u64) -> Result<Cell> {
         let leader = known.leader.as_ref().map_or(0, |leader| leader.store_id);
         let stores = self.scheduler.get_all_stores().await?;
-        let Some(store) = stores.into_iter().find(|store| store.id == leader) else { return Ok("-".to_owned()) };
+        let Some(store) = stores.into_iter().find(|store| store.id == leader) else { return Ok("-".into()) };
         let status = in_pool(move || read_status(&store.status_address)).await;
         let region = match status {
             Ok(Ok(report)) => report.regions.into_iter().find(|region| region.id == id),
-            _ => return Ok("unknown: the leader's status port does not answer".to_owned()),
+            _ => return Ok("unknown: the leader's status port does not answer".into()),
         };
         Ok(match region.map(|region| (region.asleep, region.lease_millis)) {
-            Some((_, Some(millis))) => format!("under a lease, {millis} ms are left"),
-            Some((true, None)) => "nobody uses the region, it sleeps".to_owned(),
-            _ => "the leader asks the others first".to_owned(),
+            Some((_, Some(millis))) => format!("under a lease, {millis} ms are left").into(),
+            Some((true, None)) => Cell::new("none: the region is hibernating", "nobody uses the region, it sleeps"),
+            _ => Cell::new("by ReadIndex: the leader has no lease", "the leader asks the others first"),
         })
     }
 
@@ -145,9 +153,10 @@ impl Ctl {
 /// The timestamp at which somebody has closed the region, to take its data back.
 fn flashback(region: &Region) -> Cell {
     match region.is_in_flashback {
-        true => {
-            Cell::new(format!("since {}: the region is closed", region.flashback_start_ts), region.flashback_start_ts)
-        }
+        true => Cell::new(
+            format!("in progress since timestamp {}; the region rejects reads and writes", region.flashback_start_ts),
+            region.flashback_start_ts,
+        ),
         false => Cell::none(),
     }
 }

@@ -2,8 +2,12 @@
 
 use proto::operatorpb::{OperatorInfo, Schedule};
 
-use super::operators::name;
+use super::operators::state;
 use super::{Cell, Ctl, Error, Output, Result};
+
+/// The current and the former name of each renamed setting. `set` accepts both, and JSON keeps the former.
+const RENAMED: [(&str, &str); 2] =
+    [("max-concurrent-replica-moves", "replicas-at-a-time"), ("max-concurrent-leader-transfers", "leaders-at-a-time")];
 
 /// A setting that can be changed.
 enum Setting<'a> {
@@ -16,23 +20,35 @@ enum Setting<'a> {
 fn settings(schedule: &mut Schedule) -> [(&'static str, Setting<'_>, &'static str); 9] {
     use Setting::{Count, Seconds, Switch};
     [
-        ("repair", Switch(&mut schedule.repair), "rebuild what is missing, empty stores that leave"),
-        ("balance-leaders", Switch(&mut schedule.balance_leaders), "all stores lead about as many regions"),
-        ("balance-regions", Switch(&mut schedule.balance_regions), "all stores have about as much data"),
+        ("repair", Switch(&mut schedule.repair), "replace missing replicas, and drain stores that are being removed"),
+        ("balance-leaders", Switch(&mut schedule.balance_leaders), "even out the stores' leader counts"),
+        ("balance-regions", Switch(&mut schedule.balance_regions), "even out the stores' data sizes"),
         (
             "max-store-down-seconds",
             Seconds(&mut schedule.max_store_down_seconds),
-            "a store that is silent for longer is replaced",
+            "time without a heartbeat until a store's replicas are rebuilt elsewhere",
         ),
-        ("replicas-at-a-time", Count(&mut schedule.replicas_at_a_time), "on their way to a store, or from it"),
-        ("leaders-at-a-time", Count(&mut schedule.leaders_at_a_time), "leaderships that are handed over"),
-        ("spread-replicas", Switch(&mut schedule.spread_replicas), "to different zones, racks and hosts, by labels"),
+        (
+            "max-concurrent-replica-moves",
+            Count(&mut schedule.replicas_at_a_time),
+            "concurrent replica moves to a store, and from it",
+        ),
+        ("max-concurrent-leader-transfers", Count(&mut schedule.leaders_at_a_time), "concurrent leader transfers"),
+        (
+            "spread-replicas",
+            Switch(&mut schedule.spread_replicas),
+            "keep a region's replicas in different zones, racks and hosts",
+        ),
         (
             "hot-region-keys",
             Count(&mut schedule.hot_region_keys),
-            "read and written a second: the region is led from a store with little to do (0 = never)",
+            "keys read and written per second that make a region hot; 0 disables the detection",
         ),
-        ("split-hot-regions", Switch(&mut schedule.split_hot_regions), "if one is more than a store's share"),
+        (
+            "split-hot-regions",
+            Switch(&mut schedule.split_hot_regions),
+            "split a hot region whose load exceeds one store's share",
+        ),
     ]
 }
 
@@ -49,9 +65,10 @@ impl Ctl {
                 Setting::Seconds(number) => (*number).into(),
                 Setting::Count(number) => u64::from(*number).into(),
             };
-            [name.into(), value, what.into()]
+            let former = RENAMED.into_iter().find(|(current, _)| *current == name).map_or(name, |(_, former)| former);
+            [Cell::new(name, former), value, what.into()]
         });
-        Ok(Output::list(["setting", "value", "what"], rows))
+        Ok(Output::list_with_headings([("setting", "setting"), ("value", "value"), ("what", "description")], rows))
     }
 
     /// Changes one of them.
@@ -74,9 +91,18 @@ impl Ctl {
             let (status, seconds) = (operator.status(), operator.milliseconds as f64 / 1000.0);
             let OperatorInfo { region_id, description, author, reason, .. } = operator;
             let seconds = Cell::new(format!("{seconds:.1}"), seconds);
-            [region_id.into(), seconds, name(status).into(), author.into(), description.into(), reason.into()]
+            let author = if author == "people" { Cell::new("administrator", author) } else { Cell::from(author) };
+            [region_id.into(), seconds, state(status), author, description.into(), reason.into()]
         });
-        Ok(Output::list(["region", "seconds", "state", "by", "what", "why"], rows))
+        let columns = [
+            ("region", "region"),
+            ("seconds", "seconds"),
+            ("state", "state"),
+            ("by", "origin"),
+            ("what", "operator"),
+            ("why", "reason"),
+        ];
+        Ok(Output::list_with_headings(columns, rows))
     }
 
     /// Why a region is where it is.
@@ -101,17 +127,18 @@ impl Ctl {
     /// It was not to leave.
     pub async fn keep_store(&self, id: u64) -> Result<Output> {
         self.scheduler.keep_store(id).await?;
-        Ok(Output::words(format!("store {id} stays")))
+        Ok(Output::words(format!("the removal of store {id} is cancelled")))
     }
 }
 
 fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<()> {
+    let name = RENAMED.into_iter().find(|(_, former)| *former == name).map_or(name, |(current, _)| current);
     let mut all = settings(schedule);
     let names = all.each_ref().map(|(name, ..)| *name).join(", ");
     let Some((_, setting, _)) = all.iter_mut().find(|(known, ..)| *known == name) else {
-        return Err(Error::Setting(format!("there is no setting `{name}`; there are {names}")));
+        return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}")));
     };
-    let wrong = |wanted: &str| Error::Setting(format!("{name} is {wanted}, not `{value}`"));
+    let wrong = |wanted: &str| Error::Setting(format!("{name} must be {wanted}, not `{value}`"));
     match setting {
         Setting::Switch(on) => {
             **on = match value {
@@ -131,16 +158,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_renamed_setting_accepts_both_names() {
+        let expected = Schedule { replicas_at_a_time: 2, leaders_at_a_time: 3, ..Default::default() };
+        for (moves, transfers) in [
+            ("max-concurrent-replica-moves", "max-concurrent-leader-transfers"),
+            ("replicas-at-a-time", "leaders-at-a-time"),
+        ] {
+            let mut schedule = Schedule::default();
+            set(&mut schedule, moves, "2").unwrap();
+            set(&mut schedule, transfers, "3").unwrap();
+            assert_eq!(schedule, expected);
+        }
+    }
+
+    #[test]
     fn a_setting_is_changed_by_name_and_nonsense_is_refused() {
         let mut schedule = Schedule::default();
         set(&mut schedule, "repair", "on").unwrap();
         set(&mut schedule, "max-store-down-seconds", "60").unwrap();
         assert_eq!(schedule, Schedule { repair: true, max_store_down_seconds: 60, ..Default::default() });
-        for (name, value, message) in [
-            ("repairs", "on", "there is no setting"),
-            ("repair", "yes", "on or off"),
-            ("leaders-at-a-time", "x", "number"),
-        ] {
+        for (name, value, message) in
+            [("repairs", "on", "unknown setting"), ("repair", "yes", "on or off"), ("leaders-at-a-time", "x", "number")]
+        {
             assert!(set(&mut schedule, name, value).unwrap_err().to_string().contains(message), "{name} {value}");
         }
     }

@@ -17,7 +17,10 @@ impl Ctl {
             let leads = Cell::new(if leads { "yes" } else { "" }, leads);
             [member.member_id.into(), member.name.clone().into(), address(member).into(), leads]
         });
-        Ok(Output::list(["id", "name", "address", "leads"], rows))
+        Ok(Output::list_with_headings(
+            [("id", "id"), ("name", "name"), ("address", "address"), ("leads", "leader")],
+            rows,
+        ))
     }
 
     /// Takes a scheduler out of the cluster for good; `who` is its id, its name or its address.
@@ -30,14 +33,12 @@ impl Ctl {
             |member: &&Member| member.member_id.to_string() == who || member.name == who || address(member) == who;
         let meant: Vec<&Member> = members.iter().filter(is_meant).collect();
         let [member] = meant[..] else {
-            let reason = format!(
-                "{} schedulers are {who:?}: `tinykv-ctl scheduler member list` shows all, take the id",
-                meant.len()
-            );
-            return Err(Error::Refused(reason));
+            let matching = if meant.is_empty() { "no scheduler" } else { "more than one scheduler" };
+            let reason = format!("{matching} matches `{who}`; use an id from `tinykv-ctl scheduler member list`");
+            return Err(Error::Setting(reason));
         };
         self.scheduler.remove_scheduler(member.member_id).await?;
-        Ok(Output::words(format!("removed {} at {}; its process ends by itself", member.name, address(member))))
+        Ok(Output::words(format!("removed scheduler {} at {}; its process will exit", member.name, address(member))))
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) fn read_status(address: &str) -> std::io::Result<StatusReport> {
     write!(stream, "GET /status HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => std::io::Error::new(ErrorKind::TimedOut, "no answer in time"),
+        ErrorKind::WouldBlock => std::io::Error::new(ErrorKind::TimedOut, "timed out waiting for a response"),
         _ => error,
     })?;
     let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);

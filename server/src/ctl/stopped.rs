@@ -35,12 +35,12 @@ impl StoppedStore {
     /// what the engines say.
     pub fn open(path: &Path) -> Result<Self> {
         if !path.join("KIND").is_file() {
-            let reason = "there is no KIND file: it is not the data folder of a store; name one such as DATA/store-1";
+            let reason = "not a store's data directory (no KIND file); give a path such as .cluster/store-1";
             return Err(Error::DataDir { path: path.to_path_buf(), reason: reason.to_owned() });
         }
         let folder = DataDir::open(path, Kind::Replicated)?;
         if folder.owner().is_none() {
-            let reason = "the first start of its store was interrupted; there is nothing in it yet".to_owned();
+            let reason = "the store's first start was interrupted, so the directory holds no data yet".to_owned();
             return Err(Error::DataDir { path: path.to_path_buf(), reason });
         }
         let kv = RocksEngine::open_read_only(folder.kv(), RocksOptions::kv())?;
@@ -103,12 +103,13 @@ impl StoppedStore {
             cursor.next();
         }
         cursor.status()?;
-        Ok(Output::list(["index", "term", "bytes", "what"], rows))
+        let columns = [("index", "index"), ("term", "term"), ("bytes", "bytes"), ("what", "command")];
+        Ok(Output::list_with_headings(columns, rows))
     }
 
     /// What a new scheduler can learn from it.
     pub(super) fn known(&self) -> Result<Known> {
-        let nobody = || Error::Raftstore("the store has no identity yet".to_owned());
+        let nobody = || Error::Raftstore("the store has not been assigned an id yet".to_owned());
         let ident: StoreIdent = self.record(&self.kv, Cf::Raft, keys::STORE_IDENT)?.ok_or_else(nobody)?;
         let states = self.region_states()?;
         let has_peer = |state: &RegionLocalState| matches!(state.state(), PeerState::Normal | PeerState::Applying);
@@ -133,12 +134,13 @@ impl StoppedStore {
 }
 
 fn decode<M: Message + Default>(value: Bytes, key: &[u8]) -> Result<M> {
-    M::decode(value).map_err(|error| Error::Raftstore(format!("the record at key {key:02x?} does not decode: {error}")))
+    M::decode(value)
+        .map_err(|error| Error::Raftstore(format!("cannot decode the record at key \"{}\": {error}", escape(key))))
 }
 
 fn no_region(id: Option<u64>) -> Error {
-    let which = id.map_or_else(|| "regions".to_owned(), |id| format!("region {id}"));
-    Error::Raftstore(format!("this store has no record of {which}; `tinykv-ctl raft state` lists what it has"))
+    let which = id.map_or_else(|| "any region".to_owned(), |id| format!("region {id}"));
+    Error::Raftstore(format!("this store has no record of {which}; `tinykv-ctl raft state` lists its regions"))
 }
 
 fn peers(region: &Region) -> Cell {
@@ -148,9 +150,11 @@ fn peers(region: &Region) -> Cell {
 
 /// What an entry does, in a few words.
 fn describe(entry: &Entry) -> String {
-    let broken = |error: prost::DecodeError| format!("does not decode: {error}");
+    let broken = |error: prost::DecodeError| format!("cannot be decoded: {error}");
     match EntryType::try_from(entry.entry_type) {
-        _ if entry.data.is_empty() => "empty: a new leader's first, or the end of a joint configuration".to_owned(),
+        _ if entry.data.is_empty() => {
+            "empty: a new leader's no-op entry, or the end of a joint configuration".to_owned()
+        }
         Ok(EntryType::EntryConfChange) => ConfChange::decode(entry.data.clone()).map_or_else(broken, |change| {
             format!("conf change: {} peer {}", change.change_type().as_str_name(), change.node_id)
         }),
@@ -223,7 +227,7 @@ mod tests {
         let change = ConfChange { change_type: ConfChangeType::RemoveNode as i32, node_id: 4, ..Default::default() };
         let text = describe(&entry(EntryType::EntryConfChange, change.encode_to_vec()));
         assert_eq!(text, "conf change: RemoveNode peer 4");
-        assert!(describe(&entry(EntryType::EntryNormal, vec![0xff])).starts_with("does not decode"));
+        assert!(describe(&entry(EntryType::EntryNormal, vec![0xff])).starts_with("cannot be decoded"));
         assert!(describe(&entry(EntryType::EntryNormal, Vec::new())).starts_with("empty"));
     }
 

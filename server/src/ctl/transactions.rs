@@ -59,7 +59,8 @@ impl Ctl {
     }
 }
 
-/// What is stored for a key: the lock, then the versions and rollbacks.
+/// What is stored for a key: the lock, then the versions and rollbacks. The JSON values differ from the text, because
+/// programs depend on them.
 fn describe(info: &MvccInfo) -> Output {
     let value_of = |short: &Bytes, start_ts: u64| {
         let long = info.values.iter().find(|value| value.start_ts == start_ts).map(|value| &value.value);
@@ -67,29 +68,39 @@ fn describe(info: &MvccInfo) -> Output {
     };
     let mut rows = Vec::new();
     if let Some(MvccLock { start_ts, ttl, primary, short_value, r#type, .. }) = &info.lock {
-        let wants = match Op::try_from(*r#type) {
-            Ok(Op::Put) => format!("will write {}", value_of(short_value, *start_ts)),
-            Ok(Op::Del) => "will remove the key".to_owned(),
-            Ok(Op::PessimisticLock) => "may write the key later".to_owned(),
-            _ => "keeps others from writing".to_owned(),
+        let (kind, wants) = match Op::try_from(*r#type) {
+            Ok(Op::Put) => {
+                let value = value_of(short_value, *start_ts);
+                (format!("put {value}"), format!("will write {value}"))
+            }
+            Ok(Op::Del) => ("delete".to_owned(), "will remove the key".to_owned()),
+            Ok(Op::PessimisticLock) => ("pessimistic lock".to_owned(), "may write the key later".to_owned()),
+            _ => ("lock".to_owned(), "keeps others from writing".to_owned()),
         };
         let (primary, until) = (escape(primary), physical(*start_ts) + ttl);
-        let what = format!("{wants}; decided at key {primary}, given up after {until} ms");
-        rows.push([Cell::new("LOCK", ()), (*start_ts).into(), what.into()]);
+        let what = Cell::new(
+            format!("{kind}; primary {primary}, TTL {ttl} ms"),
+            format!("{wants}; decided at key {primary}, given up after {until} ms"),
+        );
+        rows.push([Cell::new("LOCK", ()), (*start_ts).into(), what]);
     }
+    let rollback = || Cell::new("rollback", "was rolled back");
     for MvccWrite { start_ts, commit_ts, short_value, r#type, has_overlapped_rollback, .. } in &info.writes {
         let what = match Op::try_from(*r#type) {
-            Ok(Op::Put) => format!("wrote {}", value_of(short_value, *start_ts)),
-            Ok(Op::Del) => "removed the key".to_owned(),
-            Ok(Op::Rollback) => "was rolled back".to_owned(),
-            _ => "only locked the key".to_owned(),
+            Ok(Op::Put) => {
+                let value = value_of(short_value, *start_ts);
+                Cell::new(format!("put {value}"), format!("wrote {value}"))
+            }
+            Ok(Op::Del) => Cell::new("delete", "removed the key"),
+            Ok(Op::Rollback) => rollback(),
+            _ => Cell::new("lock", "only locked the key"),
         };
-        rows.push([(*commit_ts).into(), (*start_ts).into(), what.into()]);
+        rows.push([(*commit_ts).into(), (*start_ts).into(), what]);
         if *has_overlapped_rollback {
-            rows.push([(*commit_ts).into(), (*commit_ts).into(), "was rolled back".into()]);
+            rows.push([(*commit_ts).into(), (*commit_ts).into(), rollback()]);
         }
     }
-    Output::list(["at", "transaction", "what it did"], rows)
+    Output::list_with_headings([("at", "commit ts"), ("transaction", "start ts"), ("what it did", "operation")], rows)
 }
 
 #[cfg(test)]
@@ -117,12 +128,12 @@ mod tests {
         ];
         let values = vec![MvccValue { start_ts: 5, value: "long".into() }];
         let told = describe(&MvccInfo { lock: Some(lock), writes, values }).to_text();
-        let expected = " AT    TRANSACTION  WHAT IT DID\n \
-                        LOCK            9  will remove the key; decided at key p, given up after 3000 ms\n \
-                        8               8  was rolled back\n \
-                        7               5  wrote long\n \
-                        4               3  removed the key\n \
-                        2               1  wrote short\n";
+        let expected = " COMMIT TS  START TS  OPERATION\n \
+                        LOCK              9  delete; primary p, TTL 3000 ms\n \
+                        8                 8  rollback\n \
+                        7                 5  put long\n \
+                        4                 3  delete\n \
+                        2                 1  put short\n";
         assert_eq!(told, expected);
     }
 }
