@@ -31,14 +31,21 @@ impl FromStr for Moment {
         };
         let known = known.or_else(|| ago('s', 1)).or_else(|| ago('m', 60)).or_else(|| ago('h', 3600));
         known.or_else(|| parse(text).map(Self::At)).ok_or_else(|| {
-            "write now, 30s, 5m or 2h for a time ago, 2026-01-31T12:00:00Z, or a timestamp of the cluster".to_owned()
+            "expected `now`, an age such as 30s, 5m or 2h, a UTC time such as 2026-01-31T12:00:00Z or \
+             2026-01-31T12:00:00.250Z, or a cluster timestamp"
+                .to_owned()
         })
     }
 }
 
-/// `2026-01-31T12:00:00Z` in milliseconds since 1970.
+/// `2026-01-31T12:00:00Z`, optionally with up to three decimals of a second, in milliseconds since 1970.
 fn parse(text: &str) -> Option<u64> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
+    let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
+    if !(1..=3).contains(&fraction.len()) || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let millis: u64 = format!("{fraction:0<3}").parse().ok()?;
     let numbers = |text: &str, between: char| {
         let mut parts = text.split(between).map(|part| part.parse::<u64>().ok());
         let numbers = [parts.next()??, parts.next()??, parts.next()??];
@@ -48,7 +55,9 @@ fn parse(text: &str) -> Option<u64> {
     let is_one = (1970..10_000).contains(&year) && hour < 24 && minute < 60 && second < 60;
     let days = (is_one && month >= 1).then(|| days_before(year, month))?;
     let is_day = (1..=days_before(year, month + 1) - days).contains(&day);
-    is_day.then(|| ((days + day - 1) * DAY + hour * 3600 + minute * 60 + second) * 1000).filter(|_| month <= 12)
+    is_day
+        .then(|| ((days + day - 1) * DAY + hour * 3600 + minute * 60 + second) * 1000 + millis)
+        .filter(|_| month <= 12)
 }
 
 /// Days from the first of 1970 to the first of a month. The thirteenth month is the first one of the next year.
@@ -94,6 +103,17 @@ mod tests {
             let text = written(day * DAY * 1000);
             let read = parse(&text.replace(".000Z", "Z"));
             assert_eq!(read, Some(day * DAY * 1000), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_printed_time_is_accepted_with_its_milliseconds() {
+        for millis in [0, 951_827_401_007, 951_827_401_250, 1_798_041_599_999] {
+            assert_eq!(written(millis).parse::<Moment>(), Ok(Moment::At(millis)));
+        }
+        assert_eq!(parse("1970-01-01T00:00:01.5Z"), Some(1_500));
+        for fraction in ["", "1234", "+1", "x", "1.2"] {
+            assert_eq!(parse(&format!("1970-01-01T00:00:01.{fraction}Z")), None, "{fraction}");
         }
     }
 }
