@@ -54,7 +54,7 @@ impl ChangeFeed {
     /// # Errors
     /// [`Error::Refused`] if it cannot go on: what has happened is forgotten, or the stores have no feeds. Nothing comes after it.
     pub async fn next(&mut self) -> Result<Changes> {
-        let over = || Err(Error::Refused("the change feed is over".to_owned()));
+        let over = || Err(Error::Refused("the change feed has ended".to_owned()));
         self.processed.send_replace(self.delivered);
         let changes = self.batches.recv().await.unwrap_or_else(over)?;
         self.delivered = changes.resolved_ts;

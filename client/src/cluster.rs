@@ -78,16 +78,26 @@ impl Client {
         TxnClient::new(self.sender.clone())
     }
 
-    /// Says where the program is, in the labels of stores, such as `[("zone", "a")]`. Stores that have all of them are near: see [`Replica`](crate::Replica).
+    /// Sets the client's location as store labels, such as `[("zone", "a")]`. A store that has all of these labels
+    /// counts as nearby: see [`Replica`](crate::Replica).
     ///
     /// # Errors
-    /// The scheduler does not answer.
-    pub async fn set_place(&self, labels: &[(&str, &str)]) -> Result<()> {
+    /// The scheduler does not respond.
+    pub async fn set_location(&self, labels: &[(&str, &str)]) -> Result<()> {
         let stores = self.sender.cluster();
         let labels =
             labels.iter().map(|(key, value)| StoreLabel { key: (*key).to_owned(), value: (*value).to_owned() });
         *stores.place.write().unwrap_or_else(PoisonError::into_inner) = labels.collect();
         stores.load_directory().await
+    }
+
+    /// The former name of [`set_location`](Self::set_location).
+    ///
+    /// # Errors
+    /// The scheduler does not respond.
+    #[deprecated(note = "renamed to `set_location`")]
+    pub async fn set_place(&self, labels: &[(&str, &str)]) -> Result<()> {
+        self.set_location(labels).await
     }
 
     /// Loads all regions, so that no call has to wait for the scheduler. Returns how many there are.
@@ -225,7 +235,7 @@ impl Cluster for Stores {
                 Incoming::Swap(swap.await?)
             }
         };
-        let other = "the answer belongs to another command".to_owned();
+        let other = "the response type does not match the request".to_owned();
         C::Answer::from_incoming(incoming).ok_or(Unreachable { reason: other, is_unsent: false, is_final: true })
     }
 

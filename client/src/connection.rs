@@ -193,16 +193,16 @@ impl Connection {
                 *self.members.write().unwrap_or_else(PoisonError::into_inner) = found.members;
                 let mut leader = self.leader.write().unwrap_or_else(PoisonError::into_inner);
                 if leader.address != found.leader.address {
-                    info!(self.logger, "another scheduler leads"; "address" => &found.leader.address);
+                    info!(self.logger, "scheduler leader changed"; "address" => &found.leader.address);
                     self.moves.send_replace(());
                 }
                 *leader = found.leader;
                 self.is_silent.store(false, Ordering::Relaxed);
             }
             Err(error @ Error::ClusterMismatch { .. }) => {
-                error!(self.logger, "another cluster's scheduler has the address of this one's"; "error" => %error);
+                error!(self.logger, "the scheduler address now belongs to another cluster"; "error" => %error);
             }
-            Err(error) => debug!(self.logger, "looking for the scheduler"; "error" => %error),
+            Err(error) => debug!(self.logger, "scheduler discovery failed"; "error" => %error),
         }
     }
 
@@ -250,7 +250,7 @@ impl Connection {
                 return Err(error);
             }
             let delay = backoff.step();
-            warn!(self.logger, "scheduler call failed, trying again"; "method" => method, "attempt" => attempt,
+            warn!(self.logger, "scheduler call failed, retrying"; "method" => method, "attempt" => attempt,
                 "delay_ms" => delay.as_millis() as u64, "error" => %error);
             attempt += 1;
             tokio::time::sleep(delay).await;

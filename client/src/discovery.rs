@@ -182,9 +182,12 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
             return Ok(found(endpoint.to_owned(), channel, true));
         }
     }
-    let named =
-        if urls.is_empty() { "no leader".to_owned() } else { format!("{}, which does not answer", urls.join(" or ")) };
-    Err(Error::NoLeader { causes: format!("{endpoint} names {named}") })
+    let named = if urls.is_empty() {
+        "no leader".to_owned()
+    } else {
+        format!("the leader {}, which does not respond", urls.join(" or "))
+    };
+    Err(Error::NoLeader { causes: format!("{endpoint} reports {named}") })
 }
 
 async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pdpb::GetMembersResponse)> {
@@ -198,15 +201,41 @@ async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pd
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
             return Err(Error::NotAScheduler { endpoint: address.to_owned(), reason: status.message().to_owned() });
         }
-        Ok(Err(status)) => return Err(unreachable(with_sources(&status))),
-        Err(_) => return Err(unreachable(format!("no answer within {CALL_TIMEOUT:?}"))),
+        Ok(Err(status)) => return Err(unreachable(describe_failure(&status, endpoints.security.is_on()))),
+        Err(_) => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),
     };
     Ok((channel, checked("GetMembers", response)?))
+}
+
+/// Describes the failure of the first call on a connection. The `Display` of a status would dump its source with
+/// `Debug`.
+fn describe_failure(status: &tonic::Status, has_tls: bool) -> String {
+    let message = if status.message().is_empty() { status.code().description() } else { status.message() };
+    let source = std::error::Error::source(status);
+    let mut text = message.to_owned();
+    if let Some(source) = source {
+        let cause = with_sources(source);
+        text = if cause.contains(message) { cause } else { format!("{message}: {cause}") };
+    }
+    // A TLS server accepts a plaintext connection, and breaks it at the first request.
+    if !has_tls && (source.is_some() || status.code() == Code::Unknown) {
+        text.push_str(" (if the scheduler uses TLS, pass --ca-path, --cert-path and --key-path)");
+    }
+    text
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_broken_plaintext_connection_suggests_the_certificate_flags() {
+        let broken = tonic::Status::from_error(Box::new(std::io::Error::other("broken pipe")));
+        assert_eq!(describe_failure(&broken, true), "broken pipe");
+        let text = describe_failure(&broken, false);
+        assert!(text.starts_with("broken pipe (") && text.contains("--ca-path"), "{text}");
+        assert_eq!(describe_failure(&tonic::Status::unavailable("stopping"), false), "stopping");
+    }
 
     #[test]
     fn endpoints_are_host_and_port_with_an_optional_scheme() {

@@ -24,7 +24,7 @@ pub enum Error {
         reason: String,
     },
     /// Schedulers answer, but none of them leads yet, or none that answers.
-    #[error("the schedulers have no leader at the moment: {causes}")]
+    #[error("the schedulers currently have no leader: {causes}")]
     NoLeader {
         /// One cause for each endpoint.
         causes: String,
@@ -36,7 +36,7 @@ pub enum Error {
         causes: String,
     },
     /// Something listens there, but it is no scheduler.
-    #[error("{endpoint} answers, but not as a scheduler ({reason}); is it the address of a store?")]
+    #[error("{endpoint} responds, but not as a scheduler ({reason}); is it the address of a store?")]
     NotAScheduler {
         /// As configured.
         endpoint: String,
@@ -44,7 +44,7 @@ pub enum Error {
         reason: String,
     },
     /// The scheduler belongs to another cluster than the one this client was connected to.
-    #[error("scheduler {endpoint} belongs to cluster {actual}, this client to cluster {expected}")]
+    #[error("scheduler {endpoint} belongs to cluster {actual}, but this client belongs to cluster {expected}")]
     ClusterMismatch {
         /// The scheduler that was asked.
         endpoint: String,
@@ -54,7 +54,7 @@ pub enum Error {
         actual: u64,
     },
     /// The cluster has its first regions already; another store was faster.
-    #[error("the cluster is bootstrapped already: {message}")]
+    #[error("the cluster is already bootstrapped: {message}")]
     AlreadyBootstrapped {
         /// The scheduler's words.
         message: String,
@@ -86,7 +86,7 @@ pub enum Error {
         message: String,
     },
     /// The scheduler understood the call and refused it.
-    #[error("the scheduler refused {method}: {message}")]
+    #[error("the scheduler rejected {method}: {message}")]
     Refused {
         /// The RPC.
         method: &'static str,
@@ -106,7 +106,7 @@ pub enum Error {
         message: String,
     },
     /// No answer in time.
-    #[error("{method}: no answer from the scheduler within {after:?}")]
+    #[error("{method}: no response from the scheduler within {after:?}")]
     Timeout {
         /// The RPC.
         method: &'static str,
@@ -114,7 +114,7 @@ pub enum Error {
         after: Duration,
     },
     /// The answer lacks a field that it must have.
-    #[error("the scheduler's answer to {method} has no {field}")]
+    #[error("the scheduler's response to {method} lacks the field `{field}`")]
     MissingField {
         /// The RPC.
         method: &'static str,

@@ -57,19 +57,19 @@ impl Health {
     /// Why the store should not be asked, if so.
     pub(crate) async fn verdict(&self) -> Result<(), String> {
         let verdict = timeout_at(self.end_of_grace, self.verdict.wait()).await;
-        verdict.map_err(|_| "it has failed, and has not answered a health check since".to_owned())?.clone()
+        verdict.map_err(|_| "the store failed and has not passed a health check since".to_owned())?.clone()
     }
 }
 
 async fn ask(channel: StoreChannel, is_forwarded: bool) -> Result<StoreChannel, String> {
     let mut client = HealthClient::new(channel.clone());
     let answer = timeout(PATIENCE, client.check(HealthCheckRequest::default())).await;
-    match answer.map_err(|_| "it does not answer a health check".to_owned())? {
+    match answer.map_err(|_| "the health check timed out".to_owned())? {
         Ok(answer) if is_forwarded && !answer.metadata().contains_key(proto::WAS_FORWARDED) => {
-            Err("the store in between forwards no requests".to_owned())
+            Err("the proxy store does not forward requests".to_owned())
         }
         Ok(answer) if answer.get_ref().status() == ServingStatus::Serving => Ok(channel),
-        Ok(_) => Err("it says that it does not serve".to_owned()),
+        Ok(_) => Err("the store reports that it is not serving".to_owned()),
         // Who has no health service has answered all the same.
         Err(status) if status.code() == Code::Unimplemented && !is_forwarded => Ok(channel),
         Err(status) => Err(format!("health check: {}", status.message())),

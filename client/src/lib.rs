@@ -1,6 +1,6 @@
-//! Clients of a cluster.
+//! The Rust client library for a tinykv cluster.
 //!
-//! [`Client`] is for programs that keep data in one:
+//! [`Client`] reads and writes a cluster's data:
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -11,7 +11,7 @@
 //! raw.put("hello", "world").await?;
 //! assert_eq!(raw.get("hello").await?.as_deref(), Some(&b"world"[..]));
 //!
-//! // Money moves from one account to another, or not at all.
+//! // Transfer money between two accounts atomically.
 //! let transactions = client.transactions();
 //! transactions
 //!     .transact(client::Mode::PESSIMISTIC, |txn| {
@@ -25,17 +25,18 @@
 //!     })
 //!     .await?;
 //!
-//! // A report reads from the replicas in its own zone, and sees the same as at the leaders.
-//! client.set_place(&[("zone", "a")]).await?;
+//! // Read from the replicas in this zone. They return the same data as the leaders.
+//! client.set_location(&[("zone", "a")]).await?;
 //! let snapshot = client.transactions().reading_from(client::Replica::Nearest).snapshot().await?;
 //! let money = snapshot.batch_get(["alice", "bob"]).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`SchedulerClient`] speaks to the scheduler (the placement driver) alone; every store has one.
+//! [`SchedulerClient`] calls only the scheduler (PD in TiKV); every store has one.
 //!
-//! Everything in this crate runs on tokio and may be used from any task; the handles are cheap to clone. Loggers are passed in.
+//! Everything in this crate runs on tokio and may be used from any task. The handles are cheap to clone, and the caller
+//! supplies the logger.
 
 mod backoff;
 mod change_feed;

@@ -168,7 +168,7 @@ async fn keep_open(connection: Arc<Connection>, shared: Arc<Shared>, answers: mp
             }
             Err(error) => {
                 let delay = backoff.step();
-                warn!(logger, "region heartbeat stream broken, opening another";
+                warn!(logger, "region heartbeat stream broken, reconnecting";
                     "delay_ms" => delay.as_millis() as u64, "error" => %error);
                 tokio::time::sleep(delay).await;
                 connection.refresh().await;

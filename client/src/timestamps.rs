@@ -41,7 +41,11 @@ impl Timestamps {
     }
 
     pub(crate) async fn get(&self, count: u32) -> Result<Timestamp> {
-        let stopped = || Error::Status { method: METHOD, code: tonic::Code::Cancelled, message: "stopped".into() };
+        let stopped = || Error::Status {
+            method: METHOD,
+            code: tonic::Code::Cancelled,
+            message: "the client has shut down".into(),
+        };
         let (reply, answer) = oneshot::channel();
         let wish = Wish { count: count.clamp(1, MAX_COUNT), reply };
         self.wishes.send(wish).await.map_err(|_| stopped())?;
@@ -103,7 +107,7 @@ async fn fetch(connection: &Connection, stream: &mut Option<TsoStream>, count: u
         if !error.is_transport() || began.elapsed() >= PATIENCE {
             return Err(error);
         }
-        warn!(connection.logger(), "timestamp stream broken, opening another"; "attempt" => attempt, "error" => %error);
+        warn!(connection.logger(), "timestamp stream broken, reconnecting"; "attempt" => attempt, "error" => %error);
         attempt += 1;
         tokio::time::sleep(backoff.step()).await;
         connection.refresh().await;

@@ -43,12 +43,12 @@ impl Reason {
 
     fn words(self) -> &'static str {
         match self {
-            Self::Moved => "the region had moved",
-            Self::Election => "nobody led the region",
-            Self::Connection => "a store did not answer",
-            Self::Scheduler => "the scheduler did not answer",
-            Self::Busy => "a store was busy",
-            Self::Lock => "another transaction held a key",
+            Self::Moved => "stale region cache",
+            Self::Election => "no region leader",
+            Self::Connection => "store unreachable",
+            Self::Scheduler => "scheduler unavailable",
+            Self::Busy => "store busy",
+            Self::Lock => "key locked",
         }
     }
 }
@@ -135,9 +135,10 @@ impl Budget {
         let mut words = String::new();
         for (reason, spent) in REASONS.iter().zip(&self.spent).filter(|(_, spent)| spent.times > 0) {
             let comma = if words.is_empty() { "" } else { ", " };
-            let _ =
-                write!(words, "{comma}{} ({} times, {:.1} s)", reason.words(), spent.times, spent.time.as_secs_f64());
+            let (times, seconds) = (spent.times, spent.time.as_secs_f64());
+            let retries = if times == 1 { "retry" } else { "retries" };
+            let _ = write!(words, "{comma}{} ({times} {retries}, {seconds:.1} s)", reason.words());
         }
-        if words.is_empty() { "There was no time to wait".to_owned() } else { words }
+        if words.is_empty() { "none".to_owned() } else { words }
     }
 }

@@ -28,7 +28,7 @@ impl Unreachable {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The time for the call is over.
-    #[error("not done within its time. {spent}; the last answer: {last}")]
+    #[error("deadline exceeded; backoff: {spent}; last response: {last}")]
     TimedOut {
         /// What was waited for, and how long.
         spent: String,
@@ -36,13 +36,16 @@ pub enum Error {
         last: String,
     },
     /// The command cannot be carried out, whoever is asked.
-    #[error("refused: {0}")]
+    #[error("request rejected: {0}")]
     Refused(String),
     /// The command may have been carried out, or not, and will not be any more.
-    #[error("nobody knows whether it was carried out: {0}")]
+    #[error("result undetermined, the request may or may not have been applied: {0}")]
     Undetermined(String),
     /// Another transaction has written a key since this one began.
-    #[error("transaction {txn} comes too late: key \"{}\" was written at {written}", key.escape_ascii())]
+    #[error(
+        "write conflict: key \"{}\" was committed at {written}, after transaction {txn} started",
+        key.escape_ascii()
+    )]
     Conflict {
         /// The start timestamp of this transaction.
         txn: u64,
@@ -52,13 +55,13 @@ pub enum Error {
         written: u64,
     },
     /// Transactions wait for each other in a circle, and this one was chosen to give way.
-    #[error("transactions wait for each other: {}", circle.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))]
+    #[error("deadlock between transactions: {}", circle.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))]
     Deadlock {
         /// The start timestamps of those that wait, as far as they are known.
         circle: Vec<u64>,
     },
     /// A key that was to be inserted is there.
-    #[error("key \"{}\" exists already", key.escape_ascii())]
+    #[error("key \"{}\" already exists", key.escape_ascii())]
     Exists {
         /// The key.
         key: Bytes,

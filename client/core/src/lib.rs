@@ -1,21 +1,22 @@
-//! What a client decides. It finds the region of a key, sends commands to who may lead it, learns from refusals, waits when that helps, and carries
-//! transactions out.
+//! The client's logic. It locates the region of a key, sends requests to the region's presumed leader, updates its
+//! region cache from region errors, backs off before retries, and executes transactions.
 //!
-//! Nothing here has a socket, a clock or a thread. The world comes in through [`Cluster`]: in production that is the crate `client` with its gRPC
-//! streams, in a simulation whatever brings messages late, twice or never. So the rules for clients are tested where everything goes wrong.
+//! This crate has no sockets, clocks or threads. All I/O goes through [`Cluster`]: in production the crate `client`
+//! implements it with gRPC streams, and a simulation implements it with a network that delays, duplicates and drops
+//! messages. The client's logic is therefore tested under faults.
 //!
-//! | file | what it decides |
+//! | File | Responsibility |
 //! |---|---|
-//! | `regions/` | where a key is, as far as is known, and what a store's refusal says about that |
-//! | `budget.rs` | how long to wait before the next try, and when to give up |
-//! | `sender.rs` | which region gets which part of a command |
-//! | `replica.rs` | which replica a read goes to |
-//! | `scan.rs` | which region has the next page of a range |
+//! | `regions/` | the region cache, and how region errors update it |
+//! | `budget.rs` | backoff between retries, and the deadline of a call |
+//! | `sender.rs` | dividing a request among regions |
+//! | `replica.rs` | choosing the replica for a read |
+//! | `scan.rs` | paging through a range, region by region |
 //! | `raw.rs` | the raw API |
-//! | `txn/` | transactions as TiKV has them, and what to do about the locks of others |
+//! | `txn/` | TiKV's transaction protocol, and resolving the locks of other transactions |
 //! | `maintenance/` | lock resolution, the GC safe point, range deletion and flashback |
-//! | `feed/` | which changes a range of keys has had, in their order |
-//! | `call.rs` | which answer belongs to which command |
+//! | `feed/` | change feeds: the changes of a key range, in commit order |
+//! | `call.rs` | the response type of each request type |
 
 pub mod budget;
 pub mod call;

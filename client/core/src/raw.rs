@@ -158,7 +158,7 @@ impl<C: Cluster> RawClient<C> {
             let region = self.sender.region_of(&key, &mut budget).await?;
             let answer = self.sender.attempt(&region, request.clone(), &mut budget).await;
             if budget.is_in_doubt {
-                return Err(Error::Undetermined("a store did not answer".to_owned()));
+                return Err(Error::Undetermined("a store did not respond".to_owned()));
             }
             if let Some(answer) = answer? {
                 break answer;

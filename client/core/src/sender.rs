@@ -167,7 +167,7 @@ impl<C: Cluster> Sender<C> {
             }
             let last = match self.load(Bytes::copy_from_slice(from), count).await {
                 Ok(()) if known(&self.regions, self.cluster.now()).is_some() => continue,
-                Ok(()) => "the scheduler knows no region there yet".to_owned(),
+                Ok(()) => "the scheduler has no region for the key yet".to_owned(),
                 Err(reason) => reason,
             };
             budget.wait(&*self.cluster, Reason::Scheduler, &last).await?;

@@ -1,10 +1,13 @@
 #!/usr/bin/env python3
-"""Keeps a copy of a cluster in a SQLite file, transaction by transaction.
+"""Mirrors a cluster's transactional data into a SQLite file, one whole transaction at a time.
+
+Usage: mirror.py FILE [ARGUMENTS OF `tinykv watch`]
 
     mirror.py copy.db --scheduler 127.0.0.1:2379 user/
 
-Everything behind the file's name is for `tinykv watch`, which has to be in the PATH (or in the environment as TINYKV). Stop it whenever you like: changes and the timestamp
-up to which they are complete are written together, and the next start goes on from there. So no change is missed, and none is made twice.
+The program `tinykv` must be on the PATH, or named by the environment variable TINYKV. You can stop the mirror at any
+time: it commits changes together with their resolved timestamp, and the next run resumes from that checkpoint. No
+change is missed or applied twice.
 """
 
 import hashlib
@@ -42,4 +45,10 @@ def mirror(path, arguments):
 
 
 if __name__ == "__main__":
+    if {"-h", "--help"} & set(sys.argv[1:]):
+        print(__doc__, end="")
+        sys.exit(0)
+    if len(sys.argv) < 2 or sys.argv[1].startswith("-"):
+        print("mirror.py: the first argument must be the SQLite file; see --help", file=sys.stderr)
+        sys.exit(2)
     sys.exit(mirror(sys.argv[1], sys.argv[2:]))

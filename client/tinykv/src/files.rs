@@ -26,7 +26,7 @@ const TOGETHER: usize = 1000;
 pub struct Import {
     /// A file whose name ends in .csv or .jsonl.
     file: PathBuf,
-    /// Write raw keys, without transactions.
+    /// Write raw instead of transactional data.
     #[arg(long)]
     raw: bool,
 }
@@ -35,13 +35,13 @@ pub struct Import {
 pub struct Export {
     /// A file whose name ends in .csv or .jsonl; it must not exist.
     file: PathBuf,
-    /// The first key.
-    #[arg(long, default_value = "")]
+    /// The start of the range, inclusive.
+    #[arg(long, value_name = "KEY", default_value = "")]
     from: String,
-    /// The first key that is not wanted; all keys without it.
-    #[arg(long)]
+    /// The end of the range, exclusive; unbounded if omitted.
+    #[arg(long, value_name = "KEY")]
     to: Option<String>,
-    /// Read raw keys, without transactions.
+    /// Read raw instead of transactional data.
     #[arg(long)]
     raw: bool,
 }
@@ -65,7 +65,7 @@ impl Format {
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("csv") => Ok(Self::Csv),
             Some("jsonl") => Ok(Self::JsonLines),
-            _ => Err(Error::Usage(format!("{}: the name has to end in .csv or .jsonl", path.display()))),
+            _ => Err(Error::Usage(format!("{}: the file name must end in .csv or .jsonl", path.display()))),
         }
     }
 
@@ -83,7 +83,7 @@ impl Format {
                 writer.serialize(&row).ok().and_then(|()| writer.into_inner().ok())
             }
         };
-        written.expect("invariant: two texts can be written into memory")
+        written.expect("invariant: serialising two strings to memory cannot fail")
     }
 }
 
@@ -104,15 +104,16 @@ impl Parser {
             Format::JsonLines => serde_json::from_str(line).map_err(|error| error.to_string())?,
             Format::Csv => match &self.fields(line).map_err(|error| error.to_string())? {
                 fields if line.contains('\r') || fields.as_slice().contains('\n') => {
-                    return Err("a pair is one line, which ends in LF or CR LF: write \\x0a and \\x0d within a field"
-                        .to_owned());
+                    return Err(
+                        "unclosed quote or line break in a field; write a line break as \\x0a or \\x0d".to_owned()
+                    );
                 }
                 fields if fields.len() == 2 => Row { key: fields[0].to_owned(), value: fields[1].to_owned() },
-                fields => return Err(format!("{} fields instead of a key and a value", fields.len())),
+                fields => return Err(format!("expected 2 fields (key and value), found {}", fields.len())),
             },
         };
         let bytes = |text: &str| {
-            unescape(text).ok_or_else(|| format!("`{text}`: a backslash must be followed by xNN or another one"))
+            unescape(text).ok_or_else(|| format!("`{text}`: a backslash must be followed by xNN or another backslash"))
         };
         Ok((bytes(&row.key)?, bytes(&row.value)?))
     }
@@ -150,6 +151,10 @@ fn beside(path: &Path, end: &str) -> PathBuf {
 fn at(path: &Path) -> impl Fn(std::io::Error) -> Error {
     let path = path.to_owned();
     move |source| Error::File { path: path.clone(), source }
+}
+
+fn pair_count(count: u64) -> String {
+    if count == 1 { "1 pair".to_owned() } else { format!("{count} pairs") }
 }
 
 fn progress(bytes: u64) -> ProgressBar {
@@ -205,7 +210,7 @@ impl Import {
         if note.exists() {
             fs::remove_file(&note).map_err(at(&note))?;
         }
-        println!("{count} pairs are written");
+        println!("imported {}", pair_count(count as u64));
         Ok(())
     }
 
@@ -232,9 +237,13 @@ impl Export {
     pub async fn run(&self, client: &Client) -> Result<()> {
         let format = Format::of(&self.file)?;
         if self.file.exists() {
-            return Err(Error::Usage(format!("{} exists already", self.file.display())));
+            return Err(Error::Usage(format!("{} already exists", self.file.display())));
         }
-        let bytes = |text: &str| unescape(text).ok_or_else(|| Error::Usage(format!("`{text}` is no key")));
+        let bytes = |text: &str| {
+            unescape(text).ok_or_else(|| {
+                Error::Usage(format!("invalid key `{text}`: a backslash must be followed by xNN or another backslash"))
+            })
+        };
         let (part, to) = (beside(&self.file, ".part"), self.to.as_deref().map(bytes).transpose()?);
         let mut file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&part).map_err(at(&part))?;
@@ -257,7 +266,7 @@ impl Export {
         };
         fs::rename(&part, &self.file).map_err(at(&self.file))?;
         bar.finish_and_clear();
-        println!("{count} pairs are in {}", self.file.display());
+        println!("exported {} to {}", pair_count(count), self.file.display());
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
-//! `tinykv`: for people who keep data in a cluster. Without a command it is a shell; it also brings data in and out, and measures how fast a cluster is.
-//! What operators need is in `tinykv-ctl`.
+//! `tinykv`: the command-line client. Without a subcommand it is an interactive shell; it also imports and exports
+//! data, prints change feeds, and benchmarks a cluster. The commands for administrators are in `tinykv-ctl`.
 
 mod bench;
 mod error;
@@ -17,13 +17,13 @@ use security::{CertificateFlags, Security, Settings};
 
 use crate::error::Result;
 
-/// Keeps data in a tinykv cluster.
+/// Reads and writes the data of a tinykv cluster.
 ///
-/// Keys and values are plain text; bytes that are not printable are written \xNN.
+/// Keys and values are plain text. Write an unprintable byte as \xNN.
 #[derive(Parser, Debug)]
 #[command(name = "tinykv", version)]
 struct Flags {
-    /// Address of the scheduler; several are separated by commas.
+    /// Scheduler addresses, separated by commas.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
     scheduler: Vec<String>,
     #[command(flatten)]
@@ -34,15 +34,15 @@ struct Flags {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Reads and writes interactively. Lines from a pipe are carried out one after the other, until one fails.
+    /// Runs commands from the terminal or a pipe (the default). Piped input stops at the first error.
     Shell,
-    /// Writes all pairs of a file. Where an earlier import of the same file was interrupted, it goes on.
+    /// Writes all key-value pairs of a file to the cluster. Resumes an interrupted import of the same file.
     Import(files::Import),
-    /// Writes all pairs of a range into a file. Where an earlier export was interrupted, it goes on.
+    /// Writes a key range to a new file. Resumes an interrupted export.
     Export(files::Export),
-    /// Shows what is written under a prefix, as it is committed.
+    /// Prints the changes under a key prefix as they are committed.
     Watch(watch::Watch),
-    /// Measures the workloads of the YCSB benchmark.
+    /// Runs YCSB workloads, and prints their throughput and latency.
     Bench(bench::Bench),
 }
 

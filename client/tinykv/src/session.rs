@@ -15,7 +15,7 @@ use crate::watch::Watch;
 #[derive(Parser, Debug)]
 #[command(multicall = true, disable_help_flag = true, help_template = "{subcommands}", subcommand_help_heading = "")]
 pub enum Line {
-    /// The values of keys: get KEY ...
+    /// Prints the values of keys: get KEY ...
     Get {
         #[arg(required = true, value_parser = bytes_of)]
         keys: Vec<Bytes>,
@@ -27,44 +27,46 @@ pub enum Line {
         #[arg(value_parser = bytes_of)]
         value: Bytes,
     },
-    /// Removes keys: delete KEY ...
+    /// Deletes keys: delete KEY ...
     Delete {
         #[arg(required = true, value_parser = bytes_of)]
         keys: Vec<Bytes>,
     },
-    /// Pairs in the order of keys: scan FROM TO --reverse --limit 100, or less of it
+    /// Prints a key range, optionally with --reverse and --limit N: scan FROM TO
     Scan {
+        /// The start of the range, inclusive.
         #[arg(default_value = "", value_parser = bytes_of)]
         from: Bytes,
-        /// The first key that is not wanted; all keys without one.
+        /// The end of the range, exclusive; unbounded if omitted.
         #[arg(value_parser = bytes_of)]
         to: Option<Bytes>,
-        /// From the last key to the first.
+        /// Scan in descending key order.
         #[arg(long)]
         reverse: bool,
+        /// The maximum number of pairs to print.
         #[arg(long, default_value_t = 100)]
         limit: usize,
     },
     /// Begins a transaction: begin [--optimistic]
     Begin {
-        /// Nothing is locked; conflicts show at the end.
+        /// Take no locks before the commit, which then detects conflicts.
         #[arg(long)]
         optimistic: bool,
     },
-    /// Locks keys until the transaction ends, and shows their newest values: lock KEY ...
+    /// Locks keys until the transaction ends, and prints their latest values: lock KEY ...
     Lock {
         #[arg(required = true, value_parser = bytes_of)]
         keys: Vec<Bytes>,
     },
-    /// Makes all writes of the transaction take effect
+    /// Commits the transaction and prints its commit timestamp
     Commit,
-    /// Gives the transaction up
+    /// Rolls the transaction back
     Rollback,
-    /// Shows what others commit, until Ctrl-C: watch PREFIX --from 5m
+    /// Prints committed changes until Ctrl-C: watch PREFIX --from 5m
     Watch(Watch),
-    /// Uses keys without transactions from now on, or those with them: use raw|txn
+    /// Switches between raw and transactional data: use raw|txn
     Use { api: Api },
-    /// Ends the shell
+    /// Exits the shell
     #[command(alias = "exit")]
     Quit,
 }
@@ -108,7 +110,7 @@ impl Session {
     /// # Errors
     /// [`Error::Usage`]; whatever the cluster says. A transaction that fails is over.
     pub async fn execute(&mut self, text: &str) -> Result<Option<String>> {
-        let words = shlex::split(text).ok_or_else(|| Error::Usage("a quotation mark is missing".to_owned()))?;
+        let words = shlex::split(text).ok_or_else(|| Error::Usage("unterminated quotation or escape".to_owned()))?;
         if words.is_empty() {
             return Ok(Some(String::new()));
         }
@@ -137,7 +139,7 @@ impl Session {
         match (line, self.txn.take()) {
             (Line::Use { api }, None) => self.api = api,
             (Line::Begin { .. }, None) if self.api == Api::Raw => {
-                return usage("raw keys have no transactions; `use txn` first");
+                return usage("the raw API has no transactions; run `use txn` first");
             }
             (Line::Begin { optimistic }, None) => {
                 let mode = if optimistic { Mode::OPTIMISTIC } else { Mode::PESSIMISTIC };
@@ -145,10 +147,10 @@ impl Session {
             }
             (Line::Commit, Some(txn)) => return Ok(format!("committed at {}\n", txn.commit().await?)),
             (Line::Rollback, Some(txn)) => txn.rollback().await,
-            (_, None) => return usage("there is no transaction: `begin` one"),
+            (_, None) => return usage("no transaction is open; run `begin` first"),
             (_, open) => {
                 self.txn = open;
-                return usage("a transaction is open: `commit` it, or `rollback`");
+                return usage("a transaction is open; run `commit` or `rollback` first");
             }
         }
         Ok(String::new())
@@ -166,7 +168,7 @@ impl Session {
             Line::Delete { keys } => raw.batch_delete(keys).await.map(|()| String::new()).map_err(Error::from),
             Line::Scan { from, to, reverse: false, limit } => shown(raw.scan(range(from, to)), limit).await,
             Line::Scan { from, to, reverse: true, limit } => shown(raw.scan_backwards(range(from, to)), limit).await,
-            _ => Err(Error::Usage("raw keys have no locks; `use txn` first".to_owned())),
+            _ => Err(Error::Usage("the raw API has no locks; run `use txn` first".to_owned())),
         }
     }
 
@@ -175,7 +177,7 @@ impl Session {
         let (mut txn, is_open) = match self.txn.take() {
             Some(txn) => (txn, true),
             None if matches!(line, Line::Lock { .. }) => {
-                return Err(Error::Usage("a lock ends with its transaction: `begin` one".to_owned()));
+                return Err(Error::Usage("`lock` needs an open transaction; run `begin` first".to_owned()));
             }
             None => (self.client.transactions().begin(Mode::OPTIMISTIC).await?, false),
         };
@@ -213,7 +215,7 @@ async fn within(txn: &mut Transaction, line: Line) -> Result<String> {
         Line::Scan { from, to, reverse: false, limit } => shown(txn.scan(range(from, to)), limit).await,
         Line::Scan { from, to, reverse: true, limit } => shown(txn.scan_backwards(range(from, to)), limit).await,
         Line::Begin { .. } | Line::Commit | Line::Rollback | Line::Use { .. } | Line::Watch(_) | Line::Quit => {
-            unreachable!("invariant: the session itself does this")
+            unreachable!("invariant: `Session::execute` handles session commands")
         }
     }
 }
@@ -241,7 +243,7 @@ async fn shown(pairs: impl Stream<Item = Result<Pair, client::CallError>>, limit
     while let Some((key, value)) = pairs.try_next().await? {
         count += 1;
         if count > limit {
-            let _ = writeln!(text, "(there are more: --limit)");
+            let _ = writeln!(text, "(more pairs follow; raise --limit to see them)");
             break;
         }
         let _ = writeln!(text, "{}\t{}", escape(&key), escape(&value));

@@ -55,7 +55,7 @@ async fn converse(session: &mut Session) -> Result<()> {
         // The first time there is none.
         let _none = editor.load_history(path);
     }
-    println!("`help` lists the commands; Ctrl-D ends the shell.");
+    println!("`help` lists the commands; Ctrl-D exits.");
     loop {
         let line = match editor.readline(&session.prompt()) {
             Ok(line) => line,

@@ -19,25 +19,26 @@ const CHECKPOINT_MS: u64 = 10_000;
 
 #[derive(Args, Debug)]
 pub struct Watch {
-    /// Keys that begin like this; all keys without it.
+    /// Watch only the keys with this prefix; all keys if omitted.
     #[arg(default_value = "", value_parser = bytes_of)]
     prefix: Bytes,
-    /// What was committed later than this: `now`, 30s, 5m or 2h ago, 2026-01-31T12:00:00Z, or a timestamp of the cluster.
+    /// Print the changes committed after this time: `now`, an age such as 30s, 5m or 2h, a UTC time such as
+    /// 2026-01-31T12:00:00Z or 2026-01-31T12:00:00.250Z, or a cluster timestamp.
     #[arg(long, default_value = "now", value_name = "TIME")]
     from: Moment,
-    /// Shows what is there now, and then what changes. The time of its commit is now for all of it.
+    /// Print the existing key-value pairs first, with the current time as their commit time.
     #[arg(long, conflicts_with = "from")]
     all: bool,
-    /// Ends when everything up to this time was shown.
+    /// Exit when all changes up to this time are printed.
     #[arg(long, value_name = "TIME")]
     until: Option<Moment>,
-    /// Shows what was there before, too.
+    /// Also print each key's previous value.
     #[arg(long)]
     old: bool,
-    /// One JSON object a line: changes, and behind some of them the timestamp up to which they are complete.
+    /// Print JSON lines: changes, and resolved timestamps up to which the changes are complete.
     #[arg(long)]
     json: bool,
-    /// Keeps the changes that were not shown yet for 24 hours after this command ends, so that it can resume with --from and the same name.
+    /// Keep unread changes for 24 hours after this command exits, so that it can resume with --from and the same name.
     #[arg(long, value_name = "NAME", value_parser = feed_name)]
     name: Option<String>,
 }
@@ -152,7 +153,7 @@ fn show(text: &[u8]) -> Result<()> {
 }
 
 fn line(text: &mut Vec<u8>, line: &Line) {
-    serde_json::to_writer(&mut *text, line).expect("invariant: numbers and strings are JSON");
+    serde_json::to_writer(&mut *text, line).expect("invariant: numbers and strings can be serialised as JSON");
     text.push(b'\n');
 }
 

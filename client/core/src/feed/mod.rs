@@ -188,7 +188,10 @@ impl Feed {
         for change in changes {
             assert!(
                 change.commit_ts > self.resolved,
-                "invariant: no change comes later than its resolved timestamp: {change:?}"
+                "invariant: the change of key \"{}\" committed at {} arrived after resolved timestamp {}",
+                change.key.escape_ascii(),
+                change.commit_ts,
+                self.resolved
             );
             self.changes.insert((change.commit_ts, change.key.clone()), change);
         }

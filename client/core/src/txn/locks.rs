@@ -58,7 +58,7 @@ impl<C: Cluster> Sender<C> {
     pub(crate) async fn force_fate(&self, lock: &LockInfo, budget: &mut Budget) -> Result<Fate> {
         match self.fate_at(lock, 0, END_OF_TIME, budget).await? {
             Fate::Open | Fate::Later => {
-                Err(Error::Refused(format!("{}, which its store does not roll back", in_the_way(lock))))
+                Err(Error::Refused(format!("{}, and the store did not roll that transaction back", in_the_way(lock))))
             }
             decided => Ok(decided),
         }

@@ -187,7 +187,7 @@ pub(crate) fn user_key(bound: &Bytes) -> Result<Bytes> {
     if bound.is_empty() {
         return Ok(Bytes::new());
     }
-    let wrong = |_| Error::Refused(format!("a region ends at \"{}\", which is no key", bound.escape_ascii()));
+    let wrong = |_| Error::Refused(format!("region boundary \"{}\" is not a valid encoded key", bound.escape_ascii()));
     decode_bytes_exact(bound).map(Bytes::from).map_err(wrong)
 }
 
@@ -217,6 +217,17 @@ impl Error {
         if error.txn_lock_not_found.is_some() || !error.retryable.is_empty() {
             return Self::RolledBack { txn, reason: error.retryable + &error.abort };
         }
-        Self::Refused(if error.abort.is_empty() { format!("{error:?}") } else { error.abort })
+        if !error.abort.is_empty() {
+            return Self::Refused(error.abort);
+        }
+        let kinds = [
+            (error.locked.is_some(), "locked"),
+            (error.commit_ts_expired.is_some(), "commit_ts_expired"),
+            (error.txn_not_found.is_some(), "txn_not_found"),
+            (error.commit_ts_too_large.is_some(), "commit_ts_too_large"),
+            (error.primary_mismatch.is_some(), "primary_mismatch"),
+        ];
+        let kind = kinds.into_iter().find_map(|(is_set, kind)| is_set.then_some(kind)).unwrap_or("unknown");
+        Self::Refused(format!("transaction {txn} received an unexpected key error: {kind}"))
     }
 }

@@ -28,25 +28,25 @@ use crate::error::{Error, Result};
 
 #[derive(Args, Debug)]
 pub struct Bench {
-    /// Which ones, as in ABF.
+    /// The YCSB workloads to run, as letters from A to F, such as ABF.
     #[arg(default_value = "ABCDEF")]
     workloads: String,
-    /// Records that are there before the first one.
+    /// The number of records to load before the first workload.
     #[arg(long, default_value_t = 10_000)]
     records: u64,
-    /// Clients, each with one operation at a time.
+    /// The number of concurrent clients, each with one operation in flight.
     #[arg(long, default_value_t = 64)]
     clients: u64,
-    /// Seconds for each workload.
+    /// The duration of each workload, in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Bytes of a value.
+    /// The size of each value, in bytes.
     #[arg(long, default_value_t = 1000)]
     value_size: usize,
-    /// Use transactions; each operation is one.
+    /// Run each operation as a transaction.
     #[arg(long)]
     txn: bool,
-    /// Also write a page with the figures as they were over time.
+    /// Also write an HTML report with the throughput over time and the latency percentiles.
     #[arg(long, value_name = "FILE.html")]
     report: Option<PathBuf>,
 }
@@ -64,11 +64,12 @@ impl Bench {
     /// Loads the records, and lets each workload run.
     pub async fn run(&self, client: &Client) -> Result<()> {
         let workloads = self.workloads.chars().map(|name| {
-            Workload::named(name).ok_or_else(|| Error::Usage(format!("there is no workload {name}: A to F")))
+            Workload::named(name)
+                .ok_or_else(|| Error::Usage(format!("unknown workload `{name}`; the workloads are A to F")))
         });
         let workloads = workloads.collect::<Result<Vec<Workload>>>()?;
         if self.records == 0 || self.clients == 0 || self.seconds == 0 {
-            return Err(Error::Usage("records, clients and seconds have to be at least one".to_owned()));
+            return Err(Error::Usage("--records, --clients and --seconds must be at least 1".to_owned()));
         }
         let records = Arc::new(Records::new(self.records));
         self.load(client, &records).await?;
@@ -80,14 +81,14 @@ impl Bench {
         }
         if let Some(path) = &self.report {
             std::fs::write(path, report.to_html()).map_err(|source| Error::File { path: path.clone(), source })?;
-            println!("{} shows it in a browser", path.display());
+            println!("wrote the report to {}", path.display());
         }
         Ok(())
     }
 
     async fn load(&self, client: &Client, records: &Records) -> Result<()> {
-        let style =
-            ProgressStyle::with_template("loading {bar:40} {pos} of {len} records").expect("invariant: it is valid");
+        let style = ProgressStyle::with_template("loading {bar:40} {pos} of {len} records")
+            .expect("invariant: the template is valid");
         let bar = ProgressBar::new(self.records).with_style(style);
         for first in (0..self.records).step_by(500) {
             let pairs = (first..self.records.min(first + 500)).map(|number| (records.key(number), self.value()));

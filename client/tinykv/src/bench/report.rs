@@ -38,7 +38,7 @@ impl Measured {
     pub fn line(&self) -> String {
         let at = |percentile| self.latencies.value_at_percentile(percentile) as f64 / 1000.0;
         let failed = match &self.first_error {
-            Some(error) => format!("   {} failed, the first: {error}", self.errors),
+            Some(error) => format!("   errors: {}, first error: {error}", self.errors),
             None => String::new(),
         };
         format!(
