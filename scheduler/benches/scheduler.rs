@@ -30,7 +30,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 fn main() -> Result<()> {
     // `cargo test --benches` starts the same program without the flag.
     if !std::env::args().any(|argument| argument == "--bench") {
-        println!("a benchmark: make bench-scheduler");
+        println!("run this benchmark with `make bench-scheduler`");
         return Ok(());
     }
     let counts = std::env::var("REGIONS").ok().filter(|counts| !counts.is_empty());
@@ -38,10 +38,10 @@ fn main() -> Result<()> {
     let counts =
         counts.filter(|count| !count.is_empty()).map(str::parse).collect::<std::result::Result<Vec<u64>, _>>()?;
     println!("load average {}", std::fs::read_to_string("/proc/loadavg").unwrap_or_default().trim());
-    println!("timestamps: {:.1} million a second", timestamps()? / 1e6);
+    println!("timestamps: {:.1} million per second", timestamps()? / 1e6);
     // First of all: what was freed and is used again would not show.
     let most = counts.iter().copied().max().unwrap_or_default();
-    println!("memory: {:.0} bytes a region, with {most} of them", memory_of(most)?);
+    println!("memory: {:.0} bytes per region, with {most} regions", memory_of(most)?);
     for count in counts {
         measure(count)?;
     }
@@ -67,15 +67,15 @@ fn measure(regions: u64) -> Result<()> {
     cluster.bootstrap(&cluster.stores().get(1)?.meta.clone(), vec![region(0, 1, 1)])?;
     let mut now_ms = 1_700_000_000_000;
     tell_stores(&mut cluster, STORES, now_ms)?;
-    println!("  first reports:        {:>10.0} a second", report(&mut cluster, regions, 10)?);
-    println!("  later reports:        {:>10.0} a second", report(&mut cluster, regions, 11)?);
-    println!("  finding a key's region: {}", lookups(&cluster, regions));
+    println!("  first heartbeats:     {:>10.0} per second", report(&mut cluster, regions, 10)?);
+    println!("  later heartbeats:     {:>10.0} per second", report(&mut cluster, regions, 11)?);
+    println!("  region lookup by key: {}", lookups(&cluster, regions));
 
-    println!("  a look, all balanced: {}", looks(&mut cluster, STORES, &mut now_ms)?);
+    println!("  scheduling pass, balanced cluster: {}", looks(&mut cluster, STORES, &mut now_ms)?);
     // An empty store is to be filled: every look finds something.
     let id = STORES + 1;
     cluster.put_store(&Store { id, address: format!("store-{id}:20160"), ..Default::default() })?;
-    println!("  a look, a new store:  {}", looks(&mut cluster, id, &mut now_ms)?);
+    println!("  scheduling pass, one new store:    {}", looks(&mut cluster, id, &mut now_ms)?);
 
     drop(cluster);
     let begin = Instant::now();
@@ -190,5 +190,5 @@ fn looks(cluster: &mut Cluster<RocksEngine>, stores: u64, now_ms: &mut u64) -> R
 fn spread(mut times: Vec<Duration>) -> String {
     times.sort();
     let at = |share: f64| times[(share * (times.len() - 1) as f64) as usize].as_secs_f64() * 1e6;
-    format!("p50 {:.1} µs, p99 {:.1} µs, longest {:.1} µs", at(0.5), at(0.99), at(1.0))
+    format!("p50 {:.1} µs, p99 {:.1} µs, max {:.1} µs", at(0.5), at(0.99), at(1.0))
 }

@@ -45,7 +45,7 @@ type Store = TxnStore<Standalone<RocksEngine>>;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     if !std::env::args().any(|argument| argument == "--bench") {
-        println!("a benchmark: make bench-sql");
+        println!("run this benchmark with `make bench-sql`");
         return Ok(());
     }
     let rows: i64 = std::env::var("ROWS").as_deref().unwrap_or("1000000").parse()?;
@@ -69,9 +69,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             }
         }
         let mut table = Table::new();
-        table.load_style(presets::NOTHING).set_header(["QUERY", "ROWS/S AND CORE"]);
+        table.load_style(presets::NOTHING).set_header(["QUERY", "ROWS/S PER CORE"]);
         let times = plans.iter().map(|(name, _)| *name).zip(best);
-        for (name, time) in [("none: RocksDB steps over the rows", walk)].into_iter().chain(times) {
+        for (name, time) in [("baseline: RocksDB iteration", walk)].into_iter().chain(times) {
             table.add_row([name.to_owned(), format!("{:.1} M", rows as f64 / time.as_secs_f64() / 1e6)]);
         }
         table.column_mut(1).into_iter().for_each(|column| {
@@ -99,7 +99,7 @@ fn walk_over_rows(engine: &RocksEngine) -> Result<Duration, Box<dyn std::error::
 fn processor_time() -> Result<Duration, std::io::Error> {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat")?;
     let nanos = stat.split(' ').next().and_then(|nanos| nanos.parse().ok());
-    nanos.map(Duration::from_nanos).ok_or_else(|| std::io::Error::other("the kernel does not count processor time"))
+    nanos.map(Duration::from_nanos).ok_or_else(|| std::io::Error::other("the kernel does not report CPU time"))
 }
 
 fn table_key(kind: &[u8], rest: &[u8]) -> Vec<u8> {
@@ -190,9 +190,9 @@ fn queries() -> [(&'static str, Vec<Executor>); 3] {
     let top_n = Some(TopN { order_by, limit: 10 });
     let top_n = Executor { tp: ExecType::TypeTopN as i32, top_n, ..Default::default() };
     [
-        ("a filter that one row in 100 passes", vec![filter]),
-        ("sums of 100 groups", vec![sum]),
-        ("the first 10 of an order", vec![top_n]),
+        ("filter, 1 % selectivity", vec![filter]),
+        ("SUM with GROUP BY, 100 groups", vec![sum]),
+        ("ORDER BY with LIMIT 10", vec![top_n]),
     ]
 }
 
@@ -243,7 +243,8 @@ async fn compare_lookups(store: &Store, rows: i64) -> Result<(), Box<dyn std::er
     }
     let micros = |time: Duration| time.as_secs_f64() * 1e6 / LOOKUPS as f64;
     println!(
-        "\nA row by an index: {:.1} µs, two gets: {:.1} µs, {:.2} times. {TOGETHER} rows that an index has named: {:.1} µs each.",
+        "\nIndex lookup of one row: {:.1} µs, two gets: {:.1} µs, ratio {:.2}. \
+         Batch of {TOGETHER} rows by handle: {:.1} µs per row.",
         micros(lookups),
         micros(gets),
         micros(lookups) / micros(gets),

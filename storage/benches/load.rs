@@ -19,7 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let parent = arguments.next().unwrap_or_else(|| ".".to_owned());
     let pairs: u64 = arguments.next().as_deref().unwrap_or("100000").parse()?;
-    println!("{:>6} {:>14} {:>14}", "round", "writes a sec.", "reads a sec.");
+    println!("{:>6} {:>14} {:>14}", "round", "writes/s", "reads/s");
     for round in 0..ROUNDS {
         let folder = tempfile::tempdir_in(Path::new(&parent))?;
         // Little cache, so that most reads check a block.

@@ -30,7 +30,7 @@ fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
     let keys: u64 = arguments.next().as_deref().unwrap_or("20000").parse()?;
     println!(
         "{:<8} {:>16} {:>14} {:>14} {:>26}",
-        "engine", "keys written/s", "gets/s", "rows scanned/s", "with 10 old versions a key"
+        "engine", "keys written/s", "gets/s", "rows scanned/s", "rows/s, 10 old versions"
     );
     measure("memory", MemEngine::new(), keys, |_| Ok(()))?;
     let folder = tempfile::tempdir_in(Path::new(&parent))?;
@@ -50,7 +50,7 @@ fn measure<E: Engine>(name: &str, engine: E, keys: u64, settle: impl Fn(&E) -> R
     (1..=OLD_VERSIONS).for_each(|round| write_all(&store, keys, 100 * round + 1));
     settle(&engine)?;
     let later = best(|| scan_all(&store, keys, u64::MAX >> 1));
-    println!("{name:<8} {writes:>16.0} {gets:>14.0} {rows:>14.0} {later:>14.0} ({:.2} times)", rows / later);
+    println!("{name:<8} {writes:>16.0} {gets:>14.0} {rows:>14.0} {later:>14.0} ({:.2}x slower)", rows / later);
     Ok(())
 }
 

@@ -52,7 +52,7 @@ async fn now(client: &Client) -> u64 {
 async fn count(mut feed: ChangeFeed, until: u64) -> u64 {
     let mut count = 0;
     loop {
-        let news = feed.next().await.expect("the feed goes on");
+        let news = feed.next().await.expect("read from the feed");
         count += news.changes.len() as u64;
         if news.resolved_ts >= until {
             return count;
@@ -87,7 +87,7 @@ async fn measure(cluster: &Cluster, client: &Client, clients: usize, time: Durat
 async fn measure_watched(cluster: &Cluster, client: &Client, clients: usize, time: Duration) -> Measured {
     let since = now(client).await;
     let mut feed = client.changes(.., since, false);
-    while feed.next().await.expect("the feed begins").resolved_ts <= since {}
+    while feed.next().await.expect("start the feed").resolved_ts <= since {}
     let subscriber = tokio::spawn(count(feed, u64::MAX));
     let measured = measure(cluster, client, clients, time).await;
     subscriber.abort();
@@ -113,9 +113,9 @@ async fn cost(cluster: &Cluster, client: &Client) {
         let alone = pairs.iter().map(|(alone, _)| of(alone)).sum::<f64>() / repeats as f64;
         println!("{what}: {alone:.0}; with a subscriber {median:+.1} % ({low:+.1} to {high:+.1})");
     };
-    tell("transactions a second", |it| it.phase.operations_per_second);
-    tell("µs of the stores for each", |it| it.stores);
-    tell("µs of this process for each", |it| it.own);
+    tell("transactions per second", |it| it.phase.operations_per_second);
+    tell("store CPU µs per transaction", |it| it.stores);
+    tell("client CPU µs per transaction", |it| it.own);
 }
 
 /// How fast changes come: while they are made, and all at once afterwards.
@@ -137,7 +137,7 @@ async fn carry(client: &Client) {
         let mut live = live;
         let mut told = 0;
         while told < changes {
-            told += live.next().await.expect("the feed goes on").changes.len() as u64;
+            told += live.next().await.expect("read from the feed").changes.len() as u64;
         }
         drop(reader);
         Instant::now()
@@ -148,14 +148,14 @@ async fn carry(client: &Client) {
     let written = began.elapsed();
     let told = subscriber.await.expect("the subscriber").duration_since(began);
     println!(
-        "as they are made: {changes} changes in {:.1} s, the last one {:.0} ms after the last commit",
+        "live feed: {changes} changes in {:.1} s, the last received {:.0} ms after the last commit",
         told.as_secs_f64(),
         (told.saturating_sub(written)).as_secs_f64() * 1000.0
     );
     let (until, began) = (now(client).await, Instant::now());
     let told = count(client.changes(.., since, false), until).await;
     println!(
-        "afterwards: {told} changes in {:.2} s, {:.0} changes/s",
+        "catch-up scan: {told} changes in {:.2} s, {:.0} changes/s",
         began.elapsed().as_secs_f64(),
         told as f64 / began.elapsed().as_secs_f64()
     );
@@ -164,7 +164,7 @@ async fn carry(client: &Client) {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make bench-changes");
+        println!("run this benchmark with `make bench-changes`");
         return;
     }
     let data = settings::data_folder(settings::out_folder().as_deref());

@@ -27,7 +27,7 @@ pub fn measure() {
         let keys: Vec<_> = (0..used).map(|at| place(at * 7919 % REGIONS, at % KEYS_OF_A_REGION)).collect();
         for threads in [1, std::thread::available_parallelism().map_or(1, usize::from)] {
             let rate = rate(&cache, &keys, threads) / 1e6;
-            println!("{used} of {REGIONS} regions, {threads} at a time: {rate:.1} M lookups a second and thread");
+            println!("{used} of {REGIONS} regions, threads: {threads}, {rate:.1} M lookups per second per thread");
         }
     }
 }

@@ -83,7 +83,7 @@ fn text(error: impl ToString) -> String {
 }
 
 fn present<T>(found: Option<T>) -> Result<(), String> {
-    found.map(drop).ok_or_else(|| "a key that was put before is missing".to_owned())
+    found.map(drop).ok_or_else(|| "a preloaded key is missing".to_owned())
 }
 
 impl Client for (Whose, Work) {
@@ -144,7 +144,7 @@ async fn measure(whose: &Whose, work: Work, clients: usize, time: Duration) -> M
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make bench-client");
+        println!("run this benchmark with `make bench-client`");
         return;
     }
     let parts = settings::parts(&["lookups", "calls", "turmoil"]);
@@ -177,12 +177,12 @@ async fn compare(cluster: Cluster) {
     table.load_style(presets::UTF8_FULL_CONDENSED);
     table.set_header([
         "clients",
-        "work",
+        "workload",
         "client",
         "ops/s",
         "p50 µs",
         "p99 µs",
-        "processor µs",
+        "CPU µs/op",
         "allocations",
         "errors",
     ]);

@@ -67,11 +67,11 @@ pub async fn measure(mut cluster: Cluster) {
     let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
     let dips = troubled.split(|rate| *rate >= mean(quiet) / 3.0).filter(|dip| dip.len() > 1);
     let dips: Vec<f64> = dips.map(|dip| dip.len() as f64 / SLICES_A_SECOND as f64).collect();
-    println!("{} regions, {moves} leaders moved, {} stores killed", cluster.regions().await.len(), SPLITS / 10);
+    println!("{} regions, {moves} leader transfers, {} stores killed", cluster.regions().await.len(), SPLITS / 10);
     let [before, troubled, quiet] = [before, troubled, quiet].map(mean);
-    println!("puts and gets a second: {before:.0} before, {troubled:.0} meanwhile, {quiet:.0} afterwards");
-    println!("seconds below a third of the last: {dips:?}");
-    println!("{} calls have failed {}", phase.errors, phase.first_error.unwrap_or_default());
+    println!("puts and gets per second: {before:.0} before the faults, {troubled:.0} during, {quiet:.0} after");
+    println!("dips below a third of the final throughput, in seconds: {dips:?}");
+    println!("failed calls: {} {}", phase.errors, phase.first_error.unwrap_or_default());
 }
 
 /// Returns for how many leaders the scheduler has taken the order: it refuses to have one on a dead store.

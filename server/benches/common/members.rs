@@ -32,7 +32,7 @@ pub fn find_binary() -> Option<PathBuf> {
 impl Members {
     /// Starts three members with data folders below `parent` and waits for a leader.
     pub async fn start(binary: &Path, parent: &Path) -> Self {
-        let folder = tempfile::Builder::new().prefix("etcd-").tempdir_in(parent).expect("make a folder for etcd");
+        let folder = tempfile::Builder::new().prefix("etcd-").tempdir_in(parent).expect("create a directory for etcd");
         let clients: Vec<String> = (0..MEMBERS).map(|_| ports::free_address()).collect();
         let peers: Vec<String> = (0..MEMBERS).map(|_| ports::free_address()).collect();
         let all: Vec<String> =
@@ -70,7 +70,7 @@ impl Members {
                     return Ok(client.clone());
                 }
             }
-            Err("no member leads".to_owned())
+            Err("no member is the leader".to_owned())
         })
         .await
     }

@@ -35,7 +35,7 @@ pub fn parts(all: &[&'static str]) -> Vec<&'static str> {
     let text = std::env::var("PARTS").unwrap_or_default();
     let wanted: Vec<&str> = text.split([',', ' ']).filter(|part| !part.is_empty()).collect();
     if let Some(unknown) = wanted.iter().find(|part| !all.contains(part)) {
-        eprintln!("PARTS: there is no part {unknown}; there are {}", all.join(", "));
+        eprintln!("PARTS: unknown part {unknown}; the parts are {}", all.join(", "));
         std::process::exit(2);
     }
     all.iter().copied().filter(|part| wanted.is_empty() || wanted.contains(part)).collect()
@@ -45,7 +45,7 @@ pub fn parts(all: &[&'static str]) -> Vec<&'static str> {
 pub fn out_folder() -> Option<PathBuf> {
     let out = std::env::var_os("OUT").filter(|out| !out.is_empty())?;
     let out = PathBuf::from(out);
-    std::fs::create_dir_all(&out).unwrap_or_else(|error| panic!("cannot make {}: {error}", out.display()));
+    std::fs::create_dir_all(&out).unwrap_or_else(|error| panic!("cannot create {}: {error}", out.display()));
     Some(out)
 }
 
@@ -53,12 +53,12 @@ pub fn out_folder() -> Option<PathBuf> {
 /// sync costs nothing and the numbers would mean nothing.
 pub fn data_folder(out: Option<&Path>) -> PathBuf {
     let folder = out.map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), Path::to_path_buf);
-    std::fs::create_dir_all(&folder).unwrap_or_else(|error| panic!("cannot make {}: {error}", folder.display()));
+    std::fs::create_dir_all(&folder).unwrap_or_else(|error| panic!("cannot create {}: {error}", folder.display()));
     const TMPFS: i64 = 0x0102_1994;
     const RAMFS: i64 = 0x8584_58f6;
-    let kind = rustix::fs::statfs(&folder).expect("ask for the kind of file system").f_type as i64;
+    let kind = rustix::fs::statfs(&folder).expect("query the file system type").f_type as i64;
     if kind == TMPFS || kind == RAMFS {
-        eprintln!("{} is in memory; set OUT to a folder on a disk", folder.display());
+        eprintln!("{} is on an in-memory file system; set OUT to a directory on a disk", folder.display());
         std::process::exit(2);
     }
     folder

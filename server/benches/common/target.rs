@@ -59,7 +59,7 @@ impl Target {
                 answer.into_inner().kvs.len() == 1
             }
         };
-        if found { Ok(()) } else { Err("a key that was put before is missing".to_owned()) }
+        if found { Ok(()) } else { Err("a preloaded key is missing".to_owned()) }
     }
 }
 

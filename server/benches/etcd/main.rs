@@ -43,7 +43,7 @@ struct Bench {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make bench-etcd");
+        println!("run this benchmark with `make bench-etcd`");
         return;
     }
     let Some(binary) = members::find_binary() else {
@@ -59,10 +59,10 @@ async fn main() {
 
     let started = Instant::now();
     let members = Members::start(&binary, &data).await;
-    println!("etcd leads after {:.1?}", started.elapsed());
+    println!("etcd elected a leader after {:.1?}", started.elapsed());
     let started = Instant::now();
     let cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
-    println!("tinykv serves after {:.1?}", started.elapsed());
+    println!("tinykv was ready after {:.1?}", started.elapsed());
     let bench = Bench { cluster, members, phase };
     for side in [Side::Thin, Side::Etcd] {
         load::preload(&bench.targets(side, 32).await).await;
@@ -92,7 +92,7 @@ impl Bench {
                     measured.phase.operations_per_second
                 );
                 if let Some(error) = &measured.phase.first_error {
-                    eprintln!("  {} errors, the first: {error}", measured.phase.errors);
+                    eprintln!("  errors: {}, first error: {error}", measured.phase.errors);
                 }
                 row.push(side, measured);
             }

@@ -26,7 +26,7 @@ use report::Report;
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make bench-raftstore");
+        println!("run this benchmark with `make bench-raftstore`");
         return;
     }
     let parts = settings::parts(&["simulated", "regions", "splits", "snapshot"]);

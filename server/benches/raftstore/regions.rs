@@ -28,28 +28,33 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
     let mut cluster = Cluster::start_with(options).await;
     let client = own_client(cluster.scheduler_addrs()).await.raw();
     let first = cluster.regions().await.len();
-    report.push(&format!("a put, {first} regions"), put_millis(&client).await, "ms", Goal::None);
+    report.push(&format!("put latency, {first} regions"), put_millis(&client).await, "ms", Goal::None);
     tokio::time::sleep(IDLE).await;
     let (memory_before, cpu_before) = (resident(&cluster), idle_cpu(&cluster).await);
-    report.push(&format!("idle processor time of a store, {first} regions"), cpu_before, "% of a core", Goal::None);
+    report.push(&format!("idle CPU use of a store, {first} regions"), cpu_before, "% of a core", Goal::None);
 
     let started = Instant::now();
     split_into(&cluster, count).await;
-    report.push(&format!("from {first} to {count} regions"), started.elapsed().as_secs_f64(), "s", Goal::None);
+    report.push(
+        &format!("splitting from {first} to {count} regions"),
+        started.elapsed().as_secs_f64(),
+        "s",
+        Goal::None,
+    );
     // A walk over each new region, its report to the scheduler, and the balance of leaders are no idle time.
     tokio::time::sleep(IDLE * 2).await;
     wait_asleep(&cluster, count).await;
     let (cpu, awake) = (idle_cpu(&cluster).await, awake(&cluster, 0, count).await);
-    report.push(&format!("idle processor time of a store, {count} regions"), cpu, "% of a core", Goal::None);
-    report.push("of those, woken by the collection of garbage", awake as f64, "regions", Goal::None);
+    report.push(&format!("idle CPU use of a store, {count} regions"), cpu, "% of a core", Goal::None);
+    report.push("regions woken by GC during that time", awake as f64, "regions", Goal::None);
     let per_region = (resident(&cluster) - memory_before) / (count - first) as f64;
-    report.push("memory of a region in a store", per_region, "KiB", Goal::AtMost(4.0));
+    report.push("store memory per region", per_region, "KiB", Goal::AtMost(4.0));
     let cpu = tokio::select! {
         never = keep_awake(&client, (0..count - first).step_by(100).collect()) => match never {},
         cpu = async { tokio::time::sleep(IDLE).await; idle_cpu(&cluster).await } => cpu,
     };
-    report.push("processor time while one in a hundred is read now and then", cpu, "% of a core", Goal::AtMost(3.0));
-    report.push(&format!("a put, {count} regions"), put_millis(&client).await, "ms", Goal::None);
+    report.push("CPU use with occasional reads of 1 % of the regions", cpu, "% of a core", Goal::AtMost(3.0));
+    report.push(&format!("put latency, {count} regions"), put_millis(&client).await, "ms", Goal::None);
     report.push(
         &format!("start-up of a store with {count} regions"),
         restart(&mut cluster, count).await,
@@ -59,7 +64,7 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
     let started = Instant::now();
     let calm = tokio::time::timeout(BOUND / 3, wait_asleep(&cluster, count)).await;
     let seconds = calm.map_or(f64::INFINITY, |()| started.elapsed().as_secs_f64());
-    report.push("until they sleep again, if within five minutes", seconds, "s", Goal::None);
+    report.push("time until the regions hibernate again (limit: five minutes)", seconds, "s", Goal::None);
     cluster.assert_running();
 }
 
@@ -84,11 +89,11 @@ async fn awake(cluster: &Cluster, store: usize, count: usize) -> u64 {
 /// Waits until no more are awake than the collection of garbage accounts for.
 async fn wait_asleep(cluster: &Cluster, count: usize) {
     for store in 0..cluster.len() {
-        wait_until("the regions to sleep", BOUND, || async {
+        wait_until("the regions to hibernate", BOUND, || async {
             // To count its regions is work for a store.
             tokio::time::sleep(IDLE / 10).await;
             let awake = awake(cluster, store, count).await;
-            if awake <= 300 { Ok(()) } else { Err(format!("{awake} are awake on store {store}")) }
+            if awake <= 300 { Ok(()) } else { Err(format!("{awake} regions are awake on store {store}")) }
         })
         .await;
     }
@@ -96,7 +101,7 @@ async fn wait_asleep(cluster: &Cluster, count: usize) {
 
 /// Seconds until a store that was stopped has all its regions.
 async fn restart(cluster: &mut Cluster, count: usize) -> f64 {
-    assert!(cluster.stop_store(0).await.success(), "store 0 did not stop in good order");
+    assert!(cluster.stop_store(0).await.success(), "store 0 did not shut down gracefully");
     let started = Instant::now();
     cluster.start_store(0);
     let address = cluster.status_addr(0).to_owned();

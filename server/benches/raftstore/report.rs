@@ -59,7 +59,7 @@ impl Report {
     pub fn table(&self) -> Table {
         let mut table = Table::new();
         table.load_style(presets::UTF8_FULL_CONDENSED);
-        table.set_header(["figure", "value", "unit", "goal", ""]);
+        table.set_header(["measurement", "value", "unit", "goal", ""]);
         for Figure { name, value, unit, goal } in &self.figures {
             table.add_row([
                 name.clone(),

@@ -15,8 +15,13 @@ pub fn run(report: &mut Report) {
     let campaign = ["--seeds", SEEDS, "--stores", "5", "--fault-seconds", "9", "--threads", "1"];
     let output = cargo(&["run", "-q", "-p", "test-raftstore", "--bin", "sim", "--"], &campaign);
     let seeds = output.lines().last().and_then(|line| line.split(" seeds/s").next()?.rsplit(' ').next()?.parse().ok());
-    let seeds: f64 = seeds.unwrap_or_else(|| panic!("the simulator does not say how fast it is:\n{output}"));
-    report.push("seeds of five stores and ten virtual seconds", seeds, "a second and core", Goal::AtLeast(20.0));
+    let seeds: f64 = seeds.unwrap_or_else(|| panic!("the simulator's output has no seeds/s figure:\n{output}"));
+    report.push(
+        "simulated runs of five stores and ten virtual seconds",
+        seeds,
+        "per second per core",
+        Goal::AtLeast(20.0),
+    );
 
     // What the tests need is compiled before their time runs.
     let test_project = ["run", "-q", "--profile", "quick", "-p", "xtask", "--", "test-project"];

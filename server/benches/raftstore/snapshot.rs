@@ -44,7 +44,7 @@ const BOUND: Duration = Duration::from_secs(300);
 /// Measures with a region of `bytes` bytes.
 pub async fn run(report: &mut Report, data: &Path, bytes: u64) {
     let disk = disk_speed(data, bytes);
-    report.push("the disk: a plain write of as much, and a sync", disk, "MB/s", Goal::None);
+    report.push("disk baseline: sequential write and fsync of the same size", disk, "MB/s", Goal::None);
     let settings = Some(SETTINGS.to_owned());
     let options = Options { stores: 4, store_config: settings, parent: Some(data.to_path_buf()), ..Options::default() };
     let mut cluster = Cluster::start_with(options).await;
@@ -110,29 +110,29 @@ async fn round(cluster: &Cluster, region: u64, to: &EmptyStore) -> RoundOutcome 
 fn report_rounds(report: &mut Report, bytes: u64, disk: f64, rounds: &[RoundOutcome]) {
     let seconds = sorted(rounds, |round| round.seconds);
     let transfer = rounds.iter().map(|round| round.transfer).sum::<f64>() / rounds.len() as f64;
-    report.push("from the order until the new peer has the region, median", middle(&seconds), "s", Goal::None);
+    report.push("time from add-peer until the new peer has caught up, median", middle(&seconds), "s", Goal::None);
     report.push(
-        "from the order until the new peer has the region, slowest",
+        "time from add-peer until the new peer has caught up, slowest",
         seconds[seconds.len() - 1],
         "s",
         Goal::None,
     );
-    report.push("of that time, on the way between the stores, mean", transfer, "s", Goal::None);
+    report.push("snapshot transfer within that time, mean", transfer, "s", Goal::None);
     let speed = megabytes(bytes) / middle(&seconds);
-    report.push("a snapshot moves at, median", speed, "MB/s", Goal::AtLeast(disk.min(100.0)));
+    report.push("snapshot throughput, median", speed, "MB/s", Goal::AtLeast(disk.min(100.0)));
     let millis = |histogram: &Histogram<u64>, quantile| histogram.value_at_quantile(quantile) as f64 / 1000.0;
     for (number, RoundOutcome { before, during, .. }) in rounds.iter().enumerate() {
         let mut push =
             |what: &str, value| report.push(&format!("round {}: {what}", number + 1), value, "ms", Goal::None);
-        push(&format!("put before, p50 of {}", before.len()), millis(before, 0.5));
-        push(&format!("put meanwhile, p50 of {}", during.len()), millis(during, 0.5));
-        push("put before, p99", millis(before, 0.99));
-        push("put meanwhile, p99", millis(during, 0.99));
-        push("put meanwhile, longest", millis(during, 1.0));
+        push(&format!("put before the snapshot, p50 of {} puts", before.len()), millis(before, 0.5));
+        push(&format!("put during the snapshot, p50 of {} puts", during.len()), millis(during, 0.5));
+        push("put before the snapshot, p99", millis(before, 0.99));
+        push("put during the snapshot, p99", millis(during, 0.99));
+        push("put during the snapshot, max", millis(during, 1.0));
     }
     let ratios = sorted(rounds, |round| millis(&round.during, 0.99) / millis(&round.before, 0.99));
-    report.push("p99 meanwhile to p99 before, median", middle(&ratios), "", Goal::AtMost(2.0));
-    report.push("p99 meanwhile to p99 before, highest", ratios[ratios.len() - 1], "", Goal::None);
+    report.push("ratio of p99 during the snapshot to p99 before, median", middle(&ratios), "", Goal::AtMost(2.0));
+    report.push("ratio of p99 during the snapshot to p99 before, highest", ratios[ratios.len() - 1], "", Goal::None);
     let errors: u64 = rounds.iter().map(|round| round.errors).sum();
     report.push("client errors", errors as f64, "", Goal::AtMost(0.0));
 }
@@ -275,7 +275,7 @@ async fn control(cluster: &Cluster, order: &str, region: u64, store: u64) {
     let mut ctl = Command::new(process::program("tinykv-ctl"));
     ctl.args(["--scheduler", cluster.scheduler_addr(), "region", order]).args([region.to_string(), store.to_string()]);
     let mut ctl = ctl.stdout(Stdio::null()).spawn().expect("run tinykv-ctl");
-    wait_until("the order to be done", BOUND, || {
+    wait_until("the operator to finish", BOUND, || {
         let ended = ctl.try_wait().expect("ask for a child's state");
         async move { ended.map(|status| assert!(status.success(), "{status}")).ok_or_else(|| "running".to_owned()) }
     })

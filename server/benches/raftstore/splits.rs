@@ -67,11 +67,11 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
         "",
         Goal::AtMost(0.0),
     );
-    report.push("longest wait of a write in a split, median", millis(&pauses, 0.5), "ms", Goal::None);
-    report.push("longest wait of a write in a split, p99", millis(&pauses, 0.99), "ms", Goal::AtMost(50.0));
-    report.push("write beside the splits, p50", millis(&aside, 0.5), "ms", Goal::None);
-    report.push("write beside the splits, p99", millis(&aside, 0.99), "ms", Goal::None);
-    report.push("write beside the splits, longest", millis(&aside, 1.0), "ms", Goal::None);
+    report.push("longest write latency during a split, median", millis(&pauses, 0.5), "ms", Goal::None);
+    report.push("longest write latency during a split, p99", millis(&pauses, 0.99), "ms", Goal::AtMost(50.0));
+    report.push("write latency between splits, p50", millis(&aside, 0.5), "ms", Goal::None);
+    report.push("write latency between splits, p99", millis(&aside, 0.99), "ms", Goal::None);
+    report.push("write latency between splits, max", millis(&aside, 1.0), "ms", Goal::None);
 }
 
 /// Keys that are written, evenly over all of them.

@@ -34,7 +34,7 @@ impl Batched {
         let answered = waiting.clone();
         let messages = UnboundedReceiverStream::new(asked).ready_chunks(MESSAGE).map(move |asked| {
             let mut message = BatchCommandsRequest::default();
-            let mut waiting = waiting.lock().expect("nobody panics while holding the map");
+            let mut waiting = waiting.lock().expect("the lock is not poisoned");
             for (request, answer) in asked {
                 last_id += 1;
                 waiting.insert(last_id, answer);
@@ -62,7 +62,7 @@ impl Batched {
 
 async fn take_answers(mut answers: Streaming<BatchCommandsResponse>, waiting: Waiting) {
     while let Some(Ok(message)) = answers.next().await {
-        let mut waiting = waiting.lock().expect("nobody panics while holding the map");
+        let mut waiting = waiting.lock().expect("the lock is not poisoned");
         for (id, answer) in message.request_ids.into_iter().zip(message.responses) {
             if let (Some(sender), Some(response::Cmd::RawGet(answer))) = (waiting.remove(&id), answer.cmd) {
                 let _gone = sender.send(answer);

@@ -52,7 +52,7 @@ struct Bench {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make bench-reads");
+        println!("run this benchmark with `make bench-reads`");
         return;
     }
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
@@ -83,7 +83,7 @@ async fn main() {
             for work in wanted.iter().copied().filter(|work| !work.is_of_etcd() || bench.members.is_some()) {
                 let measured = bench.measure(work, clients, phase).await;
                 if let Some(error) = &measured.phase.first_error {
-                    eprintln!("{}: {} errors, the first: {error}", work.name(), measured.phase.errors);
+                    eprintln!("{}: errors: {}, first error: {error}", work.name(), measured.phase.errors);
                 }
                 report.push(clients, work, measured);
             }
@@ -144,7 +144,7 @@ impl Bench {
         let (before, started) = (self.server_ticks(work), Instant::now());
         let puts = load::run_clients(writers.collect(), WARM_UP, phase);
         let (phase, puts) = tokio::join!(load::run_clients(readers, WARM_UP, phase), puts);
-        assert_eq!(puts.first_error, None, "of those who put");
+        assert_eq!(puts.first_error, None, "a concurrent writer failed");
         let ticks = self.server_ticks(work).saturating_sub(before) as f64;
         // The ticks cover the warm-up as well, so the operations must too.
         let operations = phase.operations_per_second * started.elapsed().as_secs_f64();

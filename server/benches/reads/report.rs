@@ -28,7 +28,8 @@ impl Report {
     pub fn table(&self) -> Table {
         let mut table = Table::new();
         table.load_style(presets::UTF8_FULL_CONDENSED);
-        let header = ["clients", "work", "ops/s", "to empty", "p50 µs", "to empty", "p99 µs", "server µs/op", "errors"];
+        let header =
+            ["clients", "workload", "ops/s", "vs empty", "p50 µs", "vs empty", "p99 µs", "server µs/op", "errors"];
         table.set_header(header);
         let mut counts: Vec<usize> = self.phases.iter().map(|(clients, ..)| *clients).collect();
         counts.dedup();

@@ -111,7 +111,7 @@ impl Client for Reader {
         };
         match found.map_err(|status| status.to_string())? {
             PAIRS => Ok(()),
-            found => Err(format!("{found} of {PAIRS} pairs that were put before")),
+            found => Err(format!("found {found} of {PAIRS} preloaded pairs")),
         }
     }
 }

@@ -34,7 +34,7 @@ struct Sample {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make soak");
+        println!("run this benchmark with `make soak`");
         return;
     }
     let seconds: u64 = settings::variable("SECONDS", 600);

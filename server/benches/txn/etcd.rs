@@ -70,6 +70,6 @@ pub async fn compare_and_put(channel: &Channel, key: Bytes, value: Bytes) -> Res
     let answer = grpc.unary(Request::new(request), path, Codec::<TxnRequest, TxnResponse>::default()).await;
     match answer.map_err(|status| status.to_string())?.into_inner().succeeded {
         true => Ok(()),
-        false => Err("a key that was put before is missing".to_owned()),
+        false => Err("a preloaded key is missing".to_owned()),
     }
 }

@@ -63,11 +63,11 @@ impl Work {
             Self::RawPut => "raw put",
             Self::RawGet => "raw get",
             Self::SnapshotGet => "get at a timestamp",
-            Self::OnePhase => "read and write a key, one phase",
+            Self::OnePhase => "read and write a key, one-phase commit",
             Self::AsyncCommit => "read and write a key, async commit",
-            Self::TwoPhases => "read and write a key, two phases",
-            Self::Counter => "add to one counter, locked",
-            Self::Etcd => "etcd: put a key if it is there",
+            Self::TwoPhases => "read and write a key, two-phase commit",
+            Self::Counter => "increment one counter, pessimistic",
+            Self::Etcd => "etcd: put a key if it exists",
         }
     }
 
@@ -99,7 +99,7 @@ impl Client for (Connection, Work) {
             (Connection::Transactions(client, work_at), Work::SnapshotGet) => {
                 let options = TransactionOptions::new_optimistic().drop_check(CheckLevel::None);
                 let found = client.snapshot(work_at.clone(), options).get(Vec::from(key)).await;
-                found.map_err(text)?.map(drop).ok_or_else(|| "a key that was put before is missing".to_owned())
+                found.map_err(text)?.map(drop).ok_or_else(|| "a preloaded key is missing".to_owned())
             }
             (Connection::Transactions(client, _), Work::Counter) => add_one(client).await,
             (Connection::Transactions(client, _), work) => {
@@ -125,8 +125,9 @@ fn text(error: tikv_client::Error) -> String {
 async fn add_one(client: &TransactionClient) -> Result<(), String> {
     async fn add(txn: &mut Transaction) -> Result<(), String> {
         let before = txn.get_for_update("counter".to_owned()).await.map_err(text)?;
-        let before: u64 =
-            before.map_or(Ok(0), |value| String::from_utf8_lossy(&value).parse()).map_err(|_| "no number")?;
+        let before: u64 = before
+            .map_or(Ok(0), |value| String::from_utf8_lossy(&value).parse())
+            .map_err(|_| "the counter is not a number")?;
         txn.put("counter".to_owned(), (before + 1).to_string()).await.map_err(text)?;
         txn.commit().await.map(drop).map_err(text)
     }
@@ -191,7 +192,7 @@ impl Bench {
 #[tokio::main]
 async fn main() {
     if !settings::is_benchmark_run() {
-        println!("a benchmark: make bench-txn");
+        println!("run this benchmark with `make bench-txn`");
         return;
     }
     let phase = Duration::from_secs_f64(settings::variable("SECONDS", 3.0));
@@ -210,7 +211,7 @@ async fn main() {
 
     let mut table = Table::new();
     table.load_style(presets::UTF8_FULL_CONDENSED);
-    table.set_header(["clients", "work", "ops/s", "to raw", "p50 ms", "p99 ms", "slowest client", "errors"]);
+    table.set_header(["clients", "workload", "ops/s", "vs raw", "p50 ms", "p99 ms", "slowest client", "errors"]);
     for clients in settings::list("CLIENTS", &[1, 64]) {
         let works = Work::ALL.into_iter().filter(|work| *work != Work::Etcd || bench.members.is_some());
         let mut results: Vec<(Work, Vec<Phase>)> = works.map(|work| (work, Vec::new())).collect();
@@ -220,7 +221,7 @@ async fn main() {
                 let measured = load::run_clients(ready, WARM_UP, phase).await;
                 eprintln!("{clients:>3} clients, {}: {:.0} ops/s", work.name(), measured.operations_per_second);
                 if let Some(error) = &measured.first_error {
-                    eprintln!("  {} errors, the first: {error}", measured.errors);
+                    eprintln!("  errors: {}, first error: {error}", measured.errors);
                 }
                 phases.push(measured);
             }
