@@ -7,6 +7,8 @@
 //! Faults of one kind do not add up: each one says what holds from then on.
 
 use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
 
 use storage::engine::mem::MemFault;
 
@@ -66,6 +68,58 @@ impl Fault {
             Self::SetDisk { .. } => "set_disk",
             Self::FailDisk { .. } => "fail_disk",
             Self::Mistake(mistake) => mistake.name(),
+        }
+    }
+}
+
+impl fmt::Display for Victim {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Store(store) => write!(formatter, "store {store}"),
+            Self::Leader => formatter.write_str("the leader's store"),
+        }
+    }
+}
+
+/// For traces.
+impl fmt::Display for Fault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = |micros: &u64| Duration::from_micros(*micros);
+        match self {
+            Self::Crash { victim, down } => write!(formatter, "{victim} crashes for {:?}", time(down)),
+            Self::CrashAll { down } => write!(formatter, "all stores crash for {:?}", time(down)),
+            Self::Partition { side } if side.is_empty() => write!(formatter, "{}", Self::Reconnect),
+            Self::Partition { side } => {
+                write!(formatter, "partition between stores {:?} and the others", Vec::from_iter(side))
+            }
+            Self::Isolate { victim } => write!(formatter, "{victim} is isolated"),
+            Self::OneWay { victim, inbound: true } => write!(formatter, "{victim} can send but not receive"),
+            Self::OneWay { victim, inbound: false } => write!(formatter, "{victim} can receive but not send"),
+            Self::Apart { victim, other } => {
+                write!(formatter, "{victim} loses its link to store {other} (or to the next, if they are the same)")
+            }
+            Self::Reconnect => formatter.write_str("all links are restored"),
+            Self::SetNetwork(quality) => write!(
+                formatter,
+                "of 1000 messages, links drop {}, duplicate {} and reorder {}; the delay is {:?} to {:?}",
+                quality.drop_permille,
+                quality.duplicate_permille,
+                quality.reorder_permille,
+                time(&quality.min_delay),
+                time(&quality.max_delay)
+            ),
+            Self::SetDisk { store, sync_micros } => {
+                write!(formatter, "a sync on store {store} now takes {:?}", time(sync_micros))
+            }
+            Self::FailDisk { store, log, kind } => {
+                let engine = if *log { "Raft" } else { "KV" };
+                let error = match kind {
+                    MemFault::Io => "an I/O error",
+                    MemFault::DiskFull => "a full disk",
+                };
+                write!(formatter, "the next write to the {engine} engine of store {store} fails with {error}")
+            }
+            Self::Mistake(mistake) => write!(formatter, "{mistake}"),
         }
     }
 }
@@ -135,8 +189,8 @@ pub struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// Draws a plan for `stores`: from 0.5 virtual seconds (a first election may be undisturbed) to `heal_at`, a fault
-    /// every 50 to 700 milliseconds (or, in a calmer seed, 3000), so that the density is constant over the phase.
+    /// Draws a plan for `stores`: from the first virtual second until `heal_at`, a fault every 50 to 700 milliseconds
+    /// (or, in a calmer seed, 3000), so that the density is constant over the phase.
     pub fn draw(rng: &mut SeededRng, mix: FaultMix, stores: &[NodeId], heal_at: VirtualTime) -> Self {
         let kinds = kinds(mix);
         let longest_pause = *rng.pick(&[700_000, 700_000, 3_000_000]).unwrap_or(&700_000);

@@ -193,11 +193,11 @@ impl fmt::Display for Outcome {
             Self::Ok(Answer::Value(value)) => write!(formatter, "read {}", maybe(value.as_ref())),
             Self::Ok(Answer::Done) => formatter.write_str("ok"),
             Self::Ok(Answer::Swapped { succeeded, previous }) => {
-                let verb = if *succeeded { "swapped" } else { "refused" };
-                write!(formatter, "{verb}, held {}", maybe(previous.as_ref()))
+                let verb = if *succeeded { "swapped" } else { "not swapped" };
+                write!(formatter, "{verb}, previous value: {}", maybe(previous.as_ref()))
             }
             Self::Ok(Answer::Pairs(pairs)) => {
-                formatter.write_str("pairs")?;
+                formatter.write_str(if pairs.is_empty() { "read nothing" } else { "read" })?;
                 pairs.iter().try_for_each(|(key, value)| write!(formatter, " {}={}", text(key), text(value)))
             }
             Self::Failed => formatter.write_str("failed"),
@@ -211,7 +211,7 @@ impl fmt::Display for Record {
         write!(formatter, "#{} client {} [{} .. ", self.id, self.client, self.invoked_at)?;
         match self.completed {
             Some((at, _)) => write!(formatter, "{at}]")?,
-            None => formatter.write_str("never]")?,
+            None => formatter.write_str("no response]")?,
         }
         write!(formatter, " {}: {}", self.operation, self.outcome)
     }

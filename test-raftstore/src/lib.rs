@@ -1,20 +1,20 @@
-//! The simulated lab: it runs several stores on one thread, in virtual time, under faults drawn from a seed, and checks
-//! after every step that nothing has gone wrong.
+//! A deterministic cluster simulator. It runs several stores on one thread, in virtual time, under faults that a seed
+//! determines, and checks the invariants after every step.
 //!
-//! | module | what it holds |
+//! | Module | Contents |
 //! |---|---|
-//! | [`rng`], [`clock`], [`events`] | one seed, one virtual clock, one ordered queue of events: the sources of determinism |
-//! | [`network`], [`faults`] | what goes wrong: loss, delay, duplicates, partitions, crashes, slow disks |
-//! | [`mistakes`] | what people do wrong |
-//! | [`history`], [`linearizability`] | what clients asked and were told, and whether one register per key explains it |
-//! | [`snapshot_isolation`] | what clients of transactions saw, and whether snapshot isolation explains it |
-//! | [`view`], [`invariants`] | what every peer believes, and the rules that must hold between any two steps |
-//! | [`sim`] | the driver: stores of raftstore, clients and faults as events of one run |
-//! | [`cluster`] | the cluster of the lab's tests, which runs in the simulator or on threads |
-//! | [`trace`], [`verdict`] | what happened and because of what, and the short text that a failing run prints |
+//! | [`rng`], [`clock`], [`events`] | the sources of determinism: a seed, a virtual clock and an ordered event queue |
+//! | [`network`], [`faults`] | fault injection: message loss, delay and duplication, partitions, crashes, slow disks |
+//! | [`mistakes`] | administrator errors |
+//! | [`history`], [`linearizability`] | the clients' requests and responses, checked against one register per key |
+//! | [`snapshot_isolation`] | the history of all transactions, checked for snapshot isolation |
+//! | [`view`], [`invariants`] | the state of every peer, and the invariants that must hold between any two steps |
+//! | [`sim`] | the event loop that drives the `raftstore` stores, the clients and the faults of a run |
+//! | [`cluster`] | the cluster of the graded tests, which runs in the simulator or on threads |
+//! | [`trace`], [`verdict`], [`show`] | the events of a run with their causes, and the report of a failed run |
 //!
-//! Nothing here reads the wall clock, spawns a thread or iterates over a randomly ordered map while a seed runs, so the
-//! same seed gives the same bytes of trace.
+//! While a seed runs, no code reads the wall clock, spawns a thread or iterates over a randomly ordered map, so the
+//! same seed always produces a byte-identical trace.
 
 pub mod beliefs;
 pub mod clock;
@@ -28,6 +28,7 @@ pub mod mistakes;
 pub mod network;
 pub mod page;
 pub mod rng;
+pub mod show;
 pub mod sim;
 pub mod snapshot_isolation;
 pub mod trace;

@@ -10,6 +10,8 @@
 //! They are drawn from a stream of their own: a seed without mistakes is what it was before there were any. What becomes of each is in
 //! `sim/mistakes`.
 
+use std::fmt;
+
 use crate::clock::VirtualTime;
 use crate::network::NodeId;
 use crate::rng::SeededRng;
@@ -57,6 +59,26 @@ pub enum Mistake {
     SecondStart { store: NodeId, lasts: u64 },
     /// The store is given up, and comes back this many microseconds after everything else has healed.
     Absence { store: NodeId, late: u64 },
+}
+
+/// For traces.
+impl fmt::Display for Mistake {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ForgottenStore { store, .. } => {
+                write!(formatter, "store {store} of another cluster connects to this cluster")
+            }
+            Self::Slander { store } => {
+                write!(formatter, "a non-member tells the peers of store {store} that they were removed")
+            }
+            Self::BackUpScheduler => formatter.write_str("the scheduler's directory is backed up"),
+            Self::SetBackScheduler { .. } => formatter.write_str("the scheduler is restored from its last backup"),
+            Self::SecondStart { store, .. } => write!(formatter, "a copy of store {store} is started"),
+            Self::Absence { store, .. } => {
+                write!(formatter, "store {store} goes down, and its peers are moved to other stores")
+            }
+        }
+    }
 }
 
 impl Mistake {

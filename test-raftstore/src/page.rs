@@ -53,7 +53,16 @@ pub fn render(failure: &Failure, trace: &Trace) -> String {
 
 /// What a rule says, from the table that has it.
 pub fn meaning(rule: &str) -> Option<&'static str> {
-    RULES.lines().find_map(|line| {
+    look_up(RULES, rule)
+}
+
+/// The definition of an invariant. `None` for the other failure ids, such as `PANIC`.
+pub(crate) fn invariant(id: &str) -> Option<&'static str> {
+    look_up(RULES.split("## Other failure ids").next()?, id)
+}
+
+fn look_up(tables: &'static str, rule: &str) -> Option<&'static str> {
+    tables.lines().find_map(|line| {
         let (ids, rest) = line.strip_prefix("| ")?.split_once(" | ")?;
         let is_here = ids.split(", ").any(|id| id.trim_end_matches(" *") == rule);
         rest.split(" | ").next().map(|text| text.trim_end_matches(" |")).filter(|_| is_here)
@@ -70,5 +79,6 @@ mod tests {
         assert_eq!(meaning("R-ELECT"), Some("at most one leader is elected in a term"));
         assert!(meaning("T-COUNT").is_some_and(|text| text.contains("counter")));
         assert_eq!(meaning("NO-SUCH-RULE"), None);
+        assert!(meaning("PANIC").is_some() && invariant("PANIC").is_none());
     }
 }

@@ -61,6 +61,9 @@ impl fmt::Display for Failure {
             self.id,
             self.kind.name()
         )?;
+        if let Some(invariant) = crate::page::invariant(self.id) {
+            writeln!(formatter, "  must hold: {invariant}")?;
+        }
         for line in self.details.lines() {
             writeln!(formatter, "  {line}")?;
         }
@@ -90,7 +93,8 @@ mod tests {
             replay: "make replay SEED=40961".into(),
         };
         let text = failure.to_string();
-        assert!(text.starts_with("FAIL sim  seed 40961  step 1832  R-ELECT  (safety)\n  region 1 term 7"), "{text}");
+        assert!(text.starts_with("FAIL sim  seed 40961  step 1832  R-ELECT  (safety)\n  must hold: "), "{text}");
+        assert!(text.contains("at most one leader is elected in a term\n  region 1 term 7"), "{text}");
         assert!(text.ends_with("replay  make replay SEED=40961"), "{text}");
     }
 }

@@ -14,7 +14,7 @@ use test_raftstore::verdict::Failure;
 fn fail<T>(failure: Box<Failure>) -> T {
     println!("{failure}");
     // The verdict says it all: no backtrace of the harness.
-    resume_unwind(Box::new("the verdict is above"))
+    resume_unwind(Box::new("see the failure report above"))
 }
 
 fn scenario(name: &str) -> &'static Scenario {

@@ -204,6 +204,23 @@ fn a_seed_is_its_own_replay() {
     }
 }
 
+#[test]
+fn the_old_names_of_flags_are_accepted() {
+    let old: [&[&str]; 5] = [
+        &["--self-running"],
+        &["--most-are-lost"],
+        &["--all-mistakes"],
+        &["--lie", "forget-vote"],
+        &["--only", "wish:1"],
+    ];
+    for flags in old {
+        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(flags).args(["--seeds", "0..0"]).output().unwrap();
+        assert!(output.status.success(), "{flags:?}: {}", String::from_utf8_lossy(&output.stderr));
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.ends_with("0 seeds clean, 0.0 seeds/s, 0 steps/s\n"), "{flags:?}: {printed}");
+    }
+}
+
 fn scratch() -> PathBuf {
     default_folder().join("lies")
 }
@@ -315,7 +332,7 @@ fn a_failed_run_leaves_a_page_that_shows_it() {
 
     let Some(page) = browse(&path.display().to_string()) else { return };
     let seed = format!("page, seed {}, step {}", failure.seed, failure.step);
-    for shown in [failure.id, &seed, "★ leads", "Who holds which keys"] {
+    for shown in [failure.id, &seed, "★ leader", "Key ranges by store"] {
         assert!(page.contains(shown), "{shown:?} is not in\n{page}");
     }
 }

@@ -1,7 +1,7 @@
-//! Runs the simulator over a range of seeds, or one seed again, or makes a failing seed smaller.
+//! Runs the cluster simulator on a range of seeds, replays one seed, or shrinks a failing seed.
 //!
-//! Exit code 0: every seed held every rule. 1: a seed failed; its verdict is on standard output, its trace in `target/lab`.
-//! 2: bad usage.
+//! The exit code is 0 if no seed violated an invariant, and 2 for invalid arguments. It is 1 if a seed failed: the
+//! report is then on standard output, and the trace is in `target/lab`.
 
 use std::fs;
 use std::num::NonZero;
@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use clap::{Parser, ValueEnum};
 use test_raftstore::faults::FaultMix;
+use test_raftstore::show::counted;
 use test_raftstore::sim::campaign::{Totals, run_seeds};
 use test_raftstore::sim::disk::DiskLie;
 use test_raftstore::sim::external::Externals;
@@ -23,65 +24,78 @@ use test_raftstore::trace::default_folder;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Runs simulated clusters under faults and checks every rule after every step.
+/// Simulates clusters under faults, and checks every invariant after every step.
 #[derive(Parser)]
 #[command(name = "sim")]
 struct Arguments {
-    /// The seeds to run: `a..b` (without b), or one seed.
+    /// The seeds to run: one seed, or a range `a..b` that excludes b.
     #[arg(long, value_parser = parse_seeds, default_value = "0..200")]
     seeds: Range<u64>,
-    /// Runs this seed twice, compares the two byte by byte, and prints what came of it.
-    #[arg(long)]
+    /// Run this seed twice, check that the two traces are identical, and print the result.
+    #[arg(long, value_name = "SEED")]
     replay: Option<u64>,
-    /// Drops from this failing seed all that it does not need to fail by the same rule, and prints what is left.
-    #[arg(long, conflicts_with = "replay")]
+    /// Reduce this failing seed to the external events that it needs to violate the same invariant.
+    #[arg(long, value_name = "SEED", conflicts_with = "replay")]
     shrink: Option<u64>,
-    /// Writes the trace of the replayed seed to this file.
-    #[arg(long, requires = "replay")]
+    /// Write the trace of the replayed seed to this file, as JSON lines.
+    #[arg(long, value_name = "FILE", requires = "replay")]
     trace: Option<PathBuf>,
-    /// Of all that comes from outside only this takes place: a list such as fault:3,wish:1,operation:2.17
-    #[arg(long)]
+    /// Run only these faults, administrator requests and client operations, such as fault:3,admin:1,operation:2.17
+    #[arg(long, value_name = "EVENTS")]
     only: Option<Externals>,
-    /// Clients make transactions, and their history has to be one of snapshot isolation.
+    /// Run transactional clients, and check their history for snapshot isolation.
     #[arg(long)]
     transactions: bool,
-    /// The scheduler is in charge: a store is given up in every seed, and every region gets its replicas back.
-    #[arg(long, conflicts_with_all = ["transactions", "stores", "all_faults", "all_mistakes"])]
+    /// Keep one of five stores down, and check that the scheduler replaces its replicas automatically.
+    #[arg(long = "auto-schedule", alias = "self-running")]
+    #[arg(conflicts_with_all = ["transactions", "stores", "all_faults", "all_mistakes"])]
     self_running: bool,
-    /// When the faults are over, most stores never come back; what is left goes on.
-    #[arg(long, conflicts_with_all = ["transactions", "self_running", "stores", "all_faults", "all_mistakes"])]
+    /// Permanently lose most stores after the fault phase, and check that the cluster recovers from the rest.
+    #[arg(long = "majority-loss", alias = "most-are-lost")]
+    #[arg(conflicts_with_all = ["transactions", "self_running", "stores", "all_faults", "all_mistakes"])]
     most_are_lost: bool,
-    /// Seeds that run at a time; as many as there are cores if left out.
+    /// Number of seeds to run in parallel. The default is the number of cores.
     #[arg(long)]
     threads: Option<NonZero<usize>>,
-    /// How many stores; drawn from the seed if left out.
+    /// Number of stores. By default the seed decides.
     #[arg(long)]
     stores: Option<u64>,
-    /// Length of the phase with faults, in virtual seconds.
+    /// Length of the fault phase, in virtual seconds.
     #[arg(long)]
     fault_seconds: Option<u64>,
-    /// Every kind of fault in every seed; which kinds is drawn from the seed if left out.
+    /// Enable every kind of fault in every seed. By default the seed decides which kinds occur.
     #[arg(long)]
     all_faults: bool,
-    /// The same, and every mistake that operators make: a store of another cluster, a scheduler that was set back, a folder that was started twice, a
-    /// store that was given up and comes back. Drawn from the seed, too, if left out.
-    #[arg(long)]
+    /// Like --all-faults, and also enable every kind of administrator error. By default the seed decides.
+    ///
+    /// The errors are: a store of another cluster connects, the scheduler is restored from an old backup, a copy of a
+    /// store's directory is started, and a removed store is restarted.
+    #[arg(long = "all-admin-errors", alias = "all-mistakes")]
     all_mistakes: bool,
-    /// Breaks a promise on purpose, to see that it is noticed.
-    #[arg(long, value_enum)]
+    /// Inject a bug, to check that an invariant detects it.
+    #[arg(long = "inject-bug", alias = "lie", value_name = "BUG", value_enum)]
     lie: Option<Lie>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Lie {
+    /// The Raft engine acknowledges synced writes before they are durable.
     SyncWithoutSyncing,
+    /// The KV engine ignores a sync that has no write batch of its own.
     BarrierWithoutSyncing,
+    /// A peer loses its persisted vote in a crash.
     ForgetVote,
+    /// The apply state is not written with the data, so entries are applied again after a crash.
     ForgetApplyState,
+    /// Any store serves reads from its own data, without confirming leadership.
     ReadLocally,
+    /// Writes are acknowledged when they are proposed, before they are committed.
     AcknowledgeEarly,
+    /// Every RequestVote is granted.
     GrantEveryVote,
+    /// A rejected AppendEntries is reported as accepted.
     AcceptEveryAppend,
+    /// Some AppendEntries messages carry entries that differ from the leader's log.
     CorruptEntries,
 }
 
@@ -137,10 +151,10 @@ fn shrink_seed(seed: u64, options: &Options) -> ExitCode {
     shrunk.failure.trace = simulation.trace().write(&default_folder().join("shrunk"), &shrunk.failure).ok();
     println!("{}", shrunk.failure);
     println!(
-        "  shrunk  {} events from outside to {} in {} runs; the smallest run {}",
+        "  shrunk  from {} to {} in {}; the smallest run {}",
         shrunk.before,
-        shrunk.needed.0.len(),
-        shrunk.runs,
+        counted(shrunk.needed.0.len(), "external event", "external events"),
+        counted(shrunk.runs, "run", "runs"),
         if again { "fails again in the same way" } else { "DOES NOT FAIL AGAIN" }
     );
     ExitCode::FAILURE
@@ -161,43 +175,69 @@ fn tell(options: &mut Options, lie: Lie) {
 }
 
 fn campaign(seeds: Range<u64>, threads: usize, options: &Options) -> ExitCode {
-    println!("seeds {}..{} on {threads} threads", seeds.start, seeds.end);
+    println!("running seeds {}..{} on {}", seeds.start, seeds.end, counted(threads, "thread", "threads"));
+    let wanted = seeds.end.saturating_sub(seeds.start);
     let started = Instant::now();
     let mut reported = started;
     let mut totals = Totals::default();
     let outcome = run_seeds(seeds, threads, options, &default_folder(), |report| {
         totals.add(report);
         if reported.elapsed().as_secs() >= 10 {
-            print_totals(&totals, started);
+            println!("progress: {} of {wanted} seeds clean after {} s", totals.seeds, started.elapsed().as_secs());
             reported = Instant::now();
         }
     });
-    if let Err(failure) = &outcome {
-        println!("{failure}");
+    match &outcome {
+        Ok(()) => print_totals(&totals),
+        Err(failure) => println!("{failure}"),
     }
-    print_totals(&totals, started);
+    // The benchmarks read the rate from the last line.
+    let seconds = started.elapsed().as_secs_f64().max(0.001);
+    let (seed_rate, step_rate) = (totals.seeds as f64 / seconds, totals.steps as f64 / seconds);
+    println!("{} seeds clean, {seed_rate:.1} seeds/s, {step_rate:.0} steps/s", totals.seeds);
     if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn print_totals(totals: &Totals, started: Instant) {
-    let seconds = started.elapsed().as_secs_f64().max(0.001);
+/// Prints what the seeds have exercised, one topic per line.
+fn print_totals(totals: &Totals) {
     let (ok, failed, unknown) = totals.outcomes;
-    println!(
-        "{} seeds clean, {:.1} seeds/s, {:.0} steps/s; operations: {ok} ok, {failed} failed, {unknown} unknown; {} crashes, {} messages lost, {} background tasks, {} regions by splits; snapshots: {:?}; members: {:?}; mistakes: {:?}; transactions: {:?}; reads under a lease: {:?}; {} times a peer fell asleep",
-        totals.seeds,
-        totals.seeds as f64 / seconds,
-        totals.steps as f64 / seconds,
-        totals.crashes,
-        totals.lost,
-        totals.background_tasks,
-        totals.new_regions,
-        totals.snapshots,
-        totals.members,
-        totals.mistakes,
-        totals.transactions,
-        totals.leases,
-        totals.sleeps,
+    let Totals { snapshots, members, mistakes, transactions, leases, .. } = totals;
+    print_row("operations", &[("ok", ok as u64), ("failed", failed as u64), ("undetermined", unknown as u64)]);
+    print_row("faults", &[("crashes", totals.crashes), ("lost messages", totals.lost), ("lost stores", members.lost)]);
+    print_row("regions", &[("created by splits", totals.new_regions), ("leader transfers", members.transfers)]);
+    print_row(
+        "peers",
+        &[("conf changes applied", members.changes), ("removed", members.removed), ("hibernations", totals.sleeps)],
     );
+    print_row("snapshots", &[("sent", snapshots.sent), ("failed", snapshots.failed), ("restored", snapshots.restored)]);
+    print_row("lease reads", &[("served", leases.reads), ("lease expired during the read", leases.too_late)]);
+    print_row(
+        "admin errors",
+        &[
+            ("messages from another cluster", mistakes.refused),
+            ("scheduler restores", mistakes.set_back),
+            ("copied stores", mistakes.copies),
+            ("peers on removed stores", mistakes.brought_back),
+        ],
+    );
+    print_row(
+        "transactions",
+        &[
+            ("committed", transactions.committed),
+            ("rolled back", transactions.rolled_back),
+            ("client crashes", transactions.died),
+            ("locks resolved", transactions.resolved),
+        ],
+    );
+}
+
+/// Prints the counts of a topic that are not zero, if there are any.
+fn print_row(topic: &str, counts: &[(&str, u64)]) {
+    let counts = counts.iter().filter(|(_, count)| *count > 0);
+    let counts: Vec<String> = counts.map(|(label, count)| format!("{label}: {count}")).collect();
+    if !counts.is_empty() {
+        println!("  {topic:<14}{}", counts.join(", "));
+    }
 }
 
 fn replay(seed: u64, options: &Options, file: Option<PathBuf>) -> ExitCode {
@@ -225,8 +265,11 @@ fn replay(seed: u64, options: &Options, file: Option<PathBuf>) -> ExitCode {
         Ok(report) => {
             let (ok, failed, unknown) = report.outcomes;
             println!(
-                "clean: {} steps, {} virtual; operations: {ok} ok, {failed} failed, {unknown} unknown; {} crashes",
-                report.steps, report.time, report.crashes
+                "clean: {} steps in {} of virtual time, {}\n\
+                 operations: {ok} ok, {failed} failed, {unknown} undetermined",
+                report.steps,
+                report.time,
+                counted(report.crashes, "crash", "crashes")
             );
             if same { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }

@@ -1,6 +1,7 @@
 //! What a lab test needs of the thing that runs its stores. Two things do: the simulator, and threads with a real clock.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use storage::{CasOutcome, Cf};
 
 use super::work::Work;
 use crate::network::LinkQuality;
+use crate::show::outcome;
 use crate::sim::SimScheduler;
 use crate::verdict::{Failure, FailureKind};
 
@@ -37,6 +39,17 @@ pub enum Reaction<T> {
     Answered(raftstore::Result<T, Refusal>),
     /// It let go of the question: the store is gone.
     Dropped,
+}
+
+/// For reports: what the request has got.
+impl<T> fmt::Display for Reaction<T> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Silent => formatter.write_str("no response"),
+            Self::Answered(result) => formatter.write_str(&outcome(result)),
+            Self::Dropped => formatter.write_str("no response, because the store dropped its callback"),
+        }
+    }
 }
 
 impl<T: Send + 'static> Pending<T> {

@@ -73,10 +73,10 @@ impl Cluster {
 
     /// Waits until all replicas have applied the same and the scheduler knows all regions as they are.
     pub fn settle(&mut self) {
-        self.wait("L-APPLY", "replicas have not come to the same state", SETTLING, |cluster| {
+        self.wait("L-APPLY", "the replicas have not converged to the same state", SETTLING, |cluster| {
             cluster.driver.has_settled()
         });
-        self.wait("S-CB-ONCE", "a store has not answered, though everything is applied", SETTLING, |cluster| {
+        self.wait("S-CB-ONCE", "all entries are applied, but a request still has no response", SETTLING, |cluster| {
             cluster.driver.has_answered()
         });
     }

@@ -10,6 +10,7 @@ use scheduler::state::OperatorKind;
 use super::work::Work;
 use super::{Cluster, ELECTION, Environment, PATIENCE, SETTLING, Setup, Summary, run, run_seed};
 use crate::rng::SeededRng;
+use crate::show::counted;
 use crate::verdict::{Failure, FailureKind};
 
 /// How often clients work under faults.
@@ -183,7 +184,7 @@ impl<'a> Generic<'a> {
     fn tick(&mut self, what: &str) {
         if self.passed > ITERATION_LIMIT {
             let (clients, stores) = (self.cluster.driver.describe_clients(), self.cluster.driver.describe());
-            let details = format!("{what}, after {ITERATION_LIMIT} ticks:\n{clients}{stores}");
+            let details = format!("after {ITERATION_LIMIT} ticks: {what}\n{clients}{stores}");
             self.cluster.fail(FailureKind::Stuck, "L-CLIENT", details);
         }
         self.cluster.advance(1);
@@ -208,7 +209,7 @@ impl<'a> Generic<'a> {
                 passed if passed < FAULT_LIMIT => self.strike(),
                 _ => {}
             }
-            self.tick("clients do not get their operations done");
+            self.tick("the clients have not completed their operations");
         }
         self.down = None;
     }
@@ -240,7 +241,10 @@ impl<'a> Generic<'a> {
     fn check_conf_changes(&mut self, before: u64) {
         let changes = self.conf_changes();
         if self.chaos.conf_change && changes < before + 2 {
-            let details = format!("members changed {} times while clients were at work", changes - before);
+            let details = format!(
+                "only {} finished while the clients ran, expected at least 2",
+                counted(changes - before, "conf change", "conf changes")
+            );
             self.cluster.fail(FailureKind::Stuck, "L-CONF", details);
         }
     }
@@ -273,7 +277,7 @@ impl<'a> Generic<'a> {
     /// The store that was away has caught up, and not from the log.
     fn check_snapshots(&mut self, before: u64) {
         if let (Some(away), true) = (self.away.take(), self.cluster.snapshots() == before) {
-            let details = format!("store {away}, which was away for longer than the log lasts, has got no snapshot");
+            let details = format!("store {away} missed entries that were then compacted, but received no snapshot");
             self.cluster.fail(FailureKind::Stuck, "L-SNAPSHOT", details);
         }
     }
@@ -321,7 +325,7 @@ impl<'a> Generic<'a> {
         self.passed = 0;
         self.send_to_work(Work::begin_verification);
         while self.at_work > 0 {
-            self.tick("clients do not get their keys read and deleted, though nothing is wrong any more");
+            self.tick("all faults have ended, but the clients have not finished reading and deleting their keys");
         }
     }
 
@@ -338,7 +342,7 @@ impl<'a> Generic<'a> {
             })
             .next()
         };
-        let what = format!("a log is longer than twice the limit of {limit}");
+        let what = format!("a Raft log is longer than twice its limit of {limit} entries");
         self.cluster.wait("L-LOG-GC", &what, PATIENCE, |cluster| too_long(cluster).is_none());
     }
 
@@ -350,7 +354,12 @@ impl<'a> Generic<'a> {
         // Some 18 bytes a pair: a region that holds a hundred keys is three times too large.
         let expected = 1 + written / 100;
         let enough = |cluster: &mut Cluster| cluster.known_regions().len() > expected;
-        self.cluster.wait("L-SPLIT", &format!("there are not more than {expected} regions"), SETTLING, enough);
+        self.cluster.wait(
+            "L-SPLIT",
+            &format!("the scheduler knows fewer than {} regions", expected + 1),
+            SETTLING,
+            enough,
+        );
         if self.cluster.region("").end_key == super::look::end_of_data() {
             self.cluster.fail(FailureKind::Stuck, "L-SPLIT", "the region of the first key was never split".to_owned());
         }

@@ -12,6 +12,7 @@ use storage::{Cf, codec};
 use super::driver::{Pending, Reaction, header};
 use super::{Cluster, PATIENCE};
 use crate::history::{Operation, text};
+use crate::show::Show;
 use crate::sim::client::write_request;
 use crate::sim::lab::regions_of;
 use crate::verdict::FailureKind;
@@ -26,8 +27,18 @@ impl Cluster {
     /// Waits until a store's data holds this under a key; `None`: nothing.
     #[track_caller]
     pub fn wait_stored(&mut self, store: u64, key: &str, expected: Option<&str>) {
-        let what = format!("store {store} does not hold {expected:?} under {key}");
+        let what = match expected {
+            Some(value) => format!("store {store} does not have the value {value:?} for key {key:?}"),
+            None => format!("store {store} still has a value for key {key:?}"),
+        };
         self.wait("L-APPLY", &what, PATIENCE, |cluster| cluster.stored(store, key).as_deref() == expected);
+    }
+
+    /// Fails the run unless a store's data has this value for a key now. `role` says which store of the test that is.
+    #[track_caller]
+    pub fn expect_stored(&self, role: &str, store: u64, key: &str, expected: Option<&str>) {
+        let what = format!("key {} on store {store} ({role})", key.show());
+        self.expect_same(&what, self.stored(store, key).as_deref(), expected);
     }
 
     /// The region of a key as the store that is ahead knows it.
@@ -39,7 +50,7 @@ impl Cluster {
             (epoch.version, epoch.conf_ver)
         });
         newest.unwrap_or_else(|| {
-            self.fail(FailureKind::Safety, "S-COVER", format!("no store has a region that holds {key}"))
+            self.fail(FailureKind::Safety, "S-COVER", format!("no store has a region that contains key {key:?}"))
         })
     }
 
@@ -71,7 +82,7 @@ impl Cluster {
     /// Waits until one of these stores leads the region of a key in the highest term, and says which.
     #[track_caller]
     pub fn leader_among(&mut self, key: &str, stores: &[u64]) -> u64 {
-        let what = format!("none of the stores {stores:?} leads the region of {key}");
+        let what = format!("none of the stores {stores:?} leads the region of key {key:?}");
         let mut leader = None;
         self.wait("L-LEADER", &what, PATIENCE, |cluster| {
             leader = cluster.leader_now(key).filter(|leader| stores.contains(leader));
@@ -108,7 +119,7 @@ impl Cluster {
             self.put(&format!("filler{:02}", number % 10), &format!("{number} without store {store}"));
             self.advance(1);
         }
-        let details = format!("after {patience} more writes the log still reaches back to index {behind}");
+        let details = format!("after {patience} more writes, the leader has not compacted its log past index {behind}");
         let report = self.driver.describe();
         self.fail(FailureKind::Stuck, "L-LOG-GC", format!("{details}\n{report}"));
     }

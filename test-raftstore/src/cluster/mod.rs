@@ -45,8 +45,9 @@ pub use self::setup::{Environment, Setup};
 use self::threads::ThreadCluster;
 use self::work::Work;
 use crate::faults::FaultMix;
-use crate::history::{Answer, Operation, text};
+use crate::history::{Answer, Operation, Outcome, text};
 use crate::rng::SeededRng;
+use crate::show::Show;
 use crate::sim::{Options, Simulation};
 use crate::verdict::{Failure, FailureKind};
 
@@ -84,7 +85,7 @@ pub fn run(name: &str, setup: &Setup, body: impl Fn(&mut Cluster)) {
             failure.replay = replay_command(name, seed, &environment).into();
             println!("{failure}");
             // The verdict says it all: no second message, no backtrace of the harness.
-            resume_unwind(Box::new("the verdict is above"));
+            resume_unwind(Box::new("see the failure report above"));
         }
     }
 }
@@ -205,6 +206,15 @@ impl Cluster {
         }
     }
 
+    /// Like [`Cluster::expect_eq`], for values whose `Debug` output is hard to read.
+    #[track_caller]
+    pub fn expect_same<T: PartialEq + Show>(&self, what: &str, found: T, expected: T) {
+        if found != expected {
+            let details = format!("{what}: found {}, expected {}", found.show(), expected.show());
+            self.fail(FailureKind::Safety, "EXPECTED", details);
+        }
+    }
+
     /// Ids of the stores.
     pub fn stores(&self) -> Vec<u64> {
         (1..=self.setup.stores).collect()
@@ -252,7 +262,7 @@ impl Cluster {
         let name = operation.to_string();
         self.ask(operation, PATIENCE).unwrap_or_else(|| {
             let report = self.driver.describe();
-            let details = format!("after {PATIENCE} ticks: no store has carried out {name}\n{report}");
+            let details = format!("after {PATIENCE} ticks: the operation `{name}` has not completed\n{report}");
             self.fail(FailureKind::Stuck, "L-CLIENT", details)
         })
     }
@@ -275,7 +285,7 @@ impl Cluster {
     pub fn get(&mut self, key: &str) -> Option<String> {
         match self.must_ask(Operation::Get { key: Bytes::copy_from_slice(key.as_bytes()) }) {
             Answer::Value(value) => value.map(|value| text(&value)),
-            other => self.fail(FailureKind::Contract, "CLIENT-ANSWER", format!("a get was answered with {other:?}")),
+            other => self.wrong_response("get", other),
         }
     }
 
@@ -285,15 +295,21 @@ impl Cluster {
         let (start, end) = (Bytes::copy_from_slice(start.as_bytes()), Bytes::copy_from_slice(end.as_bytes()));
         match self.must_ask(Operation::Scan { start, end, limit: usize::MAX }) {
             Answer::Pairs(pairs) => pairs.iter().map(|(key, value)| (text(key), text(value))).collect(),
-            other => self.fail(FailureKind::Contract, "CLIENT-ANSWER", format!("a scan was answered with {other:?}")),
+            other => self.wrong_response("scan", other),
         }
+    }
+
+    #[track_caller]
+    fn wrong_response(&self, request: &str, answer: Answer) -> ! {
+        let details = format!("a {request} got a response of the wrong type: {}", Outcome::Ok(answer));
+        self.fail(FailureKind::Contract, "CLIENT-ANSWER", details)
     }
 
     /// Reads a key, which must hold this.
     #[track_caller]
     pub fn must_get(&mut self, key: &str, expected: &str) {
         let found = self.get(key);
-        self.expect_eq(&format!("get {key}"), found.as_deref(), Some(expected));
+        self.expect_same(&format!("get {key}"), found.as_deref(), Some(expected));
     }
 
     /// Everything ends well: faults end, all stores come to the same state, every answer can be explained.

@@ -44,10 +44,10 @@ impl Cluster {
             self.fail(
                 FailureKind::Stuck,
                 "L-CONF",
-                format!("a transfer to store {store} was answered with {answer:?}"),
+                format!("the request to transfer leadership to store {store} got {answer}"),
             );
         }
-        let what = format!("store {store} does not lead the region of {key}");
+        let what = format!("store {store} has not become the leader of the region of key {key:?}");
         self.wait("L-CONF", &what, PATIENCE, |cluster| cluster.leader_now(key) == Some(store));
     }
 
@@ -72,7 +72,7 @@ impl Cluster {
 
     #[track_caller]
     fn must_change(&mut self, key: &str, kind: OperatorKind, done: impl Fn(&Self) -> bool) {
-        let what = format!("the scheduler wants to {kind}, and that is not done");
+        let what = format!("the scheduler's operator has not finished: {kind}");
         let mut ordered = false;
         self.wait("L-CONF", &what, SETTLING, |cluster| {
             let region = cluster.region(key).id;
@@ -95,7 +95,7 @@ impl Cluster {
         self.must_change(key, OperatorKind::RemovePeer { store_id: store }, |cluster| {
             !cluster.members(key).contains(&store)
         });
-        let what = format!("store {store} still has its peer of region {region}");
+        let what = format!("store {store} still has its removed peer of region {region}");
         self.wait("L-ORPHAN", &what, SETTLING, |cluster| cluster.regions_on(store).iter().all(|on| on.id != region));
     }
 
@@ -103,7 +103,7 @@ impl Cluster {
     #[track_caller]
     pub fn split(&mut self, key: &str) -> Vec<Region> {
         let Some(bound) = bound_for_raw(key.as_bytes()) else {
-            self.fail(FailureKind::Contract, "TEST", format!("no region can begin at {key:?}"));
+            self.fail(FailureKind::Contract, "TEST", format!("{key:?} is not a valid split key"));
         };
         for _ in 0..PATIENCE / ELECTION {
             if self.region(key).start_key == bound {
@@ -118,7 +118,7 @@ impl Cluster {
         let regions = self.regions_on(leader);
         if self.region(key).start_key != bound {
             let report = self.driver.describe();
-            self.fail(FailureKind::Stuck, "L-SPLIT", format!("no region begins at {key:?}\n{report}"));
+            self.fail(FailureKind::Stuck, "L-SPLIT", format!("the region was not split at key {key:?}\n{report}"));
         }
         regions
     }

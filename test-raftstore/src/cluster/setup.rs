@@ -74,19 +74,19 @@ impl Environment {
         let engine = match engine.unwrap_or("mem") {
             "mem" => EngineKind::Mem,
             "rocksdb" => EngineKind::Rocksdb,
-            other => return Err(format!("ENGINE={other} is not known: mem or rocksdb")),
+            other => return Err(format!("invalid ENGINE={other}: use mem or rocksdb")),
         };
         let driver = match (driver, engine) {
             (Some("sim"), EngineKind::Rocksdb) => {
-                let why = "a simulated disk has to know what a crash loses";
-                return Err(format!("DRIVER=sim runs on ENGINE=mem alone: {why}; leave DRIVER out, or say threads"));
+                let why = "only that engine models what a crash loses";
+                return Err(format!("DRIVER=sim requires ENGINE=mem, because {why}; use DRIVER=threads"));
             }
             (None, EngineKind::Rocksdb) | (Some("threads"), _) => DriverKind::Threads,
             (None | Some("sim"), EngineKind::Mem) => DriverKind::Sim,
-            (Some(other), _) => return Err(format!("DRIVER={other} is not known: sim or threads")),
+            (Some(other), _) => return Err(format!("invalid DRIVER={other}: use sim or threads")),
         };
         if engine == EngineKind::Rocksdb && !cfg!(feature = "rocksdb") {
-            let how = "run the tests by `make`, or add --features test-raftstore/rocksdb";
+            let how = "run the tests with `make`, or add --features test-raftstore/rocksdb";
             return Err(format!("ENGINE=rocksdb is not compiled in: {how}"));
         }
         let default = if driver == DriverKind::Sim { 0..10 } else { 0..1 };
@@ -105,7 +105,7 @@ pub fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
         Some((first, end)) => number(first)?..number(end)?,
         None => number(text)?..number(text)?.saturating_add(1),
     };
-    if seeds.is_empty() { Err(format!("SEEDS={text} holds no seed")) } else { Ok(seeds) }
+    if seeds.is_empty() { Err(format!("SEEDS={text} contains no seed: a range excludes its end")) } else { Ok(seeds) }
 }
 
 /// What a test runs on.

@@ -252,7 +252,8 @@ impl Work {
         if let Some(key) = wrong {
             let show = |value: Option<&Bytes>| value.map_or_else(|| "nothing".to_owned(), |value| text(value));
             self.complaint = Some(format!(
-                "client {} reads all keys that only it writes: {} holds {}, but what it wrote last, and was told is done, is {}",
+                "client {} scanned the keys that only it writes: key {} holds {}, \
+                 but its last acknowledged write left {}",
                 self.client,
                 text(key),
                 show(found.get(key)),

@@ -116,7 +116,7 @@ fn reason(effect: Effect, value: u32, values: &Values, held: &str) -> String {
         Some(seen) if seen != value => {
             format!("saw {}, but the key holds {held}", shown(values.value(seen)))
         }
-        _ => "fits here, but then another one finds no place".to_string(),
+        _ => "could come next, but then a later operation cannot be ordered".to_string(),
     }
 }
 
@@ -128,13 +128,16 @@ fn lines(explanation: &Explanation, history: &History, held: &str) -> Vec<String
     let record = |id: OperationId| -> Option<&Record> { history.records().get(id) };
     let mut lines = vec![format!("key {} is not linearizable", text(&explanation.key))];
     if let Some(culprit) = explanation.culprit.and_then(record) {
-        lines.push(format!("  no order exists once this one has returned: {culprit}"));
+        lines.push(format!("  no valid order exists once this operation has returned: {culprit}"));
     }
     let order = &explanation.longest_order;
     let hidden = order.len().saturating_sub(SHOWN);
-    lines.push(format!("  a longest order (one of possibly many), {} operations, {hidden} hidden:", order.len()));
+    lines.push(match hidden {
+        0 => "  one of the longest valid orders:".to_owned(),
+        _ => format!("  one of the longest valid orders (the last {SHOWN} of {} operations):", order.len()),
+    });
     lines.extend(order.iter().skip(hidden).filter_map(|id| record(*id)).map(|record| format!("    {record}")));
-    lines.push(format!("  then the key holds {held}, and next would be:"));
+    lines.push(format!("  then the key holds {held}, and the next operation would have to be one of:"));
     for (id, reason) in explanation.stuck.iter().take(SHOWN) {
         if let Some(record) = record(*id) {
             lines.push(format!("    {record}\n      {reason}"));

@@ -86,7 +86,11 @@ impl fmt::Display for Verdict {
             Self::Illegal(explanation) => explanation.fmt(formatter),
             Self::Malformed { operation, reason } => write!(formatter, "operation #{operation}: {reason}"),
             Self::Undecided { key, configurations } => {
-                write!(formatter, "key {}: undecided after {configurations} configurations", crate::history::text(key))
+                write!(
+                    formatter,
+                    "key {}: the checker reached its limit after {configurations} search states",
+                    crate::history::text(key)
+                )
             }
         }
     }

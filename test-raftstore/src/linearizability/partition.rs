@@ -94,7 +94,7 @@ impl Partition {
             }
             (Operation::CompareAndSwap { key, expected, value }, Answer::Swapped { succeeded, previous }) => {
                 if *succeeded != (expected == previous) {
-                    return Err(format!("{}: answer contradicts itself: {}", record.operation, record.outcome));
+                    return Err(format!("{}: the response contradicts itself: {}", record.operation, record.outcome));
                 }
                 let held = self.values.number(previous.as_ref());
                 let effect = if *succeeded {
@@ -108,7 +108,7 @@ impl Partition {
                 check_pairs(start, end, *limit, pairs)?;
                 self.add_scan(record, (start, end, *limit), pairs, universe);
             }
-            (operation, _) => return Err(format!("{operation}: answer of another kind: {}", record.outcome)),
+            (operation, _) => return Err(format!("{operation}: the response has the wrong type: {}", record.outcome)),
         }
         Ok(())
     }
@@ -136,13 +136,15 @@ impl Partition {
 
 fn check_pairs(start: &Bytes, end: &Bytes, limit: usize, pairs: &[(Bytes, Bytes)]) -> Result<(), String> {
     if pairs.len() > limit {
-        return Err(format!("scan with limit {limit} returned {} pairs", pairs.len()));
+        return Err(format!("scan with limit {limit} returned {} keys", pairs.len()));
     }
     if let Some([(first, _), (second, _)]) = pairs.windows(2).find(|pair| pair[0].0 >= pair[1].0) {
-        return Err(format!("scan returned {} before {}", text(first), text(second)));
+        return Err(format!("scan returned keys out of order: {} before {}", text(first), text(second)));
     }
     match pairs.iter().find(|(key, _)| key < start || (!end.is_empty() && key >= end)) {
-        Some((key, _)) => Err(format!("scan [{}, {}) returned {}", text(start), text(end), text(key))),
+        Some((key, _)) => {
+            Err(format!("scan [{}, {}) returned key {}, which is outside its range", text(start), text(end), text(key)))
+        }
         None => Ok(()),
     }
 }

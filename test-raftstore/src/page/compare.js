@@ -2,7 +2,7 @@
 
 /** The events in a page or a file of JSON lines. */
 function read(text) {
-  const data = text.match(/<script type=application\/json id=run>(.*?)<\/script>/s);
+  const data = text.match(/<script type=application\/json id=data>(.*?)<\/script>/s);
   return data ? JSON.parse(data[1]).events : text.trim().split('\n').map(line => JSON.parse(line)).filter(one => one.id);
 }
 
@@ -22,9 +22,9 @@ $('other').onchange = async () => {
   try {
     const found = parting(read(await file.text()));
     if (found) pick(found.own.id);
-    told.textContent = found ? `Up to here both runs are the same. In ${file.name}, instead: ${found.other ? `${place(found.other)} ${words(found.other)}` : 'it has ended'}` : `${file.name} has the same events as far as both go.`;
+    told.textContent = found ? `The runs first differ at the selected event. In ${file.name}: ${found.other ? `${place(found.other)} ${words(found.other)}` : 'the run has ended'}` : `${file.name} matches every event of this run.`;
   } catch {
-    told.textContent = `${file.name} is no trace: choose a trace.html or a trace.jsonl.`;
+    told.textContent = `${file.name} is not a trace: choose a trace.html or a trace.jsonl.`;
   }
   $('other').value = '';
 };

@@ -11,7 +11,7 @@ function showVerdict() {
   $('verdict').append(
     el('h1', {}, el('b', {}, rule), ` ${means?.replace(/\[(.*?)\]\(.*?\)/g, '$1') ?? kind}`),
     el('pre', {}, shorten(details)),
-    el('p', {}, `${name}, seed ${seed}, step ${step}. Again: `, copy, forgotten ? ` The first ${forgotten} events are not kept.` : ''));
+    el('p', {}, `${name}, seed ${seed}, step ${step}. Replay: `, copy, forgotten ? ` The trace omits the first ${many(forgotten, 'event')}.` : ''));
 }
 
 /** The events that the filters let through. */
@@ -42,7 +42,7 @@ function show() {
   $('rows').replaceChildren(...rows.slice(top, bottom).map((one, at) => {
     const classes = [one.id === picked ? 'picked' : '', isFault(one) ? 'wrong' : '', marked.has(one.id) ? 'marked' : ''].join(' ');
     const row = el('li', { className: classes, onclick: () => pick(one.id) },
-      el('small', { title: skipped[top + at] ? `${many(skipped[top + at], 'event')} before it not shown` : '' }, `${skipped[top + at] ? '⋮ ' : ''}${one.step}`),
+      el('small', { title: skipped[top + at] ? `${many(skipped[top + at], 'event')} hidden before this one` : '' }, `${skipped[top + at] ? '⋮ ' : ''}${one.step}`),
       el('span', {}, place(one)), el('span', {}, words(one)));
     row.style.top = `${(top + at) * ROW}px`;
     return row;

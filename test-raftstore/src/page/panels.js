@@ -14,16 +14,16 @@ function showMoment(one) {
   $('moment').replaceChildren(
     el('h2', {}, `Step ${one.step}, ${(one.vtime / 1000).toFixed(1)} ms${place(one) ? `, ${place(one)}` : ''}`),
     el('p', {}, words(one)),
-    ...list('Because', because.filter(other => other.kind !== 'poll' && other.kind !== 'end of poll'), 8),
-    isCut ? el('small', {}, 'What led to that is older than this trace.') : '',
-    ...list('What followed', next, 6));
+    ...list('Causes', because.filter(other => other.kind !== 'poll' && other.kind !== 'end of poll'), 8),
+    isCut ? el('small', {}, 'Earlier causes are older than this trace.') : '',
+    ...list('Effects', next, 6));
 }
 
-const ROLES = { leader: '★ leads', candidate: '? candidate', follower: 'follows' };
+const ROLES = { leader: '★ leader', candidate: '? candidate', follower: 'follower' };
 const FACTS = [
   ['role', one => ROLES[one.role]], ['term', one => one.term], ['voted for', one => one.vote || '–'], ['leader', one => one.leader || '–'],
   ['truncated', one => one.truncated], ['applied', one => one.applied], ['commit', one => one.commit], ['last', one => one.last],
-  ['epoch', one => `${one.conf_ver}/${one.version}`], ['keys', one => one.version ? `from "${key(one.start)}" to "${key(one.end)}"` : 'not known yet'],
+  ['conf_ver', one => one.conf_ver], ['version', one => one.version], ['keys', one => one.version ? `from "${key(one.start)}" to "${key(one.end)}"` : 'uninitialised'],
 ];
 
 /** The peers of a region side by side. What the last step has changed is marked, and so are leaders of one term. */
@@ -56,7 +56,7 @@ function showLogs(peers, id) {
       const term = log.get(index), is = index <= now.truncated ? 'cut' : index > now.last ? '' : index <= now.applied ? 'applied' : index <= now.commit ? 'committed' : 'appended';
       // A term has the same colour in all logs.
       const shade = term === undefined ? '' : `--hue: ${(term * 67) % 360}`;
-      return el('td', { className: is, style: shade, title: `${index}: ${is || 'nothing'}` }, term ?? (is && is !== 'cut' ? '·' : ''));
+      return el('td', { className: is, style: shade, title: `index ${index}: ${{ cut: 'compacted', appended: 'uncommitted', '': 'no entry' }[is] ?? is}` }, term ?? (is && is !== 'cut' ? '·' : ''));
     };
     return el('tr', {}, el('th', {}, `store ${store}`), ...indices.map(cell));
   });
@@ -74,11 +74,11 @@ function showRanges(id) {
     const ends = one => at(one.end || 'g'); // behind all hexadecimal digits
     const bars = held.map((one, place) => {
       const overlaps = held.some((other, index) => index !== place && at(other.start) < ends(one) && at(one.start) < ends(other));
-      const bar = el('span', { className: overlaps ? 'overlaps' : '', title: `region ${one.region} ["${key(one.start)}", "${key(one.end)}") ${one.conf_ver}/${one.version}`, onclick: () => choose(one.region) }, one.region);
+      const bar = el('span', { className: overlaps ? 'overlaps' : '', title: `region ${one.region} ["${key(one.start)}", "${key(one.end)}") (conf_ver ${one.conf_ver}, version ${one.version})`, onclick: () => choose(one.region) }, one.region);
       bar.style.cssText = `left: ${at(one.start)}%; width: ${ends(one) - at(one.start)}%; --colour: ${colourOf(one.region)}; top: ${overlaps ? place % 2 * 50 : 0}%; height: ${overlaps ? 50 : 100}%`;
       return bar;
     });
     return el('div', {}, el('b', {}, `store ${store}`), el('div', { className: 'keys' }, ...bars));
   });
-  $('ranges').replaceChildren(el('h2', {}, 'Who holds which keys'), ...lines);
+  $('ranges').replaceChildren(el('h2', {}, 'Key ranges by store'), ...lines);
 }

@@ -9,61 +9,85 @@ const message = one => one.type ? one : one.kind === 'send' ? one : causeOf(one)
 const isFault = one => FAULTS.has(one.kind) || one.lost !== undefined && one.kind === 'send';
 const isQuiet = one => ROUNDS.has(one.kind) || (BEATS.has(message(one)?.type) && !one.why && !one.lost);
 
-const many = (count, thing) => `${count} ${thing}${count === 1 ? '' : 's'}`;
+const many = (count, thing, things = `${thing}s`) => `${count} ${count === 1 ? thing : things}`;
+
+/** The names that the Raft paper uses, where they differ from those of the code. */
+const RPC_NAMES = { Append: 'AppendEntries', RequestPreVote: 'PreVote', Snapshot: 'InstallSnapshot' };
 
 /** What a raft message says. */
 function content(sent) {
   const { type, term, index, log_term: logTerm, entries, commit, reject } = sent;
-  const name = type.replace(/^Msg/, '').replace(/([a-z])([A-Z])/g, '$1 $2').toLowerCase();
+  const rpc = type.replace(/^Msg|Response$/g, '');
+  const name = `${RPC_NAMES[rpc] ?? rpc}${type.endsWith('Response') ? ' response' : ''}`;
   const is = what => type.includes(what);
   const says = [];
   if (is('Response')) {
-    if (reject) says.push('no');
-    if (is('Append')) says.push(`${reject ? 'not' : 'up to'} ${index}`);
+    if (reject) says.push('rejected');
+    else if (is('Vote')) says.push('granted');
+    if (is('Append')) says.push(`${reject ? 'index' : 'match index'} ${index}`);
   } else if (is('Append')) {
-    says.push(`${entries ? many(entries, 'entry').replace('entrys', 'entries') : 'nothing'} behind ${index} of term ${logTerm}`, `commit ${commit}`);
+    says.push(`${many(entries, 'entry', 'entries')} after index ${index} of term ${logTerm}`, `commit ${commit}`);
   } else if (is('Vote')) {
-    says.push(`my log ends at ${index} of term ${logTerm}`);
+    says.push(`last log index ${index} of term ${logTerm}`);
   } else if (is('Snapshot')) {
-    says.push(`up to ${index}`);
+    says.push(`up to index ${index}`);
   }
   return `${name}${term ? ` in term ${term}` : ''}${says.length ? `: ${says.join(', ')}` : ''}`;
 }
 
-const LOST = { '': 'lost' };
+const LOST = { loss: 'random loss', cut: 'the link is cut', down: 'the receiver is down', refused: 'the receiver rejects the sender' };
+
+const SCHEDULER_CALLS = { heartbeat: 'region heartbeat', store: 'store heartbeat', split: 'split report', 'ask ids': 'request for split ids', 'ask region': 'region lookup' };
+
 const TELL = {
-  send: one => `to store ${one.to}: ${content(one)}${one.lost === undefined ? '' : `, ${LOST[one.lost] ?? `lost (${one.lost})`}`}`,
-  deliver: one => `from store ${one.from}: ${message(one) ? content(message(one)) : 'a message'}`,
-  drop: one => `never arrives from store ${one.from}: ${one.why}${message(one) ? ` (${content(message(one))})` : ''}`,
-  snapshot: one => `snapshot from store ${one.from}${one.failed ? ` fails: ${one.failed}` : ' is here'}`,
-  snapshot_status: one => `hears that the snapshot for peer ${one.peer} ${one.ok ? 'arrived' : 'did not arrive'}`,
+  send: one => `sends to store ${one.to}: ${content(one)}${one.lost === undefined ? '' : `; dropped (${LOST[one.lost] ?? one.lost})`}`,
+  deliver: one => `receives from store ${one.from}: ${message(one) ? content(message(one)) : 'a message'}`,
+  drop: one => `misses a message from store ${one.from} (${LOST[one.why] ?? one.why})${message(one) ? `: ${content(message(one))}` : ''}`,
+  snapshot: one => one.failed ? `fails to receive a snapshot from store ${one.from}: ${LOST[one.failed] ?? one.failed}` : `receives a snapshot from store ${one.from}`,
+  snapshot_status: one => `learns that the snapshot for peer ${one.peer} ${one.ok ? 'arrived' : 'did not arrive'}`,
   role: one => `peer ${one.peer} is ${{ leader: 'the leader', candidate: 'a candidate', follower: 'a follower' }[one.role]} in term ${one.term}`,
   invoke: one => `client ${one.client}: ${one.what}`,
-  complete: one => `client ${one.client}: ${one.outcome}`,
-  retry: one => `client ${one.client} tries again: ${one.why}`,
-  call: one => `client ${one.client} asks`,
-  asked: one => `is asked by the test for ${one.what}, with epoch ${one.epoch}`,
-  arrive: one => `request of client ${one.client}`,
-  read: one => `reads for client ${one.client}`,
-  'finish read': one => `answers the read of client ${one.client}`,
-  crash: one => `crashes, for ${Math.round(one.down / 1000)} ms`,
-  start: one => `starts${one.incarnation > 1 ? ` for the ${one.incarnation}. time` : ''}`,
-  'no start': one => `does not start: ${one.error}`,
-  stopping: () => 'is asked to stop',
-  fatal: one => `its stage ${one.stage} fails: ${one.error}`,
-  fault: one => `from outside: ${one.how ?? one.what}`,
-  tick: () => 'its clock ticks',
-  poll: () => 'the peer works on what has come',
-  'lent poll': () => 'the peer works at once, in the middle of the step',
-  'end of poll': () => 'writes what its peers have decided',
-  persist: one => `has ${many(one.tasks, 'write')} of its log on the disk`,
-  apply: one => `applies ${many(one.tasks, 'batch').replace('batchs', 'batches')} of entries`,
-  work: one => `does ${many(one.tasks, 'task')} in the background`,
-  heal: () => 'all faults end here',
-  operator: one => `an operator orders: ${one.what}${one.taken ? '' : ', and is refused'}`,
-  'split wanted': one => `wants to be split at ${many(one.keys, 'key')}`,
-  order: one => `order of the scheduler${one.lost ? ', lost' : ''}`,
-  ordered: one => `is ordered: ${one.what}`,
+  complete: one => `client ${one.client}: ${one.outcome === 'unknown' ? 'result undetermined' : one.outcome}`,
+  retry: one => `client ${one.client} retries: ${one.why}`,
+  call: one => `client ${one.client} sends a request`,
+  asked: one => `receives a request from the test: ${one.what} (${one.epoch})`,
+  arrive: one => `receives a request from client ${one.client}`,
+  read: one => `starts a read for client ${one.client}`,
+  'read together': one => `handles a batch of ${many(one.reads, 'read')}`,
+  'finish read': one => `checks its lease to finish the read of client ${one.client}`,
+  // A test restarts its stores itself, and gives them a downtime that no run reaches.
+  crash: one => one.down > 0 && one.down < 1e15 ? `crashes for ${Math.round(one.down / 1000)} ms` : 'crashes',
+  start: one => one.incarnation > 1 ? `restarts (incarnation ${one.incarnation})` : 'starts',
+  settings: one => `uses an election timeout of ${many(one.election_ticks, 'tick')} of ${one.tick / 1000} ms`,
+  'no start': one => `fails to start: ${one.error}`,
+  stopping: () => 'begins a graceful shutdown',
+  fatal: one => `its ${one.stage} stage fails: ${one.error}`,
+  fault: one => one.how ?? one.what,
+  tick: () => 'ticks',
+  poll: () => 'the poller runs the peer',
+  'lent poll': () => 'the thread that delivered a message runs the peer',
+  'end of poll': () => 'the poller persists its batch',
+  persist: one => `persists ${many(one.tasks, 'Raft log write')}`,
+  apply: one => `applies ${many(one.tasks, 'batch', 'batches')} of entries`,
+  work: one => `runs ${many(one.tasks, 'background task')}`,
+  heal: () => 'all faults end',
+  mail: one => `sends to the scheduler: ${SCHEDULER_CALLS[one.what] ?? one.what}${one.lost ? '; dropped' : ''}`,
+  'mail arrives': one => `the scheduler receives: ${SCHEDULER_CALLS[one.what] ?? one.what}`,
+  operator: one => `the administrator asks the scheduler to ${one.what}${one.taken ? '' : '; rejected'}`,
+  exodus: one => `the administrator empties this store, and asks the scheduler to ${one.what}${one.taken ? '' : '; rejected'}`,
+  'give up': one => `the administrator declares this store lost${one.taken ? '' : '; rejected'}`,
+  'lost for good': one => `stores ${one.stores} are lost permanently`,
+  'second start': () => 'a copy of this store tries to register with the scheduler',
+  'another scheduler': () => 'a new scheduler leader takes over',
+  'scheduler starts': () => 'the scheduler restarts from an old backup',
+  'deliver from outside': one => `receives ${one.type || 'a message'} in term ${one.term} from a second process with store id ${one.from}`,
+  'trial call': one => `a client sends a write and a read of ${one.what}`,
+  'txn call': one => `client ${one.client} sends ${one.what} as request ${one.call}`,
+  'txn arrive': one => `receives request ${one.call}: ${one.what}`,
+  'txn answer': one => `the response to request ${one.call} reaches its client`,
+  'split wanted': one => `receives a request to split ${one.keys ? `at ${many(one.keys, 'key')}` : 'in the middle'}`,
+  order: one => `the scheduler sends an operator step${one.lost ? '; dropped' : ''}`,
+  ordered: one => `receives an operator step: ${one.what}`,
 };
 
 const COMMON = new Set(['id', 'cause', 'step', 'vtime', 'store', 'region', 'kind']);

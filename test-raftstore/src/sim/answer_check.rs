@@ -6,6 +6,7 @@ use raftstore::Write;
 use storage::{CasOutcome, Cf, Modify, Reader};
 
 use super::disk::SimDisk;
+use crate::show::Show;
 
 /// What a key held when a write to it came in. Nobody writes the same value twice, so it cannot be there again when the write is done.
 pub struct Witness {
@@ -41,7 +42,8 @@ impl Witness {
         }
         match self.kv.get(Cf::Raw, &self.key) {
             Ok(Some(now)) if now == self.before => {
-                Err(format!("a write to {:?} is said to be done, and the engine holds what was there before", self.key))
+                let key = self.key.show();
+                Err(format!("a write to key {key} was acknowledged, but the KV engine still has the old value"))
             }
             _ => Ok(()),
         }

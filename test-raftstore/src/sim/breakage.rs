@@ -30,7 +30,7 @@ impl Simulation {
             return Ok(());
         }
         self.current = 0;
-        self.note("fault", 0, 0, vec![("what", fault.name().into()), ("how", format!("{fault:?}").into())]);
+        self.note("fault", 0, 0, vec![("what", fault.name().into()), ("how", fault.to_string().into())]);
         let all: Vec<u64> = self.stores.keys().copied().collect();
         match fault {
             Fault::Crash { victim, down } => {
@@ -85,8 +85,10 @@ impl Simulation {
             let region = state.region.as_ref().map_or(0, |region| region.id);
             let expected = state.state() != PeerState::Tombstone;
             if expected != loaded.contains(&region) {
-                let details =
-                    format!("store {id} has region {region} as {:?} on disk, peers: {loaded:?}", state.state());
+                let details = format!(
+                    "store {id} has region {region} in state {} on disk, but it started peers for regions {loaded:?}",
+                    state.state().as_str_name()
+                );
                 return Err(Broken { kind: FailureKind::Safety, id: "S-RESTART-EQ", details });
             }
         }
@@ -102,7 +104,8 @@ impl Simulation {
         if known.is_none() || known >= on_disk {
             return Ok(());
         }
-        let details = format!("store {id} knows ids up to {known:?}, and its disk names {on_disk:?}");
+        let (known, on_disk) = (known.unwrap_or_default(), on_disk.unwrap_or_default());
+        let details = format!("store {id} takes {known} as its largest id, but its disk has id {on_disk}");
         Err(Broken { kind: FailureKind::Safety, id: "S-IDS", details })
     }
 
@@ -236,7 +239,7 @@ impl Simulation {
                 self.push_in(down, Event::Restart { store: id, incarnation });
                 return Ok(());
             }
-            let details = format!("store {id} does not start after crash number {}: {error}", self.crashes);
+            let details = format!("store {id} failed to start after crash {} of the run: {error}", self.crashes);
             return Err(Broken { kind: FailureKind::Contract, id: "RESTART", details });
         }
         self.note("start", id, 0, vec![("incarnation", incarnation.into())]);

@@ -166,7 +166,7 @@ impl Simulation {
 
     /// Cuts the link between two stores, or mends it.
     pub fn set_cut(&mut self, one: u64, other: u64, cut: bool) {
-        let how = if cut { "is cut" } else { "is whole again" };
+        let how = if cut { "is cut" } else { "is restored" };
         self.note_from_outside(format!("the link between stores {one} and {other} {how}"));
         for (from, to) in [(one, other), (other, one)] {
             if cut { self.network.cut(from, to) } else { self.network.mend(from, to) }
@@ -175,7 +175,7 @@ impl Simulation {
 
     /// From now on a store's disk takes so many microseconds to write, or as many as a healthy one.
     pub fn set_disk(&mut self, store: u64, micros: u64) {
-        self.note_from_outside(format!("the disk of store {store} takes {} ms for a write", micros / 1000));
+        self.note_from_outside(format!("a disk write on store {store} now takes {} ms", micros / 1000));
         if let Some(store) = self.stores.get_mut(&store) {
             store.sync_micros = micros.max(HEALTHY_SYNC);
         }
@@ -183,7 +183,7 @@ impl Simulation {
 
     /// Puts a bug into the cluster.
     pub fn put_bug(&mut self, bug: HarnessLie) {
-        self.note_from_outside(format!("from now on the stores have a bug: {bug:?}"));
+        self.note_from_outside(format!("injected bug: {bug}"));
         self.options.harness_lie = Some(bug);
     }
 
@@ -191,8 +191,8 @@ impl Simulation {
     pub fn order(&mut self, key: &str, kind: OperatorKind) {
         let Some((region, _)) = self.scheduler.find(key.as_bytes()) else { return };
         let taken = self.scheduler.add_operator(region.id, kind, self.now_ms());
-        let refused = if taken { "" } else { ", and is refused" };
-        self.note_from_outside(format!("somebody has the scheduler {kind}{refused}"));
+        let refused = if taken { "" } else { ", but the scheduler rejects that" };
+        self.note_from_outside(format!("the administrator asks the scheduler to {kind}{refused}"));
     }
 
     /// Asks the leader of a key's region to split it before the key. The answer shows in the regions.
@@ -200,7 +200,7 @@ impl Simulation {
     /// # Errors
     /// A rule that broke.
     pub fn split(&mut self, key: &str) -> Step {
-        self.note_from_outside(format!("a region is to begin at {key}"));
+        self.note_from_outside(format!("the administrator requests a split at key {key:?}"));
         let place = self.scheduler.find(key.as_bytes()).zip(self.leader_of(key));
         let Some((((region, _), leader), bound)) = place.zip(bound_for_raw(key.as_bytes())) else { return Ok(()) };
         let _answer: Pending<_> = self.admin_at(leader, header(&region, leader), split_request(bound))?;

@@ -8,6 +8,7 @@
 use proto::metapb::Region;
 
 use super::client::Client;
+use crate::show::error_counts;
 
 /// Refusals of one operation. Two are seen; the rest is for splits and transfers that come in between.
 const REFUSALS: u32 = 10;
@@ -25,8 +26,11 @@ pub fn is_for_want_of_a_leader(cause: &str, leader: Option<u64>, regions: &[Regi
 pub fn check_refusals(client: &Client) -> Result<(), String> {
     let Some(current) = client.current.as_ref().filter(|current| current.refusals > REFUSALS) else { return Ok(()) };
     Err(format!(
-        "client {} is refused for the time {} with {}; causes so far: {:?}",
-        client.id, current.refusals, current.operation, client.causes
+        "client {} got {} region errors for `{}`, and the limit is {REFUSALS}; its errors in this run: {}",
+        client.id,
+        current.refusals,
+        current.operation,
+        error_counts(&client.causes)
     ))
 }
 

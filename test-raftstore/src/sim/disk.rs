@@ -179,7 +179,7 @@ impl Engine for SimDisk {
 
     fn table_writer(&self, name: &str, cf: Cf) -> Result<Self::TableWriter> {
         let mut inner = None;
-        self.change_tables("begun", name, || {
+        self.change_tables("created", name, || {
             inner = Some(self.engine.table_writer(name, cf)?);
             Ok(())
         })?;

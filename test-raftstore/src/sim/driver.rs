@@ -397,7 +397,7 @@ impl Simulation {
     /// Runs the next event.
     pub(super) fn run_event(&mut self) -> Result<(), Broken> {
         let Some((at, Queued { cause, event })) = self.queue.pop() else {
-            let details = "no event is left".to_string();
+            let details = "the event queue is empty before the end of the run".to_string();
             return Err(Broken { kind: FailureKind::Stuck, id: "L-COMMIT", details });
         };
         self.clock.advance_to(at);
@@ -405,7 +405,7 @@ impl Simulation {
         self.step += 1;
         self.trace.begin_step(self.step, self.clock.now());
         if self.step > STEP_LIMIT {
-            let details = format!("{STEP_LIMIT} steps in {} of virtual time", self.clock.now());
+            let details = format!("the run exceeded {STEP_LIMIT} steps after {} of virtual time", self.clock.now());
             return Err(Broken { kind: FailureKind::Resource, id: "STEPS", details });
         }
         self.current = cause;

@@ -25,7 +25,7 @@ impl fmt::Display for External {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fault(number) => write!(formatter, "fault:{number}"),
-            Self::Wish(number) => write!(formatter, "wish:{number}"),
+            Self::Wish(number) => write!(formatter, "admin:{number}"),
             Self::Operation { client, number } => write!(formatter, "operation:{client}.{number}"),
         }
     }
@@ -35,11 +35,11 @@ impl FromStr for External {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("{text:?} is no event from outside: write fault:N, wish:N or operation:CLIENT.N");
+        let wrong = || format!("invalid event {text:?}: use fault:N, admin:N or operation:CLIENT.N");
         let number = |digits: &str| digits.parse::<u64>().map_err(|_| wrong());
         match text.split_once(':') {
             Some(("fault", digits)) => Ok(Self::Fault(number(digits)?)),
-            Some(("wish", digits)) => Ok(Self::Wish(number(digits)?)),
+            Some(("admin" | "wish", digits)) => Ok(Self::Wish(number(digits)?)),
             Some(("operation", place)) => {
                 let (client, digits) = place.split_once('.').ok_or_else(wrong)?;
                 Ok(Self::Operation { client: number(client)?, number: number(digits)? })
@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn names_can_be_read_back_and_others_are_refused() {
-        let text = "fault:3,wish:1,operation:2.17";
+        assert_eq!("wish:1".parse::<External>(), Ok(External::Wish(1)), "the old name of admin:1");
+        let text = "fault:3,admin:1,operation:2.17";
         let externals: Externals = text.parse().unwrap();
         assert_eq!(externals.to_string(), text);
         assert_eq!(Externals::default().to_string().parse::<Externals>().unwrap(), Externals::default());

@@ -13,6 +13,7 @@ use raftstore::event::{Cause, DataChange, Event, Interest, Subscriber, What};
 use storage::{Cf, Modify, Reader};
 
 use super::disk::{SimDisk, pairs};
+use crate::show::Show;
 
 type Data = BTreeMap<(Cf, Bytes), Bytes>;
 
@@ -72,7 +73,13 @@ fn take_in(data: &mut Data, change: &DataChange) -> Result<(), String> {
         }
     };
     if data.get(&place) != change.replaced.as_ref() {
-        return Err(format!("{change:?} is told, and the key held {:?}", data.get(&place)));
+        return Err(format!(
+            "the event for key {} in CF {} says that the write replaced {}, but earlier events left {}",
+            place.1.show(),
+            place.0.name(),
+            change.replaced.show(),
+            data.get(&place).show()
+        ));
     }
     match value {
         Some(value) => data.insert(place, value),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use proto::metapb::{Peer, PeerRole as Membership, Region};
+use proto::metapb::Region;
 use storage::Engine;
 
 use super::client::{Client, Errand};
@@ -18,6 +18,7 @@ use super::store::SimStore;
 use crate::faults::HEALTHY_SYNC;
 use crate::linearizability::{self, Verdict};
 use crate::rng::SeededRng;
+use crate::show::{Show, error_counts, peer_or_none};
 use crate::verdict::FailureKind;
 use crate::view::{PeerRole, PeerView};
 
@@ -55,6 +56,18 @@ impl Stage {
     /// Whether clients that draw their operations start new ones.
     pub fn clients_draw(self) -> bool {
         matches!(self, Self::Faults | Self::Probing)
+    }
+
+    /// What ends this stage, for reports.
+    fn goal(self) -> &'static str {
+        match self {
+            Self::Faults => "the faults to end",
+            Self::Resting => "the replicas to catch up without new requests",
+            Self::Probing => "a write and a read to succeed in every region",
+            Self::Draining => "the clients to finish their operations",
+            Self::Reading => "the final reads and writes to succeed",
+            Self::Settling | Self::Done => "the cluster to converge",
+        }
     }
 }
 
@@ -237,8 +250,10 @@ impl Simulation {
             let digests: Vec<(u64, u64)> =
                 members.map(|store| (store.id, summarize(&store.engines.kv.snapshot(), &region).digest)).collect();
             if digests.windows(2).any(|pair| pair[0].1 != pair[1].1) {
+                let sums: Vec<String> =
+                    digests.iter().map(|(store, digest)| format!("store {store} has checksum {digest:016x}")).collect();
                 let details =
-                    format!("stores applied the same log and hold different data of region {}: {digests:?}", region.id);
+                    format!("region {}: same log applied, but different data: {}", region.id, sums.join(", "));
                 return Err(Broken { kind: FailureKind::Safety, id: "R-APPLY-SAME", details });
             }
         }
@@ -254,10 +269,7 @@ impl Simulation {
             Some((call, (store, _))) => Err(Broken {
                 kind: FailureKind::Contract,
                 id: "S-CB-ONCE",
-                details: format!(
-                    "store {store} never answered call {} of client {}, though everything is applied",
-                    call.call, call.client
-                ),
+                details: format!("store {store} has applied all entries, but never responded to {}", call.describe()),
             }),
             None => Ok(()),
         }
@@ -312,45 +324,39 @@ impl Simulation {
             Stage::Settling => members.as_ref().map_or("L-APPLY", |(id, _)| id),
             _ => "L-COMMIT",
         };
-        let mut details =
-            format!("no progress from {} to {} in stage {:?}\n", self.heal_at, self.clock.now(), self.stage);
+        let (healed, now, goal) = (self.heal_at, self.clock.now(), self.stage.goal());
+        let mut details = match self.options.scripted {
+            true => format!("state of the cluster at {now}:\n"),
+            false => format!("the faults ended at {healed}; at {now} the run still waits for {goal}\n"),
+        };
         details += &self.transactions.describe();
         if let Some((_, reason)) = members {
             let _ = writeln!(details, "{reason}");
         }
         if let Some(region) = too_large {
-            let _ = writeln!(details, "{} is larger than it may be", in_short(&region));
+            let _ = writeln!(details, "{} exceeds its size limit", in_short(&region));
         }
         if let Err(gap) = check_cover(&self.scheduler.regions()) {
             let _ = writeln!(details, "the scheduler does not know all regions: {gap}");
         }
         for region in &regions {
-            let member = |peer: &Peer| {
-                format!("{}{}", peer.id, if peer.role() == Membership::Voter { "" } else { " (learner)" })
-            };
-            let _ = writeln!(
-                details,
-                "region {} [{:?}, {:?}) {:?}, members {}:",
-                region.id,
-                region.start_key,
-                region.end_key,
-                region.region_epoch.unwrap_or_default(),
-                region.peers.iter().map(member).collect::<Vec<_>>().join(", ")
-            );
+            let (start, end) = (region.start_key.show(), region.end_key.show());
+            let (epoch, peers) = (region.region_epoch.unwrap_or_default().show(), region.peers.show());
+            let _ = writeln!(details, "region {} [{start}, {end}) ({epoch}), members {peers}:", region.id);
             for peer in self.view.region(region.id) {
                 let _ = writeln!(details, "  {}", describe(peer));
             }
             if leaderless(region.id) {
-                let _ = writeln!(details, "  nobody leads");
+                let _ = writeln!(details, "  the region has no leader");
             }
             if let Some(leader) = self.scheduler.leader(region.id) {
-                let _ =
-                    writeln!(details, "  the scheduler last heard of peer {} on store {}", leader.id, leader.store_id);
+                let _ = writeln!(details, "  last leader known to the scheduler: {}", leader.show());
             }
         }
         for client in self.clients.values().filter(|client| client.current.is_some()) {
             let waits_for = client.current.as_ref().map(|current| current.operation.to_string()).unwrap_or_default();
-            let _ = writeln!(details, "client {} waits for {waits_for}; causes so far: {:?}", client.id, client.causes);
+            let errors = error_counts(&client.causes);
+            let _ = writeln!(details, "client {} waits for `{waits_for}`; its errors in this run: {errors}", client.id);
         }
         Broken { kind: FailureKind::Stuck, id, details }
     }
@@ -367,10 +373,17 @@ fn describe(peer: &PeerView) -> String {
         PeerRole::Leader if peer.commit < peer.last => "waits for a quorum",
         PeerRole::Candidate => "waits for votes",
         PeerRole::Follower if peer.leader == 0 => "waits for a leader",
-        _ => "waits for nobody",
+        _ => "idle",
     };
     format!(
-        "store {} peer {}: {role} in term {} (vote {}, leader {}), applied {} commit {} last {}: {waits}",
-        peer.key.store, peer.peer, peer.term, peer.vote, peer.leader, peer.applied, peer.commit, peer.last
+        "store {} peer {}: {role} in term {} (vote: {}, leader: {}), applied {}, commit {}, last {}: {waits}",
+        peer.key.store,
+        peer.peer,
+        peer.term,
+        peer_or_none(peer.vote),
+        peer_or_none(peer.leader),
+        peer.applied,
+        peer.commit,
+        peer.last
     )
 }

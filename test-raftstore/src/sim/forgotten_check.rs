@@ -24,7 +24,7 @@ pub fn check_identity(engines: &Engines<SimDisk>) -> Result<(), String> {
     let unknown = matches!(read_ident(engines), Ok(None));
     match regions_with_log(&engines.raft).first() {
         Some((region, _)) if unknown => Err(format!(
-            "WRITE-ORDER: the identity of the store is lost, and it has promised something in region {region}"
+            "WRITE-ORDER: the store has lost its identity, but the Raft engine has state of region {region}"
         )),
         _ => Ok(()),
     }
@@ -39,9 +39,7 @@ pub fn check_log_owners(engines: &Engines<SimDisk>) -> Result<(), String> {
     let entry = keys::raft_log(0, 0).len();
     let forgotten = regions_with_log(&engines.raft).into_iter().find(|(region, key)| *key == entry && !known(*region));
     match forgotten {
-        Some((region, _)) => {
-            Err(format!("there are log entries of region {region}, and the kv engine does not know it"))
-        }
+        Some((region, _)) => Err(format!("region {region} has log entries, but no RegionLocalState in the KV engine")),
         None => Ok(()),
     }
 }

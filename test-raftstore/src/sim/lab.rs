@@ -23,9 +23,10 @@ use super::store::SimStore;
 use super::world::SimScheduler;
 use crate::cluster::driver::{Driver, Pending, Step, Summary};
 use crate::cluster::work::Work;
-use crate::faults::HEALTHY_SYNC;
+use crate::faults::{Fault, HEALTHY_SYNC};
 use crate::network::LinkQuality;
 use crate::rng::SeededRng;
+use crate::show::{Show, error_counts};
 use crate::trace::default_folder;
 use crate::verdict::{Failure, FailureKind};
 
@@ -68,7 +69,7 @@ impl Simulation {
         what: &str,
         ask: impl FnOnce(&Router<SimDisk>, RequestHeader),
     ) -> Step {
-        let epoch = format!("{}/{}", header.epoch.conf_ver, header.epoch.version);
+        let epoch = header.epoch.show();
         self.current = 0;
         self.note("asked", store, header.region_id, vec![("what", what.to_owned().into()), ("epoch", epoch.into())]);
         self.guarded(|simulation| {
@@ -113,8 +114,11 @@ impl Driver for Simulation {
     fn describe_clients(&self) -> String {
         let waiting = self.clients.values().filter(|client| client.work.is_some());
         let lines = waiting.map(|client| {
-            let at = client.current.as_ref().map_or("nothing".to_owned(), |current| current.operation.to_string());
-            format!("client {} waits for {at}; causes so far: {:?}\n", client.id, client.causes)
+            let at = client
+                .current
+                .as_ref()
+                .map_or("is between operations".to_owned(), |current| format!("waits for `{}`", current.operation));
+            format!("client {} {at}; its errors in this run: {}\n", client.id, error_counts(&client.causes))
         });
         lines.collect()
     }
@@ -130,7 +134,8 @@ impl Driver for Simulation {
     fn partition(&mut self, side: &BTreeSet<u64>) {
         let all: Vec<u64> = self.stores.keys().copied().collect();
         self.current = 0;
-        self.note("fault", 0, 0, vec![("what", "partition".into()), ("how", format!("{side:?}").into())]);
+        let how = Fault::Partition { side: side.clone() }.to_string();
+        self.note("fault", 0, 0, vec![("what", "partition".into()), ("how", how.into())]);
         self.network.partition(side, &all);
     }
 

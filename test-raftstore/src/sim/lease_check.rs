@@ -23,7 +23,7 @@ fn check(leases: impl Iterator<Item = (u64, u64)>, leader: Option<(u64, u64)>) -
     let Some((leader, leads)) = leader else { return Ok(()) };
     leases.into_iter().try_for_each(|(store, term)| match leads > term {
         true => {
-            Err(format!("store {store} reads under a lease of term {term}, and store {leader} leads in term {leads}"))
+            Err(format!("store {store} holds a lease of term {term}, but store {leader} is leader in term {leads}"))
         }
         false => Ok(()),
     })
@@ -37,7 +37,7 @@ fn check_ahead(applied: &[(u64, bool, u64)]) -> Result<(), String> {
     let Some((ahead, _, newest)) = applied.iter().max_by_key(|(_, _, index)| *index) else { return Ok(()) };
     match applied.iter().find(|(_, has_lease, index)| *has_lease && index < newest) {
         Some((holder, _, index)) => {
-            Err(format!("store {ahead} has applied {newest}, and store {holder}, which reads under a lease, {index}"))
+            Err(format!("store {ahead} has applied index {newest}, but the leaseholder, store {holder}, only {index}"))
         }
         None => Ok(()),
     }
@@ -83,7 +83,7 @@ impl Simulation {
         let [incoming, outgoing] = &holder.voters;
         match is_majority(incoming) && (outgoing.is_empty() || is_majority(outgoing)) {
             true => {
-                Err(format!("store {store} has a lease for {left:?} more, but the peers {early:?} time out sooner"))
+                Err(format!("the lease of store {store} lasts another {left:?}, but peers {early:?} time out sooner"))
             }
             false => Ok(()),
         }

@@ -47,7 +47,7 @@ impl Simulation {
             self.push_in(given_up_in, Event::GiveUp { store: *id });
         }
         self.members.lost += lost.len() as u64;
-        self.note("lost for good", 0, 0, vec![("stores", format!("{lost:?}").into())]);
+        self.note("lost for good", 0, 0, vec![("stores", format!("{:?}", Vec::from_iter(&lost)).into())]);
         for (id, incarnation) in self.stores.values().map(|store| (store.id, store.incarnation)).collect::<Vec<_>>() {
             let micros = self.crash_rng.within(0..=PATIENCE + 2 * TURMOIL);
             self.push_in(micros, Event::Die { store: id, incarnation });
@@ -147,8 +147,9 @@ impl Simulation {
             let has = |peer: &PeerView| peer.log.term(*index).map_or(peer.truncated >= *index, |own| own == *term);
             let peers: Vec<&PeerView> = self.view.region(*region).collect();
             if peers.is_empty() || !peers.iter().all(|peer| has(peer)) {
-                let details =
-                    format!("region {region}: entry {index} of term {term} was committed and left, and is gone");
+                let details = format!(
+                    "region {region}: committed entry {index} of term {term} was on a surviving store, but is lost"
+                );
                 return Err(Broken { kind: FailureKind::Safety, id: "S-LEFT", details });
             }
         }

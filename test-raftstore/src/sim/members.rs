@@ -33,6 +33,7 @@ use super::records::in_use;
 use super::region_check::in_short;
 use super::store::SimStore;
 use super::world::CallId;
+use crate::show::{Show, counted};
 use crate::verdict::FailureKind;
 
 /// Microseconds between two wishes about members, on average.
@@ -117,7 +118,10 @@ impl Graveyard {
                 if id < grave {
                     return Err((
                         "S-TOMB",
-                        format!("the tombstone of peer {id} of {} replaces that of {grave}", in_short(region)),
+                        format!(
+                            "store {store}: the tombstone of peer {id} of {} replaced that of newer peer {grave}",
+                            in_short(region)
+                        ),
                     ));
                 }
                 new.0 += u64::from(id > grave);
@@ -125,12 +129,13 @@ impl Graveyard {
                 continue;
             }
             let Some(own) = region.peers.iter().find(|peer| peer.store_id == store) else {
-                return Err(("S-MEMBER", format!("store {store} has {} as {:?}", in_short(region), state.state())));
+                let (region, state) = (in_short(region), state.state().as_str_name());
+                return Err(("S-MEMBER", format!("store {store} has {region} in state {state}, but is not a member")));
             };
             if own.id <= grave {
                 return Err((
                     "S-TOMB",
-                    format!("peer {} of {} is back after {grave} was removed", own.id, in_short(region)),
+                    format!("store {store} has peer {} of {} after it removed peer {grave}", own.id, in_short(region)),
                 ));
             }
             let before = self.working.insert(place, own.id);
@@ -168,7 +173,11 @@ pub fn check_grave(raft: &SimDisk, kv: &SimDisk, region: u64) -> Result<(), Stri
     let apply = kv.get(Cf::Raft, &keys::apply_state(region)).ok().flatten();
     match entries == 0 && apply.is_none() {
         true => Ok(()),
-        false => Err(format!("of region {region}, whose peer is gone, there are {entries} log entries, {apply:?}")),
+        false => Err(format!(
+            "the removed peer of region {region} has left {} and {} apply state",
+            counted(entries, "log entry", "log entries"),
+            if apply.is_some() { "its" } else { "no" }
+        )),
     }
 }
 
@@ -183,7 +192,11 @@ pub fn check_no_data(kv: &SimDisk, range: &Region, regions: &[&Region]) -> Resul
         let left = super::disk::pairs(cursor).into_iter().map(|(key, _)| key);
         let mut left = left.filter(|key| !regions.iter().any(|region| contains_key(region, key)));
         if let Some(key) = left.next() {
-            return Err(format!("key {key:?} of {} is left, and belongs to no region", cf.name()));
+            return Err(format!(
+                "key {} remains in CF {}, but belongs to no region of the store",
+                key.show(),
+                cf.name()
+            ));
         }
     }
     Ok(())
@@ -273,7 +286,7 @@ impl Simulation {
         for buried in news.filter_map(|state| state.region.as_ref()).filter(|region| !region.peers.is_empty()) {
             let left = check_no_data(&sim_store.engines.kv, buried, &in_use(states));
             left.map_err(|details| {
-                broken(("S-TOMB", format!("store {store}: of {buried:?}, whose peer is gone, {details}")))
+                broken(("S-TOMB", format!("store {store} removed its peer of {}: {details}", in_short(buried))))
             })?;
         }
         // Where most stores were lost, those that had removed it may be among them.
@@ -306,14 +319,14 @@ impl Simulation {
     pub(super) fn unsettled_members(&self) -> Option<(&'static str, String)> {
         let regions = self.scheduler.regions();
         if let Some(operator) = regions.iter().find_map(|region| self.scheduler.running_operator(region.id)) {
-            return Some(("L-CONF", format!("the scheduler still wants to {operator}")));
+            return Some(("L-CONF", format!("the scheduler's operator has not finished: {operator}")));
         }
         if let Some(region) = regions.iter().find(|region| is_joint(region)) {
-            return Some(("L-CONF", format!("{} is joint", in_short(region))));
+            return Some(("L-CONF", format!("{} is still in a joint configuration", in_short(region))));
         }
         if let Some(lacking) = regions.iter().find(|region| self.options.self_running && !self.is_whole(region)) {
             let why = self.scheduler.why(lacking.id, self.clock.now().as_micros() / 1000);
-            return Some(("L-REPLICAS", format!("{} is not whole: {why}", in_short(lacking))));
+            return Some(("L-REPLICAS", format!("{} does not have the configured replicas: {why}", in_short(lacking))));
         }
         if let Some(misplaced) = self.options.self_running.then(|| self.misplaced()).flatten() {
             return Some(misplaced);
@@ -325,7 +338,10 @@ impl Simulation {
         orphan.map(|peer| {
             (
                 "L-ORPHAN",
-                format!("peer {} of region {} is left on store {}", peer.peer, peer.key.region, peer.key.store),
+                format!(
+                    "removed peer {} of region {} is still on store {}",
+                    peer.peer, peer.key.region, peer.key.store
+                ),
             )
         })
     }
@@ -361,7 +377,7 @@ fn in_words(request: &AdminRequest) -> String {
     let changes = request.change_peer.iter().chain(request.change_peer_v2.iter().flat_map(|joint| &joint.changes));
     let change = |change: &ChangePeerRequest| {
         let peer = change.peer.unwrap_or_default();
-        format!(" {} {} on store {}", change.change_type().as_str_name(), peer.id, peer.store_id)
+        format!(" {} peer {} on store {}", change.change_type().as_str_name(), peer.id, peer.store_id)
     };
     format!("{}{}", request.cmd_type().as_str_name(), changes.map(change).collect::<String>())
 }

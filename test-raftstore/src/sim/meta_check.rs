@@ -15,6 +15,7 @@ use storage::{Cf, Reader};
 
 use super::disk::SimDisk;
 use super::region_check::in_short;
+use crate::show::{Show, peer_or_none};
 
 /// Compares a peer with the map of its store, and with the record of its region on the disk.
 ///
@@ -33,20 +34,24 @@ pub fn check_peer(
         return match (meta.uninitialized(id), in_map) {
             (Some(known), None) if known == peer.peer().id => Ok(()),
             (None, Some(region)) if region.peers.contains(peer.peer()) => Ok(()),
-            (known, _) => {
-                Err(format!("uninitialised peer {:?} is in the map as {known:?}, region {in_map:?}", peer.peer()))
-            }
+            (known, _) => Err(format!(
+                "{} is uninitialised, but the store's region map disagrees\n\
+                 uninitialised peer in the map: {}\nregion in the map: {}",
+                peer.peer().show(),
+                peer_or_none(known.unwrap_or_default()),
+                in_map.show()
+            )),
         };
     }
     if in_map != Some(peer.region()) || meta.uninitialized(id).is_some() {
         return Err(format!(
-            "the peer has {}\nthe map has {}",
+            "the peer has {}\nthe store's region map has {}",
             in_short(peer.region()),
             in_map.map_or_else(|| "nothing".to_owned(), in_short)
         ));
     }
     if !meta.overlapping(&peer.region().start_key, &peer.region().end_key).any(|region| region.id == id) {
-        return Err(format!("{} is not in the index", in_short(peer.region())));
+        return Err(format!("{} is missing from the store's key index", in_short(peer.region())));
     }
     let applied = kv.get(Cf::Raft, &keys::apply_state(id)).ok().flatten();
     let applied = applied.and_then(|value| RaftApplyState::decode(value).ok());
@@ -54,7 +59,7 @@ pub fn check_peer(
     let local = local.filter(|local| same && local.state() == PeerState::Normal);
     match local.and_then(|local| local.region.as_ref()) {
         Some(region) if region != peer.region() => Err(format!(
-            "both at index {}, the peer has {}\nthe record {}",
+            "at applied index {}, the peer has {}\nthe RegionLocalState on disk has {}",
             peer.applied_index(),
             in_short(peer.region()),
             in_short(region)
@@ -69,7 +74,7 @@ pub fn check_peer(
 /// One that has none.
 pub fn check_map(meta: &StoreMeta, has_peer: impl Fn(u64) -> bool) -> Result<(), String> {
     let lost = meta.overlapping(b"", b"").find(|region| !has_peer(region.id));
-    lost.map_or(Ok(()), |region| Err(format!("{} is on the map, and there is no peer of it", in_short(region))))
+    lost.map_or(Ok(()), |region| Err(format!("{} is in the store's region map, but has no peer", in_short(region))))
 }
 
 /// Checks the records of regions that are being restored.
@@ -80,7 +85,9 @@ pub fn check_restoring(store: u64, states: &[RegionLocalState]) -> Result<(), St
     let is_member = |region: &Region| region.peers.iter().any(|peer| peer.store_id == store);
     let restoring = states.iter().filter(|state| state.state() == PeerState::Applying);
     match restoring.filter_map(|state| state.region.as_ref()).find(|region| !is_member(region)) {
-        Some(region) => Err(format!("store {store} restores {}, of which it is no member", in_short(region))),
+        Some(region) => {
+            Err(format!("store {store} is restoring a snapshot of {}, but is not a member", in_short(region)))
+        }
         None => Ok(()),
     }
 }

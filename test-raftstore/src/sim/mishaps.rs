@@ -25,6 +25,19 @@ pub enum Mishap {
 }
 
 impl Mishap {
+    /// For reports.
+    pub fn describe(self) -> String {
+        match self {
+            Self::Nothing => "no fault".to_owned(),
+            Self::EndsAt(at) => format!("the stream ended before chunk {at}"),
+            Self::BreaksAt(at) => format!("the connection broke before chunk {at}"),
+            Self::ChangesAt(at) => format!("chunk {at} was corrupted in transit"),
+            Self::Rots => "the sender's files were corrupted".to_owned(),
+            Self::Disappears => "the sender's files were deleted".to_owned(),
+            Self::NoFile => "the receiver could not open a file".to_owned(),
+        }
+    }
+
     /// Is there something wrong with the first `pieces` pieces?
     pub fn spoils(self, pieces: usize) -> bool {
         match self {

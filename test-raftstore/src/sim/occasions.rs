@@ -22,6 +22,7 @@ use super::finish::Stage;
 use super::options::Options;
 use super::store::SimStore;
 use crate::rng::SeededRng;
+use crate::show::counted;
 use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 
@@ -74,9 +75,13 @@ impl HandedOver {
 fn check_handed_over(peer: &PeerView) -> Result<(), String> {
     let others = peer.voters.iter().flatten().any(|voter| *voter != peer.peer);
     match (peer.role, peer.clients) {
-        (PeerRole::Leader, _) if others => Err(format!("peer {} leads, and {:?} could", peer.peer, peer.voters)),
+        (PeerRole::Leader, _) if others => {
+            Err(format!("peer {} is still leader of the voters {:?}", peer.peer, peer.voters.concat()))
+        }
         (PeerRole::Leader, _) | (_, 0) => Ok(()),
-        (_, waiting) => Err(format!("{waiting} clients of peer {} still wait for an answer", peer.peer)),
+        (_, waiting) => {
+            Err(format!("peer {} still has {}", peer.peer, counted(waiting, "pending request", "pending requests")))
+        }
     }
 }
 
@@ -136,7 +141,10 @@ impl Simulation {
         check_handed_over(peer).map_err(|details| Broken {
             kind: FailureKind::Contract,
             id: "S-HAND-OVER",
-            details: format!("store {} region {} is said to be handed over: {details}", key.store, key.region),
+            details: format!(
+                "store {} region {} reported being ready for shutdown, but {details}",
+                key.store, key.region
+            ),
         })
     }
 }

@@ -1,5 +1,7 @@
 //! What a run is made of, apart from its seed.
 
+use std::fmt;
+
 use raftstore::Config;
 use raftstore::split::SplitLimits;
 use raftstore::store::Layout;
@@ -70,7 +72,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// A campaign run: ten virtual seconds, everything else drawn from the seed.
+    /// A campaign run: six virtual seconds of faults, everything else drawn from the seed.
     pub fn campaign() -> Self {
         Self {
             name: "sim".to_string(),
@@ -153,7 +155,7 @@ impl Options {
         if self.scripted {
             return format!("make replay-test TEST={} SEEDS={seed}", self.name);
         }
-        for (is_on, flag) in [(self.self_running, "--self-running"), (self.most_are_lost, "--most-are-lost")] {
+        for (is_on, flag) in [(self.self_running, "--auto-schedule"), (self.most_are_lost, "--majority-loss")] {
             if is_on {
                 return format!("cargo run -p test-raftstore --bin sim -- {flag} --replay {seed}");
             }
@@ -175,7 +177,7 @@ impl Options {
         }
         match self.faults {
             Some(FaultMix::ALL) => command += " --all-faults",
-            Some(FaultMix::WITH_MISTAKES) => command += " --all-mistakes",
+            Some(FaultMix::WITH_MISTAKES) => command += " --all-admin-errors",
             _ => {}
         }
         if !usual_time {
@@ -185,7 +187,7 @@ impl Options {
             command += &format!(" --only {only}");
         }
         if let Some(lie) = &self.lie_name {
-            command += &format!(" --lie {lie}");
+            command += &format!(" --inject-bug {lie}");
         }
         command
     }
@@ -209,6 +211,19 @@ pub enum HarnessLie {
     AcceptEveryAppend,
     /// Some messages of the leader carry other entries than it holds.
     CorruptEntries,
+}
+
+/// For traces.
+impl fmt::Display for HarnessLie {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::ReadLocally => "any store serves reads from its own data",
+            Self::AcknowledgeEarly => "writes are acknowledged before they are committed",
+            Self::GrantEveryVote => "every RequestVote is granted",
+            Self::AcceptEveryAppend => "a rejected AppendEntries is reported as accepted",
+            Self::CorruptEntries => "some entries are corrupted in transit",
+        })
+    }
 }
 
 /// How many threads each stage has. Several pollers may write for themselves, which the server does not let them do.

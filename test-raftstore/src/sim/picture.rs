@@ -196,15 +196,15 @@ fn message_picture(id: EventId, (from, to, region): (u64, u64, u64), left: u64, 
 /// An entry in a few words.
 fn words(entry: &Entry) -> String {
     if entry.data.is_empty() {
-        return "a leader begins".to_owned();
+        return "no-op".to_owned();
     }
     match entry::decode(entry).map(|command| command.body) {
         Ok(Body::Write(Write::Changes(changes))) => changes.iter().map(change).collect::<Vec<_>>().join(", "),
         Ok(Body::Write(Write::CompareAndSwap(swap))) => {
-            format!("{} = {}, if it is as expected", text(&swap.key), text(&swap.value))
+            format!("compare-and-swap {} = {}", text(&swap.key), text(&swap.value))
         }
         Ok(Body::Admin(admin, None)) => admin.cmd_type().as_str_name().to_owned(),
-        Ok(Body::Admin(_, Some(_))) => "other members".to_owned(),
+        Ok(Body::Admin(_, Some(_))) => "conf change".to_owned(),
         Err(why) => why,
     }
 }

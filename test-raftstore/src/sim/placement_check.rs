@@ -19,6 +19,7 @@ use scheduler::state::{Decision, OperatorKind};
 use super::driver::{Broken, Simulation};
 use super::finish::Stage;
 use crate::rng::SeededRng;
+use crate::show::{Show, listed};
 use crate::verdict::FailureKind;
 
 /// How often a scheduler is followed by another one in a run, at the most.
@@ -58,7 +59,8 @@ impl Placement {
             let OperatorKind::MovePeer { from, to } = *kind else { continue };
             if let Some(before) = self.left.get(&(*region_id, to)) {
                 return Err(format!(
-                    "region {region_id}: {kind}, because {why}; but it came from there, because {before}"
+                    "region {region_id}: the scheduler decided to {kind} ({why}), \
+                     but it had moved the replica off store {to} earlier ({before})"
                 ));
             }
             self.left.insert((*region_id, from), why.clone());
@@ -98,7 +100,7 @@ impl Simulation {
         }
         let (decisions, orders) = self.scheduler.look_around(store, now_ms);
         if let Some(replaced) = self.scheduler.replaced_operator() {
-            return Err(broken("P-ONE", format!("{replaced} was replaced by another operator")));
+            return Err(broken("P-ONE", format!("a running operator was replaced by another: {replaced}")));
         }
         let scene = (self.scheduler.regions().len(), self.scheduler.unfit_stores());
         if self.stage == Stage::Faults || scene != self.placement.scene {
@@ -120,10 +122,15 @@ impl Simulation {
         self.note("another scheduler", 0, 0, Vec::new());
         let after = self.scheduler.running_operators();
         if before != after {
-            return Err(broken(
-                "P-RESUME",
-                format!("{before:?} was under way, and {after:?} is with another scheduler"),
-            ));
+            let list = |operators: &[(u64, OperatorKind)]| {
+                listed(operators.iter().map(|(region, kind)| format!("region {region}: {kind}")))
+            };
+            let details = format!(
+                "operators of the old scheduler leader: {}\noperators of the new one: {}",
+                list(&before),
+                list(&after)
+            );
+            return Err(broken("P-RESUME", details));
         }
         self.report_again();
         Ok(())
@@ -136,7 +143,8 @@ impl Simulation {
         let Some(region) = known.filter(|_| self.options.self_running) else { return Ok(()) };
         let wanted = self.scheduler.wanted_replicas();
         if region.peers.len() > wanted + 1 {
-            return Err(broken("P-ONE", format!("{region:?} has more than one replica too many")));
+            let details = format!("{} has more than one surplus replica; configured replicas: {wanted}", region.show());
+            return Err(broken("P-ONE", details));
         }
         let unfit = self.scheduler.unfit_stores();
         let has_data = |peer: &Peer| self.view.region(region.id).all(|seen| seen.peer != peer.id || seen.last > 0);
@@ -144,9 +152,16 @@ impl Simulation {
         let before = voters(region).filter(&is_good).count();
         let after = voters_after(region, answer).iter().filter(|peer| is_good(peer)).count();
         match after < before.min(wanted) {
-            true => {
-                Err(broken("P-HEALTHY", format!("{after} good voters instead of {before}: {answer:?} for {region:?}")))
-            }
+            true => Err(broken(
+                "P-HEALTHY",
+                format!(
+                    "region {}: an operator step reduces the healthy voters from {before} to {after}\n\
+                     members before: {}\nvoters after: {}\nlost stores: {unfit:?}",
+                    region.id,
+                    region.peers.show(),
+                    voters_after(region, answer).show()
+                ),
+            )),
             false => Ok(()),
         }
     }
@@ -159,7 +174,8 @@ impl Simulation {
                 zones.len() < region.peers.len()
             };
             let crowded = self.scheduler.regions().into_iter().find(is_crowded)?;
-            return Some(("L-SPREAD", format!("{crowded:?} has two replicas in one zone")));
+            let details = format!("region {} has two replicas in one zone: {}", crowded.id, crowded.peers.show());
+            return Some(("L-SPREAD", details));
         }
         let loads = self.scheduler.loads();
         let spread = |amounts: Vec<u64>, one: u64| {
@@ -168,7 +184,11 @@ impl Simulation {
         };
         let data = spread(loads.values().map(|load| load.0).collect(), REPLICA);
         let leaders = spread(loads.values().map(|load| load.1).collect(), 1);
-        data.or(leaders).map(|()| ("L-BALANCE", format!("weights and leaders of the stores: {loads:?}")))
+        data.or(leaders).map(|()| {
+            let stores =
+                loads.iter().map(|(store, load)| format!("store {store} (data weight {}, leaders {})", load.0, load.1));
+            ("L-BALANCE", format!("the stores are not balanced: {}", listed(stores)))
+        })
     }
 }
 

@@ -16,6 +16,7 @@ use storage::{Cf, Reader};
 
 use super::disk::SimDisk;
 use super::durable::Durable;
+use crate::show::peer_or_none;
 use crate::view::DurableEntry;
 
 /// R-PROMISE, for a message that is about to leave.
@@ -33,12 +34,18 @@ pub fn check_promise(disks: Durable<'_>, message: &RaftMessage) -> Result<(), St
     if (is_kept && is_held) || disks.is_buried(region, peer) {
         return Ok(());
     }
+    let sent = format!("store {} region {region}: peer {peer} sent {}", disks.store, inner.msg_type().as_str_name());
+    if is_kept {
+        return Err(format!(
+            "{sent} to acknowledge entry {} in term {term}, but that entry is not durable",
+            inner.index
+        ));
+    }
+    let vote = vote.map(|(_, candidate)| format!(" with a vote for peer {candidate}")).unwrap_or_default();
     Err(format!(
-        "store {} region {region}: {} of peer {peer} in term {term} leaves with vote {vote:?} and index {}; after a power failure term and vote \
-         are {kept:?}, and the entry is there: {is_held}",
-        disks.store,
-        inner.msg_type().as_str_name(),
-        inner.index
+        "{sent} in term {term}{vote}, but its durable hard state is term {}, vote: {}",
+        kept.0,
+        peer_or_none(kept.1)
     ))
 }
 
@@ -51,11 +58,18 @@ pub fn check_own_disk(disks: Durable<'_>, peer: &Peer<SimDisk>) -> Result<(), St
     let (persisted, term) = (raft.persisted(), raft.log_term(raft.persisted()));
     let found = disks.entry(id, peer.peer().id, persisted);
     if let Some(term) = term.filter(|term| persisted > 0 && !found.stands_for(*term)) {
-        return Err(format!("{persisted}@{term} counts as durable, and a power failure leaves {found:?}"));
+        let found = match found {
+            DurableEntry::Term(other) => format!("an entry of term {other}"),
+            _ => "no entry".to_owned(),
+        };
+        return Err(format!(
+            "the peer considers entry {persisted} of term {term} persisted, \
+             but a power failure would leave {found} there"
+        ));
     }
     match written(disks.engines, id) {
         Some(written) if written < peer.applied_index() => {
-            Err(format!("{} counts as applied, and {written} is written", peer.applied_index()))
+            Err(format!("the peer's applied index is {}, but the KV engine's is only {written}", peer.applied_index()))
         }
         _ => Ok(()),
     }

@@ -16,8 +16,8 @@ pub fn check_proposals(
         proposed.into_iter().filter(|proposal| proposal.1 == term).find(|(index, _)| log_term(*index) != Some(term));
     match lost {
         Some((index, _)) => Err(format!(
-            "somebody waits for a proposal of term {term} at index {index}, where the log has an entry of term {:?}",
-            log_term(index)
+            "the leader of term {term} has a pending proposal at index {index}, but its log has {} there",
+            log_term(index).map_or_else(|| "no entry".to_owned(), |other| format!("an entry of term {other}"))
         )),
         None => Ok(()),
     }

@@ -57,7 +57,8 @@ impl Heard {
         let is_lost = |half: &&Vec<u64>| !half.is_empty() && half.iter().filter(speaks).count() <= half.len() / 2;
         match peer.voters.iter().find(is_lost) {
             Some(half) => Err(format!(
-                "peer {} still leads term {}, and no majority of {half:?} speaks to it",
+                "peer {} is still leader in term {}, \
+                 but has heard from no majority of voters {half:?} for {limit} ticks",
                 peer.peer, peer.term
             )),
             None => Ok(()),

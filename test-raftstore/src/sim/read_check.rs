@@ -9,6 +9,8 @@ use proto::raft_serverpb::RegionLocalState;
 use raftstore::{RegionSnapshot, keys};
 use storage::{Cf, Reader};
 
+use crate::show::Show;
+
 /// Compares the region of a read with the record in its snapshot.
 ///
 /// # Errors
@@ -19,7 +21,7 @@ pub fn check_read<S: Reader>(read: &RegionSnapshot<S>) -> Result<(), String> {
         record.and_then(|value| RegionLocalState::decode(value).ok()).and_then(|state| state.region);
     match record.as_ref() == Some(&*read.region) {
         true => Ok(()),
-        false => Err(format!("a read is handed {:?}, and its snapshot is of {record:?}", read.region)),
+        false => Err(format!("a read returned {}\nbut its engine snapshot has {}", read.region.show(), record.show())),
     }
 }
 

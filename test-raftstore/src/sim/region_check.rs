@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_serverpb::RegionLocalState;
 
+use crate::show::{Show, quoted};
+
 /// What was seen of the regions so far.
 #[derive(Debug, Default)]
 pub struct RegionRecords {
@@ -53,7 +55,9 @@ impl RegionRecords {
         });
         match lives_on {
             true => Ok(()),
-            false => Err(format!("peer {} of {} was ended, and nobody has removed it", peer.id, in_short(region))),
+            false => {
+                Err(format!("peer {} of {} was destroyed, but no conf change removed it", peer.id, in_short(region)))
+            }
         }
     }
 
@@ -61,11 +65,16 @@ impl RegionRecords {
         let epoch = region.region_epoch.unwrap_or_default();
         let last = self.epochs.insert((store, region.id), epoch).unwrap_or_default();
         if epoch.version < last.version || epoch.conf_ver < last.conf_ver {
-            return Err(format!("region {} went from {last:?} back to {epoch:?}", region.id));
+            return Err(format!(
+                "the epoch of region {} went back from ({}) to ({})",
+                region.id,
+                last.show(),
+                epoch.show()
+            ));
         }
         let known = self.known.entry((region.id, epoch.version, epoch.conf_ver)).or_insert_with(|| region.clone());
         if known != region {
-            return Err(format!("{}\nhas the epoch of {}", in_short(region), in_short(known)));
+            return Err(format!("{}\nhas the same epoch as, but differs from, {}", in_short(region), in_short(known)));
         }
         Ok(())
     }
@@ -74,19 +83,20 @@ impl RegionRecords {
         for peer in &region.peers {
             let place = *self.peers.entry(peer.id).or_insert((region.id, peer.store_id));
             if place != (region.id, peer.store_id) {
-                return Err(format!("peer {} of {} belongs to (region, store) {place:?}", peer.id, in_short(region)));
+                let ((other, store), region) = (place, in_short(region));
+                return Err(format!(
+                    "{region} has {}, but that id belongs to region {other} on store {store}",
+                    peer.show()
+                ));
             }
         }
         Ok(())
     }
 }
 
-/// A region in a line: its keys, its epoch as conf_ver/version, and its peers.
+/// A region in a line: its keys, its epoch, and its peers.
 pub fn in_short(region: &Region) -> String {
-    let RegionEpoch { conf_ver, version } = region.region_epoch.unwrap_or_default();
-    let peers: Vec<String> = region.peers.iter().map(|peer| peer.id.to_string()).collect();
-    let (start, end) = (region.start_key.escape_ascii(), region.end_key.escape_ascii());
-    format!("region {} [\"{start}\", \"{end}\") {conf_ver}/{version} of peers {}", region.id, peers.join(", "))
+    region.show()
 }
 
 fn sorted<'a>(regions: &[&'a Region]) -> Vec<&'a Region> {
@@ -112,15 +122,16 @@ pub fn check_cover(regions: &[Region]) -> Result<(), String> {
     for region in sorted(&regions.iter().collect::<Vec<_>>()) {
         if covered_to != Some(&region.start_key[..]) {
             return Err(format!(
-                "{} does not begin where the regions before it end, at {covered_to:?}",
-                in_short(region)
+                "{} does not start where the previous region ends, at {}",
+                in_short(region),
+                covered_to.map_or_else(|| "the end of the key space".to_owned(), quoted)
             ));
         }
         covered_to = (!region.end_key.is_empty()).then_some(&region.end_key[..]);
     }
     match covered_to {
         None => Ok(()),
-        Some(end) => Err(format!("there is no region behind {end:?}")),
+        Some(end) => Err(format!("no region covers the keys from {} on", quoted(end))),
     }
 }
 
@@ -164,7 +175,7 @@ mod tests {
         assert_eq!(rule(&mut records, std::slice::from_ref(&before)), "held");
         let removed_records = before.peers.clone();
         let told = RegionLocalState { region: Some(before.clone()), removed_records, ..Default::default() };
-        assert!(records.check_end(&told).unwrap_err().contains("nobody has removed it"));
+        assert!(records.check_end(&told).unwrap_err().contains("no conf change removed it"));
         let applied = RegionLocalState { removed_at_index: 9, ..told.clone() };
         assert_eq!(records.check_end(&applied), Ok(()), "its log says so");
         let peers = vec![Peer { id: 11, store_id: 2, ..Default::default() }];

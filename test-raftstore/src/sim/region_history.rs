@@ -28,6 +28,7 @@ use storage::{Cf, Reader};
 
 use super::disk::SimDisk;
 use super::region_check::in_short;
+use crate::show::{Show, quoted};
 
 /// The course of one region.
 #[derive(Debug)]
@@ -61,7 +62,8 @@ impl Course {
             }
             return match command.requests.iter().find(|request| !is_inside(now, request)) {
                 Some(request) => {
-                    Err(format!("entry {} was proposed for {}, with {request:?}", entry.index, in_short(now)))
+                    let key = quoted(key_of(request).unwrap_or_default());
+                    Err(format!("entry {} writes key {key}, which is outside {}", entry.index, in_short(now)))
                 }
                 None => Ok(Writes::Done(command.requests)),
             };
@@ -133,7 +135,7 @@ impl RegionHistory {
             Some(expected) if expected != region => Err((
                 "S-EPOCH-APPLY",
                 format!(
-                    "with everything applied up to {applied} the log makes {}, and on disk is {}",
+                    "at applied index {applied}, the log should result in {}\nbut the store has {}",
                     in_short(expected),
                     in_short(region)
                 ),
@@ -152,14 +154,17 @@ fn check_writes(
     match writes {
         Writes::None => Ok(()),
         Writes::Refused(requests) => match requests.iter().find(|request| has_effect(request, kv)) {
-            Some(request) => Err(("S-KEY-APPLY", format!("{request:?} is written"))),
+            Some(request) => {
+                let key = quoted(key_of(request).unwrap_or_default());
+                Err(("S-KEY-APPLY", format!("key {key} was written, although the entry's epoch is stale")))
+            }
             None => Ok(()),
         },
         Writes::Done(requests) => {
             let values = requests.iter().filter_map(value_of).filter(|(cf, ..)| *cf == Cf::Raw.name());
             match values.map(|(_, key, value)| (key.clone(), value.clone())).find(|pair| !written.insert(pair.clone()))
             {
-                Some((key, value)) => Err(("S-ONCE", format!("{key:?} = {value:?} was written before"))),
+                Some(pair) => Err(("S-ONCE", format!("the write {} was executed twice", pair.show()))),
                 None => Ok(()),
             }
         }

@@ -28,10 +28,7 @@ impl Simulation {
         entry::check_all(inner).map_err(|what| Broken {
             kind: FailureKind::Contract,
             id: "STORE-ERROR",
-            details: format!(
-                "store {from} region {region}: {} with an entry that nobody can apply: {what}",
-                kind.as_str_name()
-            ),
+            details: format!("store {from} region {region}: sent {} with an invalid entry: {what}", kind.as_str_name()),
         })?;
         self.invariants.hear(region, &Said::with(from_peer.id, inner))?;
         let fate = self.network.send(self.clock.now(), from, to);

@@ -12,6 +12,8 @@ use proto::metapb::Region;
 use raftstore::split::{CutPolicy, SplitLimits, check_region};
 use storage::Reader;
 
+use crate::show::counted;
+
 /// Compares the bounds of a peer with the size of its region, both as bytes and keys.
 ///
 /// # Errors
@@ -20,7 +22,10 @@ pub fn check_bound(bound: (u64, u64), size: (u64, u64)) -> Result<(), String> {
     match size.0 <= bound.0 && size.1 <= bound.1 {
         true => Ok(()),
         false => {
-            Err(format!("the region has (bytes, keys) {size:?}, and its peer believes that it has at most {bound:?}"))
+            let show = |(bytes, keys): (u64, u64)| {
+                format!("{} in {}", counted(bytes, "byte", "bytes"), counted(keys, "key", "keys"))
+            };
+            Err(format!("the region has {}, but its peer's upper bound is {}", show(size), show(bound)))
         }
     }
 }

@@ -81,7 +81,7 @@ impl Simulation {
         if running.is_none_or(|running| running.parts.router.metrics().snapshots_damaged.get() == 0) {
             return Ok(());
         }
-        let details = format!("store {store} has lost tables of a snapshot before it was restored");
+        let details = format!("store {store} lost SST files of a received snapshot before restoring it");
         Err(Broken { kind: FailureKind::Safety, id: "SNAP-OWNER", details })
     }
 }

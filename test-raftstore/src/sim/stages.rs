@@ -246,7 +246,7 @@ impl Simulation {
         let (Some(bound), Some(size)) = (peer.size_bound, self.applied_states.size(key.region, peer.applied)) else {
             return Ok(());
         };
-        check_bound(bound, size).map_err(|details| ("S-SIZE", format!("at index {}: {details}", peer.applied)))
+        check_bound(bound, size).map_err(|details| ("S-SIZE", format!("at applied index {}: {details}", peer.applied)))
     }
 
     pub(super) fn on_deliver(&mut self, from: u64, to: u64, message: RaftMessage) -> Result<(), Broken> {
@@ -301,7 +301,7 @@ impl Simulation {
         self.note("fatal", store, 0, vec![("stage", stage.name().into()), ("error", error.to_string().into())]);
         let struck = self.is_struck(store);
         if !is_injected(&error) && !struck {
-            let details = format!("store {store}: stage {} failed: {error}", stage.name());
+            let details = format!("store {store}: the {} stage failed: {error}", stage.name());
             return Err(Broken { kind: FailureKind::Contract, id: "STORE-ERROR", details });
         }
         let Some(sim_store) = self.stores.get_mut(&store) else { return Ok(()) };

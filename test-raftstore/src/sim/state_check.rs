@@ -49,7 +49,7 @@ impl AppliedStates {
             return Ok(Some(state.applied_index));
         }
         Err(format!(
-            "region {}: with everything applied up to {}, store {store} holds other data than store {} did",
+            "region {}: at applied index {}, the data of store {store} differs from what store {} had at that index",
             region.id, state.applied_index, first.store
         ))
     }

@@ -329,8 +329,8 @@ impl SimStore {
             .find(|index| !matches!(raft.get(Cf::Default, &keys::raft_log(region, *index)), Ok(Some(_))));
         match hole {
             Some(index) => Err(format!(
-                "store {}: log entry {index} of region {region} is deleted, but its apply state, if the power fails now, says \
-                 that the log begins behind {truncated} and ends at {}",
+                "store {}: log entry {index} of region {region} is deleted, but after a power failure the store would \
+                 need it: its durable truncated index is {truncated}, and its last index is {}",
                 self.id, local.last_index
             )),
             None => Ok(()),

@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use proto::metapb::Region;
 use raftstore::event::{Event, Subscriber, What};
 
+use crate::show::Show;
+
 /// What was told of a region so far.
 #[derive(Default)]
 struct Stream {
@@ -22,21 +24,27 @@ impl Stream {
     fn take(&mut self, event: &Event) -> Result<(), String> {
         let removed_by_others = event.what == What::Removed && event.index == 0;
         if event.index < self.index && !removed_by_others {
-            return Err(format!("index {} comes behind {}", event.index, self.index));
+            return Err(format!("index {} comes after index {}", event.index, self.index));
         }
         self.index = event.index;
         match &event.what {
             What::Changed(change) => {
                 if self.region.as_ref().is_some_and(|region| *region != change.before) {
-                    return Err(format!("the region was {:?} before, and {:?} was told", change.before, self.region));
+                    let (start, left) = (change.before.show(), self.region.as_deref().show());
+                    return Err(format!("the change starts from {start}, but the change before it resulted in {left}"));
                 }
                 self.region = Some(change.after.clone());
             }
             What::Leads if self.leads || event.term <= self.term => {
-                return Err(format!("it leads in term {} and has led in {}", event.term, self.term));
+                return Err(format!(
+                    "the peer becomes leader in term {}, but has led term {} and {}",
+                    event.term,
+                    self.term,
+                    if self.leads { "has not stepped down" } else { "needs a later term" }
+                ));
             }
             What::Leads => (self.leads, self.term) = (true, event.term),
-            What::Deposed if !self.leads => return Err("it is deposed and has not led".to_owned()),
+            What::Deposed if !self.leads => return Err("the peer steps down, but was not leader".to_owned()),
             What::Deposed => self.leads = false,
             _ => {}
         }
@@ -70,7 +78,8 @@ impl Subscriber for StreamCheck {
         let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let checked = told.streams.entry(event.region_id).or_default().take(event);
         if let Err(details) = checked {
-            told.broken.get_or_insert(format!("{details}: {event:?}"));
+            let (region, index, term) = (event.region_id, event.index, event.term);
+            told.broken.get_or_insert(format!("event of region {region} at index {index}, term {term}: {details}"));
         }
         if event.what == What::Removed {
             told.streams.remove(&event.region_id);
@@ -108,7 +117,7 @@ mod tests {
         let good = [(5, 6, What::Leads), (9, 6, change(1, 2)), (9, 7, What::Deposed), (10, 6, change(2, 3))];
         assert_eq!(verdict(&good), Ok(()));
         assert_eq!(verdict(&[&good[..], &[(12, 7, What::Removed), (3, 5, change(7, 8))]].concat()), Ok(()));
-        assert!(verdict(&[(9, 6, change(1, 2)), (8, 6, change(2, 3))]).unwrap_err().contains("comes behind"));
+        assert!(verdict(&[(9, 6, change(1, 2)), (8, 6, change(2, 3))]).unwrap_err().contains("comes after"));
         assert!(verdict(&[(9, 6, change(1, 2)), (10, 6, change(1, 3))]).unwrap_err().contains("before"));
         assert!(verdict(&[(5, 6, What::Leads), (5, 7, What::Leads)]).unwrap_err().contains("has led"));
         assert!(verdict(&[(5, 6, What::Leads), (5, 6, What::Deposed), (6, 6, What::Leads)]).is_err());

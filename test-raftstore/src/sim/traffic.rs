@@ -137,10 +137,7 @@ impl Simulation {
             let running = running.and_then(|sim_store| sim_store.running.as_ref());
             let alive = running.is_some_and(|running| !running.failing);
             if matches!(answer, StoreAnswer::Dropped) && alive {
-                let details = format!(
-                    "store {store} dropped the callback of call {} of client {} without calling it",
-                    call.call, call.client
-                );
+                let details = format!("store {store} dropped the callback of {} without calling it", call.describe());
                 return Err(Broken { kind: FailureKind::Contract, id: "S-CB-ONCE", details });
             }
             if let StoreAnswer::Untrue(details) = answer {

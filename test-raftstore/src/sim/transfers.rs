@@ -162,9 +162,9 @@ impl Simulation {
     fn move_on(&mut self, transfer: &mut Transfer) -> Result<Option<Box<ReceivedSnapshot>>, String> {
         let text = |error: raftstore::Error| error.to_string();
         let (from, to, mishap) = (transfer.from, transfer.to, transfer.mishap);
-        let source = transfer.source.as_mut().ok_or("there are no files")?;
+        let source = transfer.source.as_mut().ok_or("the sender has no snapshot files")?;
         if self.running(from, transfer.incarnation).is_none() {
-            return Err("the sender is gone".to_owned());
+            return Err("the sender crashed".to_owned());
         }
         if self.network.is_cut(from, to) {
             return Err("cut".to_owned());
@@ -176,7 +176,7 @@ impl Simulation {
             transfer.sink = Some((sink, receiver.incarnation));
         }
         let sink = transfer.sink.as_mut().filter(|(_, incarnation)| *incarnation == receiver.incarnation);
-        let (sink, _) = sink.ok_or("the receiver was gone for a while")?;
+        let (sink, _) = sink.ok_or("the receiver restarted")?;
         if mishap == Mishap::BreaksAt(transfer.pieces) {
             return Err("the connection broke".to_owned());
         }
@@ -200,7 +200,10 @@ impl Simulation {
         let Transfer { to, mishap, pieces, missing, .. } = *transfer;
         let region = received.message.region_id;
         if missing > 0 || mishap.spoils(pieces) {
-            let details = format!("store {to} took a snapshot of region {region} in spite of {mishap:?}");
+            let details = format!(
+                "store {to} accepted a bad snapshot of region {region}: {}; bytes missing: {missing}",
+                mishap.describe()
+            );
             return Err(Broken { kind: FailureKind::Safety, id: "SNAP-WHOLE", details });
         }
         self.snapshots.arrived += 1;

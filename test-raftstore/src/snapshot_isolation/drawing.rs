@@ -54,7 +54,7 @@ pub fn draw(transactions: &[&Transaction]) -> String {
             Some(Fate::Committed(commit_ts)) => writeln!(lines, "  committed {}", time(*commit_ts)),
             Some(Fate::RolledBack) => writeln!(lines, "  rolled back"),
             None if txn.writes.is_empty() => writeln!(lines),
-            None => writeln!(lines, "  nobody knows how it ended"),
+            None => writeln!(lines, "  outcome undetermined"),
         };
     }
     lines

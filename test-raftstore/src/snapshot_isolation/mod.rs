@@ -32,6 +32,7 @@ pub use drawing::{text_of, time};
 pub use history::{Fate, History, Read, Transaction};
 
 use self::drawing::{draw, shown};
+use crate::show::listed;
 
 /// A rule that was broken, and by whom.
 #[derive(Clone, Debug)]
@@ -75,12 +76,16 @@ pub fn check(history: &History) -> Result<(), Violation> {
 /// T-FATE.
 fn one_fate(transaction: &Transaction) -> Result<(), Violation> {
     if transaction.acknowledged.is_some() && transaction.told.iter().eq([&Fate::RolledBack]) {
-        return Err(broken("T-FATE", "its commit was acknowledged, and it is rolled back".to_owned(), &[transaction]));
+        return Err(broken("T-FATE", "an acknowledged commit was rolled back".to_owned(), &[transaction]));
     }
     if transaction.told.len() < 2 {
         return Ok(());
     }
-    Err(broken("T-FATE", format!("it ended in several ways: {:?}", transaction.told), &[transaction]))
+    let outcomes = transaction.told.iter().map(|fate| match fate {
+        Fate::Committed(commit_ts) => format!("committed at {}", time(*commit_ts)),
+        Fate::RolledBack => "rolled back".to_owned(),
+    });
+    Err(broken("T-FATE", format!("conflicting outcomes were reported: {}", listed(outcomes)), &[transaction]))
 }
 
 /// T-COMMITTED.
@@ -88,9 +93,11 @@ fn only_committed(reader: &Transaction, committed: &Committed) -> Result<(), Vio
     for read in &reader.reads {
         let Some(value) = &read.value else { continue };
         match committed.writer(&read.key, value) {
-            None => return Err(broken("T-COMMITTED", format!("nobody has written {}", shown(read)), &[reader])),
+            None => {
+                return Err(broken("T-COMMITTED", format!("{} was read, but never written", shown(read)), &[reader]));
+            }
             Some(writer) if committed.ts(writer).is_none() => {
-                let message = format!("{} was read, and its writer was rolled back", shown(read));
+                let message = format!("{} was read, but its writer was rolled back", shown(read));
                 return Err(broken("T-COMMITTED", message, &[reader, writer]));
             }
             Some(_) => {}
@@ -110,7 +117,8 @@ fn as_a_whole(reader: &Transaction, committed: &Committed) -> Result<(), Violati
                 && !committed.may_be_removed(other)
         });
         if let Some(missed) = missed {
-            let message = format!("{} was read, and {} is from before its writer", shown(seen), shown(missed));
+            let message =
+                format!("{} was read, but {} misses a write of the same transaction", shown(seen), shown(missed));
             return Err(broken("T-WHOLE", message, &[writer, reader]));
         }
     }
@@ -124,7 +132,8 @@ fn first_wins(holder: &Transaction, committed: &Committed) -> Result<(), Violati
         let Some(versions) = committed.versions.get(key) else { continue };
         let mut meanwhile = versions.range((Excluded((*since, u64::MAX)), Excluded((commit_ts, u64::MAX))));
         if let Some((_, other)) = meanwhile.find(|(_, other)| other.start_ts != holder.start_ts) {
-            let message = format!("two transactions had key {} at the same time", key.escape_ascii());
+            let message =
+                format!("two concurrent transactions wrote or locked key {}, and both committed", key.escape_ascii());
             return Err(broken("T-FIRST-WINS", message, &[other, holder]));
         }
     }
@@ -144,7 +153,7 @@ fn real_time(history: &History, committed: &Committed) -> Result<(), Violation> 
             newest = newest.filter(|(newest, _)| *newest > commit_ts).or(Some((commit_ts, earlier)));
         }
         if let Some((_, earlier)) = newest.filter(|(commit_ts, _)| *commit_ts > later.start_ts) {
-            let message = "the second one began after the first one was acknowledged, and cannot see it".to_owned();
+            let message = "the second transaction began after the first was acknowledged, but cannot see it".to_owned();
             return Err(broken("T-REAL-TIME", message, &[earlier, later]));
         }
     }

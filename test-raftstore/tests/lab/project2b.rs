@@ -2,6 +2,7 @@
 
 use proto::metapb::Region;
 use test_raftstore::cluster::{Chaos, Cluster, ELECTION, Reaction, Setup, generic, run};
+use test_raftstore::show::Show;
 use test_raftstore::verdict::FailureKind;
 
 #[test]
@@ -33,7 +34,7 @@ fn one_partition_2b() {
             cluster.wait_stored(*store, "k1", Some("v1"));
         }
         for store in without {
-            cluster.expect_eq("data behind the partition", cluster.stored(*store, "k1"), None);
+            cluster.expect_stored("partitioned from the leader", *store, "k1", None);
         }
 
         // The leader is on the side of two: the three others, of which two have to catch up first, choose another one.
@@ -47,7 +48,7 @@ fn one_partition_2b() {
         assert!(new_side.contains(&cluster.leader("k1")));
         deposed_leader_does_not_answer(cluster, leader, &region);
         for store in old_side {
-            cluster.expect_eq("data of the old side", cluster.stored(store, "k1").as_deref(), Some("v1"));
+            cluster.expect_stored("in the minority partition", store, "k1", Some("v1"));
         }
 
         cluster.reconnect();
@@ -62,7 +63,8 @@ fn one_partition_2b() {
 /// A leader without a majority may refuse a read or keep silent. It must not answer from what it has.
 fn deposed_leader_does_not_answer(cluster: &mut Cluster, store: u64, region: &Region) {
     if let Reaction::Answered(Ok(value)) = cluster.read_at(store, region, "k1", 2 * ELECTION) {
-        let details = format!("store {store}, which leads no more, read {value:?}; v2 was acknowledged before");
+        let value = value.show();
+        let details = format!("the deposed leader on store {store} read {value} for k1 after v2 was acknowledged");
         cluster.fail(FailureKind::Safety, "LINEARIZABLE", details);
     }
 }

@@ -13,7 +13,7 @@ fn one_snapshot_2c() {
         let region = cluster.region("k1");
         for store in cluster.stores() {
             let (truncated, _) = cluster.truncated_and_applied(store, region.id).unwrap_or_default();
-            cluster.expect_eq("where the log of a new region begins", truncated, 5);
+            cluster.expect_eq("truncated index of a new region", truncated, 5);
         }
         cluster.put("k1", "v1");
         cluster.put("k2", "v2");
@@ -27,7 +27,7 @@ fn one_snapshot_2c() {
             cluster.put(&format!("n{number:02}"), "new");
         }
         cluster.leave_behind(away, "k1");
-        cluster.expect_eq("data of the store that is away", cluster.stored(away, "k2").as_deref(), Some("v2"));
+        cluster.expect_stored("isolated", away, "k2", Some("v2"));
 
         // A snapshot brings what is new, and takes what is gone.
         let before = cluster.snapshots();
@@ -40,7 +40,7 @@ fn one_snapshot_2c() {
         caught_up(cluster, away);
         cluster.put("after", "v");
         cluster.wait_stored(away, "after", Some("v"));
-        cluster.wait("L-LOG-GC", "a log is longer than twice its limit", PATIENCE, |cluster| {
+        cluster.wait("L-LOG-GC", "a Raft log is longer than twice its limit", PATIENCE, |cluster| {
             let stores = cluster.stores().into_iter();
             let all: Vec<_> = stores.filter_map(|store| cluster.truncated_and_applied(store, region.id)).collect();
             all.len() == 3 && all.into_iter().all(|(truncated, applied)| applied - truncated <= 2 * LOG_LIMIT)

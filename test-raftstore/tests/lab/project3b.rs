@@ -17,7 +17,7 @@ fn one_split_3b() {
         cluster.put("k000", "first");
         cluster.put("k099", "last");
         let parent = cluster.region("k000");
-        cluster.expect_eq("the region of both keys", cluster.region("k099"), parent.clone());
+        cluster.expect_same("the region of k099, before any split", cluster.region("k099"), parent.clone());
 
         // A store that is away learns of the split later, from its log.
         let leader = cluster.leader("k000");
@@ -26,11 +26,11 @@ fn one_split_3b() {
         for number in 0..100 {
             cluster.put(&format!("k{number:03}"), &format!("v{number:03}"));
         }
-        cluster.wait("L-SPLIT", "both keys are still in one region", PATIENCE, |cluster| {
+        cluster.wait("L-SPLIT", "k000 and k099 are still in one region", PATIENCE, |cluster| {
             cluster.region("k000").id != cluster.region("k099").id
         });
         wrong_region_is_refused(cluster);
-        cluster.expect_eq("regions of the store that is away", cluster.regions_on(away).len(), 2);
+        cluster.expect_eq("number of regions on the isolated store", cluster.regions_on(away).len(), 2);
 
         cluster.reconnect();
         let region = cluster.region("k050");
@@ -40,7 +40,7 @@ fn one_split_3b() {
             cluster.wait_stored(away, &key, Some(&value));
             cluster.must_get(&key, &value);
         }
-        cluster.wait("L-SPLIT", "a region is larger than it may be", SETTLING, all_regions_are_small);
+        cluster.wait("L-SPLIT", "a region still exceeds its size limit", SETTLING, all_regions_are_small);
         cluster.settle();
         let parts = cluster.known_regions().into_iter().filter(|part| part.end_key <= parent.end_key).count();
         // 100 keys of 16 bytes each.
@@ -56,7 +56,7 @@ fn wrong_region_is_refused(cluster: &mut Cluster) {
             Refusal::KeyNotInRegion { .. } | Refusal::EpochNotMatch { .. } | Refusal::NotLeader { .. },
         )) => {}
         other => {
-            let details = format!("a write of k099 to the region of k000 was answered with {other:?}");
+            let details = format!("a write of k099 to the region of k000 got {other}, expected KeyNotInRegion");
             cluster.fail(FailureKind::Safety, "S-KEY-APPLY", details);
         }
     }
@@ -108,12 +108,8 @@ fn split_under_way_3b() {
                 }
                 Reaction::Answered(Err(Refusal::NotLeader { .. } | Refusal::RegionNotFound { .. })) => {}
                 other => {
-                    let answer = match other {
-                        Reaction::Answered(Err(refusal)) => refusal.to_string(),
-                        other => format!("{other:?}"),
-                    };
                     let details = format!(
-                        "a write for region {} as it was before a split must hear of the new epoch, and not: {answer}",
+                        "a write to region {} with its epoch from before a split got {other}, expected EpochNotMatch",
                         old.id
                     );
                     cluster.fail(FailureKind::Safety, "S-EPOCH-APPLY", details);
@@ -122,7 +118,7 @@ fn split_under_way_3b() {
         }
         let pairs = cluster.scan("a", "z");
         let expected = ["a", "h", "m", "t"].map(|key| (key.to_owned(), "before".to_owned()));
-        cluster.expect_eq("all keys", pairs, expected.to_vec());
+        cluster.expect_same("scan of all keys", pairs, expected.to_vec());
         cluster.put("h", "after");
         cluster.crash_all();
         cluster.start_all();
@@ -162,11 +158,11 @@ fn basic_conf_change_3b() {
         for store in [5, 4, 3, 2] {
             cluster.remove_peer("k0", store);
         }
-        cluster.expect_eq("members", cluster.members("k0"), vec![1]);
+        cluster.expect_eq("stores with a voter", cluster.members("k0"), vec![1]);
         cluster.put("k1", "v1");
         for store in [2, 3, 4, 5] {
-            cluster.expect_eq("data of a store that is no member", cluster.stored(store, "k0"), None);
-            cluster.expect_eq("data of a store that is no member", cluster.stored(store, "k1"), None);
+            cluster.expect_stored("not a member", store, "k0", None);
+            cluster.expect_stored("not a member", store, "k1", None);
         }
 
         // A new member gets what was there before it, and what comes.
@@ -202,7 +198,7 @@ fn basic_conf_change_3b() {
         cluster.put("k5", "v5");
         holds(cluster, 2, &[("k0", Some("v0")), ("k3", Some("v3")), ("k4", Some("round 2")), ("k5", Some("v5"))]);
         holds(cluster, 3, &[("k0", None), ("k5", None)]);
-        cluster.expect_eq("members", cluster.members("k0"), vec![1, 2]);
+        cluster.expect_eq("stores with a voter", cluster.members("k0"), vec![1, 2]);
     });
 }
 
@@ -219,7 +215,7 @@ fn conf_change_remove_leader_3b() {
         cluster.transfer_leader("k0", 1);
         cluster.remove_peer("k0", 1);
         cluster.put("k1", "v1");
-        cluster.expect_eq("data of the leader that went", cluster.stored(1, "k0"), None);
+        cluster.expect_stored("the removed leader", 1, "k0", None);
         cluster.add_peer("k0", 1);
         cluster.transfer_leader("k0", 1);
         cluster.put("k2", "v2");
@@ -229,18 +225,18 @@ fn conf_change_remove_leader_3b() {
         for store in [2, 3, 4] {
             cluster.remove_peer("k0", store);
         }
-        cluster.expect_eq("members", cluster.members("k0"), vec![1, 5]);
+        cluster.expect_eq("stores with a voter", cluster.members("k0"), vec![1, 5]);
         cluster.lose_messages(200);
         let leader = cluster.leader("k0");
         cluster.remove_peer("k0", leader);
         cluster.heal();
         cluster.put("k3", "v3");
         let last = cluster.leader("k0");
-        cluster.expect_eq("members", cluster.members("k0"), vec![last]);
+        cluster.expect_eq("stores with a voter", cluster.members("k0"), vec![last]);
         cluster.add_peer("k0", leader);
         cluster.put("k4", "v4");
         cluster.wait_stored(leader, "k4", Some("v4"));
-        cluster.expect_eq("data of a store that went long ago", cluster.stored(3, "k0"), None);
+        cluster.expect_stored("removed earlier", 3, "k0", None);
     });
 }
 

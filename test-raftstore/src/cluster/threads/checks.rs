@@ -12,6 +12,7 @@ use super::super::driver::{Driver, Step, lock};
 use super::ThreadCluster;
 use super::disk::LabEngine;
 use crate::linearizability::{self, Verdict};
+use crate::show::{Show, peer_or_none};
 use crate::sim::lab::regions_of;
 use crate::sim::{check_cover, summarize};
 use crate::verdict::{Failure, FailureKind};
@@ -32,7 +33,7 @@ impl<E: LabEngine> ThreadCluster<E> {
     }
 
     pub(super) fn stopped_by_itself(&self, store: u64, error: &raftstore::Error) -> Box<Failure> {
-        let details = format!("store {store} has stopped by itself: {error}");
+        let details = format!("store {store} stopped with a fatal error: {error}");
         self.verdict(FailureKind::Contract, "STORE-ERROR", details)
     }
 
@@ -84,7 +85,7 @@ impl<E: LabEngine> ThreadCluster<E> {
                 if first_state.0 == applied && first_state != state {
                     let (id, other) = (region.id, peer.store_id);
                     let details = format!(
-                        "region {id}: with all applied up to {applied}, stores {first_store} and {other} hold different data"
+                        "region {id}: stores {first_store} and {other} have different data at applied index {applied}"
                     );
                     return Err(("R-APPLY-SAME", details));
                 }
@@ -99,18 +100,19 @@ impl<E: LabEngine> ThreadCluster<E> {
         for status in self.statuses() {
             let _ = writeln!(
                 text,
-                "region {} store {} peer {}: {:?} in term {} (leader {:?}), truncated {} applied {} commit {} last {}, {:?}",
+                "region {} store {} peer {}: {} in term {} (leader: {}), \
+                 truncated {}, applied {}, commit {}, last {}, {}",
                 status.region.id,
                 status.peer.store_id,
                 status.peer.id,
-                status.role,
+                format!("{:?}", status.role).to_lowercase(),
                 status.term,
-                status.leader.map(|leader| leader.store_id),
+                peer_or_none(status.leader.map_or(0, |leader| leader.id)),
                 status.truncated,
                 status.applied,
                 status.commit,
                 status.last,
-                status.region.region_epoch.unwrap_or_default(),
+                status.region.region_epoch.unwrap_or_default().show(),
             );
         }
         text

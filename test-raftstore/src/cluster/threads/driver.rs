@@ -85,7 +85,7 @@ impl<E: LabEngine> Driver for ThreadCluster<E> {
 
     fn start(&mut self, store: u64) -> Step {
         self.run_store(store).map_err(|error| {
-            let details = format!("store {store} does not start after a crash: {error}");
+            let details = format!("store {store} failed to restart after a crash: {error}");
             self.verdict(FailureKind::Contract, "RESTART", details)
         })
     }

@@ -98,7 +98,7 @@ impl<E: LabEngine> ThreadCluster<E> {
         scheduler.admit_what_is_newer();
         let network = ThreadNetwork::new(SeededRng::stream(seed, "network"));
         let folder = tempfile::Builder::new().prefix(&format!("lab-{name}-")).tempdir();
-        let folder = folder.unwrap_or_else(|error| panic!("no folder for the stores: {error}"));
+        let folder = folder.unwrap_or_else(|error| panic!("cannot create a directory for the stores: {error}"));
         let shared = Shared {
             seed,
             began: Instant::now(),
@@ -121,7 +121,7 @@ impl<E: LabEngine> ThreadCluster<E> {
             failed: Cell::new(false),
         };
         for id in ids {
-            cluster.create(id, &regions).unwrap_or_else(|error| panic!("store {id} cannot be made: {error}"));
+            cluster.create(id, &regions).unwrap_or_else(|error| panic!("cannot create store {id}: {error}"));
         }
         cluster
     }
@@ -164,7 +164,7 @@ impl<E: LabEngine> Drop for ThreadCluster<E> {
         self.stores.clear();
         // What a failed run leaves on disk may be what explains it.
         if let Some(folder) = self.folder.take().filter(|_| self.failed.get()) {
-            println!("the stores' folders are kept in {}", folder.keep().display());
+            println!("the stores' data directories are kept in {}", folder.keep().display());
         }
     }
 }

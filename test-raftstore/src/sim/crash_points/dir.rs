@@ -30,7 +30,7 @@ fn around<T>(watch: &Watch, dir: &MemDir, what: &str, name: &str, change: impl F
         unsynced.names = dir.unsynced() > 0;
         unsynced.contents = dir.has_unsynced_contents();
     };
-    let stopped = || Error::other("the power has failed");
+    let stopped = || Error::other("simulated power failure");
     watch.around(Disk::Files, || of_folder(what, name), unsynced, change, stopped)
 }
 

@@ -72,14 +72,14 @@ impl Image {
 impl fmt::Display for Image {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = |word: &str| match word {
-            "kv" => "the batches of the kv engine",
-            "raft" => "the batches of the raft engine",
+            "kv" => "the KV engine's writes",
+            "raft" => "the Raft engine's writes",
             "names" => "the names of snapshot files",
             _ => "the names and contents of snapshot files",
         };
         let survivors: Vec<&str> = self.words().into_iter().map(what).collect();
-        let survivors = if survivors.is_empty() { "nothing".to_owned() } else { survivors.join(", ") };
-        write!(formatter, "of what was not synced {survivors} survived")
+        let survivors = if survivors.is_empty() { "none".to_owned() } else { survivors.join(", ") };
+        write!(formatter, "unsynced changes that survived: {survivors}")
     }
 }
 
@@ -113,9 +113,9 @@ impl Outage {
 impl fmt::Display for Outage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Self::Short => "it was back soon",
-            Self::Long => "it was away for long",
-            Self::Everywhere => "all others crashed with it and lost what was not synced",
+            Self::Short => "the store restarted soon",
+            Self::Long => "the store restarted after a long outage",
+            Self::Everywhere => "all other stores crashed too, and lost their unsynced changes",
         })
     }
 }
@@ -170,7 +170,7 @@ impl FromStr for Strike {
         let moment = match words.next() {
             Some("before") => Moment::Before,
             Some("after") => Moment::After,
-            other => return Err(format!("{other:?} is neither before nor after")),
+            other => return Err(format!("{:?} is neither `before` nor `after`", other.unwrap_or_default())),
         };
         let (mut image, mut outage) = (Image::default(), Outage::default());
         for word in words {
@@ -181,7 +181,11 @@ impl FromStr for Strike {
                 "files" => image.files = Files::Everything,
                 "long" => outage = Outage::Long,
                 "everywhere" => outage = Outage::Everywhere,
-                other => return Err(format!("{other:?} is none of kv, raft, names, files, long, everywhere")),
+                other => {
+                    return Err(format!(
+                        "unknown suffix {other:?}: use one of kv, raft, names, files, long, everywhere"
+                    ));
+                }
             }
         }
         Ok(Self { number, moment, image, outage })
@@ -223,7 +227,7 @@ impl FromStr for Point {
         let strikes = parts.map(str::parse).collect::<Result<Vec<Strike>, String>>()?;
         match strikes.len() {
             0..=2 => Ok(Self { scenario, store, strikes }),
-            others => Err(format!("{others} crashes, but two are the most: split:1:17-after-kv:2-before")),
+            others => Err(format!("{others} crashes given, at most 2 are allowed, as in split:1:17-after-kv:2-before")),
         }
     }
 }
@@ -242,7 +246,7 @@ mod tests {
             ("split:x:1-after", "id of a store"),
             ("split:1:x-after", "number of a write"),
             ("split:1:1-during", "neither"),
-            ("split:1:1-after-all", "is none of"),
+            ("split:1:1-after-all", "unknown suffix"),
         ] {
             assert!(name.parse::<Point>().unwrap_err().contains(reason), "{name}");
         }

@@ -11,6 +11,7 @@ use storage::{Cf, Durability, Modify, WriteBatch};
 
 use super::rows::{Mark, Row};
 use super::watch::Disk;
+use crate::show::counted;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,11 +48,11 @@ enum Data {
 }
 
 impl Data {
-    fn name(self) -> &'static str {
+    fn name(self, count: usize) -> String {
         match self {
-            Self::Range => "ranges of data removed",
-            Self::Put => "pairs put",
-            Self::Deleted => "pairs deleted",
+            Self::Range => counted(count, "key range deleted", "key ranges deleted"),
+            Self::Put => counted(count, "key put", "keys put"),
+            Self::Deleted => counted(count, "key deleted", "keys deleted"),
         }
     }
 }
@@ -145,13 +146,16 @@ pub const INGESTED: &str = "ingested";
 /// A change of the tables of a name, beside the kv engine. A restore takes them in.
 pub fn of_tables(what: &str, name: &str) -> Description {
     let marks = (what == INGESTED).then_some(Mark::first(Row::SnapshotRestored));
-    Description { name: format!("kv tables {name} {what}"), marks: marks.into_iter().collect() }
+    Description { name: format!("kv SST files {name} {what}"), marks: marks.into_iter().collect() }
 }
 
 /// A change of the folder of snapshots.
 pub fn of_folder(what: &str, name: &str) -> Description {
-    let name =
-        if name.is_empty() { format!("snapshot folder {what}") } else { format!("snapshot folder {what} {name}") };
+    let name = if name.is_empty() {
+        format!("snapshot directory: {what}")
+    } else {
+        format!("snapshot directory: {what} {name}")
+    };
     Description { name, ..Description::default() }
 }
 
@@ -257,7 +261,7 @@ fn name(engine: &str, durability: Durability, records: &[Record]) -> String {
         true => format!("entry {first} of region {region}"),
         false => format!("entries {first} to {last} of region {region}"),
     });
-    let data = data.into_iter().map(|(kind, count)| format!("{count} {}", kind.name()));
+    let data = data.into_iter().map(|(kind, count)| kind.name(count));
     let all: Vec<String> = entries.chain(parts).chain(data).collect();
     let how = if durability == Durability::Sync { "synced" } else { "written" };
     format!("{engine} {how}: {}", all.join(", "))
@@ -282,7 +286,7 @@ fn text(record: &Record) -> String {
         Record::EntryGone { region, index } => format!("entry {index} of region {region} removed"),
         Record::LogGone { region, to: u64::MAX, .. } => format!("log of region {region} cleared"),
         Record::LogGone { region, from, to } => format!("entries {from} to {} of region {region} removed", to - 1),
-        Record::Entry { .. } | Record::Data(_) | Record::Unknown => "a record that nobody knows".to_owned(),
+        Record::Entry { .. } | Record::Data(_) | Record::Unknown => "an unknown record".to_owned(),
     }
 }
 

@@ -55,8 +55,8 @@ impl Row {
             Self::SnapshotRestored => "snapshot restored",
             Self::LogCompaction => "log compaction",
             Self::Split => "split",
-            Self::ChangeOfMembers => "change of members",
-            Self::EndOfPeer => "end of a peer",
+            Self::ChangeOfMembers => "conf change",
+            Self::EndOfPeer => "peer destroyed",
             Self::Identity => "identity",
             Self::FirstPeer => "first peer of a region",
         }
@@ -157,8 +157,8 @@ impl Tally {
             let Places { before, on_the_arrow, behind } = self.places.get(&row).copied().unwrap_or_default();
             let of = [
                 ("before", before, true),
-                ("on the arrow of", on_the_arrow, row.has_arrow()),
-                ("behind", behind, true),
+                ("between the writes of", on_the_arrow, row.has_arrow()),
+                ("after", behind, true),
             ];
             let none = of.into_iter().filter(|(_, count, exists)| *exists && *count == 0);
             missing.extend(none.map(|(place, ..)| format!("{place} {}", row.name())));
@@ -169,13 +169,13 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "{:<24}{:>8}{:>14}{:>8}", "crashes of", "before", "on the arrow", "behind")?;
+        writeln!(formatter, "{:<24}{:>8}{:>14}{:>8}", "crashes by write order", "before", "between", "after")?;
         for row in Row::ALL {
             let Places { before, on_the_arrow, behind } = self.places.get(&row).copied().unwrap_or_default();
             let arrow = if row.has_arrow() { on_the_arrow.to_string() } else { "–".to_owned() };
             writeln!(formatter, "{:<24}{before:>8}{arrow:>14}{behind:>8}", row.name())?;
         }
-        write!(formatter, "{} crashes, {} of them while a store made up for an earlier one", self.crashes, self.second)
+        write!(formatter, "{} crashes, {} of them during recovery from an earlier crash", self.crashes, self.second)
     }
 }
 
@@ -203,7 +203,7 @@ mod tests {
                 tally.add(&effect(&[mark]), Moment::After);
             }
         }
-        assert_eq!(tally.missing(), ["behind identity"]);
+        assert_eq!(tally.missing(), ["after identity"]);
         tally.add(&effect(&[Mark::second(Row::Identity)]), Moment::After);
         assert_eq!(tally.missing(), [""; 0]);
         assert!(tally.to_string().contains("identity                       1             1       1"), "{tally}");

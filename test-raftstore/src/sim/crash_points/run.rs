@@ -96,7 +96,7 @@ fn undisturbed(scenario: &Scenario, loose: Option<Mark>, store: u64) -> Result<R
         Ok(_) => Ok(plain),
         Err(failure) => {
             let point = point(scenario, store, &[]);
-            Err(named(failure, &point, "nobody crashed"))
+            Err(named(failure, &point, "the scenario failed without any crash"))
         }
     }
 }
@@ -120,7 +120,7 @@ pub fn replay(point: &Point) -> Result<String, Box<Failure>> {
     let without = run(scenario, loose, store, before);
     let struck = run(scenario, loose, store, &point.strikes);
     judge(scenario, store, &point.strikes, &without, &struck)?;
-    Ok(format!("{}\nit ended well", describe(point, &struck)))
+    Ok(format!("{}\nall invariants held", describe(point, &struck)))
 }
 
 /// Fails unless the run went up to its last crash as the one without that crash did, crashed, and ended well.
@@ -133,8 +133,8 @@ fn judge(scenario: &Scenario, store: u64, strikes: &[Strike], without: &Run, str
     let same = came.iter().zip(planned).all(|(came, planned)| came.what == planned.what);
     let wrong = match &struck.outcome {
         Err(failure) => return Err(named(failure.clone(), &point, &describe(&point, struck))),
-        Ok(_) if struck.outstanding > 0 => "the store has not come to the change at which it was to crash",
-        Ok(_) if !same => "up to the crash this was not the run whose changes were numbered",
+        Ok(_) if struck.outstanding > 0 => "the store never reached the change at which it should have crashed",
+        Ok(_) if !same => "before the crash, this run diverged from the run that numbered the changes",
         Ok(_) => return Ok(()),
     };
     let failure = Failure {
@@ -165,13 +165,11 @@ fn named(mut failure: Box<Failure>, point: &Point, what: &str) -> Box<Failure> {
 /// Which store crashed where, and what that left.
 fn describe(point: &Point, run: &Run) -> String {
     let lists = [&run.effects, &run.recovery];
-    let lines =
-        point.strikes.iter().zip(lists).zip(["", "while it started again, "]).map(|((strike, effects), when)| {
-            let what =
-                effects.get(strike.number - 1).map_or("a change that it did not come to", |effect| &effect.what.name);
-            let (moment, number) = (strike.moment.name(), strike.number);
-            let (image, outage) = (strike.image, strike.outage);
-            format!("store {} crashed {when}{moment} change {number}: {what}\n  {image}; {outage}", point.store)
-        });
+    let lines = point.strikes.iter().zip(lists).zip(["", "during recovery, "]).map(|((strike, effects), when)| {
+        let what = effects.get(strike.number - 1).map_or("not reached", |effect| &effect.what.name);
+        let (moment, number) = (strike.moment.name(), strike.number);
+        let (image, outage) = (strike.image, strike.outage);
+        format!("store {} crashed {when}{moment} change {number}: {what}\n  {image}; {outage}", point.store)
+    });
     lines.collect::<Vec<_>>().join("\n")
 }

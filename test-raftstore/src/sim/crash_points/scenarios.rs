@@ -125,7 +125,7 @@ fn bootstrap(cluster: &mut Cluster, watch: &Watch) {
     end(cluster, watch);
     cluster.must_get("k", "first");
     cluster.must_get("z", "second");
-    cluster.expect_eq("regions", cluster.known_regions().len(), 3);
+    cluster.expect_eq("number of regions", cluster.known_regions().len(), 3);
 }
 
 fn append(cluster: &mut Cluster, watch: &Watch) {
@@ -139,10 +139,10 @@ fn append(cluster: &mut Cluster, watch: &Watch) {
     end(cluster, watch);
     let found = cluster.get("a").unwrap_or_default();
     // A swap whose answer got lost may have been made, and is not made again.
-    cluster.expect_eq("a swap took place", found.as_str(), "2");
+    cluster.expect_eq("value after the compare-and-swap", found.as_str(), "2");
     cluster.must_get("b", "3");
     let deleted = cluster.get("k");
-    cluster.expect_eq("what was deleted", deleted, None);
+    cluster.expect_same("value of the deleted key", deleted, None);
 }
 
 /// A leader that is cut off appends what nobody will commit; its successor's entries take their place.
@@ -216,12 +216,12 @@ fn snapshot_of_a_part(cluster: &mut Cluster, watch: &Watch) {
     let parent = cluster.region("z").id;
     let behind = cluster.truncated_and_applied(OTHER, parent).map_or(0, |(_, applied)| applied);
     cluster.split("m");
-    cluster.expect_eq("the region that keeps its id", cluster.region("z").id, parent);
+    cluster.expect_eq("id of the right region after the split", cluster.region("z").id, parent);
     cluster.put("b", "left");
     for number in 0..8 {
         cluster.put("y", &number.to_string());
     }
-    let what = "the log still reaches back to what the store that is away has";
+    let what = "the leader has not compacted the entries that the isolated store needs";
     cluster.wait("L-LOG-GC", what, PATIENCE, |cluster| {
         let leader = cluster.leader("z");
         cluster.truncated_and_applied(leader, parent).is_some_and(|(truncated, _)| truncated > behind)
@@ -250,15 +250,15 @@ fn split(cluster: &mut Cluster, watch: &Watch) {
 
 /// The split has been carried out once, and both parts serve.
 fn check_split(cluster: &mut Cluster) {
-    cluster.expect_eq("regions", cluster.known_regions().len(), 3);
+    cluster.expect_eq("number of regions", cluster.known_regions().len(), 3);
     for store in cluster.stores() {
-        cluster.expect_eq("regions of a store", cluster.regions_on(store).len(), 3);
+        cluster.expect_eq("number of regions on a store", cluster.regions_on(store).len(), 3);
     }
     for (key, value) in [("a", "left"), ("b", "left"), ("y", "right"), ("z", "right")] {
         cluster.must_get(key, value);
     }
     let left = cluster.region("a");
-    cluster.expect_eq("version", left.region_epoch.unwrap_or_default().version, 2);
+    cluster.expect_eq("epoch version of the left region", left.region_epoch.unwrap_or_default().version, 2);
 }
 
 /// A store that was away applies the split when the new region has long been at work.
@@ -289,7 +289,7 @@ fn add_peer(cluster: &mut Cluster, watch: &Watch) {
     cluster.put("d", "after");
     cluster.wait_stored(OTHER, "d", Some("after"));
     end(cluster, watch);
-    cluster.expect_eq("members", cluster.members("k"), vec![LEADER, FOLLOWER, OTHER]);
+    cluster.expect_eq("stores with a voter", cluster.members("k"), vec![LEADER, FOLLOWER, OTHER]);
     for (key, value) in [("a", "before"), ("b", "before"), ("c", "between"), ("d", "after")] {
         cluster.must_get(key, value);
         cluster.wait_stored(OTHER, key, Some(value));
@@ -348,12 +348,12 @@ fn missed_removal(cluster: &mut Cluster, watch: &Watch) {
     cluster.isolate(OTHER);
     let region = cluster.region("k").id;
     cluster.order(region, OperatorKind::RemovePeer { store_id: OTHER });
-    cluster.wait("L-CONF", "the peer of a store that is away is not removed", SETTLING, |cluster| {
+    cluster.wait("L-CONF", "the isolated store's peer is still a member", SETTLING, |cluster| {
         cluster.members("k") == [LEADER, FOLLOWER]
     });
     watch.open();
     cluster.reconnect();
-    cluster.wait("L-ORPHAN", "the peer does not go", SETTLING, |cluster| {
+    cluster.wait("L-ORPHAN", "the removed peer has not been destroyed", SETTLING, |cluster| {
         cluster.regions_on(OTHER).iter().all(|on| on.id != region)
     });
     cluster.put("a", "after");
@@ -364,8 +364,8 @@ fn missed_removal(cluster: &mut Cluster, watch: &Watch) {
 
 /// A store has nothing of the region but a tombstone, and the others go on without it.
 fn check_removed(cluster: &mut Cluster, store: u64, members: &[u64]) {
-    cluster.expect_eq("members", cluster.members("k"), members.to_vec());
+    cluster.expect_eq("stores with a voter", cluster.members("k"), members.to_vec());
     let region = cluster.region("k");
-    cluster.expect_eq("bytes of a removed peer", cluster.bytes_in(store, &region), 0);
-    cluster.expect_eq("regions of a store", cluster.regions_on(store).len(), 1);
+    cluster.expect_eq("bytes of data left by the removed peer", cluster.bytes_in(store, &region), 0);
+    cluster.expect_eq("number of regions on a store", cluster.regions_on(store).len(), 1);
 }

@@ -13,6 +13,7 @@ use raftstore::{Write, WriteCommand};
 use storage::Modify;
 
 use crate::clock::VirtualTime;
+use crate::show::Show;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::finish::Stage;
@@ -55,8 +56,12 @@ impl Outsider {
     fn check_leads_nothing(&self) -> Result<(), Broken> {
         let statuses = self.store.running.as_ref().map(|running| running.parts.router.statuses()).unwrap_or_default();
         let Some(led) = statuses.iter().find(|status| status.role == Role::Leader) else { return Ok(()) };
-        let details =
-            format!("a copy of store {} leads region {}: {:?}", self.ident.store_id, led.region.id, led.region.peers);
+        let details = format!(
+            "a copy of store {} leads region {}, which has the members {}",
+            self.ident.store_id,
+            led.region.id,
+            led.region.peers.show()
+        );
         Err(Broken { kind: FailureKind::Safety, id: "S-ONE-START", details })
     }
 
@@ -74,7 +79,8 @@ impl Outsider {
 }
 
 fn broken(ident: &StoreIdent, error: &raftstore::Error) -> Broken {
-    let details = format!("a process beside the cluster, {ident:?}: {error}");
+    let details =
+        format!("an extra process (store {} of cluster {}) failed: {error}", ident.store_id, ident.cluster_id);
     Broken { kind: FailureKind::Contract, id: "STORE-ERROR", details }
 }
 

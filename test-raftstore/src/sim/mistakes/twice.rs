@@ -36,7 +36,7 @@ impl Simulation {
         match self.scheduler.admits_elsewhere(store, now_ms) {
             false => Ok(()),
             true => {
-                let details = format!("a copy of store {store} is registered in its place, while it runs");
+                let details = format!("the scheduler registered a copy of store {store} while the original is running");
                 Err(Broken { kind: FailureKind::Safety, id: "S-ONE-START", details })
             }
         }

@@ -17,6 +17,7 @@ use super::finish::Stage;
 use super::options::Options;
 use crate::faults::FaultMix;
 use crate::rng::SeededRng;
+use crate::show::listed;
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,16 @@ pub enum Node {
 
 /// Links that drop everything, as sender and receiver.
 type Cuts = BTreeSet<(Node, Node)>;
+
+/// The cut links, for traces and reports.
+fn describe_cuts(cuts: &Cuts) -> String {
+    let name = |node: &Node| match node {
+        Node::Store(store) => format!("store {store}"),
+        Node::Scheduler => "the scheduler".to_owned(),
+        Node::Clients => "the clients".to_owned(),
+    };
+    listed(cuts.iter().map(|(from, to)| format!("from {} to {}", name(from), name(to))))
+}
 
 /// Cuts the link between two nodes in one direction or in both.
 fn cut_link(cuts: &mut Cuts, rng: &mut SeededRng, one: Node, other: Node) {

@@ -19,6 +19,7 @@ use storage::txn::{Timestamps, TxnStore};
 use storage::{Cf, Error, Modify, Reader, Storage};
 
 use super::super::disk::SimDisk;
+use crate::show::Show;
 
 /// The key of a request, which also decides its kind.
 #[derive(Clone, Debug)]
@@ -38,6 +39,14 @@ impl Target {
         let transactional = user_start.map(|start| Self::Transactional(after(&start)));
         let all = transactional.into_iter().chain([Self::Raw(after(&region.start_key))]);
         all.filter(|target| contains_key(region, &target.routing_key())).collect()
+    }
+
+    /// For traces and reports.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Raw(key) => format!("raw key {}", key.show()),
+            Self::Transactional(key) => format!("transactional key {}", key.show()),
+        }
     }
 
     /// What region boundaries are compared with.

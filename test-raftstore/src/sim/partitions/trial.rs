@@ -16,7 +16,7 @@ use super::super::driver::{Broken, Simulation};
 use super::super::event::Event;
 use super::super::finish::Stage;
 use super::request::{self, Oracle, Response, Target};
-use super::{Cuts, Node, cut_link};
+use super::{Cuts, Node, cut_link, describe_cuts};
 use crate::clock::VirtualTime;
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
@@ -69,7 +69,8 @@ impl Simulation {
             }
         }
         self.current = 0;
-        self.note("fault", 0, 0, vec![("what", "partial_partition".into()), ("how", format!("{cuts:?}").into())]);
+        let how = format!("links are cut: {}", describe_cuts(&cuts));
+        self.note("fault", 0, 0, vec![("what", "partial_partition".into()), ("how", how.into())]);
         let now = self.clock.now();
         let regions = self.scheduler.regions();
         let tested = regions.iter().step_by(regions.len().div_ceil(MAX_REGIONS).max(1));
@@ -180,7 +181,7 @@ impl Simulation {
         client.guesses += usize::from(leader.is_none());
         let Some(&peer) = leader.or_else(|| region.peers.iter().cycle().nth(client.guesses)) else { return };
         let store = Node::Store(peer.store_id);
-        self.note("trial call", peer.store_id, region.id, vec![("what", format!("{:?}", client.target).into())]);
+        self.note("trial call", peer.store_id, region.id, vec![("what", client.target.describe().into())]);
         let running = self.stores.get(&peer.store_id).and_then(|store| store.running.as_ref());
         // A connection needs both directions.
         let Some(running) = running.filter(|_| self.are_connected(Node::Clients, store)) else {
@@ -212,14 +213,16 @@ impl Simulation {
     fn unserved(&self, client: &Client, region: Option<&Region>) -> Broken {
         let cuts = self.partitions.trial.as_ref().map(|trial| &trial.cuts);
         let peers = region.into_iter().flat_map(|region| self.view.region(region.id));
-        let roles: Vec<String> = peers.map(|peer| format!("store {}: {:?}", peer.key.store, peer.role)).collect();
+        let roles: Vec<String> =
+            peers.map(|peer| format!("{:?} on store {}", peer.role, peer.key.store).to_lowercase()).collect();
         let details = format!(
-            "region {} has a connected majority, but has not served {:?} from {} to {}\ncut links: {:?}\nreplicas: {}\nlast error: {}",
+            "region {} has a connected majority, but did not serve {} from {} to {}\ncut links: {}\n\
+             replicas: {}\nlast error: {}",
             region.map_or(0, |region| region.id),
-            client.target,
+            client.target.describe(),
             client.since,
             self.clock.now(),
-            cuts.cloned().unwrap_or_default(),
+            cuts.map(describe_cuts).unwrap_or_default(),
             roles.join(", "),
             client.last_error
         );

@@ -288,7 +288,7 @@ impl Desk {
     /// What a client has sent last.
     pub fn last_sent(&self, client: u64) -> String {
         let last = self.last_sent.borrow().get(&client).copied();
-        last.map_or("has sent nothing".to_owned(), |(name, region)| format!("has sent {name} to region {region}"))
+        last.map_or("has sent nothing".to_owned(), |(name, region)| format!("last sent {name} to region {region}"))
     }
 
     /// From now on no transaction is begun.

@@ -35,9 +35,15 @@ impl Transactions {
         for owner in self.tasks.owners() {
             let _ = match owner {
                 Owner::Client(client) => {
-                    writeln!(lines, "the transaction of client {client} goes on: it {}", self.desk.last_sent(client))
+                    writeln!(
+                        lines,
+                        "client {client} has not finished its transaction: it {}",
+                        self.desk.last_sent(client)
+                    )
                 }
-                Owner::Store { store, .. } => writeln!(lines, "store {store} is at a command of a transaction"),
+                Owner::Store { store, .. } => {
+                    writeln!(lines, "store {store} has not responded to a transactional command")
+                }
             };
         }
         lines

@@ -32,7 +32,7 @@ pub enum Standing {
 pub fn lock_of(error: KeyError) -> LockInfo {
     match error.locked {
         Some(lock) => lock,
-        None => panic!("invariant T-READ: a reader is refused for another reason than a lock: {error:?}"),
+        None => panic!("invariant T-READ: a read failed with a key error other than a lock: {error:?}"),
     }
 }
 
@@ -43,7 +43,7 @@ fn is_expired(lock: &LockInfo, current_ts: u64) -> bool {
 fn standing(status: CheckTxnStatusResponse) -> Standing {
     if let Some(error) = status.error {
         let expected = error.txn_not_found.is_some() || error.primary_mismatch.is_some();
-        assert!(expected, "invariant T-STATUS: the status of a transaction is refused: {error:?}");
+        assert!(expected, "invariant T-STATUS: CheckTxnStatus failed: {error:?}");
         return Standing::Open { later: false };
     }
     if status.lock_ttl > 0 {
@@ -109,7 +109,7 @@ impl Port {
         let request =
             |keys: &[Bytes]| CheckSecondaryLocksRequest { keys: keys.to_vec(), start_version, ..Default::default() };
         for (keys, answer) in self.ask(&primary.secondaries, request).await? {
-            assert_eq!(answer.error, None, "invariant T-STATUS: nobody is told of the other locks of a transaction");
+            assert_eq!(answer.error, None, "invariant T-STATUS: CheckSecondaryLocks failed");
             if answer.locks.len() < keys.len() {
                 let is_committed = answer.commit_ts > 0;
                 return Ok(Some(if is_committed { Fate::Committed(answer.commit_ts) } else { Fate::RolledBack }));
@@ -139,7 +139,7 @@ impl Port {
         let keys: Vec<Bytes> = if self.rng.chance(700) { vec![key.clone()] } else { Vec::new() };
         let request = ResolveLockRequest { start_version, commit_version, keys, ..Default::default() };
         let answer = self.ask_for(key, request).await?;
-        assert_eq!(answer.error, None, "invariant T-RESOLVE: a lock of a decided transaction is not resolved");
+        assert_eq!(answer.error, None, "invariant T-RESOLVE: ResolveLock failed for a decided transaction");
         Ok(())
     }
 }

@@ -53,18 +53,18 @@ fn plan(desc: bool) -> DagRequest {
 
 /// The pairs that the rows of an answer were made of.
 fn pairs(data: &[u8]) -> Vec<KvPair> {
-    let answer = SelectResponse::decode(data).expect("invariant T-READ: the answer to a query can be read");
+    let answer = SelectResponse::decode(data).expect("invariant T-READ: cannot decode the response to a query");
     assert!(answer.error.is_none(), "invariant T-READ: a query fails: {:?}", answer.error);
     let (mut values, mut pairs) = (Vec::new(), Vec::new());
     for chunk in &answer.chunks {
         let mut rest = &chunk.rows_data[..];
         while !rest.is_empty() {
-            values.push(datum::decode(&mut rest).expect("invariant T-READ: its rows can be read"));
+            values.push(datum::decode(&mut rest).expect("invariant T-READ: cannot decode the rows of a query"));
         }
     }
     for row in values.chunks(COLUMNS.len()) {
         let [Datum::Int(handle), Datum::Text(text)] = row else {
-            panic!("invariant T-READ: a row has a number and a text: {row:?}")
+            panic!("invariant T-READ: expected a row with an integer and a string: {row:?}")
         };
         let key = [TABLE.as_bytes(), &int_to_ordered(*handle)].concat().into();
         pairs.push(KvPair { key, value: row_of(text.clone()), ..Default::default() });
@@ -101,7 +101,7 @@ impl Transaction<'_> {
                 self.clear(KeyError { locked: answer.locked, ..Default::default() }).await?;
                 continue;
             }
-            assert_eq!(answer.other_error, "", "invariant T-READ: a query is answered");
+            assert_eq!(answer.other_error, "", "invariant T-READ: a query failed");
             self.port.desk().counters().queried += 1;
             found.extend(pairs(&answer.data));
             start = next;

@@ -17,6 +17,7 @@ use super::compose;
 use super::desk::{Desk, Letter};
 use super::own_client::{World, is_archived};
 use crate::rng::SeededRng;
+use crate::show::Show;
 use crate::snapshot_isolation::{Fate, History, Violation, broken};
 
 /// How long he looks for a region before he does something else.
@@ -40,7 +41,12 @@ impl Fed {
         for change in &changes {
             let place = (change.commit_ts, Some(change.key.clone()));
             if change.commit_ts <= self.resolved || change.commit_ts > resolved_ts || place <= last {
-                let what = format!("behind {} and up to {resolved_ts} comes {change:?}", self.resolved);
+                let what = format!(
+                    "the change of key {} at commit_ts {} is out of order or outside its batch, ({}, {resolved_ts}]",
+                    change.key.show(),
+                    change.commit_ts,
+                    self.resolved
+                );
                 self.broken.get_or_insert(what);
             }
             last = place;
@@ -75,14 +81,24 @@ impl Fed {
             for (key, value) in transaction.writes.iter().filter(|_| *ts <= self.resolved) {
                 if told.remove(&(*ts, transaction.start_ts, key.clone())).as_ref() != Some(value) {
                     let key = key.escape_ascii();
-                    let what =
-                        format!("up to {} everything was told, but not what was written to {key}", self.resolved);
+                    let what = format!(
+                        "the feed is resolved up to {}, but the write to key {key} is missing or wrong",
+                        self.resolved
+                    );
                     return Err(broken("T-FEED", what, &[transaction]));
                 }
             }
         }
         match told.first_key_value() {
-            Some(surplus) => Err(broken("T-FEED", format!("was told, and nobody has committed it: {surplus:?}"), &[])),
+            Some(((commit_ts, start_ts, key), value)) => {
+                let what = format!(
+                    "the feed delivered {} = {} (start_ts {start_ts}, commit_ts {commit_ts}), \
+                     which was never committed",
+                    key.show(),
+                    value.show()
+                );
+                Err(broken("T-FEED", what, &[]))
+            }
             None => Ok(()),
         }
     }

@@ -127,11 +127,20 @@ impl Workload {
             }
             for values in moments.values() {
                 let total = sum(values, &self.accounts, BALANCE);
-                if total.is_some_and(|total| total != BALANCE * self.accounts.len() as i64) {
-                    return Err(broken("T-BANK", format!("the total of all accounts is {total:?}"), &[reader]));
+                let expected = BALANCE * self.accounts.len() as i64;
+                if let Some(total) = total.filter(|total| *total != expected) {
+                    return Err(broken(
+                        "T-BANK",
+                        format!("the accounts total {total}, expected {expected}"),
+                        &[reader],
+                    ));
                 }
                 if sum(values, &self.duty, 1) == Some(0) {
-                    return Err(broken("T-DUTY", "both are off duty, though both were locked".to_owned(), &[reader]));
+                    return Err(broken(
+                        "T-DUTY",
+                        "write skew: both on-duty flags are cleared, although each writer locked both".to_owned(),
+                        &[reader],
+                    ));
                 }
                 skewed += u64::from(sum(values, &self.free_duty, 1) == Some(0));
             }
@@ -148,7 +157,11 @@ impl Workload {
         if counted == count {
             return Ok(());
         }
-        Err(broken("T-COUNT", format!("{count} transactions have added one, and the counter says {counted}"), &[last]))
+        Err(broken(
+            "T-COUNT",
+            format!("the counter is {counted}, but the number of committed increments is {count}"),
+            &[last],
+        ))
     }
 }
 

@@ -9,6 +9,7 @@ use storage::CasOutcome;
 use super::lock;
 use crate::sim::StoreSnapshot;
 use crate::sim::answer_check::Witness;
+use crate::sim::operator::OPERATOR;
 
 /// One attempt of a client's operation at one store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +18,16 @@ pub struct CallId {
     pub client: u64,
     /// Which call of it.
     pub call: u64,
+}
+
+impl CallId {
+    /// For reports.
+    pub fn describe(&self) -> String {
+        match self.client {
+            OPERATOR => format!("admin request {}", self.call),
+            client => format!("request {} of client {client}", self.call),
+        }
+    }
 }
 
 /// What a store answered.

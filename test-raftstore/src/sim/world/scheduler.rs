@@ -15,6 +15,7 @@ use scheduler::state::{
 use storage::MemEngine;
 
 use super::lock;
+use crate::show::Show;
 use crate::sim::placement_check::Placement;
 
 /// More ids than the scheduler reserves at a time.
@@ -97,7 +98,7 @@ fn admit_newer(regions: &RegionTree, region: &RegionInfo) -> scheduler::state::R
         let is_older =
             known.id() == region.id() && (new.conf_ver < old.conf_ver || (1..known.term).contains(&region.term));
         if new.version < old.version || is_older {
-            let (reported, known_id, known) = (format!("{new:?}"), known.id(), format!("{old:?}"));
+            let (reported, known_id, known) = (new.show(), known.id(), old.show());
             return Err(Error::StaleRegion { region_id: region.id(), reported, known_id, known });
         }
     }

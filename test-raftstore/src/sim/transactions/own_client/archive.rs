@@ -19,6 +19,7 @@ use proto::kvrpcpb::LockInfo;
 use super::super::port::Port;
 use super::Process;
 use super::program::{begin, commit};
+use crate::show::{Show, interval, outcome};
 use crate::snapshot_isolation::Fate;
 
 const PREFIX: &str = "tworkload_s";
@@ -118,8 +119,12 @@ impl Archive {
             self.process.desk,
             "M-FLASHBACK",
             is_right,
-            "taking {range:?} from {before:?} back to {version} returned {result:?}, and left \
-             {found:?} instead of {after:?}"
+            "a flashback of {} to timestamp {version} returned {}\nbefore: {}\nfound: {}\nexpected: {}",
+            interval(&range),
+            outcome(&result),
+            before.show(),
+            found.show(),
+            after.show()
         );
         self.versions.insert(ts, found);
         if let Ok(found) = self.read_at(before_ts).await {
@@ -127,7 +132,9 @@ impl Archive {
                 self.process.desk,
                 "M-FLASHBACK",
                 found == before,
-                "the past was {before:?}, and is now {found:?}"
+                "a flashback changed the data at the earlier timestamp {before_ts} from {} to {}",
+                before.show(),
+                found.show()
             );
         }
     }
@@ -144,7 +151,7 @@ impl Archive {
             match result {
                 Some(Ok(commit_ts)) => return (Ok(commit_ts), attempts),
                 Some(Err(Error::Refused(reason))) => {
-                    require!(self.process.desk, "M-FLASHBACK", reason.contains("safe point"), "refused: {reason}");
+                    require!(self.process.desk, "M-FLASHBACK", reason.contains("safe point"), "rejected: {reason}");
                     return (Err(Error::Refused(reason)), attempts);
                 }
                 _ => self.process.restart(),
@@ -170,7 +177,15 @@ impl Archive {
         self.retired.retain(|number, _| *number > last);
         self.versions.values_mut().for_each(|contents| contents.retain(|key, _| !range.contains(key)));
         let (_, found) = self.read_now().await;
-        require!(self.process.desk, "M-DESTROY", found == self.at(u64::MAX), "destroying {range:?} left {found:?}");
+        require!(
+            self.process.desk,
+            "M-DESTROY",
+            found == self.at(u64::MAX),
+            "deleting the range {} left {}, expected {}",
+            interval(&range),
+            found.show(),
+            self.at(u64::MAX).show()
+        );
     }
 
     async fn now(&self) -> u64 {

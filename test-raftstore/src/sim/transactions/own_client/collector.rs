@@ -21,6 +21,7 @@ use super::super::desk::Letter;
 use super::super::finish::in_doubt;
 use super::super::port::Port;
 use super::{Process, World};
+use crate::show::quoted;
 use crate::snapshot_isolation::Fate;
 
 /// The state of garbage collection that all tasks of a run share.
@@ -107,7 +108,7 @@ async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted
         process.desk,
         "G-SAFE-POINT",
         safe_point <= held,
-        "the safe point {safe_point} has passed a service at {held}"
+        "the GC safe point {safe_point} has passed the service safe point {held}"
     );
     if safe_point == 0 {
         return;
@@ -121,7 +122,9 @@ async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted
             process.desk,
             "G-LOCKS",
             !is_lost,
-            "the safe point is {safe_point}, and a committed lock is left: {lock:?}"
+            "the GC safe point is {safe_point}, but key {} is still locked by the committed transaction {}",
+            quoted(&lock.key),
+            lock.lock_version
         );
     }
     sweep(process, safe_point).await;

@@ -23,6 +23,7 @@ use super::super::queries;
 use super::super::reads::Values;
 use super::{Process, World};
 use crate::rng::SeededRng;
+use crate::show::{Show, interval, outcome};
 use crate::snapshot_isolation::{Fate, Read, Transaction as Record, time};
 
 /// Microseconds within which a call is cancelled: about as long as one takes.
@@ -151,7 +152,13 @@ impl<'a> Model<'a> {
                 self.process.desk.count_call("any", "cancelled");
             }
             let stray = txn.primary().filter(|key| !self.written.contains_key(key) && !self.locked.contains_key(key));
-            require!(self.process.desk, "C-OWN", stray.is_none(), "the primary key {stray:?} is not held");
+            require!(
+                self.process.desk,
+                "C-OWN",
+                stray.is_none(),
+                "the primary key {} is neither written nor locked",
+                stray.show()
+            );
         }
     }
 
@@ -168,7 +175,9 @@ impl<'a> Model<'a> {
                     self.process.desk,
                     "C-OWN",
                     found.keys().all(|key| some.contains(key)),
-                    "{some:?} gave {found:?}"
+                    "a batch get of {} returned other keys: {:?}",
+                    some.show(),
+                    found.keys().map(|key| crate::history::text(key)).collect::<Vec<_>>()
                 );
                 some.iter().for_each(|key| self.saw(key, found.get(key).cloned()));
             }
@@ -208,7 +217,10 @@ impl<'a> Model<'a> {
             self.process.desk,
             "C-INSERT",
             matches!(inserted, Err(Error::Exists { .. })) == matches!(own, Some(Some(_))),
-            "an insert over the transaction's own {own:?} returned {inserted:?}"
+            "an insert of key {} returned {}; the transaction's own value for it: {}",
+            key.show(),
+            outcome(&inserted),
+            own.clone().flatten().show()
         );
         if self.counted("insert", inserted).is_some() {
             if own.is_none() {
@@ -227,7 +239,10 @@ impl<'a> Model<'a> {
                     self.process.desk,
                     "C-OWN",
                     value == *promised,
-                    "the held key {key:?} has {value:?}, not {promised:?}"
+                    "the transaction holds key {}, but read {} instead of {}",
+                    key.show(),
+                    value.show(),
+                    promised.show()
                 );
                 continue;
             }
@@ -250,7 +265,9 @@ impl<'a> Model<'a> {
                 self.process.desk,
                 "C-SCAN",
                 keys == expected,
-                "one snapshot has the keys {keys:?} and {expected:?}"
+                "in one snapshot, a key-only scan returned {} and a full scan {}",
+                keys.show(),
+                expected.show()
             );
         }
         for (key, value) in scanned(&self.process.desk, pairs, self.keys, &range, false) {
@@ -266,7 +283,8 @@ impl<'a> Model<'a> {
                     self.process.desk,
                     "C-INSERT",
                     self.must_be_new.contains(key),
-                    "{key:?} exists, and need not be new"
+                    "the commit failed with Exists for key {}, which the transaction did not insert",
+                    key.show()
                 );
                 // A pessimistic transaction may have met a value that is newer than its snapshot.
                 let found = self.process.transactions().snapshot_at(self.start_ts).get(key.clone()).await;
@@ -275,7 +293,8 @@ impl<'a> Model<'a> {
                     self.process.desk,
                     "C-INSERT",
                     !is_absent,
-                    "{key:?} is reported to exist, and has no value"
+                    "the commit failed with Exists for key {}, which has no value",
+                    key.show()
                 );
             }
             Err(_) => return,
@@ -294,7 +313,15 @@ impl<'a> Model<'a> {
     fn saw(&self, key: &Bytes, value: Option<Bytes>) {
         match self.written.get(key) {
             Some(own) => {
-                require!(self.process.desk, "C-OWN", value == *own, "{key:?} has {value:?}, not its own write {own:?}")
+                require!(
+                    self.process.desk,
+                    "C-OWN",
+                    value == *own,
+                    "key {}: the transaction read {} instead of its own write, {}",
+                    key.show(),
+                    value.show(),
+                    own.show()
+                )
             }
             None => self.record_read(key, value, self.start_ts),
         }
@@ -363,7 +390,8 @@ pub(super) fn scanned(
     }
     let is_valid = pairs.is_sorted_by(|one, next| one.0 < next.0)
         && pairs.iter().all(|(key, _)| range.contains(key) && keys.contains(key));
-    require!(desk, "C-SCAN", is_valid, "a scan of {range:?} (reverse: {reverse}) returned {pairs:?}");
+    let scan = if reverse { "reverse scan (shown in reverse)" } else { "scan" };
+    require!(desk, "C-SCAN", is_valid, "a {scan} of {} returned {}", interval(range), pairs.show());
     let found: BTreeMap<Bytes, Bytes> = pairs.into_iter().collect();
     keys.iter().filter(|key| range.contains(*key)).map(|key| (key.clone(), found.get(key).cloned())).collect()
 }

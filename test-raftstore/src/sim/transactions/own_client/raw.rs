@@ -12,6 +12,7 @@ use futures_util::TryStreamExt;
 
 use super::Process;
 use super::program::{draw_range, scanned};
+use crate::show::Show;
 
 /// No other key of a run begins with this byte. The keys differ in the next one, so regions can split between them.
 const PREFIX: u8 = b'~';
@@ -68,7 +69,14 @@ impl Model {
             1 => {
                 let Some(found) = self.counted("raw batch_get", raw.batch_get(some.clone()).await) else { return };
                 let is_valid = found.is_sorted_by(|one, next| one.0 < next.0);
-                require!(self.process.desk, "C-RAW", is_valid, "a batch get of {some:?} returned {found:?}");
+                require!(
+                    self.process.desk,
+                    "C-RAW",
+                    is_valid,
+                    "a batch get of {} returned unsorted or duplicate keys: {}",
+                    some.show(),
+                    found.show()
+                );
                 let found: BTreeMap<Bytes, Bytes> = found.into_iter().collect();
                 some.iter().for_each(|key| self.saw(key, found.get(key).cloned()));
             }
@@ -94,8 +102,10 @@ impl Model {
                         self.process.desk,
                         "C-RAW",
                         is_possible,
-                        "{key:?} is listed: {}; it holds {current:?}",
-                        found.is_some()
+                        "a key-only scan {} key {}, which holds {}",
+                        if found.is_some() { "returned" } else { "missed" },
+                        key.show(),
+                        current.show()
                     );
                 }
             }
@@ -154,7 +164,10 @@ impl Model {
                     self.process.desk,
                     "C-RAW",
                     is_right,
-                    "a swap that expected {expected:?} returned {swapped:?}"
+                    "a compare-and-swap expected {} and found {}, but {}",
+                    expected.show(),
+                    swapped.previous.show(),
+                    if swapped.is_done { "swapped" } else { "did not swap" }
                 );
                 self.saw(&key, swapped.previous);
                 if swapped.is_done {
@@ -174,7 +187,11 @@ impl Model {
             self.process.desk,
             "C-RAW",
             is_possible,
-            "{key:?} has {value:?}, not {current:?} or one of {in_doubt:?}"
+            "key {}: read {}, expected {} or one of the undetermined writes {}",
+            key.show(),
+            value.show(),
+            current.show(),
+            in_doubt.show()
         );
         *current = value;
     }
