@@ -167,12 +167,12 @@ sim-raft: setup-rust ## simulate Raft groups under faults (SEEDS=0..5000), or re
 
 .PHONY: check-raft
 check-raft: setup-rust ## model-check a three-node Raft group: explore every order of events, within bounds
-	cargo run -p test-raft --bin check-raft -- --terms 2 --wire 4 --states 1000000
-	cargo run -p test-raft --bin check-raft -- --crashes 0 --wire 3
-	cargo run -p test-raft --bin check-raft -- --terms 2 --crashes 0 --wire 3 --delays 1
-	cargo run -p test-raft --bin check-raft -- --terms 2 --wire 3 --delays 1 --proposals 0
-	cargo run -p test-raft --bin check-raft -- --terms 2 --wire 3 --changes 1 --states 1000000
-	cargo run -p test-raft --bin check-raft -- --terms 2 --wire 3 --reads 1 --states 1000000
+	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 4 --states 1000000
+	cargo run -p test-raft --bin check-raft -- --crashes 0 --in-flight 3
+	cargo run -p test-raft --bin check-raft -- --terms 2 --crashes 0 --in-flight 3 --slow-writes 1
+	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 3 --slow-writes 1 --proposals 0
+	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 3 --changes 1 --states 1000000
+	cargo run -p test-raft --bin check-raft -- --terms 2 --in-flight 3 --reads 1 --states 1000000
 	cargo run -p test-raft --bin check-raft
 
 .PHONY: interop

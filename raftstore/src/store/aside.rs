@@ -80,7 +80,7 @@ pub(crate) fn copy_aside<E: Engine>(
     if !removal.is_empty() {
         metrics.sets_aside.inc();
         metrics.pairs_set_aside.add(pairs);
-        warn!(logger, "quarantined data that may have no other copy; print it with `tinykv-ctl aside show` on this store's data directory";
+        warn!(logger, "quarantined data that may have no other copy; print it with `tinykv-ctl quarantine show` on this store's data directory";
             "name" => name, "keys" => pairs, "ranges" => crate::display::ranges(ranges));
     }
     Ok(removal)

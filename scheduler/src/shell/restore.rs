@@ -27,7 +27,7 @@ fn write(directory: &Path, request: RestoreRequest) -> Result<Vec<Region>, Strin
     let found = Recovered { cluster_id, largest_id, stores, regions, timestamp_ms };
     let regions = recover(dir.engine.clone(), found, with_holes).map_err(|error| match error {
         hole @ Error::RangeNotCovered { .. } => {
-            format!("{hole}; add the missing stores to the command, or pass --with-holes if they are lost")
+            format!("{hole}; add the missing stores to the command, or pass --allow-gaps if they are lost")
         }
         error => error.to_string(),
     })?;

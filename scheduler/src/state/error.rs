@@ -29,7 +29,7 @@ pub enum Error {
     /// Two stores must not run at one address.
     #[error(
         "store {store_id} cannot use address {address}: store {holder} has it. If store {holder} has moved, retry \
-         30 s after it stopped. If its data is lost, remove it first: tinykv-ctl store remove {holder}"
+         30 s after it stopped. If its data is lost, remove it first: tinykv-ctl store remove {holder} --force"
     )]
     DuplicateAddress {
         /// The store that asks.

@@ -81,7 +81,7 @@ async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() 
         let ordered = |cluster: &Cluster| {
             let others = (0..cluster.len()).filter(|store| *store != leader);
             others
-                .map(|store| cluster.store_log(store).matches("campaigns as the leader ordered").count())
+                .map(|store| cluster.store_log(store).matches("starting an election on MsgTimeoutNow").count())
                 .sum::<usize>()
         };
         let (before, started) = (ordered(&cluster), Instant::now());

@@ -163,7 +163,7 @@ async fn heal(cluster: &mut Cluster, api: Api, part: f64) -> (usize, PathBuf) {
         eprintln!("{} calls meanwhile", task.await.expect("a client meets no error"));
     }
     // Either a reader has met the damage first, or the engine itself, which stops the store and has it begin anew.
-    let (log, loud) = (cluster.store_log(sick), ["THE DATA OF THIS REPLICA IS DAMAGED", "is lost on this store"]);
+    let (log, loud) = (cluster.store_log(sick), ["replica is corrupted", "is lost on this store"]);
     assert!(loud.iter().any(|words| log.contains(words)), "{log}");
     (sick, table)
 }

@@ -40,7 +40,9 @@ async fn a_forgotten_store_of_another_cluster_does_no_harm() {
     for (side, log) in [("the forgotten store", 2), ("a store of the new cluster", 0)] {
         wait_until(&format!("{side} to say that it was refused"), START_BOUND, || {
             let text = if log == 2 { old.store_log(log) } else { new.store_log(log) };
-            let told = text.lines().any(|line| line.contains("changed hands") && line.contains(&clusters[0]));
+            let told = text
+                .lines()
+                .any(|line| line.contains("another cluster now uses this address") && line.contains(&clusters[0]));
             async move { told.then_some(()).ok_or_else(|| "nothing in its log".to_owned()) }
         })
         .await;

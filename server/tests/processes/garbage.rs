@@ -28,12 +28,11 @@ async fn old_versions_and_old_transactions_go_by_themselves() {
     }
     let mut open = begin_pessimistic(&client).await;
     open.get_for_update(key("b")).await.expect("lock");
-    assert!(run(&cluster, &["txn", "lock", "list"]).contains("write later"));
+    assert!(run(&cluster, &["txn", "lock", "list"]).contains("pessimistic"));
 
     wait_until("the old versions and the lock to go", BOUND, || async {
         let (versions, locks) = (run(&cluster, &["txn", "mvcc", "a"]), run(&cluster, &["txn", "lock", "list"]));
-        let is_clean =
-            versions.lines().count() == 2 && versions.ends_with("wrote third\n") && locks.lines().count() == 1;
+        let is_clean = versions.lines().count() == 2 && versions.ends_with("put third\n") && locks.lines().count() == 1;
         if is_clean { Ok(()) } else { Err(versions + &locks) }
     })
     .await;

@@ -98,7 +98,7 @@ async fn stores_die_come_and_leave_and_no_region_lacks_a_replica_in_the_end() {
     // One is told to leave, and its process ends when nothing is left on it.
     let (leaving, _) = id_and_regions(&cluster, 2).await;
     let said = run(&cluster, &["store", "remove", &leaving.to_string()]);
-    assert!(said.contains("leaves"), "{said}");
+    assert!(said.contains("is being removed"), "{said}");
     wait_until("the store to be removed", BOUND, || async {
         let why = run(&cluster, &["scheduler", "why", "store", &leaving.to_string()]);
         if why.contains("was removed") { Ok(()) } else { Err(why) }

@@ -177,7 +177,7 @@ async fn a_scheduler_is_recovered_from_running_and_stopped_stores() {
         let told = run(&cluster, &arguments);
         assert!(told.contains("ids up to"), "{told}");
         let again = ctl(&cluster, &arguments);
-        assert!(String::from_utf8_lossy(&again.stderr).contains("name an empty folder"), "{again:?}");
+        assert!(String::from_utf8_lossy(&again.stderr).contains("use an empty directory"), "{again:?}");
 
         cluster.start_scheduler().await;
         for store in running..cluster.len() {
@@ -203,7 +203,7 @@ async fn the_library_recovers_a_scheduler_without_linking_it() {
     let recover = || server::ctl::recover_scheduler(&folder, &stores, std::time::Duration::from_secs(1), false);
 
     let refusal = recover().await.expect_err("the directory is not empty").to_string();
-    assert!(refusal.contains("name an empty folder"), "{refusal}");
+    assert!(refusal.contains("use an empty directory"), "{refusal}");
     std::fs::remove_dir_all(&folder).expect("remove the scheduler's directory");
     recover().await.expect("recover into an empty directory");
 

@@ -26,7 +26,7 @@ pub(crate) async fn remove_stopped(cluster: &Cluster, id: &str, flags: &[&str]) 
     wait_until("the scheduler to believe that the store has stopped", START_BOUND, || async {
         let output = ctl(cluster, &[&["store", "remove", id], flags].concat());
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        if said.contains("heard of a moment ago") { Err(said) } else { Ok(output) }
+        if said.contains("sent a heartbeat recently") { Err(said) } else { Ok(output) }
     })
     .await
 }
@@ -113,7 +113,7 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
 
     let again = ctl(&cluster, &["region", "split", "00200"]);
     let error = String::from_utf8_lossy(&again.stderr).into_owned();
-    assert!(again.status.code() == Some(1) && error.contains("start of the region"), "{again:?}");
+    assert!(again.status.code() == Some(1) && error.contains("region's start key"), "{again:?}");
     let unknown = ctl(&cluster, &["region", "show", "999999"]);
     assert_eq!(unknown.status.code(), Some(1));
 

@@ -102,7 +102,7 @@ impl<E: Engine> Cluster<E> {
                     "{gone} without any replica: all replicas were on removed stores. The affected keys are \
                      unavailable."
                 ),
-                "Other stores may have old copies in quarantine: tinykv-ctl aside list --data FOLDER",
+                "Other stores may have old copies in quarantine: tinykv-ctl quarantine list --data DIR",
             ));
         }
         if lost.count > 0 {
@@ -190,7 +190,7 @@ impl<E: Engine> Cluster<E> {
             )),
             Health::Leaving => problems.push(heals(
                 format!("Store {id} is being removed. Replicas still to be moved: {regions}."),
-                &format!("No action needed. To cancel the removal: tinykv-ctl store keep {id}"),
+                &format!("No action needed. To cancel the removal: tinykv-ctl store cancel-removal {id}"),
             )),
             Health::Up | Health::Gone => {}
         }

@@ -100,8 +100,8 @@ fn parse_change(word: &str) -> Option<ConfChangeSingle> {
 fn error_text(error: &Error) -> String {
     let Error::ConfChangeInvalid { reason } = error else { panic!("not an error of a change: {error}") };
     match *reason {
-        "the group is in a joint configuration already" => "config is already joint",
-        "a group without voters cannot become joint" => "can't make a zero-voter config joint",
+        "the group is already in a joint configuration" => "config is already joint",
+        "a group without voters cannot enter a joint configuration" => "can't make a zero-voter config joint",
         "there is no joint configuration to leave" => "can't leave a non-joint config",
         "the joint configuration must be left first" => "can't apply simple config change in joint config",
         "more than one voter would change in one step" => "more than one voter changed without entering joint config",
