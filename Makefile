@@ -147,11 +147,11 @@ sim-txn: setup-rust ## simulate transactions whose clients crash in every phase,
 
 .PHONY: sim-scheduler
 sim-scheduler: setup-rust ## simulate clusters in which a store stays down and the scheduler replaces its replicas (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --self-running --seeds $(SEEDS)
+	cargo run -p test-raftstore --bin sim -- --auto-schedule --seeds $(SEEDS)
 
 .PHONY: sim-losses
 sim-losses: setup-rust ## simulate clusters that permanently lose most of their stores and recover from the rest (SEEDS=0..200)
-	cargo run -p test-raftstore --bin sim -- --most-are-lost --seeds $(SEEDS)
+	cargo run -p test-raftstore --bin sim -- --majority-loss --seeds $(SEEDS)
 
 .PHONY: replay-txn
 replay-txn: setup-rust ## replay one seed of the transaction simulation, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)

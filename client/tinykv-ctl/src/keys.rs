@@ -74,7 +74,7 @@ pub enum Gc {
     Status,
     /// Rolls back older transactions and advances the GC safe point, so that the stores delete older versions.
     ///
-    /// The stores also do this periodically if gc.keep is set.
+    /// The stores also do this periodically if gc.life-time is set.
     Run {
         /// How much history to keep: the safe point advances to this long ago.
         #[arg(long, value_name = "TIME", default_value = "10m")]

@@ -127,6 +127,6 @@ impl<C: SafePoints> Maintenance<C> {
 pub(super) fn too_old(ts: u64, safe_point: u64) -> Error {
     Error::Refused(format!(
         "timestamp {ts} is below the GC safe point {safe_point}, so its versions may be deleted; use a later \
-         timestamp, and raise gc.keep to keep more history"
+         timestamp, and raise gc.life-time to keep more history"
     ))
 }

@@ -85,7 +85,7 @@ const ZOOS: [Zoo; 6] = [
         directory: "scheduler",
         judge: "test-raftstore",
         campaign: "sim",
-        flags: &["--self-running"],
+        flags: &["--auto-schedule"],
         seeds: "0..200",
         tests_suffice: true,
         graded: None,
