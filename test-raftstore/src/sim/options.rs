@@ -155,9 +155,11 @@ impl Options {
         if self.scripted {
             return format!("make replay-test TEST={} SEEDS={seed}", self.name);
         }
+        let usual_time = self.fault_time == if self.transactions { TRANSACTION_TIME } else { USUAL_FAULT_TIME };
         for (is_on, flag) in [(self.self_running, "--auto-schedule"), (self.most_are_lost, "--majority-loss")] {
             if is_on {
-                return format!("cargo run -p test-raftstore --bin sim -- {flag} --replay {seed}");
+                let changes = self.changed_flags(usual_time);
+                return format!("cargo run -p test-raftstore --bin sim -- {flag} --replay {seed}{changes}");
             }
         }
         if !self.scripted && (self.config.is_some() || self.replicas.is_some() || self.clock_drift.is_some()) {
@@ -165,7 +167,6 @@ impl Options {
         }
         let program = if self.transactions { "--transactions --replay" } else { "--replay" };
         let honest = self.lies == Lies::default() && self.harness_lie.is_none();
-        let usual_time = self.fault_time == if self.transactions { TRANSACTION_TIME } else { USUAL_FAULT_TIME };
         if honest && usual_time && self.stores.is_none() && self.faults.is_none() {
             let only = self.only.as_ref().map(|only| format!(" ONLY={only}")).unwrap_or_default();
             let target = if self.transactions { "replay-txn" } else { "replay" };
@@ -180,6 +181,12 @@ impl Options {
             Some(FaultMix::WITH_MISTAKES) => command += " --all-admin-errors",
             _ => {}
         }
+        command + &self.changed_flags(usual_time)
+    }
+
+    /// The flags of `sim` that apply to every kind of run.
+    fn changed_flags(&self, usual_time: bool) -> String {
+        let mut command = String::new();
         if !usual_time {
             command += &format!(" --fault-seconds {}", self.fault_time / 1_000_000);
         }
@@ -297,6 +304,8 @@ mod tests {
         assert_eq!(command, "cargo run -p test-raftstore --bin sim -- --replay 7 --stores 3 --all-faults");
         let graded = Options { scripted: true, ..Options::three_stores("basic_2b") };
         assert_eq!(graded.replay_command(7), "make replay-test TEST=basic_2b SEEDS=7");
+        let command = Options { fault_time: 9_000_000, ..Options::self_running() }.replay_command(7);
+        assert_eq!(command, "cargo run -p test-raftstore --bin sim -- --auto-schedule --replay 7 --fault-seconds 9");
         // The program knows nothing of clocks.
         let command = Options { clock_drift: Some(900), ..Options::three_stores("bad_clocks") }.replay_command(7);
         assert_eq!(command, "cargo test -p test-raftstore --test simulation bad_clocks");
