@@ -33,7 +33,7 @@ const MEMBERS: [(&str, &str, bool); 4] = [
 ///
 /// # Errors
 /// [`Error::Make`]: a file cannot be written, a host is invalid, or the CA's key is malformed. If the directory has
-/// `ca.pem` but no `ca-key.pem`, the call fails before it writes anything.
+/// only one of `ca.pem` and `ca-key.pem`, the call fails before it writes anything.
 pub fn make(folder: &Path, hosts: &[String], days: u32) -> Result<()> {
     let failed = |reason: String| Error::Make { path: folder.to_owned(), reason };
     fs::create_dir_all(folder).map_err(|error| failed(error.to_string()))?;
@@ -48,17 +48,19 @@ pub fn make(folder: &Path, hosts: &[String], days: u32) -> Result<()> {
 /// The folder's authority; a new one if there is none yet.
 fn authority(folder: &Path) -> std::result::Result<Issuer<'static, KeyPair>, String> {
     let (key_file, file) = (folder.join("ca-key.pem"), folder.join("ca.pem"));
-    // A new CA would overwrite `ca.pem`, and the cluster would reject every certificate that it signs.
-    if file.exists() && !key_file.exists() {
-        let reason = "the directory has ca.pem but not ca-key.pem, the CA's private key, which signs new \
-                      certificates; restore ca-key.pem, or use an empty directory to create a new CA";
-        return Err(reason.to_owned());
+    // A new CA would overwrite the remaining file, and the cluster would reject every certificate that it signs.
+    if file.exists() != key_file.exists() {
+        let (present, missing) = if file.exists() { ("ca.pem", "ca-key.pem") } else { ("ca-key.pem", "ca.pem") };
+        return Err(format!(
+            "the directory has {present} but not {missing}, and signing needs both; restore {missing}, or use an empty \
+             directory to create a new CA"
+        ));
     }
     let mut params = valid_for(CertificateParams::default(), AUTHORITY_DAYS);
     params.distinguished_name.push(DnType::CommonName, "tinykv authority");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key = if key_file.exists() && file.exists() {
+    let key = if key_file.exists() {
         let text = fs::read_to_string(&key_file).map_err(|error| format!("{}: {error}", key_file.display()))?;
         KeyPair::from_pem(&text)
             .map_err(|error| format!("{} is not a valid private key: {error}", key_file.display()))?

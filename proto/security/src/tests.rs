@@ -89,25 +89,29 @@ fn replaced_files_are_used_once_they_fit_together() {
 }
 
 #[test]
-fn a_ca_without_its_key_is_not_replaced() {
+fn a_ca_with_a_missing_file_is_not_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let contents = || -> std::collections::BTreeMap<PathBuf, Vec<u8>> {
         let paths = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
         paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
     };
     make(folder.path(), &[], 1).unwrap();
-    let (ca_file, key_file) = (folder.path().join("ca.pem"), folder.path().join("ca-key.pem"));
-    let key = fs::read(&key_file).unwrap();
-    fs::remove_file(&key_file).unwrap();
+    let ca_file = folder.path().join("ca.pem");
+    let ca = fs::read(&ca_file).unwrap();
+    for name in ["ca-key.pem", "ca.pem"] {
+        let file = folder.path().join(name);
+        let saved = fs::read(&file).unwrap();
+        fs::remove_file(&file).unwrap();
 
-    let before = contents();
-    let error = make(folder.path(), &[], 1).unwrap_err().to_string();
-    assert!(error.contains("restore ca-key.pem") && error.contains("empty directory"), "{error}");
-    assert!(contents() == before, "a failed call writes nothing");
+        let before = contents();
+        let error = make(folder.path(), &[], 1).unwrap_err().to_string();
+        assert!(error.contains(&format!("restore {name}")) && error.contains("empty directory"), "{error}");
+        assert!(contents() == before, "a failed call writes nothing");
 
-    fs::write(&key_file, key).unwrap();
-    make(folder.path(), &[], 1).unwrap();
-    assert!(contents()[&ca_file] == before[&ca_file], "the restored key renews under the same CA");
+        fs::write(&file, saved).unwrap();
+        make(folder.path(), &[], 1).unwrap();
+        assert!(contents()[&ca_file] == ca, "the restored file renews under the same CA");
+    }
 }
 
 #[test]

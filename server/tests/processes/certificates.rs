@@ -149,7 +149,9 @@ async fn each_certificate_is_good_for_its_role_and_can_be_replaced() {
     for file in ["ca.pem", "client.pem", "client-key.pem"] {
         std::fs::copy(folder.join(file), old.path().join(file)).expect("copy a certificate");
     }
-    std::fs::remove_file(folder.join("ca-key.pem")).expect("forget the authority");
+    for file in ["ca.pem", "ca-key.pem"] {
+        std::fs::remove_file(folder.join(file)).expect("remove the CA");
+    }
     make_certificates(&folder);
     assert!(cluster.client(old.path()).await.is_err());
     let newcomer = cluster.client(&folder).await.expect("connect with a new certificate");
