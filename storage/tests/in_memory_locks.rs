@@ -145,7 +145,7 @@ fn a_lock_of_another_time_is_not_the_one_that_the_client_has() {
         leaders.run(PrewriteRequest { for_update_ts_constraints, ..request }).errors.pop().map(|error| error.abort)
     };
     assert!(write(locked_as_of - 1, 0).is_some_and(|why| why.contains("pessimistic lock not found")));
-    assert!(write(locked_as_of, 1).is_some_and(|why| why.contains("there are 1")));
+    assert!(write(locked_as_of, 1).is_some_and(|why| why.contains("index 1 is out of range")));
     assert_eq!(write(locked_as_of, 0), None);
 }
 

@@ -122,7 +122,7 @@ impl Ctl {
         let status = in_pool(move || read_status(&store.status_address)).await;
         let region = match status {
             Ok(Ok(report)) => report.regions.into_iter().find(|region| region.id == id),
-            _ => return Ok("unknown: the leader's status port does not answer".into()),
+            _ => return Ok("unknown: the leader's status port does not respond".into()),
         };
         Ok(match region.map(|region| (region.asleep, region.lease_millis)) {
             Some((_, Some(millis))) => format!("under a lease, {millis} ms are left").into(),
