@@ -41,74 +41,74 @@ macro_rules! metrics {
 }
 
 metrics! {
-    /// Writes of clients that were proposed.
+    /// Client writes proposed.
     writes_proposed,
-    /// Raft entries that these writes became.
+    /// Raft entries that client writes were batched into.
     entries_proposed,
-    /// Commands of clients that were refused before they were proposed.
+    /// Requests rejected with a region error before they were proposed.
     commands_refused,
-    /// Reads of clients that were answered with a snapshot.
+    /// Reads served.
     reads_served,
-    /// Those of them that were answered under a lease, by the thread that asked.
+    /// Reads served under the leader's lease, without contacting another store.
     reads_under_lease,
-    /// Reads that could not be: the region has no lease here, since it is not led, or was not read for a while, or is being changed or handed over.
+    /// Reads that missed the lease because the replica held none.
     reads_without_lease,
-    /// Reads that could not be: the lease had run out.
+    /// Reads that missed the lease because it had expired.
     reads_after_the_lease,
-    /// Reads that could not be: they were for another peer, term or epoch than the lease.
+    /// Reads that missed the lease because they named another peer, term or epoch.
     reads_not_for_the_lease,
-    /// ReadIndex rounds, for other reads and to extend leases.
+    /// ReadIndex rounds, which serve reads without a lease and renew leases.
     read_rounds,
-    /// Raft messages handed to the transport.
+    /// Raft messages that peers passed to the transport.
     messages_sent,
     /// Raft messages received for a peer of this store.
     messages_received,
-    /// Raft messages dropped because the mailbox was full or they were not for a peer of this store.
+    /// Raft messages dropped for a full mailbox or a wrong recipient.
     messages_dropped,
-    /// Entries written to the raft log.
+    /// Entries appended to the Raft log.
     entries_written,
-    /// Batches written to the raft log, each with one sync.
+    /// Batches written to the Raft log, each with one sync.
     log_syncs,
     /// Entries applied.
     entries_applied,
-    /// Batches written to the kv engine by apply.
+    /// Batches of applied entries written to the KV engine.
     apply_batches,
-    /// Entries that left the raft log by compaction.
+    /// Entries removed by log compaction.
     entries_compacted,
-    /// Splits that peers of this store have applied.
+    /// Splits applied.
     regions_split,
-    /// Snapshots made for others.
+    /// Snapshots generated for other replicas.
     snapshots_generated,
-    /// Snapshots that were begun and given up, because nobody wanted them any more or the disk failed.
+    /// Snapshots abandoned because they were no longer needed or the disk failed.
     snapshots_cancelled,
-    /// Snapshots received whose tables were damaged by the time they were restored.
+    /// Received snapshots whose SST files were corrupted at restore time.
     snapshots_damaged,
-    /// Snapshots received that were of no use here.
+    /// Received snapshots that this store did not need or could not use.
     snapshots_refused,
     /// Snapshots restored.
     snapshots_restored,
-    /// Peers made because a message came for them.
+    /// Uninitialised peers created on receipt of a Raft message.
     peers_created,
-    /// Such peers that a split has initialised.
+    /// Uninitialised peers that a split initialised.
     peers_adopted,
-    /// Changes of members that peers of this store have applied.
+    /// Conf changes applied.
     members_changed,
-    /// Replicas of this store whose data was found damaged.
+    /// Replicas found corrupted.
     replicas_damaged,
-    /// Peers of this store that were removed.
+    /// Peers removed from this store.
     peers_destroyed,
-    /// Times a peer of this store fell asleep, because nobody used its region.
+    /// Times that a peer began to hibernate.
     peers_fallen_asleep,
-    /// Times one of them woke.
+    /// Times that a hibernating peer woke.
     peers_woken,
-    /// Pairs that belonged to no region and were set aside by the start.
+    /// Key-value pairs quarantined by the last start.
     pairs_set_aside,
-    /// Sets of such pairs that the store keeps, of this and earlier starts.
+    /// Sets of quarantined data on this store, including those of earlier starts.
     sets_aside,
-    /// Transfers of a leadership that leaders of this store have begun.
+    /// Leadership transfers started by this store's leaders.
     transfers_begun,
-    /// Pessimistic locks that were only in memory, and went into the log because others were about to lead their keys.
+    /// In-memory locks written to the log before their keys got another leader.
     locks_handed_over,
-    /// Times a peer of this store became leader.
+    /// Elections won by this store's peers.
     elections_won,
 }
