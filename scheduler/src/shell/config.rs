@@ -185,7 +185,9 @@ impl Config {
         if !(1..=MAX_REPLICAS).contains(&self.max_replicas) {
             return refuse(format!("max-replicas is {}, but must be from 1 to {MAX_REPLICAS}", self.max_replicas));
         }
-        check_schedule(&(&self.schedule).into()).map_err(|error| Error::Config(format!("schedule: {error}")))?;
+        check_schedule(&(&self.schedule).into()).map_err(|error| {
+            Error::Config(format!("schedule.{}", error.to_string().trim_start_matches("invalid request: ")))
+        })?;
         self.security.check(&[("addr", &self.addr)])?;
         self.log_level().map(drop)
     }

@@ -284,7 +284,9 @@ fn transfer_to(region: &RegionInfo, store_id: u64) -> Step {
     match region.meta.peers.iter().find(|peer| peer.store_id == store_id) {
         None => Step::Impossible("the store has no peer of the region"),
         Some(peer) if leads(region, peer) => Step::Done,
-        Some(peer) if peer.role() == PeerRole::Learner => Step::Impossible("the peer is a learner"),
+        Some(peer) if peer.role() == PeerRole::Learner => {
+            Step::Impossible("the peer is a learner, which cannot become the leader")
+        }
         Some(peer) => Step::Transfer(*peer),
     }
 }

@@ -135,7 +135,8 @@ impl<E: Engine> Cluster<E> {
             0 => Ok(()),
             _ if store.is_down(self.max_down_ms()) => Ok(()),
             held => Err(Error::invalid(format!(
-                "store {id} reports {} that no region leader has reported yet: try again in a minute",
+                "store {id} reports {} that no region leader has reported yet: try again in a minute, or, if the \
+                 store is stopped, discard its data with --force",
                 counted(held, "replica")
             ))),
         }

@@ -33,6 +33,16 @@ impl<E: Engine> Cluster<E> {
             Verdict::Wait(obstacle) => explain(&view, region, obstacle),
             Verdict::Fine => {
                 let mut text = format!("it has its {} and needs no repair", counted(view.replicas, "replica"));
+                let stores = region.meta.peers.iter().map(|peer| peer.store_id);
+                let silent = stores.filter(|id| matches!(view.health(*id), Health::Silent));
+                let silent: Vec<String> = silent.map(|id| format!("store {id} is disconnected")).collect();
+                if !silent.is_empty() {
+                    text = format!(
+                        "it has its {}, but {}. It is available only while a majority of its stores is running",
+                        counted(view.replicas, "replica"),
+                        silent.join(" and ")
+                    );
+                }
                 if !view.is_measured {
                     text += ". Balancing is paused: the sizes of many regions are not known yet. Their leaders report \
                              them within a minute";
@@ -173,7 +183,7 @@ fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
             true => format!(". Its replica on store {} should move to store {}{off}", fullest.id, to.id),
             false => {
                 format!(
-                    ". No replica moves: store {} holds no more than its share, and fuller stores go first",
+                    ". Its replicas stay: store {} holds no more than its share, and fuller stores go first",
                     fullest.id
                 )
             }
@@ -181,19 +191,19 @@ fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
     }
     let leaving = Some(fullest.id);
     let Some(to) = view.place_for(region, leaving) else {
-        return ". No replica moves: no other store can take one".to_owned();
+        return ". Its replicas stay: no other store can take one".to_owned();
     };
     if view.nearness(region, to, leaving) > view.nearness(region, fullest, leaving) {
         let shared = view.shared_place(region, to).unwrap_or_default();
         return format!(
-            ". No replica moves: store {} could take one, but two replicas would then share {shared}",
+            ". Its replicas stay: store {} could take one, but two replicas would then share {shared}",
             to.id
         );
     }
     let (Store { id, weight: full, .. }, weight) = (fullest, weight(region));
     let (other, empty) = (to.id, to.weight);
     format!(
-        ". No replica moves: store {id} holds {full} MiB, store {other} holds {empty} MiB, and the region's size is \
+        ". Its replicas stay: store {id} holds {full} MiB, store {other} holds {empty} MiB, and the region's size is \
          {weight} MiB"
     )
 }

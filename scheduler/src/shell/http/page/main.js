@@ -113,7 +113,7 @@ function showWork() {
     const time = runs ? `${span(cluster.now_ms - operator.begun_ms)}` : `${span(cluster.now_ms - operator.ended_ms)} ago`;
     const state = operator.state === 'impossible' ? 'cancelled' : operator.state;
     const origin = operator.by === 'people' ? 'requested manually' : `started by ${operator.by}`;
-    const why = [failed ? state : '', operator.why || origin].filter(Boolean).join(': ');
+    const why = [failed ? state : '', operator.why || origin].filter(Boolean).join(' · ');
     return el('li', { className: failed ? 'failed' : '', onclick: () => pick({ region: operator.region }) },
       el('time', {}, time), `Region ${operator.region}: ${operator.what}`, el('small', {}, why));
   };
