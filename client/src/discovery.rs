@@ -199,7 +199,8 @@ async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pd
     let response = match tokio::time::timeout(CALL_TIMEOUT, client.get_members(request)).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            return Err(Error::NotAScheduler { endpoint: address.to_owned(), reason: status.message().to_owned() });
+            let reason = if status.message().is_empty() { "it does not serve the PD API" } else { status.message() };
+            return Err(Error::NotAScheduler { endpoint: address.to_owned(), reason: reason.to_owned() });
         }
         Ok(Err(status)) => return Err(unreachable(describe_failure(&status, endpoints.security.is_on()))),
         Err(_) => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),

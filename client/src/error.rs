@@ -60,7 +60,7 @@ pub enum Error {
         message: String,
     },
     /// The call needs regions, and there are none yet.
-    #[error("the cluster is not bootstrapped yet: {message}")]
+    #[error("the cluster has no regions yet: {message}")]
     NotBootstrapped {
         /// The scheduler's words.
         message: String,

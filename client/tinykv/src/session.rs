@@ -120,6 +120,7 @@ impl Session {
             Err(said) if said.use_stderr() => {
                 let said = said.to_string();
                 let what = said.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+                let what = what.split_whitespace().collect::<Vec<_>>().join(" ");
                 return Err(Error::Usage(format!("{what}; `help` lists the commands")));
             }
             Err(help) => return Ok(Some(help.to_string())),

@@ -296,7 +296,10 @@ impl Config {
     pub fn from_file_with_warnings(path: &Path) -> Result<(Self, Vec<String>)> {
         let text = std::fs::read_to_string(path)
             .map_err(|e| Error::Config(format!("cannot read the configuration file {}: {e}", path.display())))?;
-        Self::parse(&text).map_err(|e| Error::Config(format!("{}: {e}", path.display())))
+        Self::parse(&text).map_err(|error| match error {
+            Error::Config(reason) => Error::Config(format!("{}: {reason}", path.display())),
+            other => other,
+        })
     }
 
     /// Reads a configuration from TOML text.

@@ -25,6 +25,10 @@ pub fn show_aside(data: &Path, name: Option<&str>) -> Result<Output> {
         let names = aside::sorted(RocksEngine::table_names_beside(&kv)?);
         return Ok(Output::list(["name"], names.into_iter().map(|name| [name.into()])));
     };
+    if !RocksEngine::table_names_beside(&kv)?.iter().any(|known| known.as_str() == name) {
+        let reason = format!("it has no quarantined data named `{name}`; `tinykv-ctl quarantine list` lists the sets");
+        return Err(Error::DataDir { path: data.to_path_buf(), reason });
+    }
     let scratch = tempfile::tempdir().map_err(Error::io("create a directory in", &std::env::temp_dir()))?;
     let engine = RocksEngine::open(scratch.path(), RocksOptions::kv())?;
     engine.ingest_copies(&kv, name)?;

@@ -85,6 +85,9 @@ impl Error {
 /// What a person can do about it, where the client's own words do not say it.
 fn remedy(error: &client::Error) -> &'static str {
     match error {
+        client::Error::Unreachable { causes, .. } if causes.contains("InvalidContentType") => {
+            "; the scheduler does not use TLS: omit --ca-path, --cert-path and --key-path"
+        }
         client::Error::Unreachable { .. } => "; check that a scheduler is running at the address given by --scheduler",
         client::Error::NoLeader { .. } => "; a majority of the schedulers must be running: start those that are down",
         client::Error::NotBootstrapped { .. } => {

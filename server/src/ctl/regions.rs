@@ -125,7 +125,10 @@ impl Ctl {
             _ => return Ok("unknown: the leader's status port does not respond".into()),
         };
         Ok(match region.map(|region| (region.asleep, region.lease_millis)) {
-            Some((_, Some(millis))) => format!("under a lease, {millis} ms are left").into(),
+            Some((_, Some(millis))) => Cell::new(
+                format!("under a lease that expires in {millis} ms"),
+                format!("under a lease, {millis} ms are left"),
+            ),
             Some((true, None)) => Cell::new("none: the region is hibernating", "nobody uses the region, it sleeps"),
             _ => Cell::new("by ReadIndex: the leader has no lease", "the leader asks the others first"),
         })
