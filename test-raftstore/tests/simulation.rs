@@ -217,7 +217,7 @@ fn the_old_names_of_flags_are_accepted() {
         let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(flags).args(["--seeds", "0..0"]).output().unwrap();
         assert!(output.status.success(), "{flags:?}: {}", String::from_utf8_lossy(&output.stderr));
         let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(printed.ends_with("0 seeds clean, 0.0 seeds/s, 0 steps/s\n"), "{flags:?}: {printed}");
+        assert!(printed.ends_with("seeds passed: 0, 0.0 seeds/s, 0 steps/s\n"), "{flags:?}: {printed}");
     }
 }
 

@@ -143,7 +143,7 @@ const SHRINK_RUNS: usize = 2_000;
 
 fn shrink_seed(seed: u64, options: &Options) -> ExitCode {
     let Some(mut shrunk) = shrink(seed, options, SHRINK_RUNS) else {
-        println!("seed {seed} is clean: nothing to shrink");
+        println!("seed {seed} passed: nothing to shrink");
         return ExitCode::SUCCESS;
     };
     let mut simulation = Simulation::new(seed, shrunk.options.clone());
@@ -183,7 +183,7 @@ fn campaign(seeds: Range<u64>, threads: usize, options: &Options) -> ExitCode {
     let outcome = run_seeds(seeds, threads, options, &default_folder(), |report| {
         totals.add(report);
         if reported.elapsed().as_secs() >= 10 {
-            println!("progress: {} of {wanted} seeds clean after {} s", totals.seeds, started.elapsed().as_secs());
+            println!("progress: {} of {wanted} seeds passed after {} s", totals.seeds, started.elapsed().as_secs());
             reported = Instant::now();
         }
     });
@@ -194,7 +194,7 @@ fn campaign(seeds: Range<u64>, threads: usize, options: &Options) -> ExitCode {
     // The benchmarks read the rate from the last line.
     let seconds = started.elapsed().as_secs_f64().max(0.001);
     let (seed_rate, step_rate) = (totals.seeds as f64 / seconds, totals.steps as f64 / seconds);
-    println!("{} seeds clean, {seed_rate:.1} seeds/s, {step_rate:.0} steps/s", totals.seeds);
+    println!("seeds passed: {}, {seed_rate:.1} seeds/s, {step_rate:.0} steps/s", totals.seeds);
     if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -265,7 +265,7 @@ fn replay(seed: u64, options: &Options, file: Option<PathBuf>) -> ExitCode {
         Ok(report) => {
             let (ok, failed, unknown) = report.outcomes;
             println!(
-                "clean: {} steps in {} of virtual time, {}\n\
+                "passed: {} steps in {} of virtual time, {}\n\
                  operations: {ok} ok, {failed} failed, {unknown} undetermined",
                 report.steps,
                 report.time,

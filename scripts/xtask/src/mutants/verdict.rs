@@ -78,7 +78,7 @@ mod tests {
         let output = "seeds 0..9\nFAIL sim  seed 4  step 31  R-ELECT  (safety)\n  region 1\n";
         let verdict = of_campaign(output).unwrap();
         assert_eq!((verdict.name.as_str(), verdict.rule.as_str(), verdict.seed.as_str()), ("sim", "R-ELECT", "4"));
-        assert_eq!(of_campaign("9 seeds clean"), None);
+        assert_eq!(of_campaign("seeds passed: 9"), None);
     }
 
     #[test]
