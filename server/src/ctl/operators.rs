@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use proto::metapb::{Leadership, StoreLabel};
-use proto::operatorpb::{AddOperatorRequest, OperatorKind};
+use proto::operatorpb::{AddOperatorRequest, OperatorInfo, OperatorKind};
 use proto::pdpb::OperatorStatus;
 
 use super::{Cell, Ctl, Error, Output, Result};
@@ -61,7 +61,11 @@ impl Ctl {
         let end = Instant::now() + PATIENCE;
         while Instant::now() < end {
             let (running, status) = self.scheduler.get_operator(region_id).await?;
-            let status = if running == what { status } else { OperatorStatus::Replace };
+            let status = match running == what {
+                true => status,
+                // The scheduler may start another operator on the region as soon as this one has ended.
+                false => outcome(&self.scheduler.list_operators().await?, region_id, &what),
+            };
             match status {
                 OperatorStatus::Success => return Ok(standing(region_id, what, status)),
                 OperatorStatus::Running => tokio::time::sleep(PAUSE).await,
@@ -144,6 +148,12 @@ fn standing(region_id: u64, what: String, status: OperatorStatus) -> Output {
     Output::Words(told, vec![("region", region_id.into()), ("what", what.into()), ("state", state(status))])
 }
 
+/// How the region's newest operator with this description has ended. `recent` lists the newest operators first.
+fn outcome(recent: &[OperatorInfo], region_id: u64, what: &str) -> OperatorStatus {
+    let own = recent.iter().find(|operator| operator.region_id == region_id && operator.description == what);
+    own.map_or(OperatorStatus::Replace, OperatorInfo::status)
+}
+
 fn name(status: OperatorStatus) -> &'static str {
     match status {
         OperatorStatus::Success => "done",
@@ -164,4 +174,27 @@ pub(super) fn state(status: OperatorStatus) -> Cell {
         OperatorStatus::Running => "under way",
     };
     Cell::new(name(status), value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operator_that_succeeded_is_not_reported_as_replaced_by_the_next() {
+        let recent = [
+            (7, "balance", OperatorStatus::Running),
+            (8, "transfer", OperatorStatus::Cancel),
+            (7, "transfer", OperatorStatus::Success),
+            (7, "transfer", OperatorStatus::Timeout),
+        ];
+        let recent = recent.map(|(region_id, description, status)| OperatorInfo {
+            region_id,
+            description: description.to_owned(),
+            status: status as i32,
+            ..Default::default()
+        });
+        assert_eq!(outcome(&recent, 7, "transfer"), OperatorStatus::Success);
+        assert_eq!(outcome(&recent, 7, "forgotten"), OperatorStatus::Replace);
+    }
 }
