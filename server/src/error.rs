@@ -27,8 +27,7 @@ pub enum Error {
     },
     /// Another process works in the data folder.
     #[error(
-        "the data directory {} is in use by another process; stop that process, or choose another directory \
-         with --data-dir", .path.display()
+        "the data directory {} is in use by another process; stop that process, or choose another directory", .path.display()
     )]
     InUse {
         /// The folder.

@@ -42,5 +42,5 @@ fn a_store_says_how_it_is() {
     let text = park.cluster.why_store(2).unwrap();
     assert!(text.contains("is disconnected (no heartbeat for") && text.contains("after 1800 s"), "{text}");
     let text = park.cluster.why_region(3, park.now_ms).unwrap();
-    assert!(text.contains("has its 1 replica") && !text.contains("1 replicas"), "{text}");
+    assert!(text.contains("has its 1 replica, but store") && text.contains("is disconnected"), "{text}");
 }

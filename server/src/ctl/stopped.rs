@@ -31,19 +31,14 @@ impl StoppedStore {
     /// Locks a data folder and opens its engines for reading.
     ///
     /// # Errors
-    /// [`Error::DataDir`] while a store runs on it, or if there is no whole data folder of a replicated store, and
+    /// [`Error::InUse`] while a store runs on it, [`Error::DataDir`] if there is no whole data folder of a replicated store, and
     /// what the engines say.
     pub fn open(path: &Path) -> Result<Self> {
         if !path.join("KIND").is_file() {
             let reason = "not a store's data directory (no KIND file); give a path such as .cluster/store-1";
             return Err(Error::DataDir { path: path.to_path_buf(), reason: reason.to_owned() });
         }
-        let folder = DataDir::open(path, Kind::Replicated).map_err(|error| match error {
-            Error::InUse { path } => {
-                Error::DataDir { path, reason: "it is in use by another process; stop the store first".to_owned() }
-            }
-            other => other,
-        })?;
+        let folder = DataDir::open(path, Kind::Replicated)?;
         if folder.owner().is_none() {
             let reason = "the store's first start was interrupted, so the directory holds no data yet".to_owned();
             return Err(Error::DataDir { path: path.to_path_buf(), reason });
