@@ -1,4 +1,4 @@
-//! Percolator as its paper has it: no pessimistic transactions, and no commit that moves.
+//! The chapter's specification, without the solution's shortcuts: it checks for a conflict wherever it holds no lock.
 
 // lab:begin 4B view::look  hint="a lock that is not younger than the reader stops it, unless the client knows better"
 let changes_the_key = lock.kind() == LockKind::Put || lock.kind() == LockKind::Delete;
@@ -11,16 +11,26 @@ if self.committed.contains(&lock.start_ts) {
 Sight::Blocked
 // lab:end
 
-// lab:begin 4B prewrite::prewrite  hint="a lock of another, then a record of another"
-if let Some(lock) = txn.lock(&key)? {
+// lab:begin 4B prewrite::prewrite  hint="the key's lock first; without one, always a conflict check"
+let expects_lock = action == PessimisticAction::DoPessimisticCheck;
+let own = txn.lock(&key)?;
+if let Some(lock) = &own {
     if lock.start_ts != txn.start_ts() {
+        if expects_lock {
+            return Err(refusals::lock_lost(txn.start_ts(), mutation.key));
+        }
         return Err(refusals::locked(lock.info(mutation.key)));
     }
-    return Ok(());
+    if !lock.is_pessimistic() {
+        return Ok(());
+    }
+} else if expects_lock {
+    check_lost_lock(txn, request, &key, &mutation.key)?;
+} else {
+    check_conflict(txn, request, &key, &mutation.key)?;
 }
-check_conflict(txn, request, &key, &mutation.key)?;
 check_data(txn, request, &key, &mutation)?;
-put_lock_and_value(txn, request, &key, mutation, None)
+put_lock_and_value(txn, request, &key, mutation, own)
 // lab:end
 
 // lab:begin 4B prewrite::check_conflict  hint="whatever was written since the transaction began is a conflict"

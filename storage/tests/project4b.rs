@@ -1,10 +1,15 @@
 //! Project 4B: reading at a timestamp, and the two phases of a commit.
 
+#[path = "support/histories_4b.rs"]
+mod histories;
 #[path = "support/txn_fixture.rs"]
 mod txn_fixture;
 
 use bytes::Bytes;
-use proto::kvrpcpb::{CommitRequest, CommitResponse, GetRequest, GetResponse, KeyError, Mutation, Op, PrewriteRequest};
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
+use proto::kvrpcpb::{
+    CommitRequest, CommitResponse, Context, GetRequest, GetResponse, KeyError, Mutation, Op, PrewriteRequest,
+};
 use storage::mvcc::{Lock, LockKind, Write, WriteKind};
 use txn_fixture::{Fixture, keys, locked, long, mutation};
 
@@ -105,7 +110,12 @@ fn prewritten(fixture: &Fixture, request: PrewriteRequest) {
 #[track_caller]
 fn refused(fixture: &Fixture, request: PrewriteRequest) -> KeyError {
     let before = fixture.records();
-    let [error] = fixture.run(request).errors.try_into().expect("one error");
+    let errors = fixture.run(request).errors;
+    assert!(
+        !errors.is_empty(),
+        "the prewrite was accepted, although the key has a lock or write record that conflicts"
+    );
+    let [error] = errors.try_into().expect("one key has one error");
     assert_eq!(fixture.records(), before, "nothing is written");
     error
 }
@@ -159,7 +169,10 @@ fn prewrite_written_4b() {
     // The transaction was rolled back before its prewrite arrived.
     let fixture = Fixture::new();
     fixture.record("a", WriteKind::Rollback, START, START);
-    assert!(refused(&fixture, prewrite(vec![mutation(Op::Put, "a", "w")])).conflict.is_some());
+    let errors = fixture.run(prewrite(vec![mutation(Op::Put, "a", "w")])).errors;
+    let is_conflict = errors.iter().any(|error| error.conflict.is_some());
+    assert!(is_conflict, "a prewrite that arrives after its transaction's rollback record is a write conflict");
+    assert_eq!(fixture.records(), (0, 0, 1), "nothing is written");
 }
 
 #[test]
@@ -312,4 +325,130 @@ fn commit_missing_prewrite_4b() {
     // Nor is part of a transaction committed.
     fixture.prewritten("b", "v", START, 1000);
     commit_is_refused(&fixture, &["b", "a"]);
+}
+
+fn lock(kind: LockKind, start_ts: u64) -> Lock {
+    Lock { kind: kind as i32, primary: "a".into(), start_ts, ..Default::default() }
+}
+
+#[test]
+fn get_lock_kinds_4b() {
+    let fixture = Fixture::new();
+    fixture.committed("a", "old", 50, 54);
+    fixture.locked("a", &lock(LockKind::Delete, START));
+    let is_blocked = get(&fixture, "a", 200).error.is_some_and(|error| error.locked.is_some());
+    assert!(is_blocked, "a get passed the lock of a delete, which may still commit before the get's timestamp");
+    for kind in [LockKind::Lock, LockKind::Pessimistic] {
+        fixture.locked("a", &lock(kind, START));
+        assert!(
+            get(&fixture, "a", 200).value == long("old"),
+            "a {kind:?} lock changes no value, so a get must pass it"
+        );
+    }
+}
+
+#[test]
+fn get_known_outcome_4b() {
+    let fixture = Fixture::new();
+    fixture.committed("a", "old", 50, 54);
+    fixture.prewritten("a", "new", START, 1000);
+    let get = |context| {
+        fixture.run(GetRequest { context: Some(context), key: "a".into(), version: 200, ..Default::default() })
+    };
+    let resolved = get(Context { resolved_locks: vec![START], ..Default::default() });
+    assert!(resolved.value == long("old"), "a get must pass the lock of a transaction in `resolved`");
+    let committed = || get(Context { committed_locks: vec![START], ..Default::default() });
+    assert!(committed().value == long("new"), "a get must return the value of a transaction in `committed`");
+    fixture.locked("a", &lock(LockKind::Delete, START));
+    assert!(committed().not_found, "a get must see the delete of a transaction in `committed`");
+}
+
+#[test]
+fn prewrite_after_delete_4b() {
+    let fixture = Fixture::new();
+    fixture.committed("a", "old", 50, 54);
+    fixture.record("a", WriteKind::Delete, 80, START + 1);
+    let errors = fixture.run(prewrite(vec![mutation(Op::Put, "a", "new")])).errors;
+    assert!(
+        errors.iter().any(|error| error.conflict.is_some()),
+        "a delete committed after start_ts is a write conflict"
+    );
+}
+
+#[test]
+fn prewrite_insert_4b() {
+    let fixture = Fixture::new();
+    fixture.committed("a", "old", 50, 54);
+    let insert = || fixture.run(prewrite(vec![mutation(Op::Insert, "a", "new")])).errors;
+    assert!(insert().iter().any(|error| error.already_exist.is_some()), "an insert must fail if the key has a value");
+    fixture.record("a", WriteKind::Delete, 60, 64);
+    assert!(insert().is_empty(), "an insert must succeed if the key was deleted");
+}
+
+const FOR_UPDATE: u64 = START + 5;
+
+fn pessimistic_prewrite(action: PessimisticAction) -> PrewriteRequest {
+    let request = prewrite(vec![mutation(Op::Put, "a", "new")]);
+    PrewriteRequest { for_update_ts: FOR_UPDATE, pessimistic_actions: vec![action as i32], ..request }
+}
+
+#[test]
+fn prewrite_pessimistic_4b() {
+    let fixture = Fixture::new();
+    fixture.committed("a", "old", 80, START + 1);
+    fixture.locked("a", &Lock { for_update_ts: FOR_UPDATE, ttl: 5000, ..lock(LockKind::Pessimistic, START) });
+    let errors = fixture.run(pessimistic_prewrite(PessimisticAction::DoPessimisticCheck)).errors;
+    assert!(errors.is_empty(), "a commit before the transaction's own pessimistic lock is not a write conflict");
+    let lock = fixture.lock_on("a").expect("the prewrite left no lock");
+    assert!(lock.kind() == LockKind::Put, "the prewrite must replace the pessimistic lock, or its value is lost");
+    assert!(
+        lock.ttl == 5000,
+        "the new lock must keep the pessimistic lock's TTL: pass that lock to put_lock_and_value"
+    );
+    commits(&fixture, &["a"]);
+    reads(&fixture, "a", &[(COMMIT, Some("new"))]);
+}
+
+#[test]
+fn prewrite_lost_lock_4b() {
+    let run = |fixture: &Fixture, action| fixture.run(pessimistic_prewrite(action)).errors;
+    let is_lost = |errors: Vec<KeyError>| errors.iter().any(|error| error.txn_lock_not_found.is_some());
+    let (check, constraint) = (PessimisticAction::DoPessimisticCheck, PessimisticAction::DoConstraintCheck);
+    assert!(run(&Fixture::new(), check).is_empty(), "a lost pessimistic lock is harmless if the key was not written");
+    let fixture = Fixture::new();
+    fixture.prewritten("a", "theirs", FOR_UPDATE + 1, 1000);
+    assert!(is_lost(run(&fixture, check)), "another transaction's lock in place of a pessimistic one is `lock_lost`");
+    let fixture = Fixture::new();
+    fixture.committed("a", "theirs", FOR_UPDATE + 1, FOR_UPDATE + 2);
+    assert!(is_lost(run(&fixture, check)), "a commit after a pessimistic lock was lost is `lock_lost`");
+    let errors = run(&fixture, constraint);
+    assert!(errors.iter().any(|error| error.conflict.is_some()), "DoConstraintCheck must find a write conflict");
+}
+
+#[test]
+fn commit_lock_only_4b() {
+    let fixture = Fixture::new();
+    for (key, kind) in [("a", LockKind::Lock), ("b", LockKind::Pessimistic)] {
+        fixture.committed(key, "old", 50, 54);
+        fixture.locked(key, &lock(kind, START));
+        commits(&fixture, &[key]);
+        let is_lock = fixture.record_at(key, COMMIT).is_some_and(|write| write.kind() == WriteKind::Lock);
+        assert!(is_lock, "a {kind:?} lock changes no value, so its write record must have the kind Lock");
+        reads(&fixture, key, &[(COMMIT, Some("old"))]);
+    }
+}
+
+#[test]
+fn commit_min_commit_ts_4b() {
+    let fixture = Fixture::new();
+    fixture.locked("a", &Lock { min_commit_ts: COMMIT + 1, ..lock(LockKind::Delete, START) });
+    let is_expired = commit(&fixture, &["a"]).error.is_some_and(|error| error.commit_ts_expired.is_some());
+    assert!(is_expired, "a commit below the lock's min_commit_ts would change what a reader has already seen");
+    fixture.locked("a", &Lock { min_commit_ts: COMMIT, ..lock(LockKind::Delete, START) });
+    assert!(commit(&fixture, &["a"]).error.is_none(), "a commit at exactly min_commit_ts must succeed");
+}
+
+#[test]
+fn random_histories_4b() {
+    histories::seeds().for_each(histories::check);
 }
