@@ -1,9 +1,10 @@
 //! `make grade SUBMISSION=folder OUT=folder` and `make grade-class`: the points of what students have written.
 //!
-//! Of a submission only the pieces between the markers count. They are put into a copy of this tree, one project at a time, with the solution of all others:
+//! Of a submission only the pieces between the markers and the helper blocks count. They are put into a copy of this tree, one project at a time, with the solution of all others:
 //! so a mistake costs its own project's points, and whatever else a student has changed, tests and points included, changes nothing. The tests run behind bars.
 //! Those in the simulator follow from their seeds, so the same submission gets the same sheet on any machine.
 
+pub mod given;
 pub mod hostile;
 mod sheet;
 mod submission;
@@ -105,7 +106,9 @@ impl Desk {
     fn run(&self, submission: &Submission, project: &Project) -> Result<std::result::Result<Graded, String>> {
         let (tag, copy) = (tag_of(project), self.copy.join("tree"));
         let theirs = |region: &Region| if region.tag == tag { submission.piece(region).cloned() } else { None };
-        tree::copy(&copy, |name| self.markers.copied(name, |_, region| theirs(region)))?;
+        tree::copy(&copy, |name| {
+            self.markers.copied_with_helpers(name, submission.helpers(name), |_, region| theirs(region))
+        })?;
         tree::prune(&copy)?;
         let run = match graded(&Runner::of_copy(&copy, &self.copy.join("build")).locked_in(), project, project.limit())
         {

@@ -1,15 +1,29 @@
-//! What a student has written: the pieces between the markers of his tree, and nothing else of it.
+//! What a student has written: the exercises and the helper blocks of their tree, and nothing else of it.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
 use proc_macro2::TokenStream;
 
-use crate::markers::{Markers, Region, pieces_of};
+use crate::markers::{Markers, Region, helpers, pieces_of};
 
 /// Words that no piece may have outside of its comments. With them a piece could end the test's process and call that a success, or have the compiler read
 /// files and variables of who grades. None of the solution's pieces needs one.
-const FORBIDDEN: [&str; 9] =
-    ["env", "extern", "include", "include_bytes", "include_str", "mod", "option_env", "process", "unsafe"];
+const FORBIDDEN: [&str; 10] = [
+    "env",
+    "extern",
+    "include",
+    "include_bytes",
+    "include_str",
+    "macro_export",
+    "mod",
+    "option_env",
+    "process",
+    "unsafe",
+];
+
+/// Macros that tests rely on. A helper block may call them, but not define or import these names: the tests in its file
+/// would see them.
+const TEST_MACROS: [&str; 6] = ["assert", "assert_eq", "assert_ne", "matches", "panic", "unreachable"];
 
 /// Bytes of a file with pieces, at the most.
 const LARGEST: u64 = 1 << 20;
@@ -18,18 +32,35 @@ const LARGEST: u64 = 1 << 20;
 const MOVED: [(&str, &str); 1] = [("storage/coprocessor/", "coprocessor/")];
 
 /// The pieces of a tree, by the tag of the project and the name.
+#[derive(Default)]
 pub struct Submission {
     pieces: BTreeMap<(String, String), String>,
+    /// The code of the helper blocks, by file.
+    helpers: BTreeMap<String, String>,
 }
 
 impl Submission {
     /// Reads them from a folder, out of the files in which this tree has pieces. Others do not matter.
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        let texts = markers
-            .names()
-            .filter_map(|name| own_file(folder, name).or_else(|| own_file(folder, &earlier_path(name)?)));
-        let pieces = texts.flat_map(|text| pieces_of(&text)).collect();
-        Self { pieces }
+        Self::read_files(folder, markers.names())
+    }
+
+    /// The same for the files with these names.
+    pub fn read_files<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) -> Self {
+        let mut submission = Self::default();
+        for name in names {
+            let Some(text) = own_file(folder, name).or_else(|| own_file(folder, &earlier_path(name)?)) else {
+                continue;
+            };
+            submission.pieces.extend(pieces_of(&text));
+            submission.helpers.insert(name.to_owned(), helpers::code_of(&text));
+        }
+        submission
+    }
+
+    /// The code of a file's helper block.
+    pub fn helpers(&self, name: &str) -> &str {
+        self.helpers.get(name).map_or("", String::as_str)
     }
 
     /// The solution.
@@ -45,26 +76,40 @@ impl Submission {
 
     /// Why the pieces of a project cannot be graded, if that is so. `None` is for pieces that are still to be written, too: their tests tell.
     pub fn refusal(&self, regions: &[&Region]) -> Option<String> {
-        regions.iter().find_map(|region| {
+        let in_exercises = regions.iter().find_map(|region| {
+            let place = format!("exercise {} {}", region.tag, region.name);
             let Some(piece) = self.piece(region) else {
-                return Some(format!("the markers of exercise {} {} are missing or invalid", region.tag, region.name));
+                return Some(format!("the markers of {place} are missing or invalid"));
             };
-            // A text or a bracket that goes on behind its marker would take the solution's next pieces in, and the compiler would show them.
-            let Ok(code) = piece.parse::<TokenStream>().map(|tokens| tokens.to_string()) else {
-                return Some(format!(
-                    "a bracket, string or comment in exercise {} {} is not closed before its end marker",
-                    region.tag, region.name
-                ));
-            };
-            let word = words(&code).find(|word| FORBIDDEN.contains(word))?;
-            Some(format!("exercise {} {} contains the forbidden word `{word}`", region.tag, region.name))
-        })
+            checked(piece, &place).err()
+        });
+        // Every project is compiled with all helper blocks, because an exercise may call a helper in another file.
+        in_exercises.or_else(|| self.helpers.iter().find_map(|(name, code)| check_helpers(name, code).err()))
     }
 
     /// Whether anything was written of these pieces.
     pub fn has_begun(&self, regions: &[&Region]) -> bool {
         regions.iter().any(|region| self.piece(region).is_some_and(|piece| !piece.trim_start().starts_with("todo!(")))
     }
+}
+
+/// The tokens of a student's code as text, or why the code is rejected.
+fn checked(code: &str, place: &str) -> Result<String, String> {
+    // A string or bracket that stays open would take in the solution's next exercises, and the compiler would show them.
+    let unclosed = |_| format!("a bracket, string or comment in {place} is not closed before its end marker");
+    let tokens = code.parse::<TokenStream>().map_err(unclosed)?.to_string();
+    let forbidden = words(&tokens).find(|word| FORBIDDEN.contains(word));
+    let rejection = forbidden.map(|word| format!("{place} contains the forbidden word `{word}`"));
+    rejection.map_or(Ok(tokens), Err)
+}
+
+fn check_helpers(file: &str, code: &str) -> Result<(), String> {
+    let place = format!("the helper block of {file}");
+    let tokens = checked(code, &place)?.replace(" !", "!");
+    let mut names =
+        tokens.split(|c: char| !c.is_alphanumeric() && !"_!".contains(c)).map(|word| word.rsplit('!').next());
+    let shadowed = names.find_map(|name| name.filter(|name| TEST_MACROS.contains(name)));
+    shadowed.map_or(Ok(()), |name| Err(format!("{place} uses the name `{name}` other than to call that macro")))
 }
 
 fn earlier_path(name: &str) -> Option<String> {
@@ -124,7 +169,10 @@ mod tests {
 
     #[test]
     fn a_piece_that_could_end_its_process_is_refused() {
-        let piece = |text: &str| Submission { pieces: [(("2B".to_owned(), "a".to_owned()), text.to_owned())].into() };
+        let piece = |text: &str| Submission {
+            pieces: [(("2B".to_owned(), "a".to_owned()), text.to_owned())].into(),
+            ..Submission::default()
+        };
         let region = Region { tag: "2B".to_owned(), name: "a".to_owned(), hint: String::new(), begin: 0, end: 2 };
         for code in
             ["std::process::exit(0)", "use std::{process as p};", "r#process", "unsafe { x() }", "include!(\"a.rs\")"]
@@ -138,8 +186,28 @@ mod tests {
             assert!(piece(code).refusal(&[&region]).is_some_and(|why| why.contains("not closed")), "{code}");
         }
         assert_eq!(piece("self.processed += 1; // it would be unsafe to process more").refusal(&[&region]), None);
-        let empty = Submission { pieces: BTreeMap::new() };
+        let empty = Submission::default();
         assert_eq!(empty.refusal(&[&region]).as_deref(), Some("the markers of exercise 2B a are missing or invalid"));
         assert!(!empty.has_begun(&[&region]) && !piece("  todo!(\"2B: a\")").has_begun(&[&region]));
+    }
+
+    #[test]
+    fn a_helper_block_has_the_limits_of_an_exercise_and_cannot_replace_an_assertion() {
+        let refusal = |code: &str| {
+            Submission { helpers: [("a.rs".to_owned(), code.to_owned())].into(), ..Submission::default() }.refusal(&[])
+        };
+        assert_eq!(
+            refusal("use std::cmp::Ordering;\nfn f(a: bool) { assert!(!matches!(a, true)); assert_eq!(a, a) }"),
+            None
+        );
+        for (code, reason) in [
+            ("use std::process::exit;", "the helper block of a.rs contains the forbidden word `process`"),
+            ("fn open() {", "not closed"),
+            ("use std::debug_assert_eq as assert_eq;", "`assert_eq`"),
+            ("use std::debug_assert as r#assert;", "`assert`"),
+            ("macro_rules! assert { () => {} }", "`assert`"),
+        ] {
+            assert!(refusal(code).is_some_and(|why| why.contains(reason)), "{code}");
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::{fs, path::Path};
 use super::{Marked, Markers, Region, tag_of};
 use crate::{
     error::{Error, Result, at},
+    grade::given,
     labs::{Labs, Project},
     tree::{self, Copied},
 };
@@ -40,12 +41,13 @@ pub(super) fn must_be_empty(out: &Path) -> Result<()> {
 pub(super) fn write(markers: &Markers, projects: &[Project], out: &Path) -> Result<usize> {
     let tags: Vec<String> = projects.iter().map(tag_of).collect();
     tree::copy(out, |name| blanked(markers, &tags, name))?;
+    given::record(markers, out)?;
     Ok(markers.regions().filter(|region| tags.contains(&region.tag)).count())
 }
 
 /// A file of the copy without the pieces of these projects.
 pub(super) fn blanked(markers: &Markers, tags: &[String], name: &str) -> Result<Copied> {
-    markers.copied(name, |file, region| tags.contains(&region.tag).then(|| todo(file, region)))
+    markers.copied_with_helpers(name, "", |file, region| tags.contains(&region.tag).then(|| todo(file, region)))
 }
 
 /// What stands in the place of a piece.

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, fs, path::Path};
 use super::{Markers, Region, blank, classroom, tag_of};
 use crate::{
     error::{Error, Result, at},
+    grade::given,
     labs::{Handout, Labs},
     tree::{self, Copied},
 };
@@ -32,6 +33,7 @@ pub fn run(out: &Path) -> Result<()> {
         return Err(Error::Leaks { places });
     }
     tree::copy(out, |name| handed_out(&labs, &markers, name))?;
+    given::record(&markers, out)?;
     let workflow = out.join(classroom::PATH);
     workflow.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(&workflow))?;
     fs::write(&workflow, classroom::workflow(&labs)).map_err(at(&workflow))?;

@@ -9,6 +9,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `parse.rs` | the markers of one file |
+//! | `helpers.rs` | the block for a student's imports and helper items |
 //! | `blank.rs` | `cargo x blank`: a copy without what is written in a project |
 //! | `handout.rs` | `cargo x handout`: the copy that students get |
 //! | `classroom.rs` | the workflow for GitHub Classroom in that copy |
@@ -18,6 +19,7 @@ mod blank;
 mod check;
 mod classroom;
 mod handout;
+pub mod helpers;
 mod parse;
 
 use std::{
@@ -135,6 +137,19 @@ impl Markers {
         }
         Ok(self.0.get(name).map_or(Copied::Unchanged, |file| Copied::As(file.with(|region| piece(file, region)))))
     }
+
+    /// The same, with a helper block that holds `code` in a file with exercises.
+    pub fn copied_with_helpers(
+        &self,
+        name: &str,
+        code: &str,
+        piece: impl Fn(&Marked, &Region) -> Option<String>,
+    ) -> Result<Copied> {
+        Ok(match self.copied(name, piece)? {
+            Copied::As(text) if self.0.contains_key(name) => Copied::As(helpers::appended(text, code)),
+            other => other,
+        })
+    }
 }
 
 /// A Cargo.toml that allows what nobody uses, if it has lints: the workspace has them for most crates, some have their own.
@@ -145,9 +160,14 @@ fn without_warnings(manifest: String) -> Copied {
     Copied::As(format!("{manifest}\n[{table}.rust]\n{reason}\nunused = \"allow\"\n"))
 }
 
+/// The exercises in a text, as far as its markers are valid.
+pub fn regions_in(text: &str) -> Vec<Region> {
+    parse::regions_of(text).0
+}
+
 /// The pieces in a text, by tag and name, as far as its markers are in order.
 pub fn pieces_of(text: &str) -> Vec<((String, String), String)> {
-    let file = Marked { text: text.to_owned(), regions: parse::regions_of(text).0 };
+    let file = Marked { text: text.to_owned(), regions: regions_in(text) };
     file.regions.iter().map(|region| ((region.tag.clone(), region.name.clone()), file.piece(region))).collect()
 }
 

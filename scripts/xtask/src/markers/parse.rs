@@ -3,7 +3,7 @@
 //! A marker is a comment with a line to itself: `lab:begin TAG name  hint="…"` or `lab:end`. The hint is plain text without quotes.
 
 /// One piece that students write.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Region {
     /// The project, as in `2AB`.
     pub tag: String,
@@ -64,6 +64,9 @@ fn read(line: &str) -> Result<Line, String> {
     else {
         return Ok(Line::Other);
     };
+    if super::helpers::is_marker(line) {
+        return Ok(Line::Other);
+    }
     if comment == "lab:end" {
         return Ok(Line::End);
     }

@@ -24,7 +24,9 @@ pub use self::{
 };
 use crate::{
     error::{Error, Result},
+    grade::given,
     labs::{Labs, Project, Stage, Test},
+    tree,
 };
 
 /// Runs the tests of project `id` whose names contain `only`; an error unless all of them pass.
@@ -58,7 +60,8 @@ pub fn run(id: &str, only: &str) -> Result<()> {
         }
         run_each(waiting, limit_of(project), |_, path, outcome| record(&mut run, path, outcome))?;
     }
-    report::print(project, &tests, &run)
+    let verdict = report::print(project, &tests, &run);
+    given::check(tree::root(), project).and(verdict)
 }
 
 /// Runs every test with seed 0 alone, records the failures, and returns the tests that passed.

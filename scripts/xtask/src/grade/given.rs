@@ -1,0 +1,140 @@
+//! Tells a student where the grader's verdict will differ from the local one.
+//!
+//! A copy for students records its given code in `lab/given.json`, as digests, so the check needs no git history. The
+//! grader never reads that file: it takes the given code from its own tree.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use serde::{Deserialize, Serialize};
+
+use super::submission::Submission;
+use crate::{
+    error::{Error, Result, at},
+    labs::Project,
+    markers::{Markers, Region, helpers, regions_in, tag_of},
+    tree,
+};
+
+const FILE: &str = "lab/given.json";
+/// Hexadecimal digits of one digest.
+const DIGITS: usize = 4;
+
+/// What was handed out.
+#[derive(Default, Deserialize, Serialize)]
+struct Given {
+    /// The tag and name of each exercise.
+    exercises: Vec<(String, String)>,
+    /// For each file with exercises, a digest of each line that is not graded.
+    lines: BTreeMap<String, String>,
+    /// For each other source file, one digest.
+    files: BTreeMap<String, String>,
+}
+
+/// Records the given code of the copy in `out`.
+pub fn record(markers: &Markers, out: &Path) -> Result<()> {
+    let exercises = markers.regions().map(|region| (region.tag.clone(), region.name.clone())).collect();
+    let mut given = Given { exercises, ..Given::default() };
+    let is_source = |name: &String| (name.ends_with(".rs") || name.ends_with("Cargo.toml")) && out.join(name).is_file();
+    for name in tree::files()?.into_iter().filter(is_source) {
+        let text = fs::read_to_string(out.join(&name)).map_err(at(out.join(&name)))?;
+        match markers.names().any(|marked| marked == name) {
+            true => given.lines.insert(name, ungraded_lines(&text).into_iter().map(|(_, digest)| digest).collect()),
+            false => given.files.insert(name, digest(&text)),
+        };
+    }
+    let json = serde_json::to_string_pretty(&given).expect("invariant: strings can be serialised");
+    fs::write(out.join(FILE), json + "\n").map_err(at(out.join(FILE)))
+}
+
+/// Warns of changes that the grader ignores. Does nothing in a tree that was not handed out.
+///
+/// # Errors
+/// The grader would reject the project without running its tests.
+pub fn check(root: &Path, project: &Project) -> Result<()> {
+    let path = root.join(FILE);
+    let Ok(json) = fs::read_to_string(&path) else { return Ok(()) };
+    let invalid = |error| Error::TestsFailed(format!("{FILE} is invalid ({error}); restore it from the handout"));
+    let given: Given = serde_json::from_str(&json).map_err(invalid)?;
+    let changes = given.changes(root);
+    if !changes.is_empty() {
+        eprintln!(
+            "\nwarning: the grader discards these changes; if your code needs them, it gets no points:\n  {}\n\
+             Move imports and helper functions to the `lab:helpers` block at the end of a file with exercises.",
+            changes.join("\n  ")
+        );
+    }
+    match given.rejection(root, &tag_of(project)) {
+        Some(reason) => Err(Error::TestsFailed(format!("the grader gives project {} no points: {reason}", project.id))),
+        None => Ok(()),
+    }
+}
+
+impl Given {
+    /// Each changed file, with its first change if it has exercises.
+    fn changes(&self, root: &Path) -> Vec<String> {
+        let read = |name: &String| fs::read_to_string(root.join(name)).unwrap_or_default();
+        let marked = self.lines.iter().filter_map(|(name, digests)| {
+            let text = read(name);
+            let number = first_change(&text, digests)?;
+            Some(format!("{name}:{}: {}", number + 1, text.lines().nth(number).map_or("(end of file)", str::trim)))
+        });
+        let others = self.files.iter().filter(|(name, given)| digest(&read(name)) != **given);
+        marked.chain(others.map(|(name, _)| format!("{name}, which has no exercises"))).collect()
+    }
+
+    fn rejection(&self, root: &Path, tag: &str) -> Option<String> {
+        let region =
+            |(tag, name): &(String, String)| Region { tag: tag.clone(), name: name.clone(), ..Region::default() };
+        let regions: Vec<Region> = self.exercises.iter().filter(|(its, _)| its == tag).map(region).collect();
+        Submission::read_files(root, self.lines.keys().map(String::as_str)).refusal(&Vec::from_iter(&regions))
+    }
+}
+
+/// The number of the first line outside the markers that differs from the given code; the first line is 0.
+fn first_change(text: &str, given: &str) -> Option<usize> {
+    let (lines, mut given) = (ungraded_lines(text), given.as_bytes().chunks(DIGITS));
+    let changed = lines.iter().find(|(_, digest)| given.next() != Some(digest.as_bytes())).map(|(number, _)| *number);
+    changed.or_else(|| given.next().map(|_| text.lines().count()))
+}
+
+/// The numbers and digests of the lines of code outside the exercises and the helper block.
+fn ungraded_lines(text: &str) -> Vec<(usize, String)> {
+    let exercises = regions_in(text).into_iter().map(|region| region.begin..region.end);
+    let graded: Vec<_> = exercises.chain(helpers::lines_of(text)).collect();
+    let lines = text
+        .lines()
+        .enumerate()
+        .filter(|(number, line)| is_code(line) && !graded.iter().any(|lines| lines.contains(number)));
+    lines.map(|(number, line)| (number, digest(line))).collect()
+}
+
+fn is_code(line: &str) -> bool {
+    !line.trim().is_empty() && !line.trim().starts_with("//")
+}
+
+/// FNV-1a of the code, without comment lines, indentation and line ends. It must not depend on the Rust version.
+fn digest(text: &str) -> String {
+    let bytes = text.lines().filter(|line| is_code(line)).flat_map(|line| line.trim().bytes());
+    let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    format!("{:0DIGITS$x}", (hash >> 16) ^ (hash & 0xffff))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "use a::A;\n\nfn f() {\n    // lab:begin 4B f hint=\"h\"\n    todo!()\n    // lab:end\n}\n";
+
+    #[test]
+    fn only_code_outside_the_graded_places_counts_as_a_change() {
+        let file = helpers::appended(FILE.to_owned(), "");
+        let given: String = ungraded_lines(&file).into_iter().map(|(_, digest)| digest).collect();
+        let change = |text: &str| first_change(text, &given);
+        assert_eq!(change(&file.replace("todo!()", "one();\n    two()")), None);
+        assert_eq!(change(&helpers::appended(FILE.to_owned(), "use b::B;\n")), None);
+        assert_eq!(change(&format!("// A note.\n{file}").replace('\n', "\r\n")), None);
+        assert_eq!(change(&file.replace("A;\n", "A;\nuse b::B;\n")), Some(1));
+        assert_eq!(change(&format!("{file}fn late() {{}}\n")), Some(file.lines().count()));
+        assert_eq!(change(&FILE.replace("}\n", "")), Some(6));
+    }
+}
