@@ -3,7 +3,7 @@
 //! A copy for students records its given code in `lab/given.json`, as digests, so the check needs no git history. The
 //! grader never reads that file: it takes the given code from its own tree.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
 
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +52,10 @@ pub fn record(markers: &Markers, out: &Path) -> Result<()> {
 /// The grader would reject the project without running its tests.
 pub fn check(root: &Path, project: &Project) -> Result<()> {
     let path = root.join(FILE);
-    let Ok(json) = fs::read_to_string(&path) else { return Ok(()) };
+    let json = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        read => read.map_err(at(&path))?,
+    };
     let invalid = |error| Error::TestsFailed(format!("{FILE} is invalid ({error}); restore it from the handout"));
     let given: Given = serde_json::from_str(&json).map_err(invalid)?;
     let changes = given.changes(root);
