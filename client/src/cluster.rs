@@ -192,7 +192,7 @@ impl Stores {
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
         let store = self.store(store).await?;
-        let dial = || store.route.clone().with_timeout(UNARY_PATIENCE).connect();
+        let dial = || async { store.route.with_timeout(UNARY_PATIENCE).connect().await };
         let channel = store.channel.get_or_try_init(dial).await.map_err(Unreachable::unsent)?.clone();
         let answer = call(TikvClient::new(channel).max_decoding_message_size(usize::MAX)).await;
         answer.map(tonic::Response::into_inner).map_err(|status| Unreachable {

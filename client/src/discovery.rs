@@ -103,8 +103,8 @@ fn normalise(endpoint: &str, security: &Security) -> Result<String> {
     }
 }
 
-/// Finds the leader through whichever scheduler names one first; one that is gone holds nobody up. `expected` is the cluster this client belongs to,
-/// if it knows yet.
+/// Finds the leader through the first scheduler that names one, so an unreachable scheduler causes no delay. `expected` is
+/// the client's cluster id, if it has one yet.
 pub(crate) async fn discover(endpoints: &Endpoints, members: &[String], expected: Option<u64>) -> Result<Found> {
     let others = members.iter().filter(|member| !endpoints.addresses.contains(member));
     let addresses: Vec<String> = endpoints.addresses.iter().chain(others).cloned().collect();

@@ -69,20 +69,21 @@ impl Route {
     }
 
     /// The same route with a time limit for each call.
-    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
-        Self { first_hop: self.first_hop.timeout(timeout), ..self }
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { first_hop: self.first_hop.clone().timeout(timeout), target: self.target.clone() }
     }
 
-    pub(crate) async fn connect(self) -> Result<StoreChannel, String> {
-        let channel = proto::client::connect(self.first_hop).await.map_err(|error| with_sources(&error))?;
-        Ok(InterceptedService::new(channel, self.target))
+    pub(crate) async fn connect(&self) -> Result<StoreChannel, String> {
+        let channel = proto::client::connect(self.first_hop.clone()).await.map_err(|error| with_sources(&error))?;
+        Ok(InterceptedService::new(channel, self.target.clone()))
     }
 }
 
 /// The connections to one store, over one route.
 #[derive(Clone)]
 pub(crate) struct Link {
-    pub(crate) route: Route,
+    /// Shared, because every call clones its link.
+    pub(crate) route: Arc<Route>,
     pub(crate) stream: StoreStream,
     /// For calls that have no place in the stream.
     pub(crate) channel: Arc<OnceCell<StoreChannel>>,
@@ -90,7 +91,7 @@ pub(crate) struct Link {
 
 impl Link {
     fn open(route: Route, has_failed: bool) -> Self {
-        Self { stream: StoreStream::open(route.clone(), has_failed), route, channel: Arc::default() }
+        Self { stream: StoreStream::open(route.clone(), has_failed), route: Arc::new(route), channel: Arc::default() }
     }
 
     /// Opens a link, and returns it if the store passes a health check over it.

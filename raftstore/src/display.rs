@@ -10,7 +10,7 @@ pub(crate) fn epoch(epoch: Option<RegionEpoch>) -> String {
 }
 
 /// `peer 5 on store 1`, followed by the role unless the peer is a plain voter.
-pub(crate) fn peer(peer: Option<&Peer>) -> String {
+pub fn peer(peer: Option<&Peer>) -> String {
     let Some(peer) = peer else { return "none".to_owned() };
     let role = match peer.role() {
         PeerRole::Voter => "",

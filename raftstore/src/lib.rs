@@ -50,7 +50,7 @@ pub mod build;
 pub mod command;
 mod compat;
 pub mod config;
-mod display;
+pub mod display;
 pub mod entry;
 pub mod env;
 mod envelope;

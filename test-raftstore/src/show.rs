@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
-use proto::metapb::{Peer, PeerRole, Region, RegionEpoch};
+use proto::metapb::{Peer, Region, RegionEpoch};
 
 /// A value that a failure report can print. This stands in for `Display`, which cannot be added to foreign types.
 pub trait Show {
@@ -130,13 +130,7 @@ impl Show for RegionEpoch {
 
 impl Show for Peer {
     fn show(&self) -> String {
-        let role = match self.role() {
-            PeerRole::Voter => "",
-            PeerRole::Learner => " (learner)",
-            PeerRole::IncomingVoter => " (incoming voter)",
-            PeerRole::DemotingVoter => " (demoting voter)",
-        };
-        format!("peer {} on store {}{role}", self.id, self.store_id)
+        raftstore::display::peer(Some(self))
     }
 }
 

@@ -138,8 +138,7 @@ impl Simulation {
             }
             _ => {}
         }
-        let deadline = self.heal_at + self.options.heal_limit;
-        if self.clock.now() > deadline && self.clock.now() > deadline + self.time_for_splits() {
+        if self.clock.now() > self.heal_at + self.options.heal_limit + self.time_for_splits() {
             return Err(self.stuck());
         }
         self.push_in(PROGRESS_INTERVAL, Event::Progress);
