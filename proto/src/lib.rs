@@ -14,12 +14,16 @@
 pub mod client;
 #[cfg(feature = "grpc")]
 pub mod codec;
+mod extended;
+pub mod format;
+pub mod keyspace;
 mod member;
 #[cfg(feature = "grpc")]
 pub mod server;
 
 #[doc(inline)]
 pub use ::eraftpb;
+pub use extended::Extended;
 
 /// The `caller_component` with which the cluster's own GC advances the safe point. Any other caller is an application that manages it.
 pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
@@ -53,6 +57,14 @@ pub mod errorpb;
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/etcdserverpb.rs"]
 pub mod etcdserverpb;
+/// How stores and schedulers agree on the features of the cluster.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/featurepb.rs"]
+pub mod featurepb;
+/// The keyspaces of API V2.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/keyspacepb.rs"]
+pub mod keyspacepb;
 /// Requests and answers of the key-value commands.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/kvrpcpb.rs"]
@@ -61,6 +73,10 @@ pub mod kvrpcpb;
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/memberpb.rs"]
 pub mod memberpb;
+/// The scheduler's key-value storage, as PD's client reaches it.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/meta_storagepb.rs"]
+pub mod meta_storagepb;
 /// Stores, regions, peers and epochs.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/metapb.rs"]
@@ -85,6 +101,10 @@ pub mod raft_serverpb;
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/recoverypb.rs"]
 pub mod recoverypb;
+/// Resource groups.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/resource_manager.rs"]
+pub mod resource_manager;
 /// The service of a store.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/tikvpb.rs"]

@@ -18,6 +18,9 @@ use crate::codec::{AnyCodec, Codec, Incoming, Outgoing};
 /// What the service answers a call with.
 pub type Reply = BoxFuture<http::Response<Body>, Infallible>;
 
+/// The responses of a streaming method that has a default body.
+pub type ResponseStream<T> = std::pin::Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
 type AnyAnswer = BoxFuture<Response<Box<dyn Outgoing>>, Status>;
 /// A named type, because the compiler loses sight of lifetimes in a future that holds the bare trait object.
 struct AnyMethod(Option<Box<dyn FnOnce(Request<Bytes>) -> AnyAnswer + Send>>);
@@ -112,9 +115,13 @@ impl Call {
 
     /// The service has no such method.
     pub(crate) fn unknown(self) -> Reply {
-        let refusal = Status::unimplemented(format!("{} is not supported by this server", self.path()));
-        Box::pin(std::future::ready(Ok(refusal.into_http())))
+        Box::pin(std::future::ready(Ok(unimplemented(self.path()).into_http())))
     }
+}
+
+/// The status for a method that the server does not have.
+pub(crate) fn unimplemented(path: &str) -> Status {
+    Status::unimplemented(format!("{path} is not supported by this server"))
 }
 
 fn grpc<C: tonic::codec::Codec>(codec: C, limits: Limits) -> Grpc<C> {

@@ -41,6 +41,12 @@ fn path(service: &Service, method: &Method) -> String {
     format!("/{}.{}/{}", service.package, service.proto_name, method.proto_name)
 }
 
+/// Whether the `rpc` line ends in `// Optional.`. Such a method gets a default body and no associated type, so that it
+/// can join a released trait without breaking its implementations.
+fn is_optional(method: &Method) -> bool {
+    method.comments.trailing.iter().any(|line| line.trim_start().starts_with("Optional."))
+}
+
 /// What the two sides call the way of a method.
 fn way(method: &Method) -> &'static str {
     match (method.client_streaming, method.server_streaming) {
@@ -171,6 +177,7 @@ pub mod {module}_server {{
         let (input, output) = (inside(&method.input_type), inside(&method.output_type));
         let request = if method.client_streaming { format!("tonic::Streaming<{input}>") } else { input };
         let answer = match method.server_streaming {
+            true if is_optional(method) => format!("crate::server::ResponseStream<{output}>"),
             true => {
                 let stream = format!("{}Stream", method.proto_name);
                 add(
@@ -186,12 +193,16 @@ pub mod {module}_server {{
             }
             false => output,
         };
+        let body = match is_optional(method) {
+            true => format!(r#"{{ let _ = request; Err(crate::server::unimplemented("{}")) }}"#, path(service, method)),
+            false => ";".to_owned(),
+        };
         add(
             code,
             format!(
                 r#"
         /// Answers `{proto_name}`.
-        async fn {name}(&self, request: tonic::Request<{request}>) -> Result<tonic::Response<{answer}>, tonic::Status>;"#,
+        async fn {name}(&self, request: tonic::Request<{request}>) -> Result<tonic::Response<{answer}>, tonic::Status>{body}"#,
                 proto_name = method.proto_name,
                 name = method.name,
             ),

@@ -1,0 +1,36 @@
+//! The numbers of the data formats.
+//!
+//! A format covers the data directories of stores and schedulers, and the messages between them. The *cluster format*
+//! is the newest one that every member supports. Invariant: it never decreases, and no member writes data of a newer
+//! format.
+
+/// The format of the releases `97be2a8` and `a417eff`.
+pub const FIRST: u32 = 1;
+
+/// The format of this version. It adds region boundaries that are not encodings, keyspaces, shared locks and the locks
+/// of pipelined transactions.
+pub const CURRENT: u32 = 2;
+
+const MARKER: &str = "+format.";
+
+/// A scheduler's version with its format as build metadata, for `pdpb.Member.binary_version`.
+pub fn versioned(version: &str) -> String {
+    format!("{version}{MARKER}{CURRENT}")
+}
+
+/// The format of a scheduler that reports this version.
+pub fn of_version(version: &str) -> u32 {
+    version.rsplit_once(MARKER).and_then(|(_, format)| format.parse().ok()).unwrap_or(FIRST)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_without_a_format_is_a_released_one() {
+        assert_eq!(of_version(&versioned("0.1.0")), CURRENT);
+        assert_eq!(of_version("0.1.0"), FIRST);
+        assert_eq!(of_version("0.3.0+format.7"), 7);
+    }
+}
