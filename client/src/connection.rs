@@ -161,7 +161,7 @@ impl Connection {
         Some(pdpb::RequestHeader { cluster_id: self.cluster_id, ..Default::default() })
     }
 
-    fn channel(&self) -> Channel {
+    pub(crate) fn channel(&self) -> Channel {
         self.leader.read().unwrap_or_else(PoisonError::into_inner).channel.clone()
     }
 

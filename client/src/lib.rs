@@ -44,6 +44,7 @@ mod cluster;
 mod connection;
 mod discovery;
 mod error;
+mod features;
 mod feed_hold;
 mod health;
 mod maintenance;

@@ -143,6 +143,10 @@ impl<E: Engine> Storage for RaftStorage<E> {
         self.router.locks().clone()
     }
 
+    fn features(&self) -> storage::Features {
+        self.router.features().clone()
+    }
+
     fn concurrency(&self) -> Concurrency {
         self.router.concurrency().clone()
     }

@@ -26,7 +26,10 @@ use storage::engine::folder::has_log;
 
 use crate::{Error, Result};
 
-const FORMAT: &str = "tinykv-data 1";
+/// How `KIND` starts; the number is [`proto::format::CURRENT`].
+const FORMAT: &str = "tinykv-data 2";
+/// The records of format 1 need no conversion, so only the number changes, in [`DataDir::mark_complete`].
+const FIRST_FORMAT: &str = "tinykv-data 1";
 
 /// The file that names what is damaged: a table of the kv engine, or [`RAFT_LOG`].
 pub(crate) const NOTE: &str = "DAMAGED";
@@ -74,6 +77,7 @@ pub struct DataDir {
     path: PathBuf,
     kind: Kind,
     state: State,
+    has_current_format: bool,
     _lock: File,
 }
 
@@ -100,7 +104,8 @@ impl DataDir {
         }
         // Looked at again under the lock: another process may have made the folder in the meantime.
         let state = check(path, kind)?;
-        let dir = Self { path: path.to_path_buf(), kind, state, _lock: lock };
+        let has_current_format = fs::read_to_string(path.join("KIND")).is_ok_and(|text| text.starts_with(FORMAT));
+        let dir = Self { path: path.to_path_buf(), kind, state, has_current_format, _lock: lock };
         if !matches!(state, State::Complete(_)) {
             dir.write_kind("creating")?;
         }
@@ -130,19 +135,20 @@ impl DataDir {
         }
     }
 
-    /// Records that every engine has been made, and for whom; to be called once all of them are open.
+    /// Records that every engine has been made, and for whom; to be called once all of them are open. From then on
+    /// the directory has the current format, and older programs refuse it.
     ///
     /// # Errors
     /// [`Error::Io`] if the record cannot be written.
     pub fn mark_complete(&mut self, owner: Option<Owner>) -> Result<()> {
-        if self.state != State::Complete(owner) {
+        if self.state != State::Complete(owner) || !self.has_current_format {
             match owner {
                 Some(Owner { cluster_id, store_id }) => {
                     self.write_kind(&format!("complete cluster {cluster_id} store {store_id}"))?;
                 }
                 None => self.write_kind("complete")?,
             }
-            self.state = State::Complete(owner);
+            (self.state, self.has_current_format) = (State::Complete(owner), true);
         }
         Ok(())
     }
@@ -200,7 +206,8 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
         ))
     };
     // Without its final newline the record was cut short, and what is left of it may mean something else.
-    let record = text.strip_suffix('\n').and_then(|line| line.strip_prefix(FORMAT)).unwrap_or("");
+    let line = text.strip_suffix('\n').unwrap_or("");
+    let record = line.strip_prefix(FORMAT).or(line.strip_prefix(FIRST_FORMAT)).unwrap_or("");
     let words: Vec<&str> = record.split_whitespace().collect();
     let (found, state) = match words[..] {
         [found, "creating"] => (found, State::Creating),
@@ -376,7 +383,7 @@ mod tests {
             complete(tmp.path(), Kind::Replicated);
             fs::write(tmp.path().join("KIND"), &kind).unwrap();
             match DataDir::open(tmp.path(), Kind::Replicated) {
-                Ok(_) => prop_assert!(kind.starts_with(FORMAT.as_bytes())),
+                Ok(_) => prop_assert!([FORMAT, FIRST_FORMAT].iter().any(|known| kind.starts_with(known.as_bytes()))),
                 Err(error) => prop_assert!(error.to_string().contains(&tmp.path().display().to_string()), "{}", error),
             }
         }

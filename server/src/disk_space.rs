@@ -192,6 +192,10 @@ impl<S: Storage> Storage for Roomy<S> {
         self.inner.concurrency()
     }
 
+    fn features(&self) -> storage::Features {
+        self.inner.features()
+    }
+
     fn on_damage(&self, region_id: u64, peer: Peer, error: Error) -> Error {
         self.inner.on_damage(region_id, peer, error)
     }

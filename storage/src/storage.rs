@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proto::{errorpb, kvrpcpb, metapb};
 
 use crate::{
-    CasOutcome, CompareAndSwap, Error, Modify, Reader, Result,
+    CasOutcome, CompareAndSwap, Error, Features, Modify, Reader, Result,
     txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
 };
 
@@ -112,6 +112,11 @@ pub trait Storage: Clone + Send + Sync + 'static {
     /// storage without such reads.
     fn concurrency(&self) -> Concurrency {
         Concurrency::default()
+    }
+
+    /// The features that the cluster has enabled. The default is for a storage without a cluster.
+    fn features(&self) -> Features {
+        Features::default()
     }
 
     /// Reports that a read of region `region_id` on `peer` met corrupted data ([`Error::Corrupted`]). Returns the error

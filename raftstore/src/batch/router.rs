@@ -11,7 +11,7 @@ use std::{
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use proto::raft_serverpb::RaftMessage;
 use storage::{
-    Engine,
+    Engine, Features,
     txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
 };
 
@@ -91,6 +91,7 @@ struct Shared<E: Engine> {
     leases: Arc<Leases<E>>,
     locks: InMemoryLocks,
     concurrency: Concurrency,
+    features: Features,
 }
 
 /// Way to the peers of a store. Cheap to clone.
@@ -130,6 +131,7 @@ impl<E: Engine> Router<E> {
             leases,
             locks,
             concurrency: Concurrency::default(),
+            features: Features::default(),
         };
         (Router { shared: Arc::new(shared) }, receiver)
     }
@@ -204,6 +206,11 @@ impl<E: Engine> Router<E> {
     /// What transactions on this store have to know of readers elsewhere.
     pub fn concurrency(&self) -> &Concurrency {
         &self.shared.concurrency
+    }
+
+    /// The features that the cluster has enabled.
+    pub fn features(&self) -> &Features {
+        &self.shared.features
     }
 
     /// Has the subscribers told of the data that is written to a region. [`What::Followed`](crate::event::What::Followed) says from where on; if a

@@ -24,7 +24,7 @@ const LABEL: &str = "scheduler.toml";
 const NEW_LABEL: &str = "scheduler.toml.new";
 const DATABASE: &str = "db";
 const KIND: &str = "tinykv-scheduler";
-const FORMAT: u32 = 1;
+const FORMAT: u32 = proto::format::CURRENT;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -141,6 +141,11 @@ impl DataDir {
             );
             return Err(at(reason));
         }
+        // Older records need no conversion. The new number keeps older programs away from newer ones.
+        if self.label.format < FORMAT {
+            self.label.format = FORMAT;
+            write_label(&self.path, &self.label).map_err(|error| at(error.to_string()))?;
+        }
         Ok(())
     }
 }
@@ -194,8 +199,11 @@ fn read_label(path: &Path) -> Result<Option<Label>> {
     if label.kind != KIND {
         return Err(at(format!("it belongs to {:?}, not to a scheduler; choose another with --data-dir", label.kind)));
     }
-    if label.format != FORMAT {
-        return Err(at(format!("its format is {}, but this release supports only format {FORMAT}", label.format)));
+    if !(proto::format::FIRST..=FORMAT).contains(&label.format) {
+        let found = label.format;
+        return Err(at(format!(
+            "its format is {found}, but this release supports only formats up to {FORMAT}; use the release that wrote it"
+        )));
     }
     Ok(Some(label))
 }

@@ -33,6 +33,22 @@ const CHECK: Duration = Duration::from_secs(5);
 pub(crate) struct MemberService<E: Engine>(pub(crate) Arc<Node<E>>);
 
 impl<E: Engine> MemberService<E> {
+    /// Rejects a scheduler that could misread the cluster's state.
+    fn check_format(&self, member: &pdpb::Member) -> std::result::Result<(), Status> {
+        let found = proto::format::of_version(&member.binary_version);
+        if found >= proto::format::CURRENT {
+            return Ok(());
+        }
+        let needed = self.0.with_cluster(|cluster| Ok(cluster.cluster_format()));
+        match needed.map_err(|error| Status::unavailable(error.to_string()))? {
+            needed if found < needed => Err(Status::failed_precondition(format!(
+                "this scheduler supports data format {found}, but the cluster has format {needed}; run the same version \
+                 of tinykv-scheduler as the other schedulers"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Asks for a change of the members until it is done.
     async fn change(
         &self,
@@ -95,6 +111,7 @@ impl<E: Engine> Members for MemberService<E> {
         self.0.check_cluster(header.as_ref())?;
         let member = member.filter(|member| member.member_id != 0 && member.address().is_some());
         let member = member.ok_or_else(|| Status::invalid_argument("a scheduler needs an id and an address"))?;
+        self.check_format(&member)?;
         self.change(|group| group.register(&member, is_new)).await?;
         Ok(Response::new(JoinResponse { header: self.0.header(None), members: self.0.members().0 }))
     }

@@ -13,6 +13,7 @@ pub mod config;
 pub mod data_dir;
 mod error;
 mod etcd;
+mod features;
 mod forwarding;
 mod http;
 pub mod logging;

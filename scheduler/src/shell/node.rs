@@ -46,7 +46,7 @@ impl Identity {
             member_id,
             client_urls: urls.clone(),
             peer_urls: urls,
-            binary_version: env!("CARGO_PKG_VERSION").to_owned(),
+            binary_version: proto::format::versioned(env!("CARGO_PKG_VERSION")),
             ..Default::default()
         }
     }

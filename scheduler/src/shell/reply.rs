@@ -1,6 +1,6 @@
 //! Responses of `pdpb.PD` and of our own services: all of them carry a header, and clients crash on one that does not.
 
-use proto::{operatorpb, pdpb};
+use proto::{featurepb, operatorpb, pdpb};
 
 /// A response whose header can be set.
 pub(crate) trait Reply: Default {
@@ -56,3 +56,5 @@ replies!(
     PutScheduleResponse,
     RemoveStoreResponse,
 );
+
+replies!(featurepb: FeaturesResponse);

@@ -12,6 +12,7 @@ use proto::etcdserverpb::kv_server::KvServer;
 use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
+use proto::featurepb::features_server::FeaturesServer;
 use proto::memberpb::members_server::MembersServer;
 use proto::operatorpb::operators_server::OperatorsServer;
 use proto::pdpb::pd_server::PdServer;
@@ -31,6 +32,7 @@ use tonic::service::Routes;
 use super::clock::Clock;
 use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, ToLeader};
+use super::features::FeatureService;
 use super::forwarding::is_forwarded;
 use super::http::pages;
 use super::members::{self, MemberService};
@@ -113,9 +115,11 @@ pub async fn serve<E: Engine>(
     let mut signal = stopped.clone();
     let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
     let pd = PdServer::new(PdService(node.clone()));
+    let features = FeaturesServer::new(FeatureService(node.clone()));
     let services = Routes::new(ToLeader::new(node.clone(), options.security.clone(), pd.clone()).only_if(is_forwarded))
         .add_service(TinySql(pd))
         .add_service(OperatorsServer::new(OperatorService(node.clone())))
+        .add_service(ToLeader::new(node.clone(), options.security.clone(), features).only_if(is_forwarded))
         .add_service(MembersServer::new(MemberService(node.clone())))
         .add_service(health_service);
     let services = add_etcd(services, &node, &options.security);

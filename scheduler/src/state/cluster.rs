@@ -9,6 +9,7 @@ use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse, SplitId, Stor
 use storage::{Cf, Durability, Engine, WriteBatch};
 
 use super::error::{Error, Result};
+use super::features::Features;
 use super::gc::{GcState, SafePoints, ServiceSafePoint};
 use super::ids::IdAllocator;
 use super::limits::MAX_REPLICAS;
@@ -51,6 +52,7 @@ pub struct Cluster<E> {
     admit: Admit,
     pub(super) bootstrapped: bool,
     pub(super) safe_points: SafePoints,
+    pub(super) features: Features,
     pub(super) operators: Operators,
     /// What is done by itself.
     pub(super) schedule: Schedule,
@@ -90,6 +92,7 @@ impl<E: Engine> Cluster<E> {
             admit: RegionTree::admit,
             bootstrapped: records.exists(records::BOOTSTRAPPED)?,
             safe_points: SafePoints::load(&records)?,
+            features: Features::load(&records)?,
             operators: Operators::resume(operator_records::load(&records)?),
             schedule: records.load_message(records::SCHEDULE)?.unwrap_or(options.schedule),
             reach: Reach::default(),

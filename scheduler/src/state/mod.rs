@@ -8,6 +8,7 @@ mod cluster;
 mod damage;
 mod error;
 pub mod etcd;
+mod features;
 mod gc;
 mod hearing;
 mod ids;

@@ -13,6 +13,8 @@
 //! | `silence/` + store id | how long a store has been silent; kept by [`super::silence`] |
 //! | `operator/` + region id | `operatorpb.OperatorRecord`, while the operator runs |
 //! | `service/` + service id | [`super::ServiceSafePoint`] |
+//! | `format`, `exact_splits` | u64, the cluster format and a `featurepb.ExactSplits`; absent until they change |
+//! | `report/` + store id | `featurepb.StoreReport` |
 //! | `member/` + id | `pdpb.Member`, a scheduler; kept by [`crate::group`] |
 //! | `etcd/version/` + revision and place in it | a version of a key of [`super::etcd`] |
 //! | `etcd/lease/` + id | a lease of it |
@@ -38,6 +40,9 @@ pub(crate) const REGIONS: &[u8] = b"region/";
 pub(crate) const SILENCES: &[u8] = b"silence/";
 pub(crate) const OPERATORS: &[u8] = b"operator/";
 pub(crate) const SERVICES: &[u8] = b"service/";
+pub(crate) const FORMAT: &[u8] = b"format";
+pub(crate) const EXACT_SPLITS: &[u8] = b"exact_splits";
+pub(crate) const STORE_REPORTS: &[u8] = b"report/";
 pub(crate) const MEMBERS: &[u8] = b"member/";
 pub(crate) const ETCD_VERSIONS: &[u8] = b"etcd/version/";
 pub(crate) const ETCD_LEASES: &[u8] = b"etcd/lease/";

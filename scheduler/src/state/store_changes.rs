@@ -27,6 +27,7 @@ impl<E: Engine> Cluster<E> {
     /// [`Error::StoreRunsElsewhere`]; it may not be so any more a little later.
     pub fn start_store(&mut self, store: &Store, now_ms: u64) -> Result<()> {
         self.stores.admit_start(store, now_ms)?;
+        self.check_store_format(store.id)?;
         self.put_store(store)?;
         self.stores.pass_time(now_ms, self.max_down_ms());
         self.stores.heard(store.id, now_ms);

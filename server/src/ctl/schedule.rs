@@ -1,5 +1,6 @@
 //! What the scheduler does by itself: its settings, what is under way, and why.
 
+use proto::featurepb::ExactSplits;
 use proto::operatorpb::{OperatorInfo, Schedule};
 
 use super::operators::state;
@@ -8,6 +9,10 @@ use super::{Cell, Ctl, Error, Output, Result};
 /// The current and the former name of each renamed setting. `set` accepts both, and JSON keeps the former.
 const RENAMED: [(&str, &str); 2] =
     [("max-concurrent-replica-moves", "replicas-at-a-time"), ("max-concurrent-leader-transfers", "leaders-at-a-time")];
+
+/// The setting that is not part of [`Schedule`], and its values.
+const EXACT_SPLITS: &str = "exact-raw-splits";
+const EXACT_SPLITS_VALUES: [ExactSplits; 3] = [ExactSplits::Auto, ExactSplits::On, ExactSplits::Off];
 
 /// A setting that can be changed.
 enum Setting<'a> {
@@ -68,6 +73,9 @@ impl Ctl {
             let former = RENAMED.into_iter().find(|(current, _)| *current == name).map_or(name, |(_, former)| former);
             [Cell::new(name, former), value, what.into()]
         });
+        let exact_splits = self.scheduler.get_features().await?.exact_splits_setting().as_str_name().to_lowercase();
+        let what = "split between raw keys that share eight bytes; auto: only without transactional data of API V1";
+        let rows = rows.into_iter().chain([[EXACT_SPLITS.into(), exact_splits.into(), what.into()]]);
         Ok(Output::list_with_headings([("setting", "setting"), ("value", "value"), ("what", "description")], rows))
     }
 
@@ -76,6 +84,12 @@ impl Ctl {
     /// # Errors
     /// [`Error::Setting`] for a name or a value that is none; the scheduler, for one out of range.
     pub async fn set_schedule(&self, name: &str, value: &str) -> Result<Output> {
+        if name == EXACT_SPLITS {
+            let setting = EXACT_SPLITS_VALUES.into_iter().find(|known| known.as_str_name().to_lowercase() == value);
+            let wrong = || Error::Setting(format!("{name} must be auto, on or off, not `{value}`"));
+            self.scheduler.set_exact_splits(setting.ok_or_else(wrong)?).await?;
+            return self.schedule().await;
+        }
         let mut schedule = self.scheduler.get_schedule().await?;
         set(&mut schedule, name, value)?;
         self.scheduler.put_schedule(schedule).await?;
@@ -136,7 +150,7 @@ fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<()> {
     let mut all = settings(schedule);
     let names = all.each_ref().map(|(name, ..)| *name).join(", ");
     let Some((_, setting, _)) = all.iter_mut().find(|(known, ..)| *known == name) else {
-        return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}")));
+        return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}, {EXACT_SPLITS}")));
     };
     let wrong = |wanted: &str| Error::Setting(format!("{name} must be {wanted}, not `{value}`"));
     match setting {

@@ -10,6 +10,7 @@ mod bootstrap;
 mod deadlocks;
 mod dispatch;
 mod edge;
+mod features;
 mod forwarding;
 mod garbage;
 mod inbox;

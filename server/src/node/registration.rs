@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use client::{Error as SchedulerError, SchedulerClient};
+use proto::featurepb::StoreReport;
 use proto::metapb::{Store, StoreLabel};
 use proto::pdpb::StoreStats;
 use proto::raft_serverpb::StoreIdent;
@@ -43,6 +44,8 @@ type Note = Arc<dyn Fn(u64) -> storage::Result<()> + Send + Sync>;
 #[derive(Clone)]
 pub(super) struct Registration {
     store: Store,
+    /// The scheduler must know the store's format before it admits the store.
+    first_report: StoreReport,
     /// Which start of the store this is, and how far it has come: see [`super::starts`].
     incarnation: Arc<AtomicU64>,
     starts: Starts,
@@ -91,6 +94,7 @@ impl Registration {
         };
         let starts = Starts::of(&config.storage.data_dir);
         check_age_of(engines, &starts, ident.store_id)?;
+        let first_report = super::features::first_report(ident.store_id, &engines.kv);
         let engines = engines.clone();
         let note = Arc::new(move |start: u64| {
             let record = |cf| {
@@ -103,7 +107,7 @@ impl Registration {
         });
         let incarnation = Arc::new(AtomicU64::new(incarnation));
         let (is_admitted, scheduler, log) = (Arc::default(), scheduler.clone(), log.clone());
-        Ok(Self { store, incarnation, starts, note, is_admitted, scheduler, log })
+        Ok(Self { store, first_report, incarnation, starts, note, is_admitted, scheduler, log })
     }
 
     /// What the scheduler is told.
@@ -122,6 +126,7 @@ impl Registration {
         if !self.is_admitted.load(Ordering::Relaxed) {
             self.check_age().await?;
         }
+        self.scheduler.report_store(self.first_report.clone()).await?;
         let (start, mut first_heard) = (Instant::now(), None);
         loop {
             let refusal = match self.scheduler.put_store(self.store()).await {

@@ -17,6 +17,7 @@ use super::bootstrap::{self, raftstore_error, scheduler_error};
 pub(super) use super::bootstrap::{identity, wrong_cluster};
 use super::deadlocks::{self, DeadlockTask, Teller};
 use super::edge::MemberServices;
+use super::features::Reporter;
 use super::forwarding::Forwarder;
 use super::garbage::Collector;
 use super::inbox::{Inbox, LostMessages};
@@ -132,6 +133,15 @@ pub async fn serve<E: Engine>(
     };
     let resolver = resolver::start(collector.store.clone(), servers_stop.clone(), log.clone()).map_err(no_thread)?;
     let collector = collector.start(servers_stop.clone()).map_err(no_thread)?;
+    let reporter = Reporter {
+        store_id: ident.store_id,
+        kv: kv.clone(),
+        router: router.clone(),
+        store: service.transactions().store().clone(),
+        scheduler: scheduler.clone(),
+        log: log.clone(),
+    };
+    tokio::spawn(reporter.run(servers_stop.clone()));
     let feeds = change_feed::Parts {
         cluster_id: ident.cluster_id,
         kv,

@@ -98,6 +98,13 @@ impl<E: Engine> Storage for NodeStorage<E> {
         }
     }
 
+    fn features(&self) -> storage::Features {
+        match self {
+            Self::Replicated(storage) => storage.features(),
+            Self::Standalone(storage) => storage.features(),
+        }
+    }
+
     fn concurrency(&self) -> Concurrency {
         match self {
             Self::Replicated(storage) => storage.concurrency(),

@@ -60,6 +60,7 @@ impl<E: Engine> Cluster<E> {
                 &format!("Start it. If it is permanently lost: tinykv-ctl store remove {id} --force"),
             )
         }));
+        problems.extend(self.problems_of_features());
         problems.sort_by_key(|problem| problem.heals);
         Condition { stores, problems }
     }
@@ -145,6 +146,29 @@ impl<E: Engine> Cluster<E> {
                 true => heals(what, "No action needed: the scheduler repairs this automatically."),
                 false => wrong(what, "Repair is off: tinykv-ctl scheduler set repair on"),
             });
+        }
+        problems
+    }
+
+    fn problems_of_features(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let (ids, remedy) = self.unsplittable_regions();
+        let mut oversized = Named::default();
+        ids.iter().filter_map(|id| self.regions.get(*id)).for_each(|region| oversized.add(region));
+        if oversized.count > 0 {
+            let what = format!(
+                "{oversized} above the size limit and not split: the raw keys share their first eight bytes, and exact \
+                 splits are off."
+            );
+            problems.push(wrong(what, remedy));
+        }
+        let outdated = self.outdated_members().unwrap_or_default();
+        if self.is_partly_upgraded() && !outdated.is_empty() {
+            problems.push(wrong(
+                "The upgrade is incomplete: keyspaces, exact splits, shared locks and pipelined transactions are off."
+                    .to_owned(),
+                &format!("Upgrade or remove {}.", outdated.join(", ")),
+            ));
         }
         problems
     }

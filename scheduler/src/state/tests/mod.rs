@@ -3,6 +3,7 @@
 mod bootstrap;
 mod cluster;
 mod damage;
+mod features;
 mod gc;
 mod hearing;
 mod ids;

@@ -1,0 +1,188 @@
+//! The features that the whole cluster has enabled: its data format, and exact splits of raw keys.
+//!
+//! Owner: [`Cluster`]. Invariants: the format rises only when every store and scheduler supports it, and never falls;
+//! after that, an older store is not admitted. A store that has never reported is a released one, of the first format.
+
+use std::collections::BTreeMap;
+
+use proto::featurepb::{ExactSplits, FeaturesResponse, StoreReport};
+use proto::{format, pdpb};
+use storage::{Durability, Engine, WriteBatch};
+
+use super::cluster::Cluster;
+use super::error::{Error, Result};
+use super::records::{self, Records, key_of, put_message};
+
+/// The most unsplittable regions that are kept for one store.
+const MAX_UNSPLITTABLE: usize = 100;
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Features {
+    format: u32,
+    exact_splits: ExactSplits,
+    /// Each store's latest report. Only the fields of [`durable_part`] survive a restart.
+    reports: BTreeMap<u64, StoreReport>,
+}
+
+impl Features {
+    pub(super) fn load<E: Engine>(records: &Records<E>) -> Result<Self> {
+        let number = |key| records.load_u64(key).map(|number| number.and_then(|number| u32::try_from(number).ok()));
+        let setting = number(records::EXACT_SPLITS)?.and_then(|number| ExactSplits::try_from(number as i32).ok());
+        let reports: Vec<StoreReport> = records.load_all(records::STORE_REPORTS)?;
+        Ok(Self {
+            format: number(records::FORMAT)?.unwrap_or(format::FIRST),
+            exact_splits: setting.unwrap_or(ExactSplits::Auto),
+            reports: reports.into_iter().map(|report| (report.store_id, report)).collect(),
+        })
+    }
+}
+
+fn durable_part(report: &StoreReport) -> StoreReport {
+    StoreReport { unsplittable_regions: Vec::new(), safe_ts: 0, ..*report }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// The newest data format that every store and scheduler supports.
+    pub fn cluster_format(&self) -> u32 {
+        self.features.format
+    }
+
+    /// Checks that every member can read the data of `feature`, such as "keyspaces".
+    ///
+    /// # Errors
+    /// [`Error::InvalidRequest`] names the members to upgrade.
+    pub fn require_current_format(&self, feature: &str) -> Result<()> {
+        if self.features.format >= format::CURRENT {
+            return Ok(());
+        }
+        let remedy = match self.outdated_members()?.join(", ") {
+            members if members.is_empty() => "start a store".to_owned(),
+            members => format!("upgrade or remove {members}"),
+        };
+        let (needed, found) = (format::CURRENT, self.features.format);
+        Err(Error::invalid(format!(
+            "{feature} need data format {needed}, but the cluster has format {found}; {remedy}"
+        )))
+    }
+
+    /// Whether a region may be split at a raw key that is not a memcomparable encoding. An official transactional
+    /// client of API V1 cannot scan across such a boundary, so by default that needs a cluster without its data.
+    pub fn exact_splits(&self) -> bool {
+        self.features.format >= format::CURRENT
+            && match self.features.exact_splits {
+                ExactSplits::Auto => !self.live_reports().any(|report| report.has_v1_transactions),
+                ExactSplits::On => true,
+                ExactSplits::Off => false,
+            }
+    }
+
+    /// Changes the setting for exact splits, durably. Existing boundaries stay.
+    pub fn set_exact_splits(&mut self, setting: ExactSplits) -> Result<()> {
+        self.records.commit_u64(records::EXACT_SPLITS, setting as u64)?;
+        self.features.exact_splits = setting;
+        Ok(())
+    }
+
+    /// The timestamp up to which a store served stale reads at its latest report.
+    pub fn store_safe_ts(&self, store_id: u64) -> Option<u64> {
+        self.features.reports.get(&store_id).map(|report| report.safe_ts)
+    }
+
+    /// Records a store's report, and raises the cluster format if it was the last outdated member.
+    ///
+    /// # Errors
+    /// [`Error::InvalidRequest`] for a report without a store id or a format.
+    pub fn report_store(&mut self, mut report: StoreReport) -> Result<()> {
+        if report.store_id == 0 || report.format < format::FIRST {
+            return Err(Error::invalid("a store's report needs its id and its format"));
+        }
+        report.unsplittable_regions.truncate(MAX_UNSPLITTABLE);
+        let durable = durable_part(&report);
+        if self.features.reports.get(&report.store_id).map(durable_part).as_ref() != Some(&durable) {
+            let mut batch = WriteBatch::new();
+            put_message(&mut batch, key_of(records::STORE_REPORTS, report.store_id), &durable);
+            self.records.commit(batch, Durability::Sync)?;
+        }
+        let may_raise = self.features.format < format::CURRENT && report.format >= format::CURRENT;
+        self.features.reports.insert(report.store_id, report);
+        if may_raise && self.outdated_members()?.is_empty() {
+            self.records.commit_u64(records::FORMAT, format::CURRENT.into())?;
+            self.features.format = format::CURRENT;
+        }
+        Ok(())
+    }
+
+    /// The features, as stores and operators get them.
+    pub fn features(&self) -> Result<FeaturesResponse> {
+        Ok(FeaturesResponse {
+            header: None,
+            format: self.features.format,
+            exact_splits_setting: self.features.exact_splits.into(),
+            exact_splits: self.exact_splits(),
+            outdated_members: self.outdated_members()?,
+        })
+    }
+
+    /// Rejects a store that could misread the cluster's data.
+    pub(super) fn check_store_format(&self, store_id: u64) -> Result<()> {
+        let (found, needed) = (self.store_format(store_id), self.features.format);
+        match found < needed {
+            true => Err(Error::invalid(format!(
+                "store {store_id} supports data format {found}, but the cluster has format {needed}; run the same \
+                 version of tinykv-server as the other stores"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// The oversized regions that wait for exact splits to be allowed, and what would allow them.
+    pub(super) fn unsplittable_regions(&self) -> (Vec<u64>, &'static str) {
+        let reported = self.live_reports().filter(|_| !self.exact_splits());
+        let mut regions: Vec<u64> = reported.flat_map(|report| report.unsplittable_regions.iter().copied()).collect();
+        regions.sort_unstable();
+        regions.dedup();
+        let remedy = match self.features.format < format::CURRENT {
+            true => "Upgrade all stores and schedulers.",
+            false => {
+                "Move the raw data to a keyspace, or allow exact splits: tinykv-ctl scheduler set exact-raw-splits on. \
+                 After that, the scans of official transactional clients fail where they cross these keys."
+            }
+        };
+        (regions, remedy)
+    }
+
+    /// The stores and schedulers that keep the cluster format below this program's.
+    pub(super) fn outdated_members(&self) -> Result<Vec<String>> {
+        if self.features.format >= format::CURRENT {
+            return Ok(Vec::new());
+        }
+        // A store can hold replicas without being registered, after the scheduler's state was restored from a backup.
+        let mut stores =
+            self.regions.stores().into_iter().chain(self.stores.iter().map(|store| store.meta.id)).collect::<Vec<_>>();
+        stores.sort_unstable();
+        stores.dedup();
+        stores.retain(|id| !self.is_removed(*id) && self.store_format(*id) < format::CURRENT);
+        let mut schedulers: Vec<pdpb::Member> = self.records.load_all(records::MEMBERS)?;
+        schedulers.retain(|member| format::of_version(&member.binary_version) < format::CURRENT);
+        let schedulers = schedulers.iter().map(|member| format!("scheduler {}", member.name));
+        Ok(stores.iter().map(|id| format!("store {id}")).chain(schedulers).collect())
+    }
+
+    /// Whether some stores support the current format while the cluster does not have it.
+    pub(super) fn is_partly_upgraded(&self) -> bool {
+        self.features.format < format::CURRENT && self.live_reports().any(|report| report.format >= format::CURRENT)
+    }
+
+    fn store_format(&self, store_id: u64) -> u32 {
+        self.features.reports.get(&store_id).map_or(format::FIRST, |report| report.format)
+    }
+
+    fn is_removed(&self, store_id: u64) -> bool {
+        self.stores.get(store_id).is_ok_and(|store| store.is_tombstone())
+    }
+
+    fn live_reports(&self) -> impl Iterator<Item = &StoreReport> {
+        self.features.reports.values().filter(|report| !self.is_removed(report.store_id))
+    }
+}

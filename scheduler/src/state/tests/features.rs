@@ -1,0 +1,72 @@
+//! The cluster format and the setting for exact splits.
+
+use proto::featurepb::{ExactSplits, StoreReport};
+use proto::{format, pdpb};
+use storage::{Durability, Engine, MemEngine, WriteBatch};
+
+use super::*;
+
+fn report(store_id: u64) -> StoreReport {
+    StoreReport { store_id, format: format::CURRENT, ..Default::default() }
+}
+
+fn upgraded(engine: &MemEngine) -> Cluster<MemEngine> {
+    let mut cluster = bootstrapped(engine);
+    (1..=3).for_each(|id| cluster.report_store(report(id)).unwrap());
+    cluster
+}
+
+fn put_scheduler(engine: &MemEngine, binary_version: String) {
+    let member = pdpb::Member { name: "b".into(), member_id: 9, binary_version, ..Default::default() };
+    let mut batch = WriteBatch::new();
+    records::put_message(&mut batch, records::key_of(records::MEMBERS, 9), &member);
+    engine.write(batch, Durability::Sync).unwrap();
+}
+
+fn problems(cluster: &Cluster<MemEngine>) -> String {
+    cluster.condition(10).problems.iter().map(|problem| format!("{} {}\n", problem.what, problem.remedy)).collect()
+}
+
+#[test]
+fn the_format_rises_with_the_last_member_and_then_keeps_older_stores_out() {
+    let engine = MemEngine::new();
+    let mut cluster = bootstrapped(&engine);
+    put_scheduler(&engine, "0.1.0".into());
+    (1..=2).for_each(|id| cluster.report_store(report(id)).unwrap());
+    let error = cluster.require_current_format("keyspaces").unwrap_err().to_string();
+    assert!(error.contains("upgrade or remove store 3, scheduler b"), "{error}");
+    assert!(problems(&cluster).contains("Upgrade or remove store 3, scheduler b."));
+    cluster.start_store(&store(3), 0).unwrap();
+
+    let mut cluster = open(&engine);
+    cluster.report_store(report(3)).unwrap();
+    assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::FIRST, false));
+    put_scheduler(&engine, format::versioned("0.1.0"));
+    cluster.report_store(report(3)).unwrap();
+
+    let mut cluster = open(&engine);
+    assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::CURRENT, true));
+    assert!(!problems(&cluster).contains("upgrade"));
+    let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
+    assert!(error.contains("store 4 supports data format 1, but the cluster has format 2"), "{error}");
+    cluster.report_store(report(4)).unwrap();
+    cluster.start_store(&store(4), 0).unwrap();
+}
+
+#[test]
+fn transactional_data_of_api_v1_stops_exact_splits_until_the_operator_allows_them() {
+    let engine = MemEngine::new();
+    let mut cluster = upgraded(&engine);
+    cluster.report_store(StoreReport { has_v1_transactions: true, ..report(1) }).unwrap();
+    let mut cluster = open(&engine);
+    assert!(!cluster.exact_splits());
+    cluster.report_store(StoreReport { unsplittable_regions: vec![2], ..report(3) }).unwrap();
+    let text = problems(&cluster);
+    assert!(text.contains("1 region (2) above the size limit") && text.contains("exact-raw-splits on"), "{text}");
+
+    cluster.set_exact_splits(ExactSplits::On).unwrap();
+    assert!(open(&engine).exact_splits() && !problems(&cluster).contains("size limit"));
+    cluster.report_store(report(1)).unwrap();
+    cluster.set_exact_splits(ExactSplits::Off).unwrap();
+    assert!(!cluster.exact_splits());
+}

@@ -1,0 +1,109 @@
+//! The store's report to `featurepb.Features`, and the features that it learns from the response.
+//!
+//! Owner: one task per store. Invariant: the store reports only after its directory has the current format, so an older
+//! program cannot take the place of a store that the scheduler counts as upgraded.
+
+use std::time::Duration;
+
+use client::SchedulerClient;
+use proto::featurepb::StoreReport;
+use proto::{format, keyspace};
+use raftstore::Router;
+use slog::{Logger, debug};
+use storage::txn::TxnStore;
+use storage::{Cf, Cursor, Engine, Reader, Storage};
+
+use crate::stop::StopSignal;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a store can report before its regions run. Every transactional key counts as one of API V1 unless its prefix
+/// is a keyspace's.
+pub(super) fn first_report(store_id: u64, kv: &impl Reader) -> StoreReport {
+    // A store that cannot tell must not enable exact splits.
+    let has_v1_transactions = has_v1_transactions(kv, |_| false).unwrap_or(true);
+    StoreReport { store_id, format: format::CURRENT, has_v1_transactions, ..Default::default() }
+}
+
+/// See the module.
+pub(super) struct Reporter<S, E: Engine> {
+    pub(super) store_id: u64,
+    pub(super) kv: E,
+    pub(super) router: Router<E>,
+    pub(super) store: TxnStore<S>,
+    pub(super) scheduler: SchedulerClient,
+    pub(super) log: Logger,
+}
+
+impl<S: Storage, E: Engine> Reporter<S, E> {
+    /// Reports until `stop`.
+    pub(super) async fn run(self, stop: StopSignal) {
+        let report_forever = async {
+            loop {
+                match self.scheduler.report_store(self.report().await).await {
+                    Ok(features) => self.router.features().set(features.format, features.exact_splits),
+                    Err(error) => debug!(self.log, "cannot fetch the cluster's features"; "error" => %error),
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = report_forever => {}
+            () = stop.stopped() => {}
+        }
+    }
+
+    async fn report(&self) -> StoreReport {
+        let (kv, router) = (self.kv.clone(), self.router.clone());
+        let is_in_v1_region = move |key: &[u8]| {
+            let next = [key, &[0]].concat();
+            router.meta().lock().overlapping(key, &next).any(|region| keyspace::of_region(region).is_none())
+        };
+        let found = tokio::task::spawn_blocking(move || has_v1_transactions(&kv, is_in_v1_region)).await;
+        StoreReport {
+            store_id: self.store_id,
+            format: format::CURRENT,
+            has_v1_transactions: !matches!(found, Ok(Ok(false))),
+            unsplittable_regions: Vec::new(),
+            safe_ts: self.store.safe_ts(),
+        }
+    }
+}
+
+/// Whether the engine has a commit record outside all keyspaces. It seeks once per keyspace.
+fn has_v1_transactions(kv: &impl Reader, is_in_v1_region: impl Fn(&[u8]) -> bool) -> storage::Result<bool> {
+    let mut cursor = kv.cursor(Cf::Write, None, None)?;
+    cursor.seek_to_first();
+    while cursor.valid() {
+        match keyspace::of_key(cursor.key()).filter(|_| !is_in_v1_region(cursor.key())) {
+            Some((mode, id)) => cursor.seek(&mode.bounds(id).1),
+            None => return Ok(true),
+        }
+    }
+    cursor.status().map(|()| false)
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::mvcc::Key;
+    use storage::{Durability, MemEngine, WriteBatch};
+
+    use super::*;
+
+    #[test]
+    fn only_commit_records_outside_keyspaces_count() {
+        let engine = MemEngine::new();
+        let put = |cf, key: &[u8]| {
+            let mut batch = WriteBatch::new();
+            batch.put(cf, Key::new(key).at(5), "");
+            engine.write(batch, Durability::Sync).unwrap();
+        };
+        put(Cf::Raw, b"a");
+        put(Cf::Write, b"x\0\0\0a");
+        put(Cf::Write, b"x\0\0\x01");
+        assert_eq!(has_v1_transactions(&engine, |_| false), Ok(false));
+        assert_eq!(has_v1_transactions(&engine, |key| key.starts_with(b"x\0\0\x01")), Ok(true));
+        put(Cf::Write, b"xylophone");
+        assert!(first_report(1, &engine).has_v1_transactions);
+    }
+}
