@@ -534,6 +534,80 @@ pub struct FlashbackToVersionResponse {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
+/// Writes a part of a pipelined transaction's buffer as locks. A higher `generation` replaces a lower one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FlushRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(message, repeated, tag = "2")]
+    pub mutations: ::prost::alloc::vec::Vec<Mutation>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub primary_key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub start_ts: u64,
+    #[prost(uint64, tag = "5")]
+    pub min_commit_ts: u64,
+    #[prost(uint64, tag = "6")]
+    pub generation: u64,
+    #[prost(uint64, tag = "7")]
+    pub lock_ttl: u64,
+    #[prost(enumeration = "AssertionLevel", tag = "8")]
+    pub assertion_level: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FlushResponse {
+    #[prost(message, optional, tag = "1")]
+    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, repeated, tag = "2")]
+    pub errors: ::prost::alloc::vec::Vec<KeyError>,
+    #[prost(message, optional, tag = "3")]
+    pub exec_details_v2: ::core::option::Option<ExecDetailsV2>,
+}
+/// Reads what the pipelined transaction that started at `version` has flushed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BufferBatchGetRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BufferBatchGetResponse {
+    #[prost(message, optional, tag = "1")]
+    pub region_error: ::core::option::Option<super::errorpb::Error>,
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<KeyError>,
+    #[prost(message, repeated, tag = "3")]
+    pub pairs: ::prost::alloc::vec::Vec<KvPair>,
+    #[prost(message, optional, tag = "4")]
+    pub exec_details_v2: ::core::option::Option<ExecDetailsV2>,
+}
+/// The state of a pipelined transaction, according to its client.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TxnStatus {
+    #[prost(uint64, tag = "1")]
+    pub start_ts: u64,
+    #[prost(uint64, tag = "2")]
+    pub min_commit_ts: u64,
+    #[prost(uint64, tag = "3")]
+    pub commit_ts: u64,
+    #[prost(bool, tag = "4")]
+    pub rolled_back: bool,
+    #[prost(bool, tag = "5")]
+    pub is_completed: bool,
+}
+/// Sent to every store; it names no region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BroadcastTxnStatusRequest {
+    #[prost(message, optional, tag = "1")]
+    pub context: ::core::option::Option<Context>,
+    #[prost(message, repeated, tag = "2")]
+    pub txn_status: ::prost::alloc::vec::Vec<TxnStatus>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BroadcastTxnStatusResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RawGetRequest {
     #[prost(message, optional, tag = "1")]

@@ -218,6 +218,9 @@ crate::codec::travels!(
     super::kvrpcpb::DeleteRangeRequest,
     super::kvrpcpb::PrepareFlashbackToVersionRequest,
     super::kvrpcpb::FlashbackToVersionRequest,
+    super::kvrpcpb::FlushRequest,
+    super::kvrpcpb::BufferBatchGetRequest,
+    super::kvrpcpb::BroadcastTxnStatusRequest,
     super::coprocessor::Request,
     super::kvrpcpb::RawGetRequest,
     super::kvrpcpb::RawBatchGetRequest,
@@ -261,6 +264,9 @@ crate::codec::travels!(
     super::kvrpcpb::DeleteRangeResponse,
     super::kvrpcpb::PrepareFlashbackToVersionResponse,
     super::kvrpcpb::FlashbackToVersionResponse,
+    super::kvrpcpb::FlushResponse,
+    super::kvrpcpb::BufferBatchGetResponse,
+    super::kvrpcpb::BroadcastTxnStatusResponse,
     super::coprocessor::Response,
     super::kvrpcpb::RawGetResponse,
     super::kvrpcpb::RawBatchGetResponse,
@@ -463,6 +469,27 @@ pub mod tikv_client {
             request: impl tonic::IntoRequest<super::super::kvrpcpb::FlashbackToVersionRequest>,
         ) -> Result<tonic::Response<super::super::kvrpcpb::FlashbackToVersionResponse>, tonic::Status> {
             crate::client::unary(&mut self.0, "/tikvpb.Tikv/KvFlashbackToVersion", request.into_request()).await
+        }
+        /// Calls `KvFlush`.
+        pub async fn kv_flush(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::kvrpcpb::FlushRequest>,
+        ) -> Result<tonic::Response<super::super::kvrpcpb::FlushResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/tikvpb.Tikv/KvFlush", request.into_request()).await
+        }
+        /// Calls `KvBufferBatchGet`.
+        pub async fn kv_buffer_batch_get(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::kvrpcpb::BufferBatchGetRequest>,
+        ) -> Result<tonic::Response<super::super::kvrpcpb::BufferBatchGetResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/tikvpb.Tikv/KvBufferBatchGet", request.into_request()).await
+        }
+        /// Calls `BroadcastTxnStatus`.
+        pub async fn broadcast_txn_status(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::kvrpcpb::BroadcastTxnStatusRequest>,
+        ) -> Result<tonic::Response<super::super::kvrpcpb::BroadcastTxnStatusResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/tikvpb.Tikv/BroadcastTxnStatus", request.into_request()).await
         }
         /// Calls `Coprocessor`.
         pub async fn coprocessor(
@@ -746,6 +773,30 @@ pub mod tikv_server {
             &self,
             request: tonic::Request<super::super::kvrpcpb::FlashbackToVersionRequest>,
         ) -> Result<tonic::Response<super::super::kvrpcpb::FlashbackToVersionResponse>, tonic::Status>;
+        /// Answers `KvFlush`.
+        async fn kv_flush(
+            &self,
+            request: tonic::Request<super::super::kvrpcpb::FlushRequest>,
+        ) -> Result<tonic::Response<super::super::kvrpcpb::FlushResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/tikvpb.Tikv/KvFlush"))
+        }
+        /// Answers `KvBufferBatchGet`.
+        async fn kv_buffer_batch_get(
+            &self,
+            request: tonic::Request<super::super::kvrpcpb::BufferBatchGetRequest>,
+        ) -> Result<tonic::Response<super::super::kvrpcpb::BufferBatchGetResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/tikvpb.Tikv/KvBufferBatchGet"))
+        }
+        /// Answers `BroadcastTxnStatus`.
+        async fn broadcast_txn_status(
+            &self,
+            request: tonic::Request<super::super::kvrpcpb::BroadcastTxnStatusRequest>,
+        ) -> Result<tonic::Response<super::super::kvrpcpb::BroadcastTxnStatusResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/tikvpb.Tikv/BroadcastTxnStatus"))
+        }
         /// Answers `Coprocessor`.
         async fn coprocessor(
             &self,
@@ -968,6 +1019,13 @@ pub mod tikv_server {
                 }
                 "/tikvpb.Tikv/KvFlashbackToVersion" => {
                     call.unary(|request| async move { service.kv_flashback_to_version(request).await })
+                }
+                "/tikvpb.Tikv/KvFlush" => call.unary(|request| async move { service.kv_flush(request).await }),
+                "/tikvpb.Tikv/KvBufferBatchGet" => {
+                    call.unary(|request| async move { service.kv_buffer_batch_get(request).await })
+                }
+                "/tikvpb.Tikv/BroadcastTxnStatus" => {
+                    call.unary(|request| async move { service.broadcast_txn_status(request).await })
                 }
                 "/tikvpb.Tikv/Coprocessor" => call.unary(|request| async move { service.coprocessor(request).await }),
                 "/tikvpb.Tikv/RawGet" => call.unary(|request| async move { service.raw_get(request).await }),
