@@ -174,6 +174,43 @@ pub struct GetRegionByIdRequest {
     #[prost(bool, tag = "3")]
     pub need_buckets: bool,
 }
+/// A batch of lookups: by region id, by key, and of the region before a key's region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueryRegionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(bool, tag = "2")]
+    pub need_buckets: bool,
+    #[prost(uint64, repeated, tag = "3")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub prev_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// The two lists have one region id for each key of the request, in order; 0 means that no region is known.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueryRegionResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub key_id_map: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub prev_key_id_map: ::prost::alloc::vec::Vec<u64>,
+    #[prost(btree_map = "uint64, message", tag = "4")]
+    pub regions_by_id: ::prost::alloc::collections::BTreeMap<u64, RegionResponse>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegionResponse {
+    #[prost(message, optional, tag = "1")]
+    pub region: ::core::option::Option<super::metapb::Region>,
+    #[prost(message, optional, tag = "2")]
+    pub leader: ::core::option::Option<super::metapb::Peer>,
+    #[prost(message, repeated, tag = "3")]
+    pub down_peers: ::prost::alloc::vec::Vec<PeerStats>,
+    #[prost(message, repeated, tag = "4")]
+    pub pending_peers: ::prost::alloc::vec::Vec<super::metapb::Peer>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScanRegionsRequest {
     #[prost(message, optional, tag = "1")]
@@ -724,6 +761,182 @@ pub struct GetGcStateResponse {
     pub global_gc_barriers: ::core::option::Option<GlobalGcBarriersInfo>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetAllKeyspacesGcStatesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(bool, tag = "2")]
+    pub exclude_gc_barriers: bool,
+    #[prost(bool, tag = "3")]
+    pub exclude_global_gc_barriers: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetAllKeyspacesGcStatesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub gc_states: ::prost::alloc::vec::Vec<GcState>,
+    #[prost(message, repeated, tag = "3")]
+    pub global_gc_barriers: ::prost::alloc::vec::Vec<GlobalGcBarrierInfo>,
+}
+/// Raises the timestamp below which no transaction may start, as far as the barriers allow.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceTxnSafePointRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(uint64, tag = "3")]
+    pub target: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceTxnSafePointResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub old_txn_safe_point: u64,
+    #[prost(uint64, tag = "3")]
+    pub new_txn_safe_point: u64,
+    #[prost(string, tag = "4")]
+    pub blocker_description: ::prost::alloc::string::String,
+}
+/// Raises the timestamp below which old versions may be removed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceGcSafePointRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(uint64, tag = "3")]
+    pub target: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceGcSafePointResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub old_gc_safe_point: u64,
+    #[prost(uint64, tag = "3")]
+    pub new_gc_safe_point: u64,
+}
+/// A barrier keeps the transaction safe point of one scope at or below `barrier_ts`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(string, tag = "3")]
+    pub barrier_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub barrier_ts: u64,
+    #[prost(int64, tag = "5")]
+    pub ttl_seconds: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub new_barrier_info: ::core::option::Option<GcBarrierInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(string, tag = "3")]
+    pub barrier_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub deleted_barrier_info: ::core::option::Option<GcBarrierInfo>,
+}
+/// A global barrier holds in every scope.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGlobalGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(string, tag = "2")]
+    pub barrier_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub barrier_ts: u64,
+    #[prost(int64, tag = "4")]
+    pub ttl_seconds: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGlobalGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub new_barrier_info: ::core::option::Option<GlobalGcBarrierInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGlobalGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(string, tag = "2")]
+    pub barrier_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGlobalGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub deleted_barrier_info: ::core::option::Option<GlobalGcBarrierInfo>,
+}
+/// What a client with a keyspace sends instead of `UpdateGCSafePointRequest`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateGcSafePointV2Request {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(uint32, tag = "2")]
+    pub keyspace_id: u32,
+    #[prost(uint64, tag = "3")]
+    pub safe_point: u64,
+    /// API V3; declared only to be rejected.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub keyspace_identity: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateGcSafePointV2Response {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub new_safe_point: u64,
+}
+/// What a client with a keyspace sends instead of `UpdateServiceGCSafePointRequest`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateServiceSafePointV2Request {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(uint32, tag = "2")]
+    pub keyspace_id: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub service_id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub safe_point: u64,
+    #[prost(int64, tag = "5")]
+    pub ttl: i64,
+    /// API V3; declared only to be rejected.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub keyspace_identity: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateServiceSafePointV2Response {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub service_id: ::prost::bytes::Bytes,
+    #[prost(int64, tag = "3")]
+    pub ttl: i64,
+    #[prost(uint64, tag = "4")]
+    pub min_safe_point: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetOperatorRequest {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<RequestHeader>,
@@ -760,6 +973,53 @@ pub struct SplitRegionsResponse {
     pub finished_percentage: u64,
     #[prost(uint64, repeated, tag = "3")]
     pub regions_id: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitAndScatterRegionsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub split_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(string, tag = "3")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub retry_limit: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitAndScatterRegionsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub split_finished_percentage: u64,
+    #[prost(uint64, tag = "3")]
+    pub scatter_finished_percentage: u64,
+    #[prost(uint64, repeated, tag = "4")]
+    pub regions_id: ::prost::alloc::vec::Vec<u64>,
+}
+/// The external timestamp is a value that replication tools keep in the cluster: how far a copy is consistent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetExternalTimestampRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(uint64, tag = "2")]
+    pub timestamp: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetExternalTimestampResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetExternalTimestampRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetExternalTimestampResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub timestamp: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMinTsRequest {
@@ -1029,6 +1289,19 @@ crate::codec::travels!(
     GetOperatorRequest,
     SplitRegionsRequest,
     GetMinTsRequest,
+    QueryRegionRequest,
+    SplitAndScatterRegionsRequest,
+    SetExternalTimestampRequest,
+    GetExternalTimestampRequest,
+    AdvanceTxnSafePointRequest,
+    AdvanceGcSafePointRequest,
+    SetGcBarrierRequest,
+    DeleteGcBarrierRequest,
+    SetGlobalGcBarrierRequest,
+    DeleteGlobalGcBarrierRequest,
+    GetAllKeyspacesGcStatesRequest,
+    UpdateGcSafePointV2Request,
+    UpdateServiceSafePointV2Request,
     GetClusterInfoResponse,
     GetMembersResponse,
     TsoResponse,
@@ -1054,7 +1327,20 @@ crate::codec::travels!(
     GetGcStateResponse,
     GetOperatorResponse,
     SplitRegionsResponse,
-    GetMinTsResponse
+    GetMinTsResponse,
+    QueryRegionResponse,
+    SplitAndScatterRegionsResponse,
+    SetExternalTimestampResponse,
+    GetExternalTimestampResponse,
+    AdvanceTxnSafePointResponse,
+    AdvanceGcSafePointResponse,
+    SetGcBarrierResponse,
+    DeleteGcBarrierResponse,
+    SetGlobalGcBarrierResponse,
+    DeleteGlobalGcBarrierResponse,
+    GetAllKeyspacesGcStatesResponse,
+    UpdateGcSafePointV2Response,
+    UpdateServiceSafePointV2Response
 );
 /// The client of `pdpb.PD`.
 #[cfg(feature = "grpc")]
@@ -1305,6 +1591,97 @@ pub mod pd_client {
         ) -> Result<tonic::Response<super::GetMinTsResponse>, tonic::Status> {
             crate::client::unary(&mut self.0, "/pdpb.PD/GetMinTS", request.into_request()).await
         }
+        /// Calls `QueryRegion`.
+        pub async fn query_region(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::QueryRegionRequest>,
+        ) -> Result<tonic::Response<tonic::Streaming<super::QueryRegionResponse>>, tonic::Status> {
+            crate::client::streaming(&mut self.0, "/pdpb.PD/QueryRegion", request).await
+        }
+        /// Calls `SplitAndScatterRegions`.
+        pub async fn split_and_scatter_regions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SplitAndScatterRegionsRequest>,
+        ) -> Result<tonic::Response<super::SplitAndScatterRegionsResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/SplitAndScatterRegions", request.into_request()).await
+        }
+        /// Calls `SetExternalTimestamp`.
+        pub async fn set_external_timestamp(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetExternalTimestampRequest>,
+        ) -> Result<tonic::Response<super::SetExternalTimestampResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/SetExternalTimestamp", request.into_request()).await
+        }
+        /// Calls `GetExternalTimestamp`.
+        pub async fn get_external_timestamp(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetExternalTimestampRequest>,
+        ) -> Result<tonic::Response<super::GetExternalTimestampResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/GetExternalTimestamp", request.into_request()).await
+        }
+        /// Calls `AdvanceTxnSafePoint`.
+        pub async fn advance_txn_safe_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdvanceTxnSafePointRequest>,
+        ) -> Result<tonic::Response<super::AdvanceTxnSafePointResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/AdvanceTxnSafePoint", request.into_request()).await
+        }
+        /// Calls `AdvanceGCSafePoint`.
+        pub async fn advance_gc_safe_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AdvanceGcSafePointRequest>,
+        ) -> Result<tonic::Response<super::AdvanceGcSafePointResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/AdvanceGCSafePoint", request.into_request()).await
+        }
+        /// Calls `SetGCBarrier`.
+        pub async fn set_gc_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::SetGcBarrierResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/SetGCBarrier", request.into_request()).await
+        }
+        /// Calls `DeleteGCBarrier`.
+        pub async fn delete_gc_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::DeleteGcBarrierResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/DeleteGCBarrier", request.into_request()).await
+        }
+        /// Calls `SetGlobalGCBarrier`.
+        pub async fn set_global_gc_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetGlobalGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::SetGlobalGcBarrierResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/SetGlobalGCBarrier", request.into_request()).await
+        }
+        /// Calls `DeleteGlobalGCBarrier`.
+        pub async fn delete_global_gc_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGlobalGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::DeleteGlobalGcBarrierResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/DeleteGlobalGCBarrier", request.into_request()).await
+        }
+        /// Calls `GetAllKeyspacesGCStates`.
+        pub async fn get_all_keyspaces_gc_states(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetAllKeyspacesGcStatesRequest>,
+        ) -> Result<tonic::Response<super::GetAllKeyspacesGcStatesResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/GetAllKeyspacesGCStates", request.into_request()).await
+        }
+        /// Calls `UpdateGCSafePointV2`.
+        pub async fn update_gc_safe_point_v2(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateGcSafePointV2Request>,
+        ) -> Result<tonic::Response<super::UpdateGcSafePointV2Response>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/UpdateGCSafePointV2", request.into_request()).await
+        }
+        /// Calls `UpdateServiceSafePointV2`.
+        pub async fn update_service_safe_point_v2(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateServiceSafePointV2Request>,
+        ) -> Result<tonic::Response<super::UpdateServiceSafePointV2Response>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/pdpb.PD/UpdateServiceSafePointV2", request.into_request()).await
+        }
     }
 }
 /// The server of `pdpb.PD`.
@@ -1470,6 +1847,110 @@ pub mod pd_server {
             &self,
             request: tonic::Request<super::GetMinTsRequest>,
         ) -> Result<tonic::Response<super::GetMinTsResponse>, tonic::Status>;
+        /// Answers `QueryRegion`.
+        async fn query_region(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::QueryRegionRequest>>,
+        ) -> Result<tonic::Response<crate::server::ResponseStream<super::QueryRegionResponse>>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/QueryRegion"))
+        }
+        /// Answers `SplitAndScatterRegions`.
+        async fn split_and_scatter_regions(
+            &self,
+            request: tonic::Request<super::SplitAndScatterRegionsRequest>,
+        ) -> Result<tonic::Response<super::SplitAndScatterRegionsResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/SplitAndScatterRegions"))
+        }
+        /// Answers `SetExternalTimestamp`.
+        async fn set_external_timestamp(
+            &self,
+            request: tonic::Request<super::SetExternalTimestampRequest>,
+        ) -> Result<tonic::Response<super::SetExternalTimestampResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/SetExternalTimestamp"))
+        }
+        /// Answers `GetExternalTimestamp`.
+        async fn get_external_timestamp(
+            &self,
+            request: tonic::Request<super::GetExternalTimestampRequest>,
+        ) -> Result<tonic::Response<super::GetExternalTimestampResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/GetExternalTimestamp"))
+        }
+        /// Answers `AdvanceTxnSafePoint`.
+        async fn advance_txn_safe_point(
+            &self,
+            request: tonic::Request<super::AdvanceTxnSafePointRequest>,
+        ) -> Result<tonic::Response<super::AdvanceTxnSafePointResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/AdvanceTxnSafePoint"))
+        }
+        /// Answers `AdvanceGCSafePoint`.
+        async fn advance_gc_safe_point(
+            &self,
+            request: tonic::Request<super::AdvanceGcSafePointRequest>,
+        ) -> Result<tonic::Response<super::AdvanceGcSafePointResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/AdvanceGCSafePoint"))
+        }
+        /// Answers `SetGCBarrier`.
+        async fn set_gc_barrier(
+            &self,
+            request: tonic::Request<super::SetGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::SetGcBarrierResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/SetGCBarrier"))
+        }
+        /// Answers `DeleteGCBarrier`.
+        async fn delete_gc_barrier(
+            &self,
+            request: tonic::Request<super::DeleteGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::DeleteGcBarrierResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/DeleteGCBarrier"))
+        }
+        /// Answers `SetGlobalGCBarrier`.
+        async fn set_global_gc_barrier(
+            &self,
+            request: tonic::Request<super::SetGlobalGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::SetGlobalGcBarrierResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/SetGlobalGCBarrier"))
+        }
+        /// Answers `DeleteGlobalGCBarrier`.
+        async fn delete_global_gc_barrier(
+            &self,
+            request: tonic::Request<super::DeleteGlobalGcBarrierRequest>,
+        ) -> Result<tonic::Response<super::DeleteGlobalGcBarrierResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/DeleteGlobalGCBarrier"))
+        }
+        /// Answers `GetAllKeyspacesGCStates`.
+        async fn get_all_keyspaces_gc_states(
+            &self,
+            request: tonic::Request<super::GetAllKeyspacesGcStatesRequest>,
+        ) -> Result<tonic::Response<super::GetAllKeyspacesGcStatesResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/GetAllKeyspacesGCStates"))
+        }
+        /// Answers `UpdateGCSafePointV2`.
+        async fn update_gc_safe_point_v2(
+            &self,
+            request: tonic::Request<super::UpdateGcSafePointV2Request>,
+        ) -> Result<tonic::Response<super::UpdateGcSafePointV2Response>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/UpdateGCSafePointV2"))
+        }
+        /// Answers `UpdateServiceSafePointV2`.
+        async fn update_service_safe_point_v2(
+            &self,
+            request: tonic::Request<super::UpdateServiceSafePointV2Request>,
+        ) -> Result<tonic::Response<super::UpdateServiceSafePointV2Response>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/pdpb.PD/UpdateServiceSafePointV2"))
+        }
     }
     /// Serves the service with a `T`. Clones share it.
     #[derive(Debug)]
@@ -1578,6 +2059,41 @@ pub mod pd_server {
                 "/pdpb.PD/GetOperator" => call.unary(|request| async move { service.get_operator(request).await }),
                 "/pdpb.PD/SplitRegions" => call.unary(|request| async move { service.split_regions(request).await }),
                 "/pdpb.PD/GetMinTS" => call.unary(|request| async move { service.get_min_ts(request).await }),
+                "/pdpb.PD/QueryRegion" => call.streaming(|request| async move { service.query_region(request).await }),
+                "/pdpb.PD/SplitAndScatterRegions" => {
+                    call.unary(|request| async move { service.split_and_scatter_regions(request).await })
+                }
+                "/pdpb.PD/SetExternalTimestamp" => {
+                    call.unary(|request| async move { service.set_external_timestamp(request).await })
+                }
+                "/pdpb.PD/GetExternalTimestamp" => {
+                    call.unary(|request| async move { service.get_external_timestamp(request).await })
+                }
+                "/pdpb.PD/AdvanceTxnSafePoint" => {
+                    call.unary(|request| async move { service.advance_txn_safe_point(request).await })
+                }
+                "/pdpb.PD/AdvanceGCSafePoint" => {
+                    call.unary(|request| async move { service.advance_gc_safe_point(request).await })
+                }
+                "/pdpb.PD/SetGCBarrier" => call.unary(|request| async move { service.set_gc_barrier(request).await }),
+                "/pdpb.PD/DeleteGCBarrier" => {
+                    call.unary(|request| async move { service.delete_gc_barrier(request).await })
+                }
+                "/pdpb.PD/SetGlobalGCBarrier" => {
+                    call.unary(|request| async move { service.set_global_gc_barrier(request).await })
+                }
+                "/pdpb.PD/DeleteGlobalGCBarrier" => {
+                    call.unary(|request| async move { service.delete_global_gc_barrier(request).await })
+                }
+                "/pdpb.PD/GetAllKeyspacesGCStates" => {
+                    call.unary(|request| async move { service.get_all_keyspaces_gc_states(request).await })
+                }
+                "/pdpb.PD/UpdateGCSafePointV2" => {
+                    call.unary(|request| async move { service.update_gc_safe_point_v2(request).await })
+                }
+                "/pdpb.PD/UpdateServiceSafePointV2" => {
+                    call.unary(|request| async move { service.update_service_safe_point_v2(request).await })
+                }
                 _ => call.unknown(),
             }
         }

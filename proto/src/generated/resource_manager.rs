@@ -4,3 +4,496 @@ pub struct Error {
     #[prost(string, tag = "1")]
     pub message: ::prost::alloc::string::String,
 }
+/// A oneof, so that keyspace 0 is sent explicitly.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceIdValue {
+    #[prost(oneof = "keyspace_id_value::Keyspace", tags = "1, 2")]
+    pub keyspace: ::core::option::Option<keyspace_id_value::Keyspace>,
+}
+/// Nested message and enum types in `KeyspaceIDValue`.
+pub mod keyspace_id_value {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Keyspace {
+        #[prost(uint32, tag = "1")]
+        Value(u32),
+        #[prost(bytes, tag = "2")]
+        KeyspaceIdentity(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListResourceGroupsRequest {
+    #[prost(bool, tag = "1")]
+    pub with_ru_stats: bool,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_id: ::core::option::Option<KeyspaceIdValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListResourceGroupsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<ResourceGroup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetResourceGroupRequest {
+    #[prost(string, tag = "1")]
+    pub resource_group_name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub with_ru_stats: bool,
+    #[prost(message, optional, tag = "3")]
+    pub keyspace_id: ::core::option::Option<KeyspaceIdValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetResourceGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(message, optional, tag = "2")]
+    pub group: ::core::option::Option<ResourceGroup>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PutResourceGroupRequest {
+    #[prost(message, optional, tag = "1")]
+    pub group: ::core::option::Option<ResourceGroup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutResourceGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(string, tag = "2")]
+    pub body: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteResourceGroupRequest {
+    #[prost(string, tag = "1")]
+    pub resource_group_name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_id: ::core::option::Option<KeyspaceIdValue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteResourceGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(string, tag = "2")]
+    pub body: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResourceGroup {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "GroupMode", tag = "2")]
+    pub mode: i32,
+    #[prost(message, optional, tag = "3")]
+    pub r_u_settings: ::core::option::Option<GroupRequestUnitSettings>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub raw_resource_settings: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "5")]
+    pub priority: u32,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub runaway_settings: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub background_settings: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "9")]
+    pub keyspace_id: ::core::option::Option<KeyspaceIdValue>,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct GroupRequestUnitSettings {
+    #[prost(message, optional, tag = "1")]
+    pub r_u: ::core::option::Option<TokenBucket>,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct TokenBucket {
+    #[prost(message, optional, tag = "1")]
+    pub settings: ::core::option::Option<TokenLimitSettings>,
+    #[prost(double, tag = "2")]
+    pub tokens: f64,
+}
+/// A `burst_limit` of -1 means that clients never wait for tokens.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct TokenLimitSettings {
+    #[prost(uint64, tag = "1")]
+    pub fill_rate: u64,
+    #[prost(int64, tag = "2")]
+    pub burst_limit: i64,
+    #[prost(double, tag = "3")]
+    pub max_tokens: f64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TokenBucketsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub requests: ::prost::alloc::vec::Vec<TokenBucketRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TokenBucketRequest {
+    #[prost(string, tag = "1")]
+    pub resource_group_name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "7")]
+    pub keyspace_id: ::core::option::Option<KeyspaceIdValue>,
+    #[prost(oneof = "token_bucket_request::Request", tags = "2, 3")]
+    pub request: ::core::option::Option<token_bucket_request::Request>,
+}
+/// Nested message and enum types in `TokenBucketRequest`.
+pub mod token_bucket_request {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct RequestRu {
+        #[prost(message, repeated, tag = "1")]
+        pub request_r_u: ::prost::alloc::vec::Vec<super::RequestUnitItem>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Request {
+        #[prost(message, tag = "2")]
+        RuItems(RequestRu),
+        #[prost(bytes, tag = "3")]
+        RawResourceItems(::prost::bytes::Bytes),
+    }
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct RequestUnitItem {
+    #[prost(enumeration = "RequestUnitType", tag = "1")]
+    pub r#type: i32,
+    #[prost(double, tag = "2")]
+    pub value: f64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TokenBucketsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<Error>,
+    #[prost(message, repeated, tag = "2")]
+    pub responses: ::prost::alloc::vec::Vec<TokenBucketResponse>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TokenBucketResponse {
+    #[prost(string, tag = "1")]
+    pub resource_group_name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub granted_r_u_tokens: ::prost::alloc::vec::Vec<GrantedRuTokenBucket>,
+    #[prost(message, optional, tag = "4")]
+    pub keyspace_id: ::core::option::Option<KeyspaceIdValue>,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct GrantedRuTokenBucket {
+    #[prost(enumeration = "RequestUnitType", tag = "1")]
+    pub r#type: i32,
+    #[prost(message, optional, tag = "2")]
+    pub granted_tokens: ::core::option::Option<TokenBucket>,
+    #[prost(int64, tag = "3")]
+    pub trickle_time_ms: i64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupMode {
+    Unknown = 0,
+    RuMode = 1,
+    RawMode = 2,
+}
+impl GroupMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unknown => "Unknown",
+            Self::RuMode => "RUMode",
+            Self::RawMode => "RawMode",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "Unknown" => Some(Self::Unknown),
+            "RUMode" => Some(Self::RuMode),
+            "RawMode" => Some(Self::RawMode),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RequestUnitType {
+    Ru = 0,
+}
+impl RequestUnitType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Ru => "RU",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RU" => Some(Self::Ru),
+            _ => None,
+        }
+    }
+}
+#[cfg(feature = "grpc")]
+crate::codec::travels!(
+    ListResourceGroupsRequest,
+    GetResourceGroupRequest,
+    PutResourceGroupRequest,
+    DeleteResourceGroupRequest,
+    TokenBucketsRequest,
+    ListResourceGroupsResponse,
+    GetResourceGroupResponse,
+    PutResourceGroupResponse,
+    DeleteResourceGroupResponse,
+    TokenBucketsResponse
+);
+/// The client of `resource_manager.ResourceManager`.
+#[cfg(feature = "grpc")]
+pub mod resourcemanager_client {
+    use tonic::{
+        client::Grpc,
+        service::{Interceptor, interceptor::InterceptedService},
+        transport::{Channel, Endpoint, Error},
+    };
+    /// Calls the service over `T`. Clones share the connection.
+    #[derive(Clone, Debug)]
+    pub struct ResourceManagerClient<T>(Grpc<T>);
+    impl ResourceManagerClient<Channel> {
+        /// Connects to an address such as `http://127.0.0.1:2379`.
+        ///
+        /// # Errors
+        /// The address is none, or nobody answers there.
+        pub async fn connect(
+            address: impl TryInto<Endpoint, Error: Into<tonic::codegen::StdError>>,
+        ) -> Result<Self, Error> {
+            Ok(Self::new(crate::client::connect(Endpoint::new(address)?).await?))
+        }
+    }
+    impl<T> ResourceManagerClient<T> {
+        /// Calls over `carrier`.
+        pub fn new(carrier: T) -> Self
+        where
+            T: crate::client::Carrier,
+        {
+            Self(Grpc::new(carrier))
+        }
+        /// The same, and `interceptor` sees every call before it leaves.
+        pub fn with_interceptor<F: Interceptor>(
+            carrier: T,
+            interceptor: F,
+        ) -> ResourceManagerClient<InterceptedService<T, F>>
+        where
+            InterceptedService<T, F>: crate::client::Carrier,
+        {
+            ResourceManagerClient::new(InterceptedService::new(carrier, interceptor))
+        }
+        /// Takes answers of up to `limit` bytes; without this it is 4 MiB.
+        #[must_use]
+        pub fn max_decoding_message_size(self, limit: usize) -> Self {
+            Self(self.0.max_decoding_message_size(limit))
+        }
+        /// A client that sends its calls to `origin`.
+        pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
+            Self(Grpc::with_origin(carrier, origin))
+        }
+        /// Sends messages of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(self, limit: usize) -> Self {
+            Self(self.0.max_encoding_message_size(limit))
+        }
+    }
+    impl<T: crate::client::Carrier> ResourceManagerClient<T> {
+        /// Calls `ListResourceGroups`.
+        pub async fn list_resource_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListResourceGroupsRequest>,
+        ) -> Result<tonic::Response<super::ListResourceGroupsResponse>, tonic::Status> {
+            crate::client::unary(
+                &mut self.0,
+                "/resource_manager.ResourceManager/ListResourceGroups",
+                request.into_request(),
+            )
+            .await
+        }
+        /// Calls `GetResourceGroup`.
+        pub async fn get_resource_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::GetResourceGroupResponse>, tonic::Status> {
+            crate::client::unary(
+                &mut self.0,
+                "/resource_manager.ResourceManager/GetResourceGroup",
+                request.into_request(),
+            )
+            .await
+        }
+        /// Calls `AddResourceGroup`.
+        pub async fn add_resource_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::PutResourceGroupResponse>, tonic::Status> {
+            crate::client::unary(
+                &mut self.0,
+                "/resource_manager.ResourceManager/AddResourceGroup",
+                request.into_request(),
+            )
+            .await
+        }
+        /// Calls `ModifyResourceGroup`.
+        pub async fn modify_resource_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::PutResourceGroupResponse>, tonic::Status> {
+            crate::client::unary(
+                &mut self.0,
+                "/resource_manager.ResourceManager/ModifyResourceGroup",
+                request.into_request(),
+            )
+            .await
+        }
+        /// Calls `DeleteResourceGroup`.
+        pub async fn delete_resource_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::DeleteResourceGroupResponse>, tonic::Status> {
+            crate::client::unary(
+                &mut self.0,
+                "/resource_manager.ResourceManager/DeleteResourceGroup",
+                request.into_request(),
+            )
+            .await
+        }
+        /// Calls `AcquireTokenBuckets`.
+        pub async fn acquire_token_buckets(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::TokenBucketsRequest>,
+        ) -> Result<tonic::Response<tonic::Streaming<super::TokenBucketsResponse>>, tonic::Status> {
+            crate::client::streaming(&mut self.0, "/resource_manager.ResourceManager/AcquireTokenBuckets", request)
+                .await
+        }
+    }
+}
+/// The server of `resource_manager.ResourceManager`.
+#[cfg(feature = "grpc")]
+pub mod resourcemanager_server {
+    use std::{
+        convert::Infallible,
+        sync::Arc,
+        task::{Context, Poll},
+    };
+    use tonic::codegen::{Body, Service, StdError, http};
+    use tonic::service::{Interceptor, interceptor::InterceptedService};
+    /// The gRPC name of the service.
+    pub const SERVICE_NAME: &str = "resource_manager.ResourceManager";
+    /// What a server of the service does.
+    #[tonic::async_trait]
+    pub trait ResourceManager: Send + Sync + 'static {
+        /// Answers `ListResourceGroups`.
+        async fn list_resource_groups(
+            &self,
+            request: tonic::Request<super::ListResourceGroupsRequest>,
+        ) -> Result<tonic::Response<super::ListResourceGroupsResponse>, tonic::Status>;
+        /// Answers `GetResourceGroup`.
+        async fn get_resource_group(
+            &self,
+            request: tonic::Request<super::GetResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::GetResourceGroupResponse>, tonic::Status>;
+        /// Answers `AddResourceGroup`.
+        async fn add_resource_group(
+            &self,
+            request: tonic::Request<super::PutResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::PutResourceGroupResponse>, tonic::Status>;
+        /// Answers `ModifyResourceGroup`.
+        async fn modify_resource_group(
+            &self,
+            request: tonic::Request<super::PutResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::PutResourceGroupResponse>, tonic::Status>;
+        /// Answers `DeleteResourceGroup`.
+        async fn delete_resource_group(
+            &self,
+            request: tonic::Request<super::DeleteResourceGroupRequest>,
+        ) -> Result<tonic::Response<super::DeleteResourceGroupResponse>, tonic::Status>;
+        /// The answers of `AcquireTokenBuckets`.
+        type AcquireTokenBucketsStream: tonic::codegen::tokio_stream::Stream<Item = Result<super::TokenBucketsResponse, tonic::Status>>
+            + Send
+            + 'static;
+        /// Answers `AcquireTokenBuckets`.
+        async fn acquire_token_buckets(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::TokenBucketsRequest>>,
+        ) -> Result<tonic::Response<Self::AcquireTokenBucketsStream>, tonic::Status>;
+    }
+    /// Serves the service with a `T`. Clones share it.
+    #[derive(Debug)]
+    pub struct ResourceManagerServer<T> {
+        service: Arc<T>,
+        limits: crate::server::Limits,
+    }
+    impl<T> ResourceManagerServer<T> {
+        /// A server that answers with `service`.
+        pub fn new(service: T) -> Self {
+            Self::from_arc(Arc::new(service))
+        }
+        /// A server that shares `service` with its caller.
+        pub fn from_arc(service: Arc<T>) -> Self {
+            Self { service, limits: crate::server::Limits::default() }
+        }
+        /// A server whose requests pass through `interceptor` first.
+        pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
+            InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Sends responses of up to `limit` bytes; without this there is no limit.
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.response = Some(limit);
+            self
+        }
+        /// Takes requests of up to `limit` bytes; without this it is 4 MiB.
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.limits.request = Some(limit);
+            self
+        }
+    }
+    impl<T> Clone for ResourceManagerServer<T> {
+        fn clone(&self) -> Self {
+            Self { service: self.service.clone(), limits: self.limits }
+        }
+    }
+    impl<T> tonic::server::NamedService for ResourceManagerServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+    impl<T, B> Service<http::Request<B>> for ResourceManagerServer<T>
+    where
+        T: ResourceManager,
+        B: Body<Data = tonic::codegen::Bytes, Error: Into<StdError>> + Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = Infallible;
+        type Future = crate::server::Reply;
+        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, request: http::Request<B>) -> crate::server::Reply {
+            let service = self.service.clone();
+            let call = crate::server::Call::new(request.map(tonic::body::Body::new), self.limits);
+            match call.path() {
+                "/resource_manager.ResourceManager/ListResourceGroups" => {
+                    call.unary(|request| async move { service.list_resource_groups(request).await })
+                }
+                "/resource_manager.ResourceManager/GetResourceGroup" => {
+                    call.unary(|request| async move { service.get_resource_group(request).await })
+                }
+                "/resource_manager.ResourceManager/AddResourceGroup" => {
+                    call.unary(|request| async move { service.add_resource_group(request).await })
+                }
+                "/resource_manager.ResourceManager/ModifyResourceGroup" => {
+                    call.unary(|request| async move { service.modify_resource_group(request).await })
+                }
+                "/resource_manager.ResourceManager/DeleteResourceGroup" => {
+                    call.unary(|request| async move { service.delete_resource_group(request).await })
+                }
+                "/resource_manager.ResourceManager/AcquireTokenBuckets" => {
+                    call.streaming(|request| async move { service.acquire_token_buckets(request).await })
+                }
+                _ => call.unknown(),
+            }
+        }
+    }
+}
