@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Each page, and the packages that it covers.
-const PAGES: &[(&str, &[&str])] = &[
-    ("stores.md", &["kvrpcpb", "errorpb", "tikvpb"]),
-    ("change-feeds.md", &["cdcpb"]),
-    ("scheduler.md", &["pdpb", "metapb"]),
-    ("queries.md", &["coprocessor", "tipb"]),
-    ("etcd.md", &["etcdserverpb", "v3lockpb", "v3electionpb"]),
+/// Pages, and the packages that they cover together.
+const PAGES: &[(&[&str], &[&str])] = &[
+    (&["stores.md"], &["kvrpcpb", "errorpb", "tikvpb"]),
+    (&["change-feeds.md"], &["cdcpb"]),
+    (&["scheduler.md", "gc.md"], &["pdpb", "metapb"]),
+    (&["scheduler-services.md"], &["meta_storagepb", "resource_manager"]),
+    (&["queries.md"], &["coprocessor", "tipb"]),
+    (&["etcd.md"], &["etcdserverpb", "v3lockpb", "v3electionpb"]),
 ];
 
 fn read(path: &str) -> String {
@@ -62,8 +63,9 @@ fn undocumented(package: &str, proto: &str, page: &str) -> Vec<String> {
 #[test]
 fn every_field_is_in_the_row_of_its_message() {
     let mut missing = Vec::new();
-    for (name, packages) in PAGES {
-        let page = read(&format!("../docs/reference/compatibility/{name}"));
+    for (names, packages) in PAGES {
+        let pages = names.iter().map(|name| read(&format!("../docs/reference/compatibility/{name}")));
+        let (name, page) = (names.join(" or "), pages.collect::<Vec<_>>().concat());
         for package in *packages {
             let proto = read(&format!("proto/{package}.proto"));
             assert!(!messages(package, &proto).is_empty(), "no message was found in {package}.proto");
