@@ -102,3 +102,16 @@ fn a_promise_under_way_is_waited_for() {
     assert!(written.one_pc_commit_ts > start_ts);
     assert_eq!(stale_get(&leaders, "a", leaders.now()).value, long("v"));
 }
+
+#[test]
+fn tracked_regions_are_resolved_up_to_their_oldest_lock_without_a_reader() {
+    let leaders = Leaders::new();
+    let regions = [Context::default()];
+    let locked_at = leaders.tick();
+    run(&leaders, &Context::default(), prewrite(locked_at, "a"));
+    assert_eq!(leaders.leader().track_resolved(&regions), 0);
+    block_on(leaders.leader().resolve()).unwrap();
+    assert_eq!(leaders.leader().track_resolved(&regions), locked_at - 1);
+    let unresolved = Context { region_id: 99, ..Context::default() };
+    assert_eq!(leaders.leader().track_resolved(&[Context::default(), unresolved]), 0);
+}

@@ -11,7 +11,7 @@ pub struct StoreReport {
     /// Regions that the store leads, and that only an exact split can bring under the size limit.
     #[prost(uint64, repeated, tag = "4")]
     pub unsplittable_regions: ::prost::alloc::vec::Vec<u64>,
-    /// The store serves stale reads up to this timestamp.
+    /// Every replica of the store is resolved up to this timestamp; 0 = unknown.
     #[prost(uint64, tag = "5")]
     pub safe_ts: u64,
 }
@@ -49,6 +49,9 @@ pub struct FeaturesResponse {
     /// The members that keep `format` below the scheduler's own, such as "store 4".
     #[prost(string, repeated, tag = "5")]
     pub outdated_members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A client has recently asked for `safe_ts`. Stores compute it only then, because that wakes all their regions.
+    #[prost(bool, tag = "6")]
+    pub wants_safe_ts: bool,
 }
 /// Whether a region may be split at a raw key that is not a memcomparable encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -25,12 +25,12 @@ impl<E: Engine> Features for FeatureService<E> {
             if cluster.cluster_format() != before {
                 info!(self.0.logger, "cluster format raised"; "format" => cluster.cluster_format());
             }
-            cluster.features()
+            cluster.features(self.0.now_ms())
         })
     }
 
     async fn get_features(&self, request: Request<GetFeaturesRequest>) -> Answer {
-        self.0.answer(request.get_ref().header.as_ref(), |cluster| cluster.features())
+        self.0.answer(request.get_ref().header.as_ref(), |cluster| cluster.features(self.0.now_ms()))
     }
 
     async fn set_exact_splits(&self, request: Request<SetExactSplitsRequest>) -> Answer {
@@ -39,7 +39,7 @@ impl<E: Engine> Features for FeatureService<E> {
         self.0.answer(header.as_ref(), |cluster| {
             cluster.set_exact_splits(setting)?;
             info!(self.0.logger, "setting changed"; "exact-raw-splits" => setting.as_str_name());
-            cluster.features()
+            cluster.features(self.0.now_ms())
         })
     }
 }

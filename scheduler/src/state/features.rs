@@ -16,6 +16,9 @@ use super::records::{self, Records, key_of, put_message};
 /// The most unsplittable regions that are kept for one store.
 const MAX_UNSPLITTABLE: usize = 100;
 
+/// How long stores compute their safe timestamp after a client has asked for it.
+const SAFE_TS_INTEREST_MS: u64 = 60_000;
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Features {
@@ -23,6 +26,7 @@ pub(super) struct Features {
     exact_splits: ExactSplits,
     /// Each store's latest report. Only the fields of [`durable_part`] survive a restart.
     reports: BTreeMap<u64, StoreReport>,
+    safe_ts_wanted_until_ms: u64,
 }
 
 impl Features {
@@ -34,6 +38,7 @@ impl Features {
             format: number(records::FORMAT)?.unwrap_or(format::FIRST),
             exact_splits: setting.unwrap_or(ExactSplits::Auto),
             reports: reports.into_iter().map(|report| (report.store_id, report)).collect(),
+            safe_ts_wanted_until_ms: 0,
         })
     }
 }
@@ -84,7 +89,13 @@ impl<E: Engine> Cluster<E> {
         Ok(())
     }
 
-    /// The timestamp up to which a store served stale reads at its latest report.
+    /// Has the stores report their safe timestamps for the next minute.
+    pub fn want_safe_ts(&mut self, now_ms: u64) {
+        self.features.safe_ts_wanted_until_ms = now_ms + SAFE_TS_INTEREST_MS;
+    }
+
+    /// The timestamp up to which all replicas of a store were resolved at its latest report. It is 0 until shortly after
+    /// [`want_safe_ts`](Self::want_safe_ts).
     pub fn store_safe_ts(&self, store_id: u64) -> Option<u64> {
         self.features.reports.get(&store_id).map(|report| report.safe_ts)
     }
@@ -114,13 +125,14 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// The features, as stores and operators get them.
-    pub fn features(&self) -> Result<FeaturesResponse> {
+    pub fn features(&self, now_ms: u64) -> Result<FeaturesResponse> {
         Ok(FeaturesResponse {
             header: None,
             format: self.features.format,
             exact_splits_setting: self.features.exact_splits.into(),
             exact_splits: self.exact_splits(),
             outdated_members: self.outdated_members()?,
+            wants_safe_ts: now_ms < self.features.safe_ts_wanted_until_ms,
         })
     }
 

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use client::SchedulerClient;
 use proto::featurepb::StoreReport;
+use proto::kvrpcpb::Context;
 use proto::{format, keyspace};
 use raftstore::Router;
+use raftstore::peer::PeerStatus;
 use slog::{Logger, debug};
 use storage::txn::TxnStore;
 use storage::{Cf, Cursor, Engine, Reader, Storage};
+use tokio::runtime::Handle;
 
 use crate::stop::StopSignal;
 
@@ -39,9 +42,16 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
     /// Reports until `stop`.
     pub(super) async fn run(self, stop: StopSignal) {
         let report_forever = async {
+            let mut wants_safe_ts = false;
             loop {
-                match self.scheduler.report_store(self.report().await).await {
-                    Ok(features) => self.router.features().set(features.format, features.exact_splits),
+                match self.scheduler.report_store(self.report(wants_safe_ts).await).await {
+                    Ok(features) => {
+                        self.router.features().set(features.format, features.exact_splits);
+                        let was_wanted = std::mem::replace(&mut wants_safe_ts, features.wants_safe_ts);
+                        if wants_safe_ts && !was_wanted {
+                            continue;
+                        }
+                    }
                     Err(error) => debug!(self.log, "cannot fetch the cluster's features"; "error" => %error),
                 }
                 tokio::time::sleep(INTERVAL).await;
@@ -53,7 +63,7 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
         }
     }
 
-    async fn report(&self) -> StoreReport {
+    async fn report(&self, wants_safe_ts: bool) -> StoreReport {
         let (kv, router) = (self.kv.clone(), self.router.clone());
         let is_in_v1_region = move |key: &[u8]| {
             let next = [key, &[0]].concat();
@@ -65,8 +75,26 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
             format: format::CURRENT,
             has_v1_transactions: !matches!(found, Ok(Ok(false))),
             unsplittable_regions: Vec::new(),
-            safe_ts: self.store.safe_ts(),
+            safe_ts: if wants_safe_ts { self.safe_ts().await } else { 0 },
         }
+    }
+
+    /// The timestamp up to which all replicas of this store are resolved, or 0.
+    async fn safe_ts(&self) -> u64 {
+        let context = |PeerStatus { region, peer, .. }| Context {
+            region_id: region.id,
+            region_epoch: region.region_epoch,
+            peer: Some(peer),
+            ..Default::default()
+        };
+        let regions: Vec<Context> = self.router.statuses().into_iter().map(context).collect();
+        if self.store.track_resolved(&regions) == 0 {
+            // The resolver's next round may be a second away. A round that fails leaves the result at 0.
+            let (store, runtime) = (self.store.clone(), Handle::current());
+            let round = move || runtime.block_on(async { tokio::time::timeout(INTERVAL, store.resolve()).await });
+            drop(tokio::task::spawn_blocking(round).await);
+        }
+        self.store.track_resolved(&regions)
     }
 }
 

@@ -90,6 +90,16 @@ impl<S: Storage> TxnStore<S> {
         self.resolved.regions().values().map(|region| region.ts).filter(|ts| *ts > 0).min().unwrap_or(0)
     }
 
+    /// Keeps these regions resolved, as a stale read of each would. Returns the timestamp up to which all of them are
+    /// resolved; 0 if one is not resolved yet, or if there are none.
+    pub fn track_resolved(&self, regions: &[Context]) -> u64 {
+        let track = |ctx: &Context| {
+            self.resolved.want(ctx);
+            self.resolved.look(ctx.region_id)
+        };
+        regions.iter().map(track).min().unwrap_or(0)
+    }
+
     /// The region as this store has it, for a reader at `ts`.
     pub(super) fn stale_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<S::Reader>> {
         // Before the snapshot: that may lack what was resolved after it.
