@@ -3,12 +3,15 @@
 #[path = "support/txn_fixture.rs"]
 mod txn_fixture;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use pollster::block_on;
 use proptest::prelude::*;
 use proto::kvrpcpb::{
     BatchGetRequest, Context, GcRequest, GetRequest, Op, PessimisticLockRequest, PrewriteRequest, ScanRequest,
 };
+use proto::metapb::RegionEpoch;
 use storage::mvcc::{Key, WriteKind};
 use txn_fixture::{Fixture, long, mutation};
 
@@ -199,4 +202,66 @@ proptest! {
         let readable = KEYS.iter().filter(|key| fixture.read(key, u64::MAX).is_some()).count();
         prop_assert_eq!(fixture.records(), (readable, 0, readable), "of {:?}", records);
     }
+}
+
+/// The context of a request to a region of this keyspace.
+fn in_keyspace(keyspace: Option<u32>) -> Context {
+    let version = keyspace.map_or(1, |id| proto::keyspace::marked_version(1, id));
+    Context { region_epoch: Some(RegionEpoch { conf_ver: 1, version }), ..Default::default() }
+}
+
+#[test]
+fn a_request_is_checked_against_the_safe_point_of_its_keyspace() {
+    let fixture = Fixture::new();
+    fixture.store.safe_point().advance(20);
+    fixture.store.safe_point().advance_keyspaces(&BTreeMap::from([(0, 10), (1, 30)]));
+    fixture.store.safe_point().advance_keyspaces(&BTreeMap::from([(0, 5)]));
+    for (keyspace, safe_point) in [(None, 20), (Some(0), 10), (Some(1), 30), (Some(2), 0)] {
+        for version in [9, 10, 19, 20, 29, 30] {
+            let (ctx, is_old) = (in_keyspace(keyspace), version < safe_point);
+            let context = Some(ctx.clone());
+            let get =
+                fixture.run(GetRequest { context: context.clone(), key: "a".into(), version, ..Default::default() });
+            let prewrite = fixture.run(PrewriteRequest {
+                context,
+                mutations: vec![mutation(Op::Put, &format!("{keyspace:?} {version}"), "value")],
+                primary_lock: "primary".into(),
+                start_version: version,
+                ..Default::default()
+            });
+            let feed = fixture.store.check_history_in(&ctx, version);
+            let rejected = [get.error.is_some(), !prewrite.errors.is_empty(), feed.is_err()];
+            assert_eq!(rejected, [is_old; 3], "{keyspace:?} at {version}");
+        }
+    }
+}
+
+#[test]
+fn a_keyspace_is_suspect_until_the_safe_points_of_the_keyspaces_are_known() {
+    let fixture = Fixture::new();
+    let context = Some(in_keyspace(Some(3)));
+    let get =
+        || fixture.run(GetRequest { context: context.clone(), key: "a".into(), version: 9, ..Default::default() });
+    fixture.store.safe_point().suspect(10);
+    fixture.store.safe_point().advance(5);
+    assert!(get().region_error.unwrap().server_is_busy.is_some());
+    fixture.store.safe_point().advance_keyspaces(&BTreeMap::new());
+    assert!(get().not_found);
+}
+
+#[test]
+fn a_region_is_swept_only_by_the_shared_safe_point_of_its_keyspace() {
+    let fixture = Fixture::new();
+    fixture.committed("a", "first", 1, 2);
+    fixture.committed("a", "second", 3, 4);
+    let context = Some(in_keyspace(Some(0)));
+    let collect = || fixture.carry_out(GcRequest { context: context.clone(), safe_point: 5 }).error;
+    let (safe_point, known) = (fixture.store.safe_point(), BTreeMap::from([(0, 5)]));
+    safe_point.advance(5);
+    safe_point.share(5);
+    assert!(collect().unwrap().abort.contains("safe point is 0"));
+    safe_point.advance_keyspaces(&known);
+    assert_eq!((collect(), fixture.records()), (None, (2, 0, 2)));
+    safe_point.share_keyspaces(&known);
+    assert_eq!((collect(), fixture.records()), (None, (1, 0, 1)));
 }

@@ -3,14 +3,23 @@
 //! The safe point is the scheduler's, and only grows. A store first refuses what is older, and removes something later, when all stores have had
 //! the time to learn of it: one that does not know it yet may lead the region next. A store that cannot ask for long suspects the worst, and asks
 //! its clients to wait where it might miss something.
+//!
+//! Each keyspace has its own safe point, and a request is checked against that of its region's keyspace. A keyspace
+//! that the scheduler has not listed yet had the safe point 0 at the last poll, so nothing is removed from it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;
-use proto::kvrpcpb::{Context, GcRequest, GcResponse};
+use proto::{
+    keyspace,
+    kvrpcpb::{Context, GcRequest, GcResponse},
+};
 
 use super::{TxnStore, chore::Chore, give_way, refusals};
 use crate::{
@@ -18,7 +27,8 @@ use crate::{
     mvcc::{Swept, sweep},
 };
 
-/// The timestamp from which on everything can be read. Clones share it.
+/// The timestamps from which on everything can be read: one for API V1 data, and one for each keyspace. Clones share
+/// them.
 #[derive(Clone, Debug, Default)]
 pub struct SafePoint(Arc<Known>);
 
@@ -30,37 +40,93 @@ struct Known {
     suspected: AtomicU64,
     /// An earlier one, of which all stores know by now.
     shared: AtomicU64,
+    keyspaces: RwLock<Keyspaces>,
+}
+
+/// The same three timestamps for the keyspaces.
+#[derive(Debug, Default)]
+struct Keyspaces {
+    told: BTreeMap<u32, u64>,
+    suspected: u64,
+    shared: BTreeMap<u32, u64>,
 }
 
 impl SafePoint {
-    /// What it is now; 0 = nothing was removed yet.
+    /// The safe point of API V1 data; 0 = nothing was removed yet.
     pub fn get(&self) -> u64 {
         self.0.told.load(Ordering::Acquire)
     }
 
-    /// The scheduler has told it. It never goes back.
+    /// The scheduler has told the safe point of API V1 data. It never goes back.
     pub fn advance(&self, ts: u64) {
         self.0.told.fetch_max(ts, Ordering::AcqRel);
         self.0.suspected.store(0, Ordering::Release);
     }
 
-    /// The scheduler cannot be asked. Until it can, this is how far others may have removed something.
-    pub fn suspect(&self, ts: u64) {
-        self.0.suspected.store(ts, Ordering::Release);
+    /// The scheduler has listed the safe points of *all* keyspaces, by id. None goes back.
+    pub fn advance_keyspaces(&self, safe_points: &BTreeMap<u32, u64>) {
+        self.change_keyspaces(|keyspaces| {
+            raise(&mut keyspaces.told, safe_points);
+            keyspaces.suspected = 0;
+        });
     }
 
-    /// All stores know this one by now: what lies behind it may be removed.
+    /// The scheduler cannot be asked. Until it can, this is how far others may have removed something, in any keyspace.
+    pub fn suspect(&self, ts: u64) {
+        self.0.suspected.store(ts, Ordering::Release);
+        self.change_keyspaces(|keyspaces| keyspaces.suspected = ts);
+    }
+
+    /// All stores know this safe point of API V1 data by now: older versions may be removed.
     pub fn share(&self, ts: u64) {
         self.0.shared.fetch_max(ts, Ordering::AcqRel);
     }
 
-    /// Refuses who may miss something. To be asked behind the snapshot: what is removed later is in there.
-    pub(super) fn check(&self, as_of: Option<u64>) -> Result<()> {
-        match as_of {
-            Some(ts) if ts < self.get() => Err(refusals::too_old(ts, self.get())),
-            Some(ts) if ts < self.0.suspected.load(Ordering::Acquire) => Err(refusals::perhaps_too_old(ts)),
+    /// Like [`share`](Self::share), for keyspaces.
+    pub fn share_keyspaces(&self, safe_points: &BTreeMap<u32, u64>) {
+        self.change_keyspaces(|keyspaces| raise(&mut keyspaces.shared, safe_points));
+    }
+
+    /// The safe point up to which the region of `ctx` may be swept; 0 = not at all.
+    pub fn shared_in(&self, ctx: &Context) -> u64 {
+        match keyspace::of_context(ctx) {
+            None => self.0.shared.load(Ordering::Acquire),
+            Some(id) => self.read_keyspaces(|keyspaces| keyspaces.shared.get(&id).copied().unwrap_or(0)),
+        }
+    }
+
+    /// Rejects a request that may miss a version. Call it after taking the snapshot: that has whatever is removed
+    /// later, and has verified the epoch in `ctx`.
+    pub(super) fn check(&self, ctx: &Context, as_of: Option<u64>) -> Result<()> {
+        let Some(ts) = as_of else { return Ok(()) };
+        match self.told_and_suspected(ctx) {
+            (told, _) if ts < told => Err(refusals::too_old(ts, told)),
+            (_, suspected) if ts < suspected => Err(refusals::perhaps_too_old(ts)),
             _ => Ok(()),
         }
+    }
+
+    fn told_and_suspected(&self, ctx: &Context) -> (u64, u64) {
+        let Some(id) = keyspace::of_context(ctx) else {
+            // In this order: `advance` ends the suspicion only after it has raised the safe point.
+            let suspected = self.0.suspected.load(Ordering::Acquire);
+            return (self.get(), suspected);
+        };
+        self.read_keyspaces(|keyspaces| (keyspaces.told.get(&id).copied().unwrap_or(0), keyspaces.suspected))
+    }
+
+    fn read_keyspaces<T>(&self, read: impl FnOnce(&Keyspaces) -> T) -> T {
+        read(&self.0.keyspaces.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn change_keyspaces(&self, change: impl FnOnce(&mut Keyspaces)) {
+        change(&mut self.0.keyspaces.write().unwrap_or_else(PoisonError::into_inner));
+    }
+}
+
+fn raise(known: &mut BTreeMap<u32, u64>, safe_points: &BTreeMap<u32, u64>) {
+    for (id, ts) in safe_points {
+        known.entry(*id).and_modify(|known| *known = (*known).max(*ts)).or_insert(*ts);
     }
 }
 
@@ -73,7 +139,7 @@ impl Chore for GcRequest {
     }
 
     async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
-        let (known, shared) = (store.safe_point.get(), store.safe_point.0.shared.load(Ordering::Acquire));
+        let ((known, _), shared) = (store.safe_point.told_and_suspected(ctx), store.safe_point.shared_in(ctx));
         if self.safe_point > known {
             return Err(refusals::abort(format!(
                 "cannot run GC up to timestamp {}: this store's GC safe point is {known}",
@@ -94,6 +160,14 @@ impl<S: Storage> TxnStore<S> {
     /// The safe point that readers are held to.
     pub fn safe_point(&self) -> &SafePoint {
         &self.safe_point
+    }
+
+    /// Like [`check_history`](Self::check_history), by the safe point of the keyspace that the region of `ctx` is in.
+    ///
+    /// # Errors
+    /// [`Error::Key`](crate::Error::Key) with the reason.
+    pub fn check_history_in(&self, ctx: &Context, ts: u64) -> Result<()> {
+        self.safe_point.check(ctx, Some(ts))
     }
 
     /// Removes some of what nobody reads since `safe_point`, from the encoded key `from` on. [`Swept::next`] says where to go on.
