@@ -25,10 +25,11 @@ impl<S: Storage> TxnStore<S> {
     }
 
     /// Refuses who wants to know of everything that was committed since `ts`, if some of it may be forgotten. To be asked behind the snapshot.
+    /// This is for API V1 data; [`check_history_in`](Self::check_history_in) is for any region.
     ///
     /// # Errors
     /// [`Error::Key`](crate::Error::Key) with the reason.
     pub fn check_history(&self, ts: u64) -> Result<()> {
-        self.safe_point.check(Some(ts))
+        self.check_history_in(&Default::default(), ts)
     }
 }

@@ -37,7 +37,7 @@ impl Chore for PrepareFlashbackToVersionRequest {
     }
 
     async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
-        store.check_order([self.version, self.start_ts]).await?;
+        store.check_order(ctx, [self.version, self.start_ts]).await?;
         store.storage.close_to_others(ctx, Some(self.start_ts)).await
     }
 }
@@ -50,14 +50,14 @@ impl Chore for FlashbackToVersionRequest {
     }
 
     async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
-        store.check_order([self.version, self.start_ts, self.commit_ts]).await?;
+        store.check_order(ctx, [self.version, self.start_ts, self.commit_ts]).await?;
         let storage = store.storage.in_flashback(self.start_ts);
         let steps: [Step<S::Reader>; 2] = [locks_to_remove, versions_to_replace];
         for look in steps {
             let mut next = Some(self.start_key.clone());
             while let Some(from) = next {
                 let region = storage.reader(ctx).await?;
-                store.safe_point.check(Some(self.version))?;
+                store.safe_point.check(ctx, Some(self.version))?;
                 let portion = look(&region, &from, &self)?;
                 let ctx = Context { term: region.term, ..ctx.clone() };
                 drop(region);
@@ -76,14 +76,14 @@ impl Chore for FlashbackToVersionRequest {
 
 impl<S: Storage> TxnStore<S> {
     /// Checks that timestamps grow, that the scheduler can have given them out, and that the data is there that was seen at the first one.
-    async fn check_order<const N: usize>(&self, timestamps: [u64; N]) -> Result<()> {
+    async fn check_order<const N: usize>(&self, ctx: &Context, timestamps: [u64; N]) -> Result<()> {
         if timestamps[0] == 0 || !timestamps.is_sorted_by(|earlier, later| earlier < later) {
             return Err(refusals::abort(format!(
                 "flashback timestamps must satisfy 0 < version < start_ts < commit_ts, got {timestamps:?}"
             )));
         }
         self.concurrency.check(timestamps[N - 1]).await?;
-        self.safe_point.check(Some(timestamps[0]))
+        self.safe_point.check(ctx, Some(timestamps[0]))
     }
 }
 

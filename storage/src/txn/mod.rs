@@ -351,7 +351,7 @@ impl<S: Storage> TxnStore<S> {
         let needs = self.needs(&command)?;
         self.settle(ctx, &needs, &|key| command.covers(key)).await?;
         let (region, locks) = self.look(ctx, &needs).await?;
-        self.safe_point.check(needs.as_of)?;
+        self.safe_point.check(ctx, needs.as_of)?;
         Ok(Prepared { command, ctx: ctx.clone(), keys: needs.keys, region, locks })
     }
 

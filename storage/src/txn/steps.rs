@@ -94,7 +94,7 @@ impl<S: Storage> TxnStore<S> {
     ) -> Result<()> {
         // A request that has come again, and has nothing to do any more, is told so.
         if !needs.writes || !changes.is_empty() {
-            self.safe_point.check(needs.as_of)?;
+            self.safe_point.check(ctx, needs.as_of)?;
         }
         if changes.is_empty() {
             return Ok(());
