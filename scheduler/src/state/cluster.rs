@@ -12,6 +12,7 @@ use super::error::{Error, Result};
 use super::features::Features;
 use super::gc::{GcState, SafePoints, ServiceSafePoint};
 use super::ids::IdAllocator;
+use super::keyspaces::Keyspaces;
 use super::limits::MAX_REPLICAS;
 use super::operator_records;
 use super::orders::Operators;
@@ -49,6 +50,7 @@ pub struct Cluster<E> {
     pub(super) is_state_current: bool,
     pub(super) stores: StoreRegistry,
     pub(super) regions: RegionTree,
+    pub(super) keyspaces: Keyspaces,
     admit: Admit,
     pub(super) bootstrapped: bool,
     pub(super) safe_points: SafePoints,
@@ -88,6 +90,7 @@ impl<E: Engine> Cluster<E> {
             unheard: BTreeSet::new(),
             is_state_current: false,
             stores: StoreRegistry::load(records.load_all(records::STORES)?, &silence::load(&records)?),
+            keyspaces: Keyspaces::load(&records, &regions)?,
             regions,
             admit: RegionTree::admit,
             bootstrapped: records.exists(records::BOOTSTRAPPED)?,
@@ -281,8 +284,9 @@ impl<E: Engine> Cluster<E> {
             put_message(&mut batch, key_of(records::REGIONS, region.id()), &region.meta);
             self.records.commit(batch, Durability::Buffered)?;
         }
+        self.keyspaces.note_mark(&region.meta);
         self.regions.put(region, &admission);
-        Ok(())
+        self.advance_creations()
     }
 
     /// The timestamp below which old versions may be removed.

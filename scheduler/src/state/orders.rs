@@ -181,7 +181,9 @@ impl<E: Engine> Cluster<E> {
             let operator = self.operators.running.get(&region_id);
             operator.is_none_or(|operator| operator.told != told).then_some(order)
         };
-        regions.into_iter().filter_map(&mut new_order).collect()
+        let mut orders: Vec<_> = regions.into_iter().filter_map(&mut new_order).collect();
+        orders.extend(self.keyspace_orders_for(|store| store == store_id, now_ms).into_iter().map(|(_, order)| order));
+        orders
     }
 
     /// The region, with the peers on some stores among those that lag behind: a leader notices late that somebody is gone.
@@ -252,6 +254,9 @@ impl<E: Engine> Cluster<E> {
     /// Completes the answer to a leader's report by what it is to do next.
     pub fn add_order(&mut self, mut answer: RegionHeartbeatResponse, now_ms: u64) -> RegionHeartbeatResponse {
         let region_id = answer.region_id;
+        if let Some(order) = self.keyspace_order(region_id, now_ms) {
+            return RegionHeartbeatResponse { split_region: Some(order), ..answer };
+        }
         let Some(operator) = self.operators.running.get(&region_id) else { return answer };
         let patience_ms = if operator.kind == OperatorKind::Split { SPLIT_MS } else { TIMEOUT_MS };
         if operator.begun_ms.saturating_add(patience_ms) <= now_ms {

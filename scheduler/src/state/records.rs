@@ -15,6 +15,7 @@
 //! | `service/` + service id | [`super::ServiceSafePoint`] |
 //! | `format`, `exact_splits` | u64, the cluster format and a `featurepb.ExactSplits`; absent until they change |
 //! | `report/` + store id | `featurepb.StoreReport` |
+//! | `keyspace/` + id | a keyspace, or an id that a creation has used; kept by [`super::keyspaces`] |
 //! | `member/` + id | `pdpb.Member`, a scheduler; kept by [`crate::group`] |
 //! | `etcd/version/` + revision and place in it | a version of a key of [`super::etcd`] |
 //! | `etcd/lease/` + id | a lease of it |
@@ -43,6 +44,7 @@ pub(crate) const SERVICES: &[u8] = b"service/";
 pub(crate) const FORMAT: &[u8] = b"format";
 pub(crate) const EXACT_SPLITS: &[u8] = b"exact_splits";
 pub(crate) const STORE_REPORTS: &[u8] = b"report/";
+pub(crate) const KEYSPACES: &[u8] = b"keyspace/";
 pub(crate) const MEMBERS: &[u8] = b"member/";
 pub(crate) const ETCD_VERSIONS: &[u8] = b"etcd/version/";
 pub(crate) const ETCD_LEASES: &[u8] = b"etcd/lease/";

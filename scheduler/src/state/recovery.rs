@@ -1,7 +1,7 @@
 //! A new state from what the stores say, when the disks of the old scheduler are gone.
 //!
 //! Stores know the cluster's id, their regions, and the largest id and the newest timestamp that they have taken. What is lost: settings that clients changed, safe
-//! points of garbage collection and of services.
+//! points of garbage collection and of services, and the names and configs of keyspaces, whose ids the regions' epochs keep.
 
 use std::cmp::Reverse;
 

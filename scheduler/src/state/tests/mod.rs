@@ -7,6 +7,7 @@ mod features;
 mod gc;
 mod hearing;
 mod ids;
+mod keyspaces;
 mod operators;
 mod recovery;
 mod region_tree;

@@ -1,0 +1,137 @@
+//! What a region's leader must do for keyspaces: split at their bounds, or assign the region.
+//!
+//! These orders are derived from the registry and the region map whenever a leader reports, so they need no operator.
+//! They take a moment, and a client waits for them, so a new keyspace's orders go before the steps of an operator.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use proto::keyspace::{self, ASSIGN_POLICY, MAX_ID, Mode};
+use proto::keyspacepb::KeyspaceState;
+use proto::metapb::{Peer, Region, RegionEpoch};
+use proto::pdpb::{CheckPolicy, RegionHeartbeatResponse, SplitRegion};
+use storage::Engine;
+
+use super::{Keyspaces, Phase, Record, seconds};
+use crate::state::cluster::MAX_SPLIT_COUNT;
+use crate::state::operators::is_joint;
+use crate::state::{Cluster, RegionInfo};
+
+/// A creation that is older waits for operators: it may be stuck on the very fault that they repair.
+const PRECEDENCE_SECONDS: i64 = 10;
+/// An order that has had no effect is sent again after this time.
+const RESEND_MS: u64 = 500;
+/// The pause after a created keyspace's region has refused its assignment. Each refusal causes another heartbeat.
+const REASSIGN_MS: u64 = 60_000;
+
+/// What has been ordered. After a failover the orders are simply given again.
+#[derive(Default)]
+pub(super) struct Ordered {
+    /// The version at which a new keyspace's range is to be assigned. A later one without a mark means V1 data.
+    pub(super) assignments: BTreeMap<(u32, Mode), u64>,
+    /// The version and time at which a created keyspace's range was last ordered to be assigned again.
+    reassignments: BTreeMap<(u32, Mode), (u64, u64)>,
+    /// The last order for each region while keyspaces are being created, and its time.
+    sent: BTreeMap<u64, (Sent, u64)>,
+}
+
+type Sent = (RegionEpoch, Option<Peer>, SplitRegion);
+
+impl Ordered {
+    pub(super) fn forget_creations(&mut self) {
+        self.assignments.clear();
+        self.sent.clear();
+    }
+}
+
+impl Keyspaces {
+    /// The ranges that overlap a region and must be assigned, in key order.
+    fn ranges_in<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = (&'a Record, (Bytes, Bytes))> {
+        let is_wanted = |record: &Record| match record.phase() {
+            Phase::Splitting | Phase::Assigning => true,
+            Phase::Created => record.meta.state() == KeyspaceState::Enabled,
+            Phase::Abandoned | Phase::Recovered => false,
+        };
+        let modes = Mode::ALL.into_iter().filter(|mode| region.start_key < mode.bounds(MAX_ID).1);
+        modes.flat_map(move |mode| {
+            // A boundary with the prefix of an id may still precede that id's encoded bound.
+            let start = keyspace::of_key(&region.start_key).filter(|(its_mode, _)| *its_mode == mode);
+            let records = self.records.range(start.map_or(0, |(_, id)| id.saturating_sub(1))..);
+            records
+                .map(move |(id, record)| (record, mode.bounds(*id)))
+                .take_while(|(_, (start, _))| region.end_key.is_empty() || *start < region.end_key)
+                .filter(move |(record, (_, end))| *end > region.start_key && is_wanted(record))
+        })
+    }
+
+    fn order(&mut self, region: &RegionInfo, has_operator: bool, now_ms: u64) -> Option<SplitRegion> {
+        let meta = &region.meta;
+        if self.records.is_empty() || keyspace::of_region(meta).is_some() {
+            return None;
+        }
+        let is_urgent = |record: &Record| {
+            !record.is_visible() && seconds(now_ms).saturating_sub(record.meta.created_at) < PRECEDENCE_SECONDS
+        };
+        if has_operator && (is_joint(region) || !self.ranges_in(meta).any(|(record, _)| is_urgent(record))) {
+            return None;
+        }
+        let bounds = self.ranges_in(meta).flat_map(|(_, (start, end))| [start, end]);
+        let inner = bounds.filter(|bound| *bound != meta.start_key && region.contains(bound));
+        let keys: BTreeSet<Bytes> = inner.take(MAX_SPLIT_COUNT as usize).collect();
+        if !keys.is_empty() {
+            return Some(SplitRegion { policy: CheckPolicy::Usekey as i32, keys: keys.into_iter().collect() });
+        }
+        let (mode, id) = keyspace::covered_by(meta)?;
+        let (phase, version) = (self.ranges_in(meta).next()?.0.phase(), region.epoch().version);
+        let is_due = match phase {
+            Phase::Created => {
+                let last = self.ordered.reassignments.entry((id, mode)).or_insert((version, now_ms));
+                if now_ms.saturating_sub(last.1) >= REASSIGN_MS {
+                    *last = (version, now_ms);
+                }
+                last.0 == version
+            }
+            _ => self.ordered.assignments.get(&(id, mode)) == Some(&version),
+        };
+        is_due.then(|| SplitRegion { policy: ASSIGN_POLICY, keys: Vec::new() })
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// The orders for new keyspaces that their leaders have not been sent lately, each with the leader's store.
+    pub fn keyspace_orders(&mut self, now_ms: u64) -> Vec<(u64, RegionHeartbeatResponse)> {
+        self.keyspace_orders_for(|_| true, now_ms)
+    }
+
+    /// [`keyspace_orders`](Self::keyspace_orders) for the leaders on some stores.
+    pub(in crate::state) fn keyspace_orders_for(
+        &mut self,
+        is_wanted: impl Fn(u64) -> bool,
+        now_ms: u64,
+    ) -> Vec<(u64, RegionHeartbeatResponse)> {
+        let starts = self.keyspaces.creating.iter().flat_map(|id| Mode::ALL.map(|mode| mode.bounds(*id).0));
+        let regions: BTreeSet<u64> = starts.filter_map(|start| self.regions.find(&start)).map(RegionInfo::id).collect();
+        let fresh_order = |region_id: u64| {
+            let region = self.regions.get(region_id)?;
+            region.leader.filter(|leader| is_wanted(leader.store_id))?;
+            let order = self.keyspaces.order(region, self.operators.is_running(region_id), now_ms)?;
+            let sent = (region.epoch(), region.leader, order);
+            let last = self.keyspaces.ordered.sent.get(&region_id);
+            if last.is_some_and(|(last, at_ms)| *last == sent && now_ms.saturating_sub(*at_ms) < RESEND_MS) {
+                return None;
+            }
+            self.order_now(region_id, now_ms)
+        };
+        regions.into_iter().filter_map(fresh_order).collect()
+    }
+
+    /// The order that goes into the response to a region's leader instead of an operator's step.
+    pub(in crate::state) fn keyspace_order(&mut self, region_id: u64, now_ms: u64) -> Option<SplitRegion> {
+        let region = self.regions.get(region_id)?;
+        let order = self.keyspaces.order(region, self.operators.is_running(region_id), now_ms)?;
+        if !self.keyspaces.creating.is_empty() {
+            self.keyspaces.ordered.sent.insert(region_id, ((region.epoch(), region.leader, order.clone()), now_ms));
+        }
+        Some(order)
+    }
+}
