@@ -16,6 +16,7 @@ mod etcd;
 mod features;
 mod forwarding;
 mod http;
+mod keyspaces;
 pub mod logging;
 mod members;
 mod node;

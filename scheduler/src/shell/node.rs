@@ -295,7 +295,7 @@ impl<E: Engine> Node<E> {
     }
 
     /// The header of an answer that says why a call was refused.
-    fn refuse(&self, error: &Error) -> std::result::Result<Option<pdpb::ResponseHeader>, Status> {
+    pub(crate) fn refuse(&self, error: &Error) -> std::result::Result<Option<pdpb::ResponseHeader>, Status> {
         match error {
             Error::Storage(cause) => Err(self.broken(cause)),
             // Clients try again by themselves, and a moment later the stores will have reported.

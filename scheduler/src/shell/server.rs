@@ -13,6 +13,8 @@ use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::featurepb::features_server::FeaturesServer;
+use proto::keyspacepb::keyspace_server::KeyspaceServer;
+use proto::keyspacepb::keyspaceadmin_server::KeyspaceAdminServer;
 use proto::memberpb::members_server::MembersServer;
 use proto::operatorpb::operators_server::OperatorsServer;
 use proto::pdpb::pd_server::PdServer;
@@ -35,6 +37,7 @@ use super::etcd::{self, EtcdService, ToLeader};
 use super::features::FeatureService;
 use super::forwarding::is_forwarded;
 use super::http::pages;
+use super::keyspaces::KeyspaceService;
 use super::members::{self, MemberService};
 use super::node::{Identity, Node};
 use super::operators::OperatorService;
@@ -116,10 +119,13 @@ pub async fn serve<E: Engine>(
     let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
     let pd = PdServer::new(PdService(node.clone()));
     let features = FeaturesServer::new(FeatureService(node.clone()));
+    let keyspaces = KeyspaceServer::new(KeyspaceService(node.clone()));
     let services = Routes::new(ToLeader::new(node.clone(), options.security.clone(), pd.clone()).only_if(is_forwarded))
         .add_service(TinySql(pd))
         .add_service(OperatorsServer::new(OperatorService(node.clone())))
         .add_service(ToLeader::new(node.clone(), options.security.clone(), features).only_if(is_forwarded))
+        .add_service(ToLeader::new(node.clone(), options.security.clone(), keyspaces).only_if(is_forwarded))
+        .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
         .add_service(MembersServer::new(MemberService(node.clone())))
         .add_service(health_service);
     let services = add_etcd(services, &node, &options.security);
@@ -216,9 +222,7 @@ async fn hand_over_at<E: Engine>(shutdown: impl Future<Output = ()>, node: &Node
 /// A client that asks for a service of a newer scheduler shows this text to its user.
 async fn unknown_service(uri: http::Uri) -> http::Response<Body> {
     let what = match uri.path() {
-        path if path.starts_with("/keyspacepb.") => {
-            "keyspaces and API version 2 are not supported; connect without a keyspace"
-        }
+        path if path.starts_with("/keyspacepb.") => "API V3 and its namespaces are not supported; use API V2",
         _ => "this scheduler does not implement the service",
     };
     Status::unimplemented(format!("{}: {what}", uri.path())).into_http()

@@ -7,6 +7,7 @@ mod client_calls;
 mod common;
 mod etcd;
 mod fields;
+mod keyspaces;
 mod pages;
 mod service;
 mod strangers;

@@ -7,11 +7,14 @@
 //! | `/why/region/ID`, `/why/store/ID` | why something moves, or does not, in words |
 //! | `/metrics` | for Prometheus ([`metrics`]) |
 //! | `/pd/api/v1/…` | what tools ask TiKV's own scheduler ([`pd_api`]) |
+//! | `/pd/api/v2/keyspaces` | PD's routes for keyspaces ([`keyspaces`]) |
 //!
-//! Nothing here changes anything. Every scheduler answers for itself; only the one that leads knows the cluster, and the others send the asker there. The page
+//! A GET changes nothing, and [`changes`] guards every other method. Every scheduler answers for itself; only the one that leads knows the cluster, and the others send the asker there. The page
 //! goes on by itself when another one leads.
 
+mod changes;
 mod history;
+mod keyspaces;
 mod metrics;
 mod page;
 mod pd_api;
@@ -56,6 +59,8 @@ pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security) -> Routes
         .route("/why/{what}/{id}", get(why::<E>))
         .route("/metrics", get(metrics::show::<E>))
         .nest("/pd/api/v1", pd_api::routes().route("/gc/safepoint", get(safe_points::show::<E>)))
+        .nest("/pd/api/v2/keyspaces", keyspaces::routes())
+        .route_layer(middleware::from_fn_with_state(site.clone(), changes::guard))
         .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /, /status, /metrics or /pd/api/v1/stores\n") })
         .layer(middleware::from_fn_with_state(site.clone(), let_neighbours_read))
         .with_state(site);
@@ -97,9 +102,13 @@ fn from_cluster<E: Engine, R: IntoResponse>(
     uri: &Uri,
     look: impl FnOnce(&mut Cluster<E>) -> Result<R>,
 ) -> Response {
-    match node.with_cluster(look) {
-        Ok(found) => found.into_response(),
-        Err(Error::Storage(storage::Error::Region(_))) => match node.members().1 {
+    node.with_cluster(look).map_or_else(|error| failure(node, uri, error), IntoResponse::into_response)
+}
+
+/// The response to a failed request, which is a redirect if another scheduler leads.
+fn failure<E: Engine>(node: &Node<E>, uri: &Uri, error: Error) -> Response {
+    match error {
+        Error::Storage(storage::Error::Region(_)) => match node.members().1 {
             Some(leader) if leader.member_id != node.own.member_id => {
                 Redirect::temporary(&format!("{}{uri}", status::url(&leader))).into_response()
             }
@@ -108,12 +117,12 @@ fn from_cluster<E: Engine, R: IntoResponse>(
                     .into_response()
             }
         },
-        Err(Error::Storage(cause)) => {
+        Error::Storage(cause) => {
             (StatusCode::INTERNAL_SERVER_ERROR, node.broken(&cause).message().to_owned()).into_response()
         }
-        Err(unknown @ (Error::UnknownRegion { .. } | Error::UnknownStore { .. })) => {
+        unknown @ (Error::UnknownRegion { .. } | Error::UnknownStore { .. }) => {
             (StatusCode::NOT_FOUND, format!("{unknown}\n")).into_response()
         }
-        Err(refusal) => (StatusCode::BAD_REQUEST, format!("{refusal}\n")).into_response(),
+        refusal => (StatusCode::BAD_REQUEST, format!("{refusal}\n")).into_response(),
     }
 }
