@@ -12,6 +12,7 @@ const PAGES: &[(&[&str], &[&str])] = &[
     (&["change-feeds.md"], &["cdcpb"]),
     (&["scheduler.md", "gc.md"], &["pdpb", "metapb"]),
     (&["scheduler-services.md"], &["meta_storagepb", "resource_manager"]),
+    (&["keyspaces.md"], &["keyspacepb"]),
     (&["queries.md"], &["coprocessor", "tipb"]),
     (&["etcd.md"], &["etcdserverpb", "v3lockpb", "v3electionpb"]),
 ];

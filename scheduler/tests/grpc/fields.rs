@@ -34,7 +34,7 @@ async fn methods_that_are_not_served_fail_with_their_name() {
         "/pdpb.PD/SetGCBarrier",
         "/pdpb.PD/AdvanceTxnSafePoint",
         "/meta_storagepb.MetaStorage/Get",
-        "/keyspacepb.Keyspace/LoadKeyspace",
+        "/keyspacepb.Keyspace/LookupKeyspace",
         "/etcdserverpb.KV/RangeStream",
         "/etcdserverpb.Cluster/MemberAdd",
     ] {

@@ -88,7 +88,11 @@ struct RegionStatus {
     start_key: String,
     end_key: String,
     conf_ver: u64,
+    /// Without the keyspace mark.
     version: u64,
+    /// The name of its keyspace, or the id if that has no name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyspace: Option<String>,
     mib: u64,
     keys: u64,
     /// The store that leads it; 0 = none is known.
@@ -164,7 +168,7 @@ fn cluster_status<E: Engine>(cluster: &Cluster<E>, site: &Site<E>, now_ms: u64) 
         problems: cluster.silence(site.node.started_ms(), now_ms).into_iter().chain(problems).map(problem).collect(),
         stores: all.map(|store| store_status(store, &stores, site.node.history.of(store.meta.id))).collect(),
         region_count: cluster.regions().len(),
-        regions: cluster.regions().iter().take(REGIONS).map(region_status).collect(),
+        regions: cluster.regions().iter().take(REGIONS).map(|region| region_status(cluster, region)).collect(),
         operators: operators(cluster),
     }
 }
@@ -182,7 +186,8 @@ fn store_status(store: &StoreInfo, states: &BTreeMap<u64, &'static str>, load: V
     }
 }
 
-fn region_status(region: &RegionInfo) -> RegionStatus {
+fn region_status<E: Engine>(cluster: &Cluster<E>, region: &RegionInfo) -> RegionStatus {
+    let name = |id| cluster.keyspace_by_id(id).map_or_else(|| format!("(id {id})"), |keyspace| keyspace.name.clone());
     let (meta, epoch) = (&region.meta, region.epoch());
     let lags = |peer: &&Peer| region.pending_peers.iter().any(|pending| pending.id == peer.id);
     let is_unready = |peer: &&Peer| peer.role() == PeerRole::Learner || lags(peer);
@@ -191,7 +196,8 @@ fn region_status(region: &RegionInfo) -> RegionStatus {
         start_key: hex(&meta.start_key),
         end_key: hex(&meta.end_key),
         conf_ver: epoch.conf_ver,
-        version: epoch.version,
+        version: proto::keyspace::plain_version(epoch.version),
+        keyspace: proto::keyspace::of_region(meta).map(name),
         mib: region.approximate_size.into(),
         keys: region.approximate_keys,
         leader: region.leader.map_or(0, |leader| leader.store_id),

@@ -145,7 +145,8 @@ async function showPicked() {
   if (!region && !store) return;
   const facts = region
     ? [['range', `from "${text(region.start_key)}" to ${region.end_key ? `"${text(region.end_key)}"` : 'the end'}`], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
-      ['leader', region.leader ? `store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
+      ['leader', region.leader ? `store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`],
+      ...(region.keyspace ? [['keyspace', region.keyspace]] : [])]
     : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`]];
   const why = el('p', {}, picked.why ?? ' ');
   $('picked').replaceChildren(el('h2', {}, region ? `Region ${region.id}` : `Store ${store.id}`),
