@@ -15,6 +15,7 @@
 //! The crate never reads a clock, sleeps or draws unseeded random numbers. Time comes in through [`raw::WallClock`] or
 //! a parameter, so the simulator can replay every step.
 
+pub mod boundary;
 pub mod cf;
 pub mod codec;
 pub mod engine;
