@@ -16,7 +16,7 @@ use proto::{
 };
 use storage::{Cf, CompareAndSwap, Modify};
 
-use crate::{command::Write, epoch::EpochRule, membership, region::INITIAL_INDEX};
+use crate::{assignment, command::Write, epoch::EpochRule, membership, region::INITIAL_INDEX};
 
 /// A command as it travels through the log.
 pub struct Command {
@@ -125,7 +125,7 @@ fn rule_of(admin: &AdminRequest) -> Result<EpochRule, String> {
         AdminCmdType::ChangePeer | AdminCmdType::ChangePeerV2 => true,
         AdminCmdType::PrepareFlashback => admin.prepare_flashback.is_some(),
         AdminCmdType::FinishFlashback => admin.finish_flashback.is_some(),
-        _ => false,
+        _ => assignment::is_command(admin),
     };
     let rule = EpochRule::of_admin(admin).filter(|_| is_whole);
     rule.ok_or_else(|| format!("admin command {} cannot be applied", admin.cmd_type))

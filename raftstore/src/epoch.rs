@@ -5,7 +5,7 @@
 //! | read, write | yes | no | nothing |
 //! | log compaction, leader transfer | no | no | nothing |
 //! | conf change | no | yes | conf_ver |
-//! | split | yes | yes | version |
+//! | split, assignment to a keyspace | yes | yes | version |
 //! | start and end of a flashback | yes | no | version |
 //!
 //! Counters are compared for equality, so a request that is newer than the store is rejected too. A command is checked
@@ -20,7 +20,7 @@ use proto::{
     raft_cmdpb::{AdminCmdType, AdminRequest},
 };
 
-use crate::{error::Result, refusal::Refusal};
+use crate::{assignment, error::Result, refusal::Refusal};
 
 /// A row of the table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,18 +43,17 @@ impl EpochRule {
     /// The row of an admin command; `None` for one that this version does not know.
     pub fn of_admin(request: &AdminRequest) -> Option<EpochRule> {
         let nothing = EpochRule::default();
+        let split = EpochRule { checks_version: true, checks_conf_ver: true, moves_version: true, ..nothing };
         match request.cmd_type() {
             AdminCmdType::CompactLog | AdminCmdType::TransferLeader => Some(nothing),
             AdminCmdType::ChangePeer | AdminCmdType::ChangePeerV2 => {
                 Some(EpochRule { checks_conf_ver: true, moves_conf_ver: true, ..nothing })
             }
-            AdminCmdType::Split | AdminCmdType::BatchSplit => {
-                Some(EpochRule { checks_version: true, checks_conf_ver: true, moves_version: true, ..nothing })
-            }
+            AdminCmdType::Split | AdminCmdType::BatchSplit => Some(split),
             AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback => {
                 Some(EpochRule { checks_version: true, moves_version: true, ..nothing })
             }
-            _ => None,
+            _ => assignment::is_command(request).then_some(split),
         }
     }
 

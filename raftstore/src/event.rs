@@ -82,7 +82,7 @@ pub struct Change {
 /// The cause of a [`Change`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cause {
-    /// It was split.
+    /// It was split. An [assignment](crate::assignment) to a keyspace is a split into one part.
     Split(Split),
     /// A conf change after which this peer is still a member, in the form that Raft needs.
     Members(ConfChangeV2),
@@ -96,6 +96,7 @@ impl Cause {
     /// In a word, for logs.
     pub fn name(&self) -> &'static str {
         match self {
+            Cause::Split(split) if split.parts.len() == 1 => "assignment",
             Cause::Split(_) => "split",
             Cause::Members(_) => "members",
             Cause::Snapshot(_) => "snapshot",

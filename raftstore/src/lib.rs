@@ -37,6 +37,7 @@
 //! | [`lease`] | Leader leases, under which reads need no quorum |
 //! | [`epoch`] | Which part of the region epoch each command is checked against |
 //! | [`flashback`] | Which requests a region rejects during a flashback |
+//! | [`assignment`] | The command that assigns a region to a keyspace |
 //! | [`split`] | When and where a region is split |
 //! | [`raft_storage`] | The replicated storage that client commands run on; each command becomes a future |
 //! | [`store`] | The store's identity, bootstrap, and the loading of peers at startup |
@@ -45,6 +46,7 @@
 //! Limitation: regions are split but never merged.
 
 pub mod apply;
+pub mod assignment;
 pub mod batch;
 pub mod build;
 pub mod command;

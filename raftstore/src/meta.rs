@@ -14,6 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use proto::{metapb::Region, raft_serverpb::RaftMessage};
+use storage::Features;
 
 use crate::{
     display,
@@ -26,12 +27,20 @@ const MAX_EARLY_VOTES: usize = 64;
 
 /// A [`StoreMeta`] and its lock.
 #[derive(Debug, Default)]
-pub struct SharedMeta(Mutex<StoreMeta>);
+pub struct SharedMeta {
+    map: Mutex<StoreMeta>,
+    features: Features,
+}
 
 impl SharedMeta {
     /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, StoreMeta> {
-        self.0.lock().expect("invariant: the lock is not poisoned")
+        self.map.lock().expect("invariant: the lock is not poisoned")
+    }
+
+    /// The features that the cluster has enabled.
+    pub(crate) fn features(&self) -> &Features {
+        &self.features
     }
 }
 
@@ -48,6 +57,8 @@ pub struct StoreMeta {
     largest_id: u64,
     /// Regions whose replica on this store is corrupted or unavailable.
     damaged: BTreeSet<u64>,
+    /// Oversized regions without a split key that this store leads.
+    unsplittable: BTreeSet<u64>,
     early_votes: VecDeque<RaftMessage>,
 }
 
@@ -204,6 +215,17 @@ impl StoreMeta {
         &self.damaged
     }
 
+    pub(crate) fn set_unsplittable(&mut self, region_id: u64, is_unsplittable: bool) {
+        match is_unsplittable {
+            true => self.unsplittable.insert(region_id),
+            false => self.unsplittable.remove(&region_id),
+        };
+    }
+
+    pub(crate) fn unsplittable(&self) -> &BTreeSet<u64> {
+        &self.unsplittable
+    }
+
     /// The parts of `[start, end)` that no region of this store owns or has reserved. An empty `end` is unbounded.
     pub fn free_parts(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
         let mut taken: Vec<&Arc<Region>> = self.regions.values().chain(self.reserved.values()).collect();
@@ -266,7 +288,7 @@ mod tests {
 
     impl SharedMeta {
         pub(crate) fn is_locked(&self) -> bool {
-            self.0.try_lock().is_err()
+            self.map.try_lock().is_err()
         }
     }
 

@@ -1,4 +1,4 @@
-//! Applies admin commands. The outcome depends only on the region and the entry, so it is the same on every replica.
+//! Applies admin commands. The outcome depends only on replicated state and the entry, so it is the same on every replica.
 
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use storage::Engine;
 
 use super::{ApplyRegion, ApplyWorker, execute::corrupted};
 use crate::{
+    assignment,
     error::Result,
     event::{Cause, Change, What},
     flashback,
@@ -36,6 +37,9 @@ impl<E: Engine> ApplyWorker<E> {
         request: AdminRequest,
         raft: Option<ConfChangeV2>,
     ) -> Result<Result<AdminResponse, Refusal>> {
+        if assignment::is_command(&request) {
+            return self.assign(region, entry);
+        }
         let mut response = AdminResponse { cmd_type: request.cmd_type, ..Default::default() };
         if let (Some(changes), Some(raft)) = (changes_of(&request), raft) {
             let after = match self.change_members(region, entry, changes, raft) {

@@ -9,6 +9,7 @@
 //! If an entry's outcome depends on corrupted data, this replica stops before that entry until it is replaced.
 
 mod admin;
+mod assignment;
 mod conf_change;
 mod execute;
 mod follow;

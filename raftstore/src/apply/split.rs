@@ -14,7 +14,7 @@ use crate::{
     event::{Cause, Change, Split, What},
     records::{put_first_state, put_region, region_state},
     refusal::Refusal,
-    split::{parts_of, with_unseen_version},
+    split::{exact::parts_of, with_unseen_version},
 };
 
 impl<E: Engine> ApplyWorker<E> {

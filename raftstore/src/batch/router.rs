@@ -91,7 +91,6 @@ struct Shared<E: Engine> {
     leases: Arc<Leases<E>>,
     locks: InMemoryLocks,
     concurrency: Concurrency,
-    features: Features,
 }
 
 /// Way to the peers of a store. Cheap to clone.
@@ -131,7 +130,6 @@ impl<E: Engine> Router<E> {
             leases,
             locks,
             concurrency: Concurrency::default(),
-            features: Features::default(),
         };
         (Router { shared: Arc::new(shared) }, receiver)
     }
@@ -210,7 +208,7 @@ impl<E: Engine> Router<E> {
 
     /// The features that the cluster has enabled.
     pub fn features(&self) -> &Features {
-        &self.shared.features
+        self.shared.meta.features()
     }
 
     /// Has the subscribers told of the data that is written to a region. [`What::Followed`](crate::event::What::Followed) says from where on; if a
@@ -462,6 +460,11 @@ impl<E: Engine> Router<E> {
     /// Ids of the regions that have a peer here, in order.
     pub fn region_ids(&self) -> Vec<u64> {
         self.peers().keys().copied().collect()
+    }
+
+    /// The regions that this store leads which exceed a size limit and have no possible split key, in order.
+    pub fn unsplittable_regions(&self) -> Vec<u64> {
+        self.shared.meta.lock().unsplittable().iter().copied().collect()
     }
 
     /// What the peers last published about themselves, ordered by region id. At most one tick old.

@@ -10,6 +10,7 @@ use storage::Engine;
 
 use super::{Effects, Peer};
 use crate::{
+    assignment,
     command::AdminCommand,
     entry,
     epoch::EpochRule,
@@ -42,6 +43,9 @@ impl<E: Engine> Peer<E> {
         let rule = EpochRule::of_admin(&request);
         let rule = rule.ok_or_else(|| self.admin_refused("this version does not support the command".to_owned()))?;
         self.check_header(header, rule)?;
+        if assignment::is_command(&request) {
+            return self.check_assignment();
+        }
         if changes_of(&request).is_some() {
             return Ok(request); // check_conf_change validates the changes
         }
@@ -65,6 +69,16 @@ impl<E: Engine> Peer<E> {
             }
         }
         Ok(request)
+    }
+
+    /// Returns the command if the region can be assigned, and if every member of the cluster can apply it.
+    fn check_assignment(&self) -> Result<AdminRequest, Refusal> {
+        assignment::keyspace_for(&self.region)?;
+        match self.context.meta.features().require_current_format("keyspaces") {
+            Ok(()) => Ok(assignment::command()),
+            // The scheduler's order shows that the format is raised, and this store will learn it soon.
+            Err(error) => Err(Refusal::ServerIsBusy { reason: error.to_string() }),
+        }
     }
 
     pub(super) fn admin_refused(&self, reason: String) -> Refusal {

@@ -15,6 +15,7 @@
 //! | lease | whether reads may skip ReadIndex | `LeaseHolder::take` |
 //! | in-memory locks | locks that are not in the log | `Peer::tell_locks`, in `locks.rs` |
 //! | log GC | which entries can be deleted | `LogGc::take` |
+//! | unsplittable regions | whether the store lists this one | `Peer::tell_unsplittable`, in `unsplittable.rs` |
 //! | destruction | what remains to be deleted | `Peer::tell_end`, in `destroy.rs` |
 //! | reporting | heartbeats, status, metrics | `Peer::report`, in `status.rs` |
 //! | subscribers | their own | [`Subscriber::take`](crate::event::Subscriber::take) |
@@ -86,6 +87,7 @@ impl<E: Engine> Peer<E> {
         self.lease.take(&event, &self.context.leases);
         self.tell_locks(&event);
         effects.tasks.extend(self.log_gc.take(&event));
+        self.tell_unsplittable(&event);
         self.tell_end(&event, effects);
         self.report(&event, effects);
         self.context.subscribers.tell(&event);

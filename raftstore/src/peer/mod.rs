@@ -26,6 +26,7 @@
 //! | `snapshot.rs` | Requesting, accepting and restoring snapshots |
 //! | `ready.rs` | Turning each `Ready` into effects |
 //! | `split.rs` | Splits |
+//! | `unsplittable.rs` | Oversized regions without a split key |
 //! | `transfer.rs` | Leader transfer |
 //! | `hand_over.rs` | Transferring leadership before the store shuts down |
 //! | `cut_off.rs` | Transferring leadership while the store cannot reach the scheduler |
@@ -63,6 +64,7 @@ mod tests;
 mod ticks;
 mod traffic;
 mod transfer;
+mod unsplittable;
 
 use std::sync::Arc;
 

@@ -188,7 +188,7 @@ impl<E: Engine> Peer<E> {
         self.others_that_live().iter().all(has_all)
             && self.node.raft.transfer_target().is_none()
             && !is_joint(&self.region)
-            && !self.splits.has_work(&self.context.config.split)
+            && !self.has_split_work()
             && !self.has_log_to_compact()
     }
 
@@ -247,6 +247,9 @@ impl<E: Engine> Peer<E> {
 
     /// The tick that a peer gets while it sleeps.
     pub(super) fn turn_over(&mut self, effects: &mut Effects<E>) {
+        if self.is_leader() && self.awaits_exact_split() {
+            self.wake();
+        }
         if self.is_leader() {
             effects.heartbeats.push(self.heartbeat());
             return;

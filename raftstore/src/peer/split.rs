@@ -10,6 +10,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use bytes::Bytes;
 use proto::{
     metapb::Region,
     raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, SplitRequest},
@@ -28,7 +29,7 @@ use crate::{
     message::{SplitCheckTask, SplitChecked, Task, Waiting},
     records::region_state,
     refusal::Refusal,
-    split::{CutPolicy, Growth, RegionSize, SplitLimits, check_split_keys},
+    split::{CutPolicy, Growth, RegionSize, Unsplittable, exact::keys_to_propose},
 };
 
 /// A request to the scheduler for the ids of a split.
@@ -55,7 +56,10 @@ struct AskedSplit {
 /// What a peer remembers about splits.
 #[derive(Default)]
 pub(super) struct Splits {
-    size: RegionSize,
+    pub(super) size: RegionSize,
+    pub(super) unsplittable: Option<Unsplittable>,
+    /// Whether exact splits were allowed when the last scan began.
+    pub(super) scan_began_exact: bool,
     asked: Option<AskedSplit>,
     questions: u64,
     /// The callback of a request to split in the middle, which waits for the scan.
@@ -95,16 +99,10 @@ impl Splits {
         }
     }
 
-    /// Whether a split or a size check is pending or due.
-    pub(super) fn has_work(&self, limits: &SplitLimits) -> bool {
-        let is_pending = self.asked.is_some() || self.halving.is_some() || self.size.is_walking();
-        // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its exercise.
-        is_pending || !self.size.is_known() || self.size.is_check_due(limits)
-    }
-
     /// Adds applied writes to the size estimate.
     pub(super) fn grow(&mut self, growth: Growth) {
         self.size.grow(growth);
+        self.unsplittable.iter_mut().for_each(|last| last.grow(growth));
     }
 }
 
@@ -112,6 +110,13 @@ impl<E: Engine> Peer<E> {
     /// Whether a split waits for its ids, or a change of the version is proposed and not yet applied.
     pub fn is_splitting(&self) -> bool {
         self.splits.asked.is_some() || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
+    }
+
+    /// Whether a split or a size check is pending or due.
+    pub(super) fn has_split_work(&self) -> bool {
+        let Splits { asked, halving, size, .. } = &self.splits;
+        // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its exercise.
+        asked.is_some() || halving.is_some() || size.is_walking() || !size.is_known() || self.is_split_check_due()
     }
 
     /// The region's approximate bytes and keys. As in TiKV's heartbeats, zero bytes mean that the size is unknown, and
@@ -142,8 +147,7 @@ impl<E: Engine> Peer<E> {
             let reason = "timed out waiting for the scheduler to allocate ids for the split";
             late.waiting.refuse(Refusal::ServerIsBusy { reason: reason.to_owned() });
         }
-        let limits = self.context.config.split;
-        if self.is_leader() && !self.is_splitting() && self.splits.size.is_check_due(&limits) {
+        if self.is_leader() && !self.is_splitting() && self.is_split_check_due() {
             self.walk(CutPolicy::Limits, effects);
         }
     }
@@ -154,6 +158,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let walk = self.splits.size.begin_walk();
+        self.splits.scan_began_exact = self.exact_splits();
         let limits = self.context.config.split;
         effects.tasks.push(Task::SplitCheck(SplitCheckTask { region: self.region.clone(), walk, limits, policy }));
     }
@@ -174,8 +179,9 @@ impl<E: Engine> Peer<E> {
             self.splits.halving = Some(callback);
             return self.walk(CutPolicy::Half, effects);
         }
-        match check_split_keys(&self.region, request.requests.iter().map(|r| &r.split_key)) {
-            Ok(()) => self.ask_ids(request.requests, Waiting::Admin(callback), effects),
+        let keys = request.requests.into_iter().map(|new| new.split_key).collect();
+        match keys_to_propose(&self.region, keys, self.exact_splits()) {
+            Ok(keys) => self.ask_ids(keys, Waiting::Admin(callback), effects),
             Err(error) => callback(Err(error)),
         }
     }
@@ -195,7 +201,10 @@ impl<E: Engine> Peer<E> {
         let was_known = self.splits.size.is_known();
         // A scan that found split keys may have ended early, so its size is not reliable.
         match found.cuts.is_empty() {
-            true => self.splits.size.end_walk(found.bytes, found.keys),
+            true => {
+                self.splits.size.end_walk(found.bytes, found.keys);
+                self.note_no_split_key(&found);
+            }
             false => self.splits.size.abandon_walk(),
         }
         if !self.is_leader() {
@@ -208,13 +217,14 @@ impl<E: Engine> Peer<E> {
             return waiting.refuse(Refusal::ServerIsBusy { reason: "the region is already being split".to_owned() });
         }
         if found.cuts.is_empty() {
-            return waiting.refuse(self.admin_refused("the region has no possible split key".to_owned()));
+            return waiting.refuse(self.no_split_key(&found));
         }
-        let requests = found.cuts.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() });
-        self.ask_ids(requests.collect(), waiting, effects);
+        self.ask_ids(found.cuts, waiting, effects);
     }
 
-    fn ask_ids(&mut self, requests: Vec<SplitRequest>, waiting: Waiting, effects: &mut Effects<E>) {
+    fn ask_ids(&mut self, keys: Vec<Bytes>, waiting: Waiting, effects: &mut Effects<E>) {
+        let requests: Vec<_> =
+            keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
         self.splits.questions += 1;
         let (question, new_regions) = (self.splits.questions, requests.len() as u32);
         effects.questions.push(SplitQuestion { number: question, region: (*self.region).clone(), new_regions });

@@ -45,6 +45,7 @@ impl<E: Engine> Peer<E> {
                 info!(self.logger, "region changed"; "reason" => change.cause.name(), "index" => event.index,
                     "epoch" => crate::display::epoch(region.region_epoch), "peers" => crate::display::peers(&region.peers));
                 match &change.cause {
+                    Cause::Split(split) if split.parts.len() == 1 => {} // an assignment to a keyspace
                     Cause::Split(split) => {
                         metrics.regions_split.inc();
                         if self.is_leader() {

@@ -1,11 +1,11 @@
 //! Split keys: the byte strings that may be the boundary between two regions.
 //!
-//! Invariant: every boundary is E(x), the memcomparable encoding of some x, so that transactional clients can decode
+//! Every split key in this file is E(x), the memcomparable encoding of some x, so that transactional clients can decode
 //! it. No encoding is a prefix of another. So a boundary never separates two versions of a transactional key, which
 //! share the prefix E(key).
 //!
-//! Raw keys are compared with boundaries unencoded. In general they can be separated only if they differ within their
-//! first eight bytes, because the ninth byte of an encoding is a marker.
+//! Raw keys are compared with boundaries unencoded. In general an encoding separates them only if they differ within
+//! their first eight bytes, because its ninth byte is a marker. `exact.rs` separates the others.
 
 use bytes::Bytes;
 use proto::metapb::Region;
@@ -43,11 +43,7 @@ pub fn bound_for_transactional(key: &[u8]) -> Bytes {
 /// The split key just before a raw key, or `None` if no key can precede it. It is exact for keys of up to eight bytes.
 /// Longer keys stay with all keys that share their first eight bytes.
 pub fn bound_for_raw(key: &[u8]) -> Option<Bytes> {
-    let mut group = [0; GROUP];
-    let len = key.len().min(GROUP);
-    group[..len].copy_from_slice(&key[..len]);
-    let before = u64::from_be_bytes(group).checked_sub(1)?;
-    Some(encode_bytes(&before.to_be_bytes()).into())
+    storage::boundary::before_raw_prefix(key)
 }
 
 /// Checks that these keys split the region into non-empty ranges (invariant S-SPLIT-KEY).

@@ -149,7 +149,11 @@ fn cut_in_half<R: Reader>(reader: &R, region: &Region) -> Result<Checked> {
 
 /// Calls `visit` for each pair of the region, in key order across all column families. The arguments are the previous
 /// key (at first the region's start key), the key, and the pair's size. Stops when `visit` returns false.
-fn walk<R: Reader>(reader: &R, region: &Region, mut visit: impl FnMut(&[u8], &[u8], u64) -> bool) -> Result<()> {
+pub(super) fn walk<R: Reader>(
+    reader: &R,
+    region: &Region,
+    mut visit: impl FnMut(&[u8], &[u8], u64) -> bool,
+) -> Result<()> {
     let upper = (!region.end_key.is_empty()).then_some(&region.end_key[..]);
     let mut cursors = Vec::with_capacity(Cf::DATA.len());
     for cf in Cf::DATA {

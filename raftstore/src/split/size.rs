@@ -14,10 +14,11 @@ const RECHECK_FRACTION: u64 = 16;
 /// What applied entries did to the size of a region, judged by the entries alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
-    put_bytes: u64,
-    put_keys: u64,
+    pub(super) put_bytes: u64,
+    pub(super) put_keys: u64,
     deleted_bytes: u64,
-    deleted_keys: u64,
+    pub(super) deleted_keys: u64,
+    pub(super) deleted_ranges: u64,
 }
 
 impl Growth {
@@ -26,7 +27,7 @@ impl Growth {
         match change {
             Modify::Put { key, value, .. } => self.put(key, value),
             Modify::Delete { key, .. } => self.delete(key),
-            Modify::DeleteRange { .. } => {}
+            Modify::DeleteRange { .. } => self.deleted_ranges += 1,
         }
     }
 
@@ -53,6 +54,7 @@ impl Growth {
         self.put_keys += later.put_keys;
         self.deleted_bytes += later.deleted_bytes;
         self.deleted_keys += later.deleted_keys;
+        self.deleted_ranges += later.deleted_ranges;
     }
 }
 

@@ -7,13 +7,15 @@ use super::Worker;
 use crate::{
     error::{Error, Result},
     message::{PeerMessage, SplitCheckTask, SplitChecked},
-    split::check_region,
+    split::{check_region, check_region_exactly},
 };
 
 impl<E: Engine> Worker<E> {
     pub(super) fn check_split(&self, task: &SplitCheckTask) -> Result<()> {
         let SplitCheckTask { region, walk, limits, policy } = task;
-        let found = match check_region(&self.engines.kv.snapshot(), region, limits, *policy) {
+        let is_exact = self.router.features().exact_splits() && proto::keyspace::of_region(region).is_none();
+        let check = if is_exact { check_region_exactly } else { check_region };
+        let found = match check(&self.engines.kv.snapshot(), region, limits, *policy) {
             Ok(found) => found,
             Err(error) => match Error::from_data_of(region.id, error) {
                 Error::Damaged { region_id, reason } => {

@@ -2,6 +2,7 @@
 
 mod add_peer;
 mod answer;
+mod assignment;
 mod bootstrap;
 mod callbacks;
 mod common;
@@ -11,6 +12,7 @@ mod damage;
 mod decoders;
 mod destroy;
 mod events;
+mod exact_splits;
 mod flashback;
 mod interleavings;
 mod lease;

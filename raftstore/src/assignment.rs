@@ -1,0 +1,65 @@
+//! The admin command that assigns a region to a keyspace ([`proto::keyspace`]).
+//!
+//! The scheduler orders it for a region that covers exactly one range of a keyspace. When the entry is applied, an empty
+//! region gets the keyspace's mark in its version. Any other region only gets a higher version, from which the scheduler
+//! concludes that the range holds API V1 data. Either way, a write that was checked against the old version fails, so no
+//! V1 write follows the emptiness check.
+//!
+//! Invariant S-KEYSPACE: a region is marked only while it is empty, and its mark never changes.
+
+use proto::{
+    keyspace::{self, ASSIGN_COMMAND},
+    metapb::{Region, RegionEpoch},
+    raft_cmdpb::AdminRequest,
+};
+use storage::{Cf, Cursor, Reader};
+
+use crate::{error::Result, flashback, refusal::Refusal, split::with_unseen_version};
+
+/// The command. The region's range determines the keyspace.
+pub fn command() -> AdminRequest {
+    AdminRequest { cmd_type: ASSIGN_COMMAND, ..Default::default() }
+}
+
+/// Whether a request is this command, whose number `AdminCmdType` does not have.
+pub fn is_command(request: &AdminRequest) -> bool {
+    request.cmd_type == ASSIGN_COMMAND
+}
+
+/// The keyspace that a region can be assigned to.
+///
+/// # Errors
+/// [`Refusal::AdminRefused`] if there is none.
+pub fn keyspace_for(region: &Region) -> Result<u32, Refusal> {
+    let reason = match (keyspace::of_region(region), keyspace::covered_by(region)) {
+        (Some(id), _) => format!("the region is already assigned to keyspace {id}"),
+        (None, None) => "the region does not cover exactly one range of a keyspace".to_owned(),
+        // A flashback of V1 data skips assigned regions, and would never reopen this one.
+        _ if flashback::check(region, 0).is_err() => "a flashback of the region is in progress".to_owned(),
+        (None, Some((_, id))) => return Ok(id),
+    };
+    Err(Refusal::AdminRefused { region_id: region.id, reason })
+}
+
+/// The region after the command in an entry of this term. It gets the mark of `keyspace`, if there is one.
+pub fn region_after(region: &Region, term: u64, keyspace: Option<u32>) -> Region {
+    let epoch = with_unseen_version(region, term).region_epoch.unwrap_or_default();
+    let next = epoch.version + 1;
+    let version = keyspace.map_or(next, |id| keyspace::marked_version(next, id));
+    Region { region_epoch: Some(RegionEpoch { version, ..epoch }), ..region.clone() }
+}
+
+/// Whether a region has no record at all. Expired pairs and old versions count: a replica removes them only through the
+/// log, so all replicas agree.
+pub(crate) fn is_empty(reader: &impl Reader, region: &Region) -> storage::Result<bool> {
+    let upper = (!region.end_key.is_empty()).then_some(&region.end_key[..]);
+    for cf in Cf::DATA {
+        let mut cursor = reader.cursor(cf, Some(&region.start_key), upper)?;
+        cursor.seek_to_first();
+        if cursor.valid() {
+            return Ok(false);
+        }
+        cursor.status()?;
+    }
+    Ok(true)
+}
