@@ -96,7 +96,7 @@ impl Client {
         old_values: bool,
     ) -> ChangeFeed {
         let ((to, batches), (processed, progress)) = (mpsc::channel(BATCHES), watch::channel(since));
-        let feed = Feed::of_range(self.scheduler().cluster_id(), range, since, old_values);
+        let feed = Feed::in_keyspace(self.keyspace_id(), self.scheduler().cluster_id(), range, since, old_values);
         let driver = feed.map(|feed| Driver::new(self.sender().clone(), feed));
         let hold = FeedHold::new(self.maintenance_with(HOLD_PATIENCE), name, since);
         let task = tokio::spawn(async move {

@@ -2,7 +2,7 @@
 //!
 //! What a client decides is in the crate `client-core`; this is its world: the scheduler, streams to the stores, the clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
 use std::pin::Pin;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -36,6 +36,8 @@ pub type Transaction = client_core::Transaction<Stores>;
 pub type Snapshot = client_core::Snapshot<Stores>;
 
 /// A connection to a cluster. Clones share it.
+///
+/// It works on the data outside all keyspaces (API V1). [`in_keyspace`](Self::in_keyspace) returns one for a keyspace.
 #[derive(Clone)]
 pub struct Client {
     sender: Sender<Stores>,
@@ -66,6 +68,18 @@ impl Client {
         let (directory, place) = Default::default();
         let stores = Stores { scheduler, links: Links::new(security), directory, place, began: Instant::now() };
         Self { sender: Sender::new(Arc::new(stores), patience) }
+    }
+
+    /// A client for the keyspace with this id, or with `None` for the data outside all keyspaces. It shares this one's
+    /// connections and region cache, and sends no request: unlike [`in_keyspace`](Self::in_keyspace), it does not check
+    /// that the keyspace exists and is enabled.
+    pub fn in_keyspace_id(&self, id: Option<u32>) -> Self {
+        Self { sender: self.sender.clone().in_keyspace(id) }
+    }
+
+    /// The id of its keyspace; `None` for API V1.
+    pub fn keyspace_id(&self) -> Option<u32> {
+        self.sender.keyspace()
     }
 
     /// Keys and values without transactions.
@@ -100,12 +114,17 @@ impl Client {
         self.set_location(labels).await
     }
 
-    /// Loads all regions, so that no call has to wait for the scheduler. Returns how many there are.
+    /// Loads all regions, or those of its keyspace, so that no call has to wait for the scheduler. Returns their number.
     ///
     /// # Errors
     /// [`CallError::TimedOut`](crate::CallError::TimedOut) while nobody knows the region of some keys.
     pub async fn warm_up(&self) -> client_core::Result<usize> {
-        Ok(self.sender.regions_between(b"", b"").await?.len())
+        let mut count = 0;
+        // Without a keyspace the two spans are the same.
+        for (start, end) in BTreeSet::from([self.sender.raw_layout().span(), self.sender.txn_layout().span()]) {
+            count += self.sender.regions_between(&start, &end).await?.len();
+        }
+        Ok(count)
     }
 
     /// The region with an id and its leader, as this client knows them, or else as the scheduler does. `None` if neither does.
@@ -218,7 +237,11 @@ impl Cluster for Stores {
     }
 
     async fn regions(&self, start: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        let found = self.scheduler.scan_regions(&start, b"", limit).await.map_err(Unreachable::unsent)?;
+        self.regions_in(start, Bytes::new(), limit).await
+    }
+
+    async fn regions_in(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
+        let found = self.scheduler.scan_regions(&start, &end, limit).await.map_err(Unreachable::unsent)?;
         Ok(found.into_iter().filter_map(located).collect())
     }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
+use proto::keyspacepb::{self, keyspace_client::KeyspaceClient};
 use proto::memberpb::{self, members_client::MembersClient};
 use proto::operatorpb::{self, operators_client::OperatorsClient};
 use proto::pdpb::{self, pd_client::PdClient};
@@ -83,6 +84,7 @@ answers!(
     RemoveStoreResponse,
 );
 answers!(memberpb: JoinResponse, RemoveResponse);
+answers!(keyspacepb: LoadKeyspaceResponse);
 
 /// See the module's documentation.
 pub(crate) struct Connection {
@@ -178,6 +180,11 @@ impl Connection {
     /// The same for the service through which schedulers are one group.
     pub(crate) fn members(&self) -> MembersClient<Channel> {
         MembersClient::new(self.channel())
+    }
+
+    /// The same for the service of keyspaces.
+    pub(crate) fn keyspaces(&self) -> KeyspaceClient<Channel> {
+        KeyspaceClient::new(self.channel())
     }
 
     /// Signals each later change of the leader. A stream to a former leader that is cut off gets no error, so it has to watch this.

@@ -47,6 +47,7 @@ mod error;
 mod features;
 mod feed_hold;
 mod health;
+mod keyspace;
 mod maintenance;
 mod operators;
 mod region_heartbeats;

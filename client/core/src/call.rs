@@ -5,6 +5,10 @@ use proto::kvrpcpb::*;
 use proto::tikvpb::batch_commands_request::request::Cmd as Batched;
 use proto::tikvpb::batch_commands_response::response::Cmd as BatchedAnswer;
 
+use crate::error::Result;
+use crate::layout::Layout;
+use crate::prefix;
+
 /// A command on its way to a store.
 #[derive(Clone, Debug)]
 pub enum Outgoing {
@@ -37,6 +41,14 @@ pub trait Call: Clone + Send + Sync + 'static {
 
     /// As it travels.
     fn into_outgoing(self) -> Outgoing;
+
+    /// The layout of its keys in a keyspace, or in API V1.
+    fn layout(keyspace: Option<u32>) -> Layout {
+        Layout::transactional(keyspace)
+    }
+
+    /// Adds a keyspace's prefix to its keys and ranges.
+    fn add_prefix(&mut self, _layout: Layout) {}
 }
 
 /// The answer to a command.
@@ -46,10 +58,18 @@ pub trait Answer: Send + Sized + 'static {
 
     /// Out of what has come; `None` if that answers another command.
     fn from_incoming(incoming: Incoming) -> Option<Self>;
+
+    /// Removes a keyspace's prefix from its keys.
+    ///
+    /// # Errors
+    /// [`Error::Refused`](crate::Error::Refused) if a key is outside the keyspace.
+    fn strip_prefix(&mut self, _layout: Layout) -> Result<()> {
+        Ok(())
+    }
 }
 
 macro_rules! calls {
-    ($($kind:ident($variant:ident): $request:ident -> $answer:ident),+ $(,)?) => {$(
+    ($layout:path; $($kind:ident($variant:ident): $request:ident -> $answer:ident),+ $(,)?) => {$(
         impl Call for $request {
             type Answer = $answer;
 
@@ -64,6 +84,14 @@ macro_rules! calls {
             fn into_outgoing(self) -> Outgoing {
                 calls!(@request $kind $variant self)
             }
+
+            fn layout(keyspace: Option<u32>) -> Layout {
+                $layout(keyspace)
+            }
+
+            fn add_prefix(&mut self, layout: Layout) {
+                prefix::add(self, layout);
+            }
         }
 
         impl Answer for $answer {
@@ -77,6 +105,10 @@ macro_rules! calls {
                     _ => None,
                 }
             }
+
+            fn strip_prefix(&mut self, layout: Layout) -> Result<()> {
+                prefix::strip(self, layout)
+            }
         }
     )+};
     (@request Batched $variant:ident $request:ident) => { Outgoing::Batched(Batched::$variant($request)) };
@@ -86,6 +118,7 @@ macro_rules! calls {
 }
 
 calls!(
+    Layout::raw;
     Batched(RawGet): RawGetRequest -> RawGetResponse,
     Batched(RawBatchGet): RawBatchGetRequest -> RawBatchGetResponse,
     Batched(RawPut): RawPutRequest -> RawPutResponse,
@@ -95,6 +128,10 @@ calls!(
     Batched(RawDeleteRange): RawDeleteRangeRequest -> RawDeleteRangeResponse,
     Batched(RawScan): RawScanRequest -> RawScanResponse,
     Swap(RawCompareAndSwap): RawCasRequest -> RawCasResponse,
+);
+
+calls!(
+    Layout::transactional;
     Batched(Get): GetRequest -> GetResponse,
     Batched(BatchGet): BatchGetRequest -> BatchGetResponse,
     Batched(Scan): ScanRequest -> ScanResponse,

@@ -9,6 +9,8 @@
 //! |---|---|
 //! | `regions/` | the region cache, and how region errors update it |
 //! | `budget.rs` | backoff between retries, and the deadline of a call |
+//! | `layout.rs` | how a user's keys compare with region boundaries, with and without a keyspace |
+//! | `lookup.rs` | asking the scheduler for regions that the cache lacks |
 //! | `sender.rs` | dividing a request among regions |
 //! | `replica.rs` | choosing the replica for a read |
 //! | `scan.rs` | paging through a range, region by region |
@@ -17,12 +19,16 @@
 //! | `maintenance/` | lock resolution, the GC safe point, range deletion and flashback |
 //! | `feed/` | change feeds: the changes of a key range, in commit order |
 //! | `call.rs` | the response type of each request type |
+//! | `prefix.rs` | the fields of each message that carry a keyspace's prefix |
 
 pub mod budget;
 pub mod call;
 mod error;
 pub mod feed;
+mod layout;
+mod lookup;
 pub mod maintenance;
+mod prefix;
 mod raw;
 pub mod regions;
 mod replica;
@@ -38,6 +44,7 @@ use proto::metapb;
 
 pub use call::{Answer, Call};
 pub use error::{Error, Result, Unreachable};
+pub use layout::{Layout, first_key_from};
 pub use maintenance::Maintenance;
 pub use raw::{RawClient, Swapped};
 pub use replica::Replica;
@@ -57,6 +64,16 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// The regions with keys from `start` on, in order, at most `limit` of them, as the scheduler knows them. The key is encoded like the bounds of regions.
     fn regions(&self, start: Bytes, limit: u32) -> impl Future<Output = Result<Vec<Located>, Unreachable>> + Send;
+
+    /// Like [`regions`](Self::regions), for a caller that needs none from `end` on. An empty `end` is unbounded.
+    fn regions_in(
+        &self,
+        start: Bytes,
+        _end: Bytes,
+        limit: u32,
+    ) -> impl Future<Output = Result<Vec<Located>, Unreachable>> + Send {
+        self.regions(start, limit)
+    }
 
     /// A timestamp of the scheduler, behind all that anybody was given before.
     fn timestamp(&self) -> impl Future<Output = Result<u64, Unreachable>> + Send;

@@ -10,8 +10,9 @@ use proto::kvrpcpb::*;
 
 use crate::budget::Budget;
 use crate::error::{Error, Result};
+use crate::layout::Layout;
 use crate::regions::Region;
-use crate::scan::{Page, Range, Source, first_end, pairs};
+use crate::scan::{Page, Range, Source, next_part, pairs};
 use crate::sender::{Item, Sender};
 use crate::{Cluster, Pair};
 
@@ -36,7 +37,7 @@ impl<C> Clone for RawClient<C> {
 }
 
 impl Item for Pair {
-    fn place(&self) -> &[u8] {
+    fn key(&self) -> &Bytes {
         &self.0
     }
 
@@ -63,7 +64,7 @@ impl<C: Cluster> RawClient<C> {
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
         let key = key.into();
         let request = RawGetRequest { key: key.clone(), ..Default::default() };
-        let answer = self.sender.ask(&key, &request, &mut self.sender.budget()).await?;
+        let answer = self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?;
         Error::refused(answer.error)?;
         Ok((!answer.not_found).then_some(answer.value))
     }
@@ -77,14 +78,14 @@ impl<C: Cluster> RawClient<C> {
     pub async fn put_with_ttl(&self, key: impl Into<Bytes>, value: impl Into<Bytes>, ttl: u64) -> Result<()> {
         let key = key.into();
         let request = RawPutRequest { key: key.clone(), value: value.into(), ttl, ..Default::default() };
-        Error::refused(self.sender.ask(&key, &request, &mut self.sender.budget()).await?.error)
+        Error::refused(self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?.error)
     }
 
     /// Removes a key, if it is there.
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         let request = RawDeleteRequest { key: key.clone(), ..Default::default() };
-        Error::refused(self.sender.ask(&key, &request, &mut self.sender.budget()).await?.error)
+        Error::refused(self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?.error)
     }
 
     /// The values of those keys that have one, in the order of keys.
@@ -124,10 +125,10 @@ impl<C: Cluster> RawClient<C> {
     /// Removes all keys of a range, region by region.
     pub async fn delete_range(&self, range: impl RangeBounds<Bytes>) -> Result<()> {
         let (mut rest, mut budget) = (Range::of(&range), self.sender.budget());
-        while let Some(Range { start, end }) = rest.clone() {
-            let region = self.sender.region_of(&start, &mut budget).await?;
-            let end_key = first_end(region.end(), &end);
-            let request = RawDeleteRangeRequest { start_key: start, end_key: end_key.clone(), ..Default::default() };
+        while let Some(range) = rest.clone() {
+            let (region, part) = next_part(&self.sender, self.sender.raw_layout(), &range, false, &mut budget).await?;
+            let (start_key, end_key, end) = (part.start, part.end, range.end);
+            let request = RawDeleteRangeRequest { start_key, end_key: end_key.clone(), ..Default::default() };
             let Some(answer) = self.sender.attempt(&region, request, &mut budget).await? else { continue };
             Error::refused(answer.error)?;
             budget = self.sender.budget();
@@ -155,7 +156,7 @@ impl<C: Cluster> RawClient<C> {
             ..Default::default()
         };
         let answer = loop {
-            let region = self.sender.region_of(&key, &mut budget).await?;
+            let region = self.sender.region_of(&self.sender.raw_layout().place(&key), &mut budget).await?;
             let answer = self.sender.attempt(&region, request.clone(), &mut budget).await;
             if budget.is_in_doubt {
                 return Err(Error::Undetermined("a store did not respond".to_owned()));
@@ -187,7 +188,7 @@ impl<C: Cluster> RawClient<C> {
     }
 }
 
-/// Raw keys are their own places.
+/// The source of a raw scan.
 struct RawPairs<C> {
     client: RawClient<C>,
     key_only: bool,
@@ -204,12 +205,8 @@ impl<C: Cluster> Source<C> for RawPairs<C> {
         &self.client.sender
     }
 
-    fn encode(&self, key: &Bytes) -> Bytes {
-        key.clone()
-    }
-
-    fn decode(&self, bound: &Bytes) -> Result<Bytes> {
-        Ok(bound.clone())
+    fn layout(&self) -> Layout {
+        self.client.sender.raw_layout()
     }
 
     async fn fetch(

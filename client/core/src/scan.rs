@@ -8,6 +8,7 @@ use futures_util::stream::{self, TryStreamExt};
 
 use crate::budget::Budget;
 use crate::error::Result;
+use crate::layout::Layout;
 use crate::regions::Region;
 use crate::sender::Sender;
 use crate::{Cluster, Pair};
@@ -24,6 +25,8 @@ pub(crate) struct Range {
 }
 
 impl Range {
+    pub(crate) const ALL: Self = Self { start: Bytes::new(), end: Bytes::new() };
+
     /// `None` if there can be no keys in it.
     pub(crate) fn of(bounds: &impl RangeBounds<Bytes>) -> Option<Self> {
         let start = match bounds.start_bound() {
@@ -52,9 +55,14 @@ impl Range {
         Self { start: self.start.min(other.start.clone()), end }
     }
 
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+    /// The keys that are in both, if there are any.
+    pub(crate) fn intersection(&self, other: &Self) -> Option<Self> {
         let start = self.start.clone().max(other.start.clone());
-        Self { start, end: first_end(&self.end, &other.end) }.checked().is_some()
+        Self { start, end: first_end(&self.end, &other.end) }.checked()
+    }
+
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+        self.intersection(other).is_some()
     }
 }
 
@@ -84,11 +92,8 @@ pub(crate) trait Source<C>: Clone + Send + Sync + 'static {
     /// Who asks the stores.
     fn sender(&self) -> &Sender<C>;
 
-    /// A key as the bounds of regions have it.
-    fn encode(&self, key: &Bytes) -> Bytes;
-
-    /// The key of a bound, which is not empty.
-    fn decode(&self, bound: &Bytes) -> Result<Bytes>;
+    /// How its keys compare with region boundaries.
+    fn layout(&self) -> Layout;
 
     /// The first pairs of a range within a region, or the last ones; `limit` of them at the most. `None`: more is known by now, and the region has to be looked up
     /// again.
@@ -122,23 +127,17 @@ pub(crate) fn pairs<C: Cluster, S: Source<C>>(
 /// What the next region has of a range, or as much as fits on a page; and what is left.
 async fn page<C: Cluster, S: Source<C>>(
     source: &S,
-    Range { start, end }: Range,
+    range: Range,
     reverse: bool,
     limit: u32,
 ) -> Result<(Vec<Pair>, Option<Range>)> {
     let (sender, mut budget) = (source.sender(), source.sender().budget());
     loop {
-        let region = match reverse {
-            false => sender.region_of(&source.encode(&start), &mut budget).await?,
-            true if end.is_empty() => sender.region_before(b"", &mut budget).await?,
-            true => sender.region_before(&source.encode(&end), &mut budget).await?,
-        };
-        let bound = |bound: &Bytes| if bound.is_empty() { Ok(Bytes::new()) } else { source.decode(bound) };
-        let from = bound(&region.meta().start_key)?.max(start.clone());
-        let to = first_end(&bound(region.end())?, &end);
-        let part = Range { start: from.clone(), end: to.clone() };
+        let (region, part) = next_part(sender, source.layout(), &range, reverse, &mut budget).await?;
+        let Range { start: from, end: to } = part.clone();
         let fetched = source.fetch(&region, part, reverse, limit, &mut budget).await?;
         let Some(Page { pairs, stopped_at }) = fetched else { continue };
+        let Range { start, end } = range;
         let rest = match (reverse, stopped_at) {
             (false, Some(last)) => Some(Range { start: after(&last), end }),
             (false, None) if to.is_empty() => None,
@@ -150,6 +149,30 @@ async fn page<C: Cluster, S: Source<C>>(
             }
         };
         return Ok((pairs, rest.and_then(Range::checked)));
+    }
+}
+
+/// The first or last region that holds keys of a range, and those keys.
+pub(crate) async fn next_part<C: Cluster>(
+    sender: &Sender<C>,
+    layout: Layout,
+    range: &Range,
+    reverse: bool,
+    budget: &mut Budget,
+) -> Result<(std::sync::Arc<Region>, Range)> {
+    if !reverse {
+        let region = sender.region_of(&layout.place(&range.start), budget).await?;
+        let part = layout.part_in(region.meta(), range).expect("invariant: a key's region holds that key");
+        return Ok((region, part));
+    }
+    // No key is the last one before the end, so the regions there may hold none. That of the range's start does.
+    let mut end = layout.places(range).end;
+    loop {
+        let region = sender.region_before(&end, budget).await?;
+        match layout.part_in(region.meta(), range) {
+            Some(part) => return Ok((region, part)),
+            None => end = layout.rewind(&region.meta().start_key),
+        }
     }
 }
 

@@ -7,6 +7,8 @@
 //! ```
 //!
 //! A command about many keys goes to all their regions at a time, in parts. A part whose region has moved is taken apart again.
+//!
+//! With a keyspace, each attempt adds the prefix to the request's keys and removes it from the response's.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +16,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::errorpb;
-use proto::kvrpcpb::Context;
+use proto::kvrpcpb::{ApiVersion, Context};
 use proto::metapb::Peer;
 
 use crate::budget::{Budget, Reason};
 use crate::call::{Answer, Call};
 use crate::error::{Error, Result, Unreachable};
+use crate::layout::Layout;
 use crate::regions::{Advice, Region, RegionCache};
-use crate::{Cluster, Located, Replica};
+use crate::{Cluster, Replica};
 
-/// Regions that the scheduler is asked for at a time: those behind the first one are often wanted next.
-const AHEAD: u32 = 16;
-/// The same when all of them are wanted.
-const ALL_AHEAD: u32 = 1024;
 /// The bytes of keys and values of one request, and how many.
 pub(crate) const REQUEST_BYTES: usize = 512 << 10;
 const REQUEST_ITEMS: usize = 4096;
@@ -36,15 +35,15 @@ type Sent<T> = Result<(Option<errorpb::Error>, T), Unreachable>;
 
 /// Something that belongs to the region of its key.
 pub(crate) trait Item: Clone + Send + Sync {
-    /// The key, encoded like the bounds of regions.
-    fn place(&self) -> &[u8];
+    /// The user's key.
+    fn key(&self) -> &Bytes;
 
     /// Its bytes in a request, about.
     fn size(&self) -> usize;
 }
 
 impl Item for Bytes {
-    fn place(&self) -> &[u8] {
+    fn key(&self) -> &Bytes {
         self
     }
 
@@ -60,6 +59,7 @@ pub struct Sender<C> {
     /// The time for one call.
     patience: Duration,
     replica: Replica,
+    keyspace: Option<u32>,
 }
 
 impl<C> Clone for Sender<C> {
@@ -71,7 +71,28 @@ impl<C> Clone for Sender<C> {
 impl<C: Cluster> Sender<C> {
     /// A sender that knows nothing yet, and gives each call so much time.
     pub fn new(cluster: Arc<C>, patience: Duration) -> Self {
-        Self { cluster, regions: Arc::default(), patience, replica: Replica::Leader }
+        Self { cluster, regions: Arc::default(), patience, replica: Replica::Leader, keyspace: None }
+    }
+
+    /// The same sender for the keyspace with this id (API V2), or with `None` for the data outside all keyspaces
+    /// (API V1). The two share the connection and the region cache.
+    pub fn in_keyspace(self, keyspace: Option<u32>) -> Self {
+        Self { keyspace, ..self }
+    }
+
+    /// The id of its keyspace; `None` for API V1.
+    pub fn keyspace(&self) -> Option<u32> {
+        self.keyspace
+    }
+
+    /// The layout of its raw keys.
+    pub fn raw_layout(&self) -> Layout {
+        Layout::raw(self.keyspace)
+    }
+
+    /// The layout of its transactional keys.
+    pub fn txn_layout(&self) -> Layout {
+        Layout::transactional(self.keyspace)
     }
 
     /// The same with another choice for commands that any replica can answer. They say so themselves, by `replica_read` in their context.
@@ -112,78 +133,12 @@ impl<C: Cluster> Sender<C> {
         }
     }
 
-    /// The region of a key.
-    ///
-    /// # Errors
-    /// [`Error::TimedOut`] while nobody knows it.
-    pub async fn region_of(&self, key: &[u8], budget: &mut Budget) -> Result<Arc<Region>> {
-        self.find(budget, (key, AHEAD), |regions, now| regions.locate(key, now)).await
+    /// Like [`ask`](Self::ask), for a user's key.
+    pub(crate) async fn ask_key<R: Call>(&self, key: &Bytes, call: &R, budget: &mut Budget) -> Result<R::Answer> {
+        self.ask(&R::layout(self.keyspace).place(key), call, budget).await
     }
 
-    /// The region of the keys in front of `end`; an empty `end` is behind all keys.
-    ///
-    /// # Errors
-    /// [`Error::TimedOut`] while nobody knows it.
-    pub async fn region_before(&self, end: &[u8], budget: &mut Budget) -> Result<Arc<Region>> {
-        // The scheduler finds regions by keys that they have. The key in front of `end` cannot be told, but one that is near is enough: what lies
-        // between them comes with it.
-        let near = match end.split_last() {
-            None => Bytes::from_static(&[0xff; 64]),
-            Some((0, rest)) => Bytes::copy_from_slice(rest),
-            Some((last, rest)) => [rest, &[last - 1], &[0xff; 64]].concat().into(),
-        };
-        self.find(budget, (&near, AHEAD), |regions, now| regions.locate_end(end, now)).await
-    }
-
-    /// The regions with the keys from `start` to before `end`, in order and without a gap; an empty `end` is behind all keys. The scheduler is asked
-    /// only from where one is missing, and again where it knows none yet.
-    ///
-    /// # Errors
-    /// [`Error::TimedOut`] while nobody knows the region of some keys.
-    pub async fn regions_between(&self, start: &[u8], end: &[u8]) -> Result<Vec<Arc<Region>>> {
-        let (mut from, mut found) = (Bytes::copy_from_slice(start), Vec::new());
-        while end.is_empty() || from < end {
-            let locate = |regions: &RegionCache, now| regions.locate(&from, now);
-            let region = self.find(&mut self.budget(), (&from, ALL_AHEAD), locate).await?;
-            from = region.end().clone();
-            found.push(region);
-            if from.is_empty() {
-                break;
-            }
-        }
-        Ok(found)
-    }
-
-    /// What is `known`, after the scheduler was asked for so many regions from a key on if need be.
-    async fn find(
-        &self,
-        budget: &mut Budget,
-        (from, count): (&[u8], u32),
-        known: impl Fn(&RegionCache, Duration) -> Option<Arc<Region>>,
-    ) -> Result<Arc<Region>> {
-        loop {
-            if let Some(region) = known(&self.regions, self.cluster.now()) {
-                return Ok(region);
-            }
-            let last = match self.load(Bytes::copy_from_slice(from), count).await {
-                Ok(()) if known(&self.regions, self.cluster.now()).is_some() => continue,
-                Ok(()) => "the scheduler has no region for the key yet".to_owned(),
-                Err(reason) => reason,
-            };
-            budget.wait(&*self.cluster, Reason::Scheduler, &last).await?;
-        }
-    }
-
-    /// Takes in what the scheduler knows of some regions.
-    async fn load(&self, start: Bytes, limit: u32) -> Result<(), String> {
-        let located = self.cluster.regions(start, limit).await;
-        self.regions.scheduler_answers(located.is_ok(), self.cluster.now());
-        let located: Vec<Located> = located.map_err(|unreachable| unreachable.reason)?;
-        self.regions.learn(located, self.cluster.now(), self.cluster.random());
-        Ok(())
-    }
-
-    /// Sends a command to the region of one key until it is answered.
+    /// Sends a command to the region of one key until it is answered. The key is a [place](Layout::place).
     ///
     /// # Errors
     /// [`Error::TimedOut`], or what no other try would change.
@@ -218,8 +173,20 @@ impl<C: Cluster> Sender<C> {
             return Ok(answer);
         }
         call.set_context(region.context(peer, context));
-        let sent = self.cluster.send(peer.store_id, call).await;
+        let sent = self.send(peer.store_id, call).await;
         self.conclude(region, peer, sent.map(|mut answer| (answer.take_region_error(), answer)), budget).await
+    }
+
+    /// Sends a request once, within the keyspace.
+    async fn send<R: Call>(&self, store: u64, mut call: R) -> Result<R::Answer, Unreachable> {
+        let layout = self.keyspace.is_some().then(|| R::layout(self.keyspace));
+        if let Some(layout) = layout {
+            call.add_prefix(layout);
+        }
+        let mut answer = self.cluster.send(store, call).await?;
+        let outside = |error: Error| Unreachable { reason: error.to_string(), is_unsent: false, is_final: true };
+        layout.map_or(Ok(()), |layout| answer.strip_prefix(layout)).map_err(outside)?;
+        Ok(answer)
     }
 
     /// Like [`attempt`](Self::attempt), but returns a response whose region error the caller `accepts`.
@@ -232,7 +199,7 @@ impl<C: Cluster> Sender<C> {
     ) -> Result<Option<(R::Answer, Option<errorpb::Error>)>> {
         let send = |store, context| async move {
             call.set_context(context);
-            let mut answer = self.cluster.send(store, call).await?;
+            let mut answer = self.send(store, call).await?;
             let mut error = answer.take_region_error();
             let accepted = error.take_if(|error| accepts(error));
             Ok((error, (answer, accepted)))
@@ -241,7 +208,7 @@ impl<C: Cluster> Sender<C> {
     }
 
     /// Like [`ask`](Self::ask), for a request that is no [`Call`]. `send` sends it once to a store, with the given
-    /// context, and returns the region error beside the response.
+    /// context, and returns the region error beside the response. It also adds and removes a keyspace's prefix.
     ///
     /// # Errors
     /// [`Error::TimedOut`], or what no other try would change.
@@ -280,6 +247,16 @@ impl<C: Cluster> Sender<C> {
             budget.wait(&*self.cluster, Reason::Moved, "the region has no peers").await?;
             return Ok(None);
         };
+        if let Some(id) = self.keyspace {
+            // The cache may know the region from before the keyspace was created.
+            if !self.txn_layout().owns(region.meta()) {
+                self.regions.forget(region);
+                let last = format!("region {} is not assigned to keyspace {id}; does the keyspace exist?", region.id());
+                budget.wait(&*self.cluster, Reason::Moved, &last).await?;
+                return Ok(None);
+            }
+            (context.api_version, context.keyspace_id) = (ApiVersion::V2 as i32, id);
+        }
         (context.is_retry_request, context.cluster_id) = (budget.is_retry, self.cluster.cluster_id());
         Ok(Some((peer, context)))
     }
@@ -330,7 +307,7 @@ impl<C: Cluster> Sender<C> {
     ) -> Option<R::Answer> {
         self.replica.allow(&mut context);
         call.set_context(region.context(replica, context));
-        let Ok(mut answer) = self.cluster.send(replica.store_id, call).await else {
+        let Ok(mut answer) = self.send(replica.store_id, call).await else {
             self.regions.store_failed(region, replica.store_id, self.cluster.now());
             return None;
         };
@@ -348,9 +325,9 @@ impl<C: Cluster> Sender<C> {
         budget: &mut Budget,
     ) -> Result<Vec<(Vec<T>, R::Answer)>> {
         let mut answers = Vec::new();
-        items.sort_by(|one, other| one.place().cmp(other.place()));
+        items.sort_by(|one, other| one.key().cmp(other.key()));
         while !items.is_empty() {
-            let parts = self.divide(std::mem::take(&mut items), budget).await?;
+            let parts = self.divide(std::mem::take(&mut items), R::layout(self.keyspace), budget).await?;
             let tries = parts.into_iter().map(|(region, part)| {
                 let (mut budget, call) = (budget.clone(), &call);
                 async move { (self.attempt(&region, call(&part), &mut budget).await, part, budget) }
@@ -369,20 +346,26 @@ impl<C: Cluster> Sender<C> {
     }
 
     /// Sorted items by their regions, in parts that fit into requests.
-    async fn divide<T: Item>(&self, items: Vec<T>, budget: &mut Budget) -> Result<Vec<(Arc<Region>, Vec<T>)>> {
+    async fn divide<T: Item>(
+        &self,
+        items: Vec<T>,
+        layout: Layout,
+        budget: &mut Budget,
+    ) -> Result<Vec<(Arc<Region>, Vec<T>)>> {
         let mut parts: Vec<(Arc<Region>, Vec<T>)> = Vec::new();
         let mut bytes = 0;
         for item in items {
+            let place = layout.place(item.key());
             bytes += item.size();
             match parts.last_mut() {
                 Some((region, part))
-                    if region.contains(item.place()) && bytes <= REQUEST_BYTES && part.len() < REQUEST_ITEMS =>
+                    if region.contains(&place) && bytes <= REQUEST_BYTES && part.len() < REQUEST_ITEMS =>
                 {
                     part.push(item);
                 }
                 _ => {
                     bytes = item.size();
-                    parts.push((self.region_of(item.place(), budget).await?, vec![item]));
+                    parts.push((self.region_of(&place, budget).await?, vec![item]));
                 }
             }
         }

@@ -26,13 +26,13 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_types::codec::encode_bound;
-use proto::cdcpb::change_data_request::{Register, Request};
+use proto::cdcpb::change_data_request::{KvApi, Register, Request};
 use proto::cdcpb::{self, ChangeDataEvent, ChangeDataRequest, Header, event};
 use proto::errorpb;
 use proto::kvrpcpb::ExtraOp;
 
 use self::matcher::{Matcher, Unmatched};
+use crate::layout::Layout;
 use crate::regions::Region;
 use crate::scan::{Range, first_end};
 
@@ -94,6 +94,7 @@ struct Part {
 #[derive(Debug)]
 pub struct Feed {
     cluster_id: u64,
+    layout: Layout,
     old_values: bool,
     /// By their first keys.
     parts: BTreeMap<Bytes, Part>,
@@ -109,14 +110,26 @@ impl Feed {
     /// A feed of the keys from `start` to before `end` (all if that is empty), of what was committed later than `since`.
     pub fn new(cluster_id: u64, (start, end): (Bytes, Bytes), since: u64, old_values: bool) -> Self {
         let parts = BTreeMap::from([(start, Part { end, resolved: since, subscription: None })]);
-        let (requests, changes) = Default::default();
-        Self { cluster_id, old_values, parts, requests, last_request: 0, changes, resolved: since }
+        let ((requests, changes), layout) = (Default::default(), Layout::transactional(None));
+        Self { cluster_id, layout, old_values, parts, requests, last_request: 0, changes, resolved: since }
     }
 
     /// The same for a range of users' keys. `None` if there can be no keys in it.
     pub fn of_range(cluster_id: u64, range: &impl RangeBounds<Bytes>, since: u64, old_values: bool) -> Option<Self> {
-        let Range { start, end } = Range::of(range)?;
-        Some(Self::new(cluster_id, (encode_bound(&start), encode_bound(&end)), since, old_values))
+        Self::in_keyspace(None, cluster_id, range, since, old_values)
+    }
+
+    /// The same in the keyspace with this id, or with `None` outside all keyspaces. Changes have no prefix.
+    pub fn in_keyspace(
+        keyspace: Option<u32>,
+        cluster_id: u64,
+        range: &impl RangeBounds<Bytes>,
+        since: u64,
+        old_values: bool,
+    ) -> Option<Self> {
+        let layout = Layout::transactional(keyspace);
+        let Range { start, end } = layout.places(&Range::of(range)?);
+        Some(Self { layout, ..Self::new(cluster_id, (start, end), since, old_values) })
     }
 
     /// The first keys of the parts that wait.
@@ -125,8 +138,11 @@ impl Feed {
     }
 
     /// Subscribes to the part that begins at `start` in its region, which has that key. Returns the store and what to ask it for. What is behind the region waits.
-    /// `None` if the part does not wait, or the region has no peers.
+    /// `None` if the part does not wait, or the region must be looked up again: it has no peers, or predates the keyspace.
     pub fn subscribe(&mut self, start: &Bytes, region: Arc<Region>) -> Option<(u64, ChangeDataRequest)> {
+        if self.layout.keyspace().is_some() && !self.layout.owns(region.meta()) {
+            return None;
+        }
         let part = self.parts.get_mut(start).filter(|part| part.subscription.is_none())?;
         let (store, since) = (region.leader()?.store_id, part.resolved);
         self.last_request += 1;
@@ -142,6 +158,7 @@ impl Feed {
             end_key: own_end.clone(),
             request_id,
             extra_op: if self.old_values { ExtraOp::ReadOldValue } else { ExtraOp::Noop } as i32,
+            kv_api: if self.layout.keyspace().is_some() { KvApi::TxnKv } else { KvApi::TiDb } as i32,
             request: Some(Request::Register(Register {})),
             ..Default::default()
         };
@@ -158,8 +175,11 @@ impl Feed {
         let mut lost = Vec::new();
         for event in message.events {
             match event.event {
-                Some(event::Event::Entries(entries)) => {
-                    if self.rows(event.request_id, entries.entries) == Err(Unmatched) {
+                Some(event::Event::Entries(mut entries)) => {
+                    if let Err(outside) = self.strip_prefix(&mut entries.entries) {
+                        let error = errorpb::Error { message: outside.to_string(), ..Default::default() };
+                        lost.extend(self.end(event.request_id, error, true));
+                    } else if self.rows(event.request_id, entries.entries) == Err(Unmatched) {
                         lost.extend(self.end(event.request_id, errorpb::Error::default(), false));
                     }
                 }
@@ -176,6 +196,12 @@ impl Feed {
             part.resolved = part.resolved.max(resolved.ts);
         }
         lost
+    }
+
+    /// A row that marks the end of the initial scan has no key.
+    fn strip_prefix(&self, rows: &mut [event::Row]) -> crate::Result<()> {
+        let mut keys = rows.iter_mut().map(|row| &mut row.key).filter(|key| !key.is_empty());
+        keys.try_for_each(|key| self.layout.user_key(key).map(|stripped| *key = stripped))
     }
 
     fn rows(&mut self, request_id: u64, rows: Vec<event::Row>) -> Result<(), Unmatched> {

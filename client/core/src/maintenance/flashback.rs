@@ -15,7 +15,7 @@ use kv_types::text::escape;
 use proto::kvrpcpb::{FlashbackToVersionRequest, PrepareFlashbackToVersionRequest, ScanLockRequest};
 
 use super::gc::too_old;
-use super::walk::{Walk, keys_of};
+use super::walk::{RegionWalk, boundaries_of};
 use super::{Maintenance, SafePoints};
 use crate::error::{Error, Result};
 use crate::scan::Range;
@@ -30,7 +30,7 @@ const BOUND_CHARS: usize = 100;
 /// A region that a flashback has closed.
 struct Closed {
     id: u64,
-    keys: Range,
+    boundaries: Range,
     start_ts: u64,
 }
 
@@ -64,20 +64,26 @@ impl<C: SafePoints> Maintenance<C> {
             held => held?,
         }
         let start_ts = self.now().await?;
-        let span = closed.iter().fold(range.clone(), |span, region| span.hull(&region.keys));
-        let span = self.close_regions(span, version, start_ts).await?;
-        let commit_ts = self.now().await?;
+        let span = closed.iter().fold(self.boundaries(&range), |span, region| span.hull(&region.boundaries));
         let (start_key, end_key) = (range.start, range.end);
+        let prepare = PrepareFlashbackToVersionRequest { context: None, start_key, end_key, start_ts, version };
+        let span = self.close_regions(span, &prepare).await?;
+        let commit_ts = self.now().await?;
+        let (start_key, end_key) = (prepare.start_key, prepare.end_key);
         let request = FlashbackToVersionRequest { context: None, version, start_key, end_key, start_ts, commit_ts };
         self.rewrite_and_open(span, request).await?;
         self.release(&service).await?;
         Ok(commit_ts)
     }
 
+    fn boundaries(&self, keys: &Range) -> Range {
+        self.sender.txn_layout().places(keys)
+    }
+
     /// Asks every region's leader, because the scheduler's records may lag.
     async fn closed_regions(&self) -> Result<Vec<Closed>> {
-        let (mut walk, mut closed) = (Walk::over_regions(&self.sender, Range::of(&..)), Vec::new());
-        while let Some((region, keys)) = walk.next().await? {
+        let (mut walk, mut closed) = (RegionWalk::new(&self.sender, self.boundaries(&Range::ALL)), Vec::new());
+        while let Some(region) = walk.next().await? {
             let request = ScanLockRequest { max_version: u64::MAX, limit: 1, ..Default::default() };
             let is_closed = |error: &proto::errorpb::Error| error.flashback_in_progress.is_some();
             let Some((_, error)) = self.sender.attempt_accepting(&region, request, is_closed, walk.budget()).await?
@@ -85,9 +91,10 @@ impl<C: SafePoints> Maintenance<C> {
                 continue;
             };
             if let Some(flashback) = error.and_then(|error| error.flashback_in_progress) {
-                closed.push(Closed { id: region.id(), keys, start_ts: flashback.flashback_start_ts });
+                let (id, boundaries) = (region.id(), boundaries_of(&region));
+                closed.push(Closed { id, boundaries, start_ts: flashback.flashback_start_ts });
             }
-            walk.leave(&region)?;
+            walk.leave(&region);
         }
         Ok(closed)
     }
@@ -97,11 +104,12 @@ impl<C: SafePoints> Maintenance<C> {
     async fn check_resumes(&self, closed: &[Closed], range: &Range, version: u64) -> Result<()> {
         let (own, mut held) = (service_name(range), self.gc_state().await?.gc_barriers);
         held.retain(|service| service.barrier_id.starts_with(SERVICE));
+        let span = self.boundaries(range);
         let (name, begun, is_same_range) = match held.iter().find(|service| service.barrier_id == own).or(held.first())
         {
             Some(service) => (&service.barrier_id, service.barrier_ts, service.barrier_id == own),
             // Another tool closed the regions, or the service safe point has expired.
-            None => (&own, closed[0].start_ts, closed.iter().all(|region| region.keys.overlaps(range))),
+            None => (&own, closed[0].start_ts, closed.iter().all(|region| region.boundaries.overlaps(&span))),
         };
         if is_same_range && version <= begun {
             return Ok(());
@@ -115,16 +123,16 @@ impl<C: SafePoints> Maintenance<C> {
         )))
     }
 
-    /// Closes the regions of `span`. Returns the keys of all regions that may be closed now.
-    async fn close_regions(&self, mut span: Range, version: u64, start_ts: u64) -> Result<Range> {
-        let mut walk = Walk::over_regions(&self.sender, Some(span.clone()));
-        while let Some((region, part)) = walk.next().await? {
-            span = span.hull(&keys_of(&region)?);
-            let (start_key, end_key) = (part.start, part.end);
-            let request = PrepareFlashbackToVersionRequest { context: None, start_key, end_key, start_ts, version };
-            if let Some(response) = self.sender.attempt(&region, request, walk.budget()).await? {
+    /// Closes the regions between the boundaries `span`. Returns the boundaries of all regions that may be closed now.
+    async fn close_regions(&self, mut span: Range, request: &PrepareFlashbackToVersionRequest) -> Result<Range> {
+        let mut walk = RegionWalk::new(&self.sender, span.clone());
+        while let Some(region) = walk.next().await? {
+            // A stale region may reach beyond the keyspace.
+            let may_be_closed = boundaries_of(&region).intersection(&self.boundaries(&Range::ALL));
+            span = may_be_closed.iter().fold(span, Range::hull);
+            if let Some(response) = self.sender.attempt(&region, request.clone(), walk.budget()).await? {
                 Error::refused(response.error)?;
-                walk.leave(&region)?;
+                walk.leave(&region);
             }
         }
         Ok(span)
@@ -132,14 +140,14 @@ impl<C: SafePoints> Maintenance<C> {
 
     /// Sends `request` to every region of `span`. Each one cuts the request's range to its own keys.
     async fn rewrite_and_open(&self, span: Range, request: FlashbackToVersionRequest) -> Result<()> {
-        let mut walk = Walk::over_regions(&self.sender, Some(span));
-        while let Some((region, _)) = walk.next().await? {
+        let mut walk = RegionWalk::new(&self.sender, span);
+        while let Some(region) = walk.next().await? {
             // An earlier attempt has opened the region, and its response was lost.
             let is_open = |error: &proto::errorpb::Error| error.flashback_not_prepared.is_some();
             let attempt = self.sender.attempt_accepting(&region, request.clone(), is_open, walk.budget());
             if let Some((response, _)) = attempt.await? {
                 Error::refused(response.error)?;
-                walk.leave(&region)?;
+                walk.leave(&region);
             }
         }
         Ok(())

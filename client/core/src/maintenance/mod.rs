@@ -25,7 +25,8 @@ use crate::error::{Error, Result};
 use crate::scan::Range;
 use crate::{Cluster, Sender};
 
-/// See the module. The sender's time limit applies to each step, not to a whole call.
+/// See the module. The sender's time limit applies to each step, not to a whole call. Every call covers the sender's
+/// keyspace alone, or without one the data outside all keyspaces.
 pub struct Maintenance<C> {
     sender: Sender<C>,
 }
@@ -56,7 +57,7 @@ impl<C: Cluster> Maintenance<C> {
             let request = DeleteRangeRequest { start_key, end_key, ..Default::default() };
             if let Some(response) = self.sender.attempt(&region, request, walk.budget()).await? {
                 Error::refused(response.error)?;
-                walk.leave(&region)?;
+                walk.leave(&region);
             }
         }
         Ok(())

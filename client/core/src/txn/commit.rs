@@ -14,7 +14,7 @@ use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, CommitRequest, PrewriteRequest};
 
 use super::locks::Fate;
-use super::{LOCK_LIFE, Placed, Transaction, WithPrimary, keys};
+use super::{LOCK_LIFE, Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
@@ -178,16 +178,15 @@ impl<C: Cluster> Transaction<C> {
     }
 
     async fn commit_primary(&self, primary: &Bytes, budget: &mut Budget) -> Result<u64> {
-        let primary = Placed::new(primary.clone());
         loop {
             let commit_ts = self.sender().timestamp(budget).await?;
             let request = CommitRequest {
                 start_version: self.start_ts(),
                 commit_version: commit_ts,
-                keys: vec![primary.key.clone()],
+                keys: vec![primary.clone()],
                 ..Default::default()
             };
-            match self.sender().ask(primary.place(), &request, budget).await.map_err(undetermined)?.error {
+            match self.sender().ask_key(primary, &request, budget).await.map_err(undetermined)?.error {
                 None => return Ok(commit_ts),
                 Some(error) if error.commit_ts_expired.is_some() => {
                     budget.check(&**self.sender().cluster(), "readers keep pushing the commit timestamp")?;
@@ -200,13 +199,13 @@ impl<C: Cluster> Transaction<C> {
     /// Commits the keys that are still locked, in the background.
     fn commit_rest(&mut self, commit_version: u64, committed: Option<&Bytes>) {
         let (sender, start_version) = (self.sender().clone(), self.start_ts());
-        let rest = Placed::all(self.buffer.keys().filter(|key| Some(*key) != committed).cloned());
+        let rest: Vec<Bytes> = self.buffer.keys().filter(|key| Some(*key) != committed).cloned().collect();
         let sign_of_life = self.sign_of_life.take();
         self.sender().cluster().spawn(Box::pin(async move {
-            let request = |part: &[Placed]| CommitRequest {
+            let request = |part: &[Bytes]| CommitRequest {
                 start_version,
                 commit_version,
-                keys: keys(part),
+                keys: part.to_vec(),
                 ..Default::default()
             };
             let _left = sender.ask_all(rest, request, &mut sender.budget()).await;
@@ -218,8 +217,9 @@ impl<C: Cluster> Transaction<C> {
     async fn undo(mut self) {
         self.sign_of_life = None;
         let (sender, start_version) = (self.sender(), self.start_ts());
-        let written = Placed::all(self.buffer.keys().cloned());
-        let request = |part: &[Placed]| BatchRollbackRequest { start_version, keys: keys(part), ..Default::default() };
+        let written: Vec<Bytes> = self.buffer.keys().cloned().collect();
+        let request =
+            |part: &[Bytes]| BatchRollbackRequest { start_version, keys: part.to_vec(), ..Default::default() };
         let _left = sender.ask_all(written, request, &mut sender.budget()).await;
     }
 }

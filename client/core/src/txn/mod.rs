@@ -26,7 +26,6 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_types::codec::{decode_bytes_exact, encode_bytes};
 use proto::kvrpcpb::{KeyError, Mutation};
 
 use crate::budget::Reason;
@@ -130,69 +129,28 @@ impl<C: Cluster> TxnClient<C> {
     }
 }
 
-/// A user's key, and its place among the regions.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Placed {
-    place: Bytes,
-    pub(crate) key: Bytes,
-}
-
-impl Placed {
-    pub(crate) fn new(key: Bytes) -> Self {
-        Self { place: encode_bytes(&key).into(), key }
-    }
-
-    fn all(keys: impl IntoIterator<Item = Bytes>) -> Vec<Self> {
-        keys.into_iter().map(Self::new).collect()
-    }
-}
-
-impl Item for Placed {
-    fn place(&self) -> &[u8] {
-        &self.place
-    }
-
-    fn size(&self) -> usize {
-        self.key.len()
-    }
-}
-
 /// A mutation whose lock will name a primary key.
 #[derive(Clone, Debug)]
 struct WithPrimary {
-    place: Bytes,
     mutation: Mutation,
     primary_len: usize,
 }
 
 impl WithPrimary {
     fn new(mutation: Mutation, primary: &[u8]) -> Self {
-        Self { place: encode_bytes(&mutation.key).into(), mutation, primary_len: primary.len() }
+        Self { mutation, primary_len: primary.len() }
     }
 }
 
 impl Item for WithPrimary {
-    fn place(&self) -> &[u8] {
-        &self.place
+    fn key(&self) -> &Bytes {
+        &self.mutation.key
     }
 
     /// What it adds to a Raft entry, whose size is limited.
     fn size(&self) -> usize {
         self.mutation.key.len() + self.mutation.value.len() + self.primary_len
     }
-}
-
-/// The user key of a region boundary. The empty boundary stays empty.
-pub(crate) fn user_key(bound: &Bytes) -> Result<Bytes> {
-    if bound.is_empty() {
-        return Ok(Bytes::new());
-    }
-    let wrong = |_| Error::Refused(format!("region boundary \"{}\" is not a valid encoded key", bound.escape_ascii()));
-    decode_bytes_exact(bound).map(Bytes::from).map_err(wrong)
-}
-
-fn keys(placed: &[Placed]) -> Vec<Bytes> {
-    placed.iter().map(|placed| placed.key.clone()).collect()
 }
 
 /// How long the lock of a transaction counts without a sign of life.

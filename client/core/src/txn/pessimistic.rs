@@ -14,11 +14,10 @@ use bytes::Bytes;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest, PessimisticRollbackRequest, TxnHeartBeatRequest};
 
 use super::buffer::Write;
-use super::{LOCK_LIFE, Placed, Transaction, WithPrimary, keys};
+use super::{LOCK_LIFE, Transaction, WithPrimary};
 use crate::Cluster;
 use crate::budget::Budget;
 use crate::error::{Error, Result};
-use crate::sender::Item;
 
 /// How long a store queues a lock request. The client then checks whether the holder is alive, and asks again at once:
 /// stores detect deadlocks only among queued requests.
@@ -103,12 +102,12 @@ impl<C: Cluster> Transaction<C> {
     /// Releases pessimistic locks, but none that a later call acquires. A lock that cannot be reached expires.
     pub(super) fn release<K: IntoIterator<Item = Bytes>>(&self, locked: K) -> impl Future<Output = ()> + use<C, K> {
         let (sender, start_version, for_update_ts) = (self.sender().clone(), self.start_ts(), self.requested_ts);
-        let locked = if for_update_ts > 0 { Placed::all(locked) } else { Vec::new() };
+        let locked = if for_update_ts > 0 { Vec::from_iter(locked) } else { Vec::new() };
         async move {
-            let request = |part: &[Placed]| PessimisticRollbackRequest {
+            let request = |part: &[Bytes]| PessimisticRollbackRequest {
                 start_version,
                 for_update_ts,
-                keys: keys(part),
+                keys: part.to_vec(),
                 ..Default::default()
             };
             let _left = sender.ask_all(locked, request, &mut sender.budget()).await;
@@ -125,7 +124,7 @@ impl<C: Cluster> Transaction<C> {
         let (Some(primary), None) = (&self.primary, &self.sign_of_life) else { return };
         let sign = Arc::new(());
         let (is_alive, sender, began) = (Arc::downgrade(&sign), self.sender().clone(), self.began);
-        let (primary, start_version) = (Placed::new(primary.clone()), self.start_ts());
+        let (primary, start_version) = (primary.clone(), self.start_ts());
         self.sign_of_life = Some(sign);
         let cluster = self.sender().cluster().clone();
         cluster.clone().spawn(Box::pin(async move {
@@ -135,13 +134,13 @@ impl<C: Cluster> Transaction<C> {
                     return;
                 }
                 let request = TxnHeartBeatRequest {
-                    primary_lock: primary.key.clone(),
+                    primary_lock: primary.clone(),
                     start_version,
                     advise_lock_ttl: ttl(began, &*cluster),
                     ..Default::default()
                 };
                 // If another client has rolled the transaction back, its commit fails.
-                let _late = sender.ask(primary.place(), &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
+                let _late = sender.ask_key(&primary, &request, &mut Budget::new(&*cluster, LOCK_LIFE)).await;
             }
         }));
     }

@@ -9,16 +9,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
-use kv_types::codec::encode_bytes;
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KeyError, KvPair, ScanRequest};
 
 use super::locks::{Fate, in_the_way};
-use super::{Placed, keys, user_key};
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
+use crate::layout::Layout;
 use crate::regions::Region;
 use crate::scan::{Page, Range, Source, pairs};
-use crate::sender::{Item, Sender};
+use crate::sender::Sender;
 use crate::{Cluster, Pair};
 
 /// Transactions whose locks are no obstacle.
@@ -75,14 +74,14 @@ impl<C: Cluster> Snapshot<C> {
     /// # Errors
     /// [`Error::TimedOut`]; [`Error::Refused`] if what was replaced since may be gone already.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
-        self.get_within(&Placed::new(key.into()), &mut self.sender.budget()).await
+        self.get_within(&key.into(), &mut self.sender.budget()).await
     }
 
-    async fn get_within(&self, key: &Placed, budget: &mut Budget) -> Result<Option<Bytes>> {
+    async fn get_within(&self, key: &Bytes, budget: &mut Budget) -> Result<Option<Bytes>> {
         loop {
             let (context, version) = (self.context(), self.ts);
-            let request = GetRequest { context, key: key.key.clone(), version, ..Default::default() };
-            let answer = self.sender.ask(key.place(), &request, budget).await?;
+            let request = GetRequest { context, key: key.clone(), version, ..Default::default() };
+            let answer = self.sender.ask_key(key, &request, budget).await?;
             match answer.error {
                 None => return Ok((!answer.not_found).then_some(answer.value)),
                 Some(error) => self.pass(error, budget).await?,
@@ -98,13 +97,13 @@ impl<C: Cluster> Snapshot<C> {
         &self,
         wanted: impl IntoIterator<Item = impl Into<Bytes>>,
     ) -> Result<BTreeMap<Bytes, Bytes>> {
-        let mut left = Placed::all(wanted.into_iter().map(Into::into));
+        let mut left: Vec<Bytes> = wanted.into_iter().map(Into::into).collect();
         let (mut found, mut budget) = (BTreeMap::new(), self.sender.budget());
         while !left.is_empty() {
             let (context, version) = (self.context(), self.ts);
-            let request = |part: &[Placed]| BatchGetRequest {
+            let request = |part: &[Bytes]| BatchGetRequest {
                 context: context.clone(),
-                keys: keys(part),
+                keys: part.to_vec(),
                 version,
                 ..Default::default()
             };
@@ -120,7 +119,7 @@ impl<C: Cluster> Snapshot<C> {
                         None => _ = found.insert(key, value),
                         Some(error) => {
                             self.pass(*error, &mut budget).await?;
-                            left.push(Placed::new(key));
+                            left.push(key);
                         }
                     }
                 }
@@ -171,12 +170,8 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
         &self.sender
     }
 
-    fn encode(&self, key: &Bytes) -> Bytes {
-        encode_bytes(key).into()
-    }
-
-    fn decode(&self, bound: &Bytes) -> Result<Bytes> {
-        user_key(bound)
+    fn layout(&self) -> Layout {
+        self.sender.txn_layout()
     }
 
     async fn fetch(
@@ -204,7 +199,7 @@ impl<C: Cluster> Source<C> for Snapshot<C> {
                 None => Some(value),
                 Some(error) => {
                     self.pass(*error, budget).await?;
-                    self.get_within(&Placed::new(key.clone()), budget).await?
+                    self.get_within(&key, budget).await?
                 }
             };
             pairs.extend(value.map(|value| (key, value)));

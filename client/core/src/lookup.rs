@@ -1,0 +1,113 @@
+//! Finding regions: in the cache, or else at the scheduler. Keys in here are compared with region boundaries as they
+//! are; [`Layout::place`](crate::Layout::place) makes them from a user's keys.
+//!
+//! Invariant: a sender with a keyspace asks the scheduler for no region after that keyspace.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::Cluster;
+use crate::budget::{Budget, Reason};
+use crate::error::Result;
+use crate::regions::{Region, RegionCache};
+use crate::sender::Sender;
+
+/// Regions in one request to the scheduler: those after the first one are often needed next.
+const AHEAD: u32 = 16;
+/// The same when all of them are needed.
+const ALL_AHEAD: u32 = 1024;
+
+/// What to request from the scheduler.
+struct Search<'a> {
+    from: &'a [u8],
+    count: u32,
+    /// The end of the wanted region's keys, if `from` may lie in an earlier region. Empty is unbounded.
+    towards: Option<&'a [u8]>,
+}
+
+impl<C: Cluster> Sender<C> {
+    /// The region of a key.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know it.
+    pub async fn region_of(&self, key: &[u8], budget: &mut Budget) -> Result<Arc<Region>> {
+        let search = Search { from: key, count: AHEAD, towards: None };
+        self.find(budget, search, |regions, now| regions.locate(key, now)).await
+    }
+
+    /// The region of the keys just before `end`; an empty `end` is after all keys.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know it.
+    pub async fn region_before(&self, end: &[u8], budget: &mut Budget) -> Result<Arc<Region>> {
+        // The scheduler finds regions by a key that they contain. No key is the last one before `end`, so the search
+        // starts at one that is near.
+        let near = match end.split_last() {
+            None => Bytes::from_static(&[0xff; 64]),
+            Some((0, rest)) => Bytes::copy_from_slice(rest),
+            Some((last, rest)) => [rest, &[last - 1], &[0xff; 64]].concat().into(),
+        };
+        let search = Search { from: &near, count: AHEAD, towards: Some(end) };
+        self.find(budget, search, |regions, now| regions.locate_end(end, now)).await
+    }
+
+    /// The regions with the keys from `start` to before `end`, in order and without a gap; an empty `end` is after all
+    /// keys. The scheduler is asked only from where one is missing, and again where it knows none yet.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know the region of some keys.
+    pub async fn regions_between(&self, start: &[u8], end: &[u8]) -> Result<Vec<Arc<Region>>> {
+        let (mut from, mut found) = (Bytes::copy_from_slice(start), Vec::new());
+        while end.is_empty() || from < end {
+            let search = Search { from: &from, count: ALL_AHEAD, towards: None };
+            let region = self.find(&mut self.budget(), search, |regions, now| regions.locate(&from, now)).await?;
+            from = region.end().clone();
+            found.push(region);
+            if from.is_empty() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// What is `known`, after asking the scheduler if necessary.
+    async fn find(
+        &self,
+        budget: &mut Budget,
+        search: Search<'_>,
+        known: impl Fn(&RegionCache, Duration) -> Option<Arc<Region>>,
+    ) -> Result<Arc<Region>> {
+        let mut further: Option<Bytes> = None;
+        loop {
+            if let Some(region) = known(self.regions(), self.cluster().now()) {
+                return Ok(region);
+            }
+            let from = further.take().unwrap_or_else(|| Bytes::copy_from_slice(search.from));
+            let is_short = |reached: &Bytes| search.towards.is_some_and(|end| end.is_empty() || reached < end);
+            let last = match self.load(from.clone(), search.count).await {
+                Ok(_) if known(self.regions(), self.cluster().now()).is_some() => continue,
+                Ok(reached) if reached > from && is_short(&reached) => {
+                    further = Some(reached);
+                    continue;
+                }
+                Ok(_) => "the scheduler has no region for the key yet".to_owned(),
+                Err(reason) => reason,
+            };
+            budget.wait(&**self.cluster(), Reason::Scheduler, &last).await?;
+        }
+    }
+
+    /// Loads regions from the scheduler into the cache. Returns the end of the last one, which may be empty.
+    async fn load(&self, start: Bytes, limit: u32) -> Result<Bytes, String> {
+        let spans = [self.raw_layout().span(), self.txn_layout().span()];
+        let end = spans.into_iter().find(|(first, end)| (first..end).contains(&&start)).unwrap_or_default().1;
+        let located = self.cluster().regions_in(start, end, limit).await;
+        self.regions().scheduler_answers(located.is_ok(), self.cluster().now());
+        let located = located.map_err(|unreachable| unreachable.reason)?;
+        let reached = located.last().map(|(region, _)| region.end_key.clone()).unwrap_or_default();
+        self.regions().learn(located, self.cluster().now(), self.cluster().random());
+        Ok(reached)
+    }
+}
