@@ -141,10 +141,13 @@ impl Parser {
     }
 }
 
-/// Beside `path`: the same name with more at its end.
-fn beside(path: &Path, end: &str) -> PathBuf {
+/// The file beside `path` that holds the progress of a transfer. Its name includes the keyspace and the kind of data, so
+/// that a transfer resumes only with the data that it began with.
+fn progress_file(path: &Path, keyspace: Option<u32>, is_raw: bool, extension: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(end);
+    name.push(keyspace.map(|id| format!(".keyspace-{id}")).unwrap_or_default());
+    name.push(if is_raw { ".raw." } else { "." });
+    name.push(extension);
     name.into()
 }
 
@@ -180,7 +183,7 @@ impl Import {
     /// Writes all pairs.
     pub async fn run(&self, client: &Client) -> Result<()> {
         let (path, mut parser) = (&self.file, Parser::new(Format::of(&self.file)?));
-        let note = beside(path, ".imported");
+        let note = progress_file(path, client.keyspace_id(), self.raw, "imported");
         let (done, mut digest) = (lines_done(path, &note).unwrap_or(0), DefaultHasher::new());
         let file = File::open(path).map_err(at(path))?;
         let bar = progress(file.metadata().map_err(at(path))?.len());
@@ -244,7 +247,8 @@ impl Export {
                 Error::Usage(format!("invalid key `{text}`: a backslash must be followed by xNN or another backslash"))
             })
         };
-        let (part, to) = (beside(&self.file, ".part"), self.to.as_deref().map(bytes).transpose()?);
+        let part = progress_file(&self.file, client.keyspace_id(), self.raw, "part");
+        let to = self.to.as_deref().map(bytes).transpose()?;
         let mut file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&part).map_err(at(&part))?;
         let from = match resume(&mut file, format).map_err(at(&part))? {
@@ -333,6 +337,14 @@ mod tests {
             fs::write(&path, file).unwrap();
             assert_eq!(lines_done(&path, &note), done, "{file:?}");
         }
+    }
+
+    #[test]
+    fn each_keyspace_and_kind_of_data_has_its_own_progress() {
+        let names = [(None, false), (None, true), (Some(0), false), (Some(7), true)]
+            .map(|(keyspace, is_raw)| progress_file(Path::new("a.csv"), keyspace, is_raw, "part"));
+        let expected = ["a.csv.part", "a.csv.raw.part", "a.csv.keyspace-0.part", "a.csv.keyspace-7.raw.part"];
+        assert_eq!(names, expected.map(PathBuf::from));
     }
 
     #[test]

@@ -86,22 +86,25 @@ pub fn bytes_of(text: &str) -> Result<Bytes, String> {
 /// See the module.
 pub struct Session {
     client: Client,
+    /// The name of the client's keyspace.
+    keyspace: Option<String>,
     api: Api,
     txn: Option<Transaction>,
 }
 
 impl Session {
     /// A session in which every command is a transaction of its own, until one is begun.
-    pub fn new(client: Client) -> Self {
-        Self { client, api: Api::Txn, txn: None }
+    pub fn new(client: Client, keyspace: Option<String>) -> Self {
+        Self { client, keyspace, api: Api::Txn, txn: None }
     }
 
     /// What stands in front of the next line.
     pub fn prompt(&self) -> String {
+        let keyspace = self.keyspace.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
         match (&self.txn, self.api) {
-            (Some(txn), _) => format!("txn {}> ", txn.start_ts()),
-            (None, Api::Raw) => "raw> ".to_owned(),
-            (None, Api::Txn) => "tinykv> ".to_owned(),
+            (Some(txn), _) => format!("{keyspace}txn {}> ", txn.start_ts()),
+            (None, Api::Raw) => format!("{keyspace}raw> "),
+            (None, Api::Txn) => format!("{keyspace}tinykv> "),
         }
     }
 

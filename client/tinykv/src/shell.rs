@@ -27,12 +27,12 @@ impl Completer for Names {
     }
 }
 
-/// Carries lines out until there are no more.
+/// Carries lines out until there are no more. `keyspace` is the name of the client's keyspace.
 ///
 /// # Errors
 /// From a pipe, those of the first line that fails.
-pub async fn run(client: Client) -> Result<()> {
-    let mut session = Session::new(client);
+pub async fn run(client: Client, keyspace: Option<String>) -> Result<()> {
+    let mut session = Session::new(client, keyspace);
     if stdin().is_terminal() {
         return converse(&mut session).await;
     }
