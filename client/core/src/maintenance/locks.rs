@@ -88,7 +88,7 @@ impl<C: Cluster> Maintenance<C> {
             }
             match response.locks.last() {
                 Some(last) if response.locks.len() >= PAGE as usize => walk.skip_to(after(&last.key)),
-                _ => walk.leave(&region)?,
+                _ => walk.leave(&region),
             }
             return Ok(Some(response.locks));
         }

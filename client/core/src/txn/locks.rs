@@ -7,11 +7,10 @@ use proto::kvrpcpb::{
     PessimisticRollbackRequest, ResolveLockRequest,
 };
 
-use super::{Placed, keys};
 use crate::Cluster;
 use crate::budget::{Budget, Reason};
 use crate::error::{Error, Result};
-use crate::sender::{Item, Sender};
+use crate::sender::Sender;
 
 /// What has become of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +64,6 @@ impl<C: Cluster> Sender<C> {
     }
 
     async fn fate_at(&self, lock: &LockInfo, reader_ts: u64, current_ts: u64, budget: &mut Budget) -> Result<Fate> {
-        let primary = Placed::new(lock.primary_lock.clone());
         let mut request = CheckTxnStatusRequest {
             primary_key: lock.primary_lock.clone(),
             lock_ts: lock.lock_version,
@@ -78,7 +76,7 @@ impl<C: Cluster> Sender<C> {
             ..Default::default()
         };
         loop {
-            let status = self.ask(primary.place(), &request, budget).await?;
+            let status = self.ask_key(&lock.primary_lock, &request, budget).await?;
             if let Some(error) = status.error {
                 // The transaction has chosen another primary key since, and nobody will ever come for this lock.
                 let is_left_over = request.resolving_pessimistic_lock && error.primary_mismatch.is_some();
@@ -116,8 +114,8 @@ impl<C: Cluster> Sender<C> {
         budget: &mut Budget,
     ) -> Result<Option<Fate>> {
         let request =
-            |part: &[Placed]| CheckSecondaryLocksRequest { keys: keys(part), start_version, ..Default::default() };
-        for (part, answer) in self.ask_all(Placed::all(checked), request, budget).await? {
+            |part: &[Bytes]| CheckSecondaryLocksRequest { keys: part.to_vec(), start_version, ..Default::default() };
+        for (part, answer) in self.ask_all(checked, request, budget).await? {
             if let Some(error) = answer.error {
                 return Err(Error::of_key(start_version, error));
             }
@@ -141,21 +139,21 @@ impl<C: Cluster> Sender<C> {
             Fate::RolledBack => 0,
         };
         let Some(first) = locks.first() else { return Ok(()) };
-        let (start_version, locked) = (first.lock_version, Placed::all(locks.iter().map(|lock| lock.key.clone())));
+        let (start_version, locked) = (first.lock_version, Vec::from_iter(locks.iter().map(|lock| lock.key.clone())));
         let error = if is_pessimistic(first) {
             let for_update_ts = locks.iter().map(|lock| lock.lock_for_update_ts).fold(0, u64::max);
-            let request = |part: &[Placed]| PessimisticRollbackRequest {
+            let request = |part: &[Bytes]| PessimisticRollbackRequest {
                 start_version,
                 for_update_ts,
-                keys: keys(part),
+                keys: part.to_vec(),
                 ..Default::default()
             };
             self.ask_all(locked, request, budget).await?.into_iter().find_map(|(_, mut answer)| answer.errors.pop())
         } else {
-            let request = |part: &[Placed]| ResolveLockRequest {
+            let request = |part: &[Bytes]| ResolveLockRequest {
                 start_version,
                 commit_version,
-                keys: keys(part),
+                keys: part.to_vec(),
                 ..Default::default()
             };
             self.ask_all(locked, request, budget).await?.into_iter().find_map(|(_, answer)| answer.error)
