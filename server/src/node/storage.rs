@@ -1,10 +1,12 @@
 //! The storage below the commands of a store.
 //!
 //! All commands are generic over their storage. This is one type for both kinds of server, so that they are compiled once.
+//! Every error of a replicated storage passes [`confine`] here, so that it shows no keyspace the keys of another.
 
 use futures_util::FutureExt;
 use proto::{kvrpcpb, metapb};
 use raftstore::{RaftStorage, Router};
+use storage::keyspace::confine;
 use storage::txn::concurrency::Concurrency;
 use storage::txn::in_memory_locks::InMemoryLocks;
 use storage::{CasOutcome, CompareAndSwap, Engine, Held, Modify, RegionReader, Standalone, Storage};
@@ -37,21 +39,21 @@ impl<E: Engine> Storage for NodeStorage<E> {
 
     async fn reader(&self, ctx: &kvrpcpb::Context) -> storage::Result<RegionReader<E::Snapshot>> {
         match self {
-            Self::Replicated(storage) => storage.reader(ctx).await,
+            Self::Replicated(storage) => storage.reader(ctx).await.map_err(|error| confine(ctx, error)),
             Self::Standalone(storage) => storage.reader(ctx).await,
         }
     }
 
     async fn replica_reader(&self, ctx: &kvrpcpb::Context, ts: u64) -> storage::Result<RegionReader<E::Snapshot>> {
         match self {
-            Self::Replicated(storage) => storage.replica_reader(ctx, ts).await,
+            Self::Replicated(storage) => storage.replica_reader(ctx, ts).await.map_err(|error| confine(ctx, error)),
             Self::Standalone(storage) => storage.reader(ctx).await,
         }
     }
 
     fn own_reader(&self, ctx: &kvrpcpb::Context) -> storage::Result<Option<RegionReader<E::Snapshot>>> {
         match self {
-            Self::Replicated(storage) => storage.own_reader(ctx),
+            Self::Replicated(storage) => storage.own_reader(ctx).map_err(|error| confine(ctx, error)),
             Self::Standalone(storage) => storage.own_reader(ctx),
         }
     }
@@ -72,21 +74,25 @@ impl<E: Engine> Storage for NodeStorage<E> {
 
     async fn close_to_others(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> storage::Result<()> {
         match self {
-            Self::Replicated(storage) => storage.close_to_others(ctx, flashback).await,
+            Self::Replicated(storage) => {
+                storage.close_to_others(ctx, flashback).await.map_err(|error| confine(ctx, error))
+            }
             Self::Standalone(storage) => storage.close_to_others(ctx, flashback).await,
         }
     }
 
     async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
         match self {
-            Self::Replicated(storage) => storage.write_holding(ctx, modifies, held).await,
+            Self::Replicated(storage) => {
+                storage.write_holding(ctx, modifies, held).await.map_err(|error| confine(ctx, error))
+            }
             Self::Standalone(storage) => storage.write_holding(ctx, modifies, held).await,
         }
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
         match self {
-            Self::Replicated(storage) => storage.compare_and_swap(ctx, cas).await,
+            Self::Replicated(storage) => storage.compare_and_swap(ctx, cas).await.map_err(|error| confine(ctx, error)),
             Self::Standalone(storage) => storage.compare_and_swap(ctx, cas).await,
         }
     }

@@ -2,7 +2,8 @@
 
 use proto::kvrpcpb::{ApiVersion, Context, IsolationLevel};
 
-/// Refuses requests of another cluster, and key formats that this server does not have. `cluster_id` 0 = not known, not checked.
+/// Rejects requests of another cluster, and API versions that this server does not have. `cluster_id` is 0 in a
+/// standalone store. What a request of API V2 may reach is decided in [`storage::keyspace`].
 ///
 /// # Errors
 /// The text for the client.
@@ -13,8 +14,14 @@ pub fn check(ctx: &Context, cluster_id: u64) -> Result<(), String> {
             ctx.cluster_id
         ));
     }
-    if ctx.api_version != ApiVersion::V1 as i32 && ctx.api_version != ApiVersion::V1ttl as i32 {
-        return Err("only API version V1 is supported; connect without a keyspace".to_owned());
+    match ApiVersion::try_from(ctx.api_version) {
+        Ok(ApiVersion::V1 | ApiVersion::V1ttl) => {}
+        Ok(ApiVersion::V2) if cluster_id != 0 => {}
+        Ok(ApiVersion::V2) => {
+            let reason = "API version V2 is not supported by a standalone store, which has no keyspaces";
+            return Err(format!("{reason}; connect without a keyspace, or run a cluster"));
+        }
+        _ => return Err(format!("API version {} is not supported by this server; use V1 or V2", ctx.api_version)),
     }
     if IsolationLevel::try_from(ctx.isolation_level).is_err() {
         let level = ctx.isolation_level;

@@ -3,7 +3,7 @@
 //! Every method takes a request and always has a response; errors are in it (see [`super::region_error`]). Those whose answer can be
 //! large also take the room that it has (see [`super::answers`]); the caller keeps that until the answer is sent. Single keys are read
 //! on the calling thread. Scans, checksums and large batch gets first take their snapshot without blocking anything and then walk
-//! it in the pool for blocking work.
+//! it in the pool for blocking work. [`RawKeys`] gives all of them API V2.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use proto::errorpb;
 use proto::kvrpcpb::*;
+use storage::keyspace::{Access, RawKeys};
+use storage::mvcc::Key;
 use storage::raw::{Checksum, Limits, Pair, RawStore, ResponseLimit, Room, Scan, WallClock};
 use storage::{CasOutcome, CompareAndSwap, Held, Modify, Reader, RegionReader, Storage};
 
@@ -29,7 +31,7 @@ const INLINE_KEYS: usize = 32;
 /// The raw commands of one store. Clones are cheap and share everything.
 #[derive(Clone)]
 pub struct RawCommands<S> {
-    store: RawStore<S>,
+    store: RawStore<RawKeys<S>>,
     clock: Arc<dyn WallClock>,
     /// Id of the cluster that requests may name; 0 = not known, not checked.
     cluster_id: u64,
@@ -42,7 +44,7 @@ pub struct RawCommands<S> {
 impl<S: Storage> RawCommands<S> {
     /// Commands over `storage`.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>, cluster_id: u64, metrics: Arc<Metrics>) -> Self {
-        let store = RawStore::new(storage, limits, clock.clone());
+        let store = RawStore::new(RawKeys::new(storage), limits, clock.clone());
         Self { store, clock, cluster_id, max_response_bytes: 0, walks: Walks::default(), metrics }
     }
 
@@ -66,7 +68,7 @@ impl<S: Storage> RawCommands<S> {
 
     /// The transactional commands over the same storage.
     pub fn transactions(&self) -> TxnCommands<S> {
-        let (storage, limits) = (self.store.storage().clone(), self.store.limits().clone());
+        let (storage, limits) = (self.store.storage().inner().clone(), self.store.limits().clone());
         TxnCommands::new(storage, limits, self.cluster_id, self.walks.clone(), self.metrics.clone())
     }
 
@@ -250,11 +252,13 @@ impl<S: Storage> RawCommands<S> {
         let start = Instant::now();
         let ctx = ctx.unwrap_or_default();
         let (region_id, peer) = (ctx.region_id, ctx.peer.unwrap_or_default());
+        let has_decoded_bounds = !name.is_write() && matches!(Access::of(&ctx), Access::Keyspace(_));
         let result = match context::check(&ctx, self.cluster_id) {
             Ok(()) => match panics::catch(name, command(ctx)).await {
                 Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => {
                     Err(Failure::new(self.store.storage().on_damage(region_id, peer, error), name, region_id))
                 }
+                Ok(Err(storage::Error::Region(error))) if has_decoded_bounds => Err(with_encoded_bounds(error)),
                 Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
                 Err(text) if name.is_write() => Err(Failure::Text(format!("{text}. The write may have taken effect"))),
                 Err(text) => Err(Failure::Text(text)),
@@ -293,6 +297,14 @@ impl<S: Storage> RawCommands<S> {
     }
 }
 
+/// A read in a keyspace sees its region's bounds decoded, but clients expect boundaries in `KeyNotInRegion`.
+fn with_encoded_bounds(mut error: Box<errorpb::Error>) -> Failure {
+    if let Some(outside) = &mut error.key_not_in_region {
+        (outside.start_key, outside.end_key) = (Key::bound(&outside.start_key), Key::bound(&outside.end_key));
+    }
+    Failure::Region(error)
+}
+
 fn answer_nothing(result: Result<(), Failure>) -> (Option<errorpb::Error>, String) {
     result.err().map_or((None, String::new()), Failure::fields)
 }
@@ -307,7 +319,7 @@ fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, 
 }
 
 /// The raw commands on a snapshot that was taken already.
-type View<S> = RawStore<SnapshotStorage<<S as Storage>::Reader>>;
+type View<S> = RawStore<SnapshotStorage<<RawKeys<S> as Storage>::Reader>>;
 
 /// A storage that always reads from the same snapshot and takes no writes.
 pub struct SnapshotStorage<R> {
