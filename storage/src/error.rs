@@ -93,6 +93,10 @@ pub enum Error {
     #[error("wrong number of TTLs (TTLs: {ttls}, keys: {pairs}): give none, one, or one for each key")]
     TtlCount { ttls: usize, pairs: usize },
 
+    /// The request's API version or keys do not fit the keyspace of its region; see [`crate::keyspace`].
+    #[error("{message}")]
+    Keyspace { message: String },
+
     /// The data refuses a command of a transaction: a lock is in the way, say, or somebody has written since.
     #[error("transaction rejected: {}", describe_key_error(.0))]
     Key(Box<KeyError>),
@@ -129,6 +133,7 @@ impl Error {
             | Error::ResponseTooLarge { .. }
             | Error::ReversedRange { .. }
             | Error::TtlCount { .. }
+            | Error::Keyspace { .. }
             | Error::TxnRecord { .. }
             | Error::Key(_)
             | Error::Region(_) => true,

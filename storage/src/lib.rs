@@ -11,6 +11,7 @@
 //! - [`raw`]: the raw key-value commands, over any [`Storage`].
 //! - [`mvcc`]: the encoding of multi-version data in an engine.
 //! - [`txn`]: the transactional commands (Percolator's two-phase commit), over any [`Storage`].
+//! - [`keyspace`]: API V2 for both kinds of commands.
 //!
 //! The crate never reads a clock, sleeps or draws unseeded random numbers. Time comes in through [`raw::WallClock`] or
 //! a parameter, so the simulator can replay every step.
@@ -22,6 +23,7 @@ pub mod engine;
 pub mod error;
 mod features;
 pub mod hex;
+pub mod keyspace;
 pub mod modify;
 pub mod mvcc;
 pub mod raw;

@@ -194,7 +194,7 @@ async fn a_context_that_the_store_cannot_honour_is_rejected_by_name() {
     let mut client = TikvClient::new(channel);
     for (context, name) in [
         (Context { isolation_level: 9, ..Default::default() }, "isolation_level 9"),
-        (Context { api_version: ApiVersion::V2 as i32, ..Default::default() }, "API version"),
+        (Context { api_version: 3, ..Default::default() }, "API version 3"),
         (Context { cluster_id: 8, ..Default::default() }, "cluster 8"),
     ] {
         let get = GetRequest { context: Some(context.clone()), ..Default::default() };

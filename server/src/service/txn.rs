@@ -12,11 +12,11 @@ use coprocessor::Dag;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use proto::kvrpcpb::*;
-use storage::Storage;
 use storage::mvcc::within;
 use storage::raw::Limits;
 use storage::txn::lock_waits::LockWaits;
 use storage::txn::{Answer, Chore, Command, Timestamps, TxnStore};
+use storage::{Storage, keyspace};
 
 use super::answers::{AnswerRoom, Awaited};
 use super::walks::Walks;
@@ -133,9 +133,12 @@ impl<S: Storage> TxnCommands<S> {
         let ctx = request.take_context();
         let answer = match context::check(&ctx, self.cluster_id) {
             Err(abort) => C::Answer::refused(KeyError { abort, ..Default::default() }),
-            Ok(()) if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
-            Ok(()) if request.keys().len() > INLINE_KEYS => self.run_aside(ctx, request, room.clone()).await,
-            Ok(()) => self.run_here(ctx, request, room).await,
+            Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
+                Some(answer) => answer,
+                None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
+                None if request.keys().len() > INLINE_KEYS => self.run_aside(ctx, request, room.clone()).await,
+                None => self.run_here(ctx, request, room).await,
+            },
         };
         self.metrics.observe(C::NAME, start, answer.is_misplaced());
         answer
@@ -149,7 +152,7 @@ impl<S: Storage> TxnCommands<S> {
             Err(abort) => C::Answer::refused(KeyError { abort, ..Default::default() }),
             Ok(()) => {
                 let store = self.store.clone();
-                let running = Box::pin(async move { store.carry_out(&ctx, request).await });
+                let running = Box::pin(async move { keyspace::carry_out(&store, &ctx, request).await });
                 match panics::catch(C::NAME, self.walks.run(room.client(), running)).await {
                     Ok(ran) => ran.unwrap_or_else(C::Answer::failed),
                     Err(message) => panics::response(C::NAME, message),

@@ -120,6 +120,11 @@ pub trait Command: Clone + Send + Sync + 'static {
         &[]
     }
 
+    /// The secondary keys that it stores in its primary lock.
+    fn secondaries(&self) -> &[Bytes] {
+        &[]
+    }
+
     /// The highest timestamp that it names, which the scheduler must already have allocated; 0 if it names none. The
     /// store checks [`settles_ts`](Self::settles_ts) in any case.
     fn newest_ts(&self) -> u64 {
@@ -237,6 +242,10 @@ impl<S: Storage> TxnStore<S> {
     /// The underlying storage.
     pub fn storage(&self) -> &S {
         &self.storage
+    }
+
+    pub(crate) fn orphans(&self) -> &Orphans {
+        &self.orphans
     }
 
     /// Runs a command whose context was taken out. Errors are returned in the response.

@@ -44,6 +44,10 @@ impl Command for PrewriteRequest {
         &self.primary_lock
     }
 
+    fn secondaries(&self) -> &[Bytes] {
+        &self.secondaries
+    }
+
     fn newest_ts(&self) -> u64 {
         self.start_version.max(self.for_update_ts).max(self.min_commit_ts)
     }
