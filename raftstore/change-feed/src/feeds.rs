@@ -14,6 +14,7 @@ use bytes::Bytes;
 use proto::{
     cdcpb::{DuplicateRequest, Error, event::Row},
     errorpb::{EpochNotMatch, NotLeader},
+    keyspace::of_region,
 };
 use raftstore::event::{Cause, Change, DataChange, Event, What};
 
@@ -124,6 +125,11 @@ impl<H: History> Feeds<H> {
                 let current_regions = split.parts.iter().map(|part| (**part).clone()).collect();
                 Error { epoch_not_match: Some(EpochNotMatch { current_regions }), ..Default::default() }
             }
+            // The subscriptions are those of API V1, which must not see what is written from now on.
+            What::Changed(Change { before, after, .. }) if of_region(before) != of_region(after) => {
+                let current_regions = vec![(**after).clone()];
+                Error { epoch_not_match: Some(EpochNotMatch { current_regions }), ..Default::default() }
+            }
             What::Deposed | What::Changed(Change { cause: Cause::Snapshot(_), .. }) => {
                 Error { not_leader: Some(NotLeader { region_id, leader: None }), ..Default::default() }
             }
@@ -226,7 +232,14 @@ impl<H: History> Feeds<H> {
 
     fn end_region(&mut self, region_id: u64, error: &Error) {
         for number in self.by_region.get(&region_id).cloned().unwrap_or_default() {
-            self.end(number, error.clone());
+            let mut error = error.clone();
+            // Until its epoch has been accepted, a subscription may be that of a client of another keyspace.
+            if let Some(mismatch) = &mut error.epoch_not_match
+                && self.subscriptions.get(&number).is_some_and(Subscription::is_waiting)
+            {
+                mismatch.current_regions.clear();
+            }
+            self.end(number, error);
         }
     }
 

@@ -1,6 +1,6 @@
 //! What a region is asked for. Its peer answers on the thread that also gives out its events, so an answer has its place among them.
 
-use proto::{cdcpb::Error, metapb::RegionEpoch};
+use proto::{cdcpb::Error, keyspace, metapb::RegionEpoch};
 use raftstore::{ReadCommand, RegionSnapshot, RequestHeader, Router, event::Interest};
 use storage::Engine;
 
@@ -38,6 +38,14 @@ fn read<E: Engine>(
     then: impl FnOnce(Result<RegionSnapshot<E::Snapshot>, Error>) + Send + 'static,
 ) {
     let header = RequestHeader { region_id, epoch, ..RequestHeader::default() };
-    let callback = Box::new(|read: Result<_, _>| then(read.map_err(|refusal| refused(&refusal))));
+    let callback = Box::new(move |read: Result<_, _>| then(read.map_err(|refusal| confine(refused(&refusal), epoch))));
     router.read_after_a_round(ReadCommand { header, callback });
+}
+
+/// Removes the regions outside a subscription's keyspace from its error. Their boundaries are user keys.
+fn confine(mut error: Error, epoch: RegionEpoch) -> Error {
+    if let (Some(mismatch), Some(id)) = (&mut error.epoch_not_match, keyspace::of_epoch(Some(epoch))) {
+        storage::keyspace::retain_regions_of(id, &mut mismatch.current_regions);
+    }
+    error
 }

@@ -6,7 +6,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use proto::cdcpb::event::{LogType, Row, row::OpType};
+use proto::{
+    cdcpb::{
+        change_data_request::KvApi,
+        event::{LogType, Row, row::OpType},
+    },
+    keyspace,
+    metapb::RegionEpoch,
+};
 use storage::{
     Error, Reader, Result,
     mvcc::{Key, Lock, LockKind, MvccTxn, WriteKind},
@@ -42,6 +49,23 @@ pub struct Wanted {
     pub end: Bytes,
     /// Whether what was there before is wanted, too.
     pub old_values: bool,
+}
+
+impl Wanted {
+    /// Applies the rule of keyspaces to a request for a region with this epoch. Only a `TxnKV` feed sees the data of a
+    /// keyspace. Any other gets an empty range there, so it receives no changes but its resolved timestamp advances.
+    pub fn visible_to(self, kv_api: KvApi, epoch: RegionEpoch) -> Self {
+        if kv_api == KvApi::TxnKv || keyspace::of_epoch(Some(epoch)).is_none() {
+            return self;
+        }
+        let nowhere = Bytes::from_static(&[0]);
+        Self { start: nowhere.clone(), end: nowhere, ..self }
+    }
+
+    /// Whether its range has no keys.
+    pub fn is_empty(&self) -> bool {
+        !self.end.is_empty() && self.start >= self.end
+    }
 }
 
 /// What keys had before.
@@ -114,6 +138,11 @@ impl Subscription {
 
     pub(crate) fn ticket(&self, number: u64) -> Ticket {
         Ticket { number, alive: Arc::downgrade(&self.alive) }
+    }
+
+    /// Whether it has no snapshot yet.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.stage, Stage::Waiting(_))
     }
 
     /// The rows for what an entry has written. `None` if there is too much to remember.

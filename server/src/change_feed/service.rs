@@ -96,8 +96,11 @@ fn look_at(
         Some(Asked::NotifyTxnStatus(_)) => return Ok(None),
     }
     let old_values = request.extra_op == ExtraOp::ReadOldValue as i32;
-    let wanted = Wanted { address, start: request.start_key, end: request.end_key, old_values };
-    let (epoch, since) = (request.region_epoch.unwrap_or_default(), request.checkpoint_ts);
+    let (kv_api, epoch) = (request.kv_api(), request.region_epoch.unwrap_or_default());
+    let wanted =
+        Wanted { address, start: request.start_key, end: request.end_key, old_values }.visible_to(kv_api, epoch);
+    // No history is needed for no keys, whatever the keyspace's GC has removed.
+    let since = if wanted.is_empty() { u64::MAX } else { request.checkpoint_ts };
     match place() {
         Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place })),
         None => refused(congested(region_id)),

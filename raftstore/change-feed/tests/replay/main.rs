@@ -5,9 +5,15 @@
 
 mod world;
 
+use std::sync::Arc;
+
 use change_feed::{Address, News, Told, Wanted};
 use proptest::prelude::*;
+use proto::cdcpb::change_data_request::KvApi;
+use proto::keyspace::marked_version;
 use proto::kvrpcpb::Op;
+use proto::metapb::{Region, RegionEpoch};
+use raftstore::event::{Cause, Change, Event, What};
 use storage::mvcc::Key;
 
 use self::world::{Input, KEYS, REGION, World};
@@ -101,4 +107,57 @@ fn deregistration_ends_each_region_with_region_not_found() {
     assert_eq!(ended_by(address(1, 0)), [address(1, 5), address(1, 6)]);
     assert_eq!(ended_by(address(2, 6)), [address(2, 6)]);
     assert_eq!(ended_by(address(2, 6)), []);
+}
+
+fn everything(request_id: u64) -> Wanted {
+    let address = Address { stream: 1, request_id, region_id: REGION };
+    Wanted { address, start: Default::default(), end: Default::default(), old_values: false }
+}
+
+#[test]
+fn only_a_txn_kv_feed_sees_the_data_of_a_keyspace_but_all_are_resolved() {
+    let marked = marked_version(1, 7);
+    for (kv_api, version, sees_data) in
+        [(KvApi::TiDb, 1, true), (KvApi::TiDb, marked, false), (KvApi::TxnKv, marked, true)]
+    {
+        let mut world = World::new();
+        let wanted = everything(1).visible_to(kv_api, RegionEpoch { conf_ver: 1, version });
+        let ticket = world.feeds.subscribe(wanted, ()).unwrap();
+        world.feeds.begin(ticket.number(), 0, Vec::new());
+        world.feeds.initialized(ticket.number());
+        world.feeds.take_told();
+        world.step(Step::OnePhase { key: 0, is_long: false });
+        world.confirm();
+        for input in std::mem::take(&mut *world.storage.inputs.lock().unwrap()) {
+            match input {
+                Input::Event(event) => world.feeds.take(&event),
+                Input::Confirm(ts) => world.feeds.confirm(REGION, ts),
+            }
+        }
+        let told = world.feeds.take_told();
+        assert_eq!(told.iter().any(|told| matches!(told.news, News::Rows { .. })), sees_data, "{kv_api:?} {told:?}");
+        assert!(matches!(told.last(), Some(Told { news: News::Resolved(_), .. })), "{told:?}");
+    }
+}
+
+#[test]
+fn an_assignment_ends_subscriptions_and_shows_no_region_to_an_unverified_one() {
+    let mut world = World::new();
+    let verified = world.feeds.subscribe(everything(1), ()).unwrap();
+    world.feeds.begin(verified.number(), 0, Vec::new());
+    world.feeds.subscribe(everything(2), ()).unwrap();
+    let region = |version| {
+        Arc::new(Region { id: REGION, region_epoch: Some(RegionEpoch { conf_ver: 1, version }), ..Default::default() })
+    };
+    let mut regions_after = |version| {
+        let what = What::Changed(Change { cause: Cause::Flashback, before: region(1), after: region(version) });
+        world.feeds.take(&Event { region_id: REGION, index: 1, term: 1, what });
+        let regions = |told: Told| match told.news {
+            News::Ended(error) => error.epoch_not_match.unwrap().current_regions.len(),
+            news => panic!("{news:?}"),
+        };
+        world.feeds.take_told().into_iter().map(regions).collect::<Vec<_>>()
+    };
+    assert!(regions_after(2).is_empty());
+    assert_eq!(regions_after(marked_version(2, 7)), [1, 0]);
 }
