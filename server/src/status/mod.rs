@@ -1,7 +1,8 @@
 //! The status port: plain HTTP for people, scripts and Prometheus.
 //!
-//! `GET /status` answers JSON ([`StatusReport`]), `GET /metrics` the Prometheus text format, `GET /` a line on both. Nothing
-//! here changes anything, and nothing waits for raft: the numbers are what the peers last published.
+//! `GET /status` answers JSON ([`StatusReport`]), `GET /metrics` the Prometheus text format, `GET /config` the part of
+//! TiKV's configuration that clients read, and `GET /` a line on them. Nothing here changes anything, and
+//! nothing waits for raft: the numbers are what the peers last published.
 
 use std::sync::Arc;
 
@@ -133,7 +134,8 @@ pub async fn serve(
         .route("/", get(|| async { "tinykv store: see /status (JSON) and /metrics (Prometheus)\n" }))
         .route("/status", get(status))
         .route("/metrics", get(print_metrics))
-        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /status or /metrics\n") })
+        .route("/config", get(config))
+        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /status, /metrics or /config\n") })
         .with_state(Shared { source, metrics, security: security.clone() });
     let http2 = Http2 { takes_http1: true, ..http2 };
     security.serve_pages(http2, routes.into(), listener, stop.stopped()).await;
@@ -142,6 +144,12 @@ pub async fn serve(
 async fn status(State(shared): State<Shared>) -> Json<StatusReport> {
     let certificate_seconds_left = shared.certificate_seconds_left();
     Json(StatusReport { certificate_seconds_left, ..shared.source.report() })
+}
+
+/// Clients read `api-version` 2 as "API V1 is rejected". Every store serves API V1 with TTLs, so it is 1 although a
+/// cluster also serves API V2 in its keyspaces.
+async fn config() -> Json<serde_json::Value> {
+    Json(serde_json::json!({ "storage": { "api-version": 1, "enable-ttl": true } }))
 }
 
 async fn print_metrics(State(shared): State<Shared>) -> Response {
