@@ -155,6 +155,16 @@ async fn the_http_routes_have_pds_json() {
 }
 
 #[tokio::test]
+async fn the_dashboard_gets_a_regions_keyspace_and_plain_version() {
+    let (scheduler, mut client) = with_stores().await;
+    client.load_keyspace(load("DEFAULT")).await.unwrap();
+    let status: Value = serde_json::from_str(&send(&scheduler, "GET", "/status", "", "").await.1).unwrap();
+    let regions = status["cluster"]["regions"].as_array().unwrap().iter();
+    let versions: Vec<_> = regions.filter(|it| it["keyspace"] == "DEFAULT").map(|it| &it["version"]).collect();
+    assert_eq!(versions, [6, 6]);
+}
+
+#[tokio::test]
 async fn a_web_page_cannot_create_a_keyspace() {
     let (scheduler, _) = with_stores().await;
     let own_origin = format!("{JSON}origin: http://{}\r\n", scheduler.address);

@@ -88,7 +88,7 @@ impl<E: Engine> Cluster<E> {
             Some(id) if self.keyspaces.records.contains_key(&id) => {
                 return Err(conflict(format!("keyspace id {id} has been used, and ids are never reused")));
             }
-            Some(id) if self.is_divided(id) => return Err(occupied(&name)),
+            Some(id) if self.is_divided(id) => return Err(self.why_not_created(&name)),
             Some(id) => (id, 0),
             None => (self.first_id(&name).ok_or_else(|| conflict("no keyspace id is left".to_owned()))?, RETRIES),
         };
@@ -103,7 +103,7 @@ impl<E: Engine> Cluster<E> {
     /// # Errors
     /// It failed, because every id that it tried was occupied.
     pub fn created_keyspace(&self, name: &str) -> KeyspaceResult<Option<KeyspaceMeta>> {
-        let record = self.keyspaces.named(name).ok_or_else(|| occupied(name))?;
+        let record = self.keyspaces.named(name).ok_or_else(|| self.why_not_created(name))?;
         Ok(record.is_visible().then(|| record.meta.clone()))
     }
 
@@ -123,22 +123,36 @@ impl<E: Engine> Cluster<E> {
     }
 
     fn check_clients_may_create_default(&self) -> KeyspaceResult<()> {
-        for Record { meta, retries, phase } in self.keyspaces.records.values() {
-            // A new, empty DEFAULT would hide the data of the old one.
-            if *phase == Phase::Recovered as i32 && meta.state() == KeyspaceState::Disabled {
-                let reason = format!(
-                    "keyspace {} has lost its name, and may be DEFAULT: use `tinykv-ctl keyspace restore`, or \
-                     `tinykv-ctl keyspace create DEFAULT` if there was none",
-                    meta.id
-                );
-                return Err(KeyspaceError::Conflict { reason });
-            }
-            // Clients retry, and each attempt would add regions.
-            if *phase == Phase::Abandoned as i32 && meta.name == DEFAULT_NAME && *retries == 0 {
-                return Err(occupied(DEFAULT_NAME));
-            }
+        // Clients retry, and each attempt would add regions.
+        let has_given_up = |record: &Record| {
+            record.phase() == Phase::Abandoned && record.meta.name == DEFAULT_NAME && record.retries == 0
+        };
+        match self.unnamed_id().is_some() || self.keyspaces.records.values().any(has_given_up) {
+            true => Err(self.why_not_created(DEFAULT_NAME)),
+            false => Ok(()),
         }
-        Ok(())
+    }
+
+    /// A recovered keyspace that may have been `DEFAULT`, whose data a new and empty `DEFAULT` would hide.
+    fn unnamed_id(&self) -> Option<u32> {
+        let is_unnamed =
+            |record: &&Record| record.phase() == Phase::Recovered && record.meta.state() == KeyspaceState::Disabled;
+        self.keyspaces.records.values().find(is_unnamed).map(|record| record.meta.id)
+    }
+
+    fn why_not_created(&self, name: &str) -> KeyspaceError {
+        let reason = match self.unnamed_id().filter(|_| name == DEFAULT_NAME) {
+            Some(id) => format!(
+                "keyspace {id} has lost its name, and may be DEFAULT: name the recovered keyspaces with `tinykv-ctl \
+                 keyspace restore`, or archive them"
+            ),
+            None => format!(
+                "cannot create keyspace {name}: every id that was tried has data in its key range, such as API V1 keys \
+                 that start with `r` or `x` and a zero byte. Choose a free id with `tinykv-ctl keyspace create {name} \
+                 --id ID`"
+            ),
+        };
+        KeyspaceError::Conflict { reason }
     }
 
     /// Takes every creation as far as the region map allows.
@@ -182,11 +196,15 @@ impl<E: Engine> Cluster<E> {
 
     /// `replacement` for the id of `failed`, and the creation's next attempt if it has one.
     fn with_retry(&self, failed: &Record, replacement: Record) -> Vec<Record> {
-        let retry = failed.retries.checked_sub(1).zip(self.highest_free_id()).map(|(retries, id)| Record {
-            meta: KeyspaceMeta { id, ..failed.meta.clone() },
-            phase: Phase::Splitting as i32,
-            retries,
-        });
+        let may_hide_data = failed.meta.name == DEFAULT_NAME
+            && (replacement.phase() == Phase::Recovered || self.unnamed_id().is_some());
+        let retry = failed.retries.checked_sub(1).filter(|_| !may_hide_data).zip(self.highest_free_id()).map(
+            |(retries, id)| Record {
+                meta: KeyspaceMeta { id, ..failed.meta.clone() },
+                phase: Phase::Splitting as i32,
+                retries,
+            },
+        );
         [replacement].into_iter().chain(retry).collect()
     }
 
@@ -226,12 +244,4 @@ impl<E: Engine> Cluster<E> {
             Coverage::Pending
         }
     }
-}
-
-fn occupied(name: &str) -> KeyspaceError {
-    let reason = format!(
-        "cannot create keyspace {name}: every id that was tried has data in its key range, such as API V1 keys that \
-         start with `r` or `x` and a zero byte. Choose a free id with `tinykv-ctl keyspace create {name} --id ID`"
-    );
-    KeyspaceError::Conflict { reason }
 }

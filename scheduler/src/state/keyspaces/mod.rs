@@ -218,7 +218,10 @@ impl<E: Engine> Cluster<E> {
         }
         rules::check_transition(&record.meta, KeyspaceState::Enabled)?;
         rules::check_name(name)?;
-        rules::check_id(id, name)?;
+        // If DEFAULT has another id, id 0 needs another name to be reachable.
+        if !self.keyspaces.by_name.contains_key(DEFAULT_NAME) {
+            rules::check_id(id, name)?;
+        }
         rules::check_config(&config)?;
         if self.keyspaces.by_name.contains_key(name) {
             return Err(KeyspaceError::Exists { name: name.to_owned() });

@@ -381,3 +381,15 @@ fn a_scheduler_from_an_old_backup_does_not_hand_a_marked_id_to_a_new_keyspace() 
     let all: Vec<_> = world.cluster.keyspaces().map(|keyspace| (keyspace.id, keyspace.name.as_str())).collect();
     assert_eq!(all, [(1, "recovered-1"), (MAX_ID, "new")]);
 }
+
+#[test]
+fn a_load_before_the_regions_report_does_not_replace_the_old_default() {
+    let mut world = World::empty();
+    assert_eq!(world.create_named("DEFAULT"), 0);
+    world.rebuild(first_regions());
+    assert_eq!(world.cluster.load_keyspace("DEFAULT", NOW_MS).unwrap(), None);
+    world.report_all();
+    assert_eq!(world.run(), 0);
+    assert_fails(world.cluster.created_keyspace("DEFAULT"), "keyspace 0 has lost its name");
+    assert_eq!(world.cluster.restore_keyspace(0, "DEFAULT", config(&[]), NOW_MS).unwrap().id, 0);
+}
