@@ -48,6 +48,7 @@ mod features;
 mod feed_hold;
 mod health;
 mod keyspace;
+mod keyspace_admin;
 mod maintenance;
 mod operators;
 mod region_heartbeats;
