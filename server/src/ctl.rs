@@ -9,6 +9,7 @@ mod certificates;
 mod error;
 mod flashback;
 mod gc;
+mod keyspaces;
 mod locks;
 mod operators;
 mod output;

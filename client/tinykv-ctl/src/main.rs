@@ -5,6 +5,7 @@
 
 mod folders;
 mod keys;
+mod keyspaces;
 mod regions;
 mod schedulers;
 mod stores;
@@ -28,6 +29,9 @@ struct Flags {
     /// Scheduler addresses, separated by commas.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
     scheduler: Vec<String>,
+    /// Work in this keyspace (API V2): for raw, txn, gc, region list and region split.
+    #[arg(long, global = true, value_name = "NAME")]
+    keyspace: Option<String>,
     /// Print JSON instead of a table.
     #[arg(long, global = true)]
     json: bool,
@@ -51,6 +55,9 @@ enum Command {
     /// Lists and splits regions, and moves their replicas and leaders.
     #[command(subcommand)]
     Region(regions::Command),
+    /// Lists, creates and disables keyspaces, which separate the data of applications.
+    #[command(subcommand)]
+    Keyspace(keyspaces::Command),
     /// Inspects, configures and recovers the scheduler.
     #[command(subcommand)]
     Scheduler(schedulers::Command),
@@ -98,12 +105,19 @@ impl Command {
             Self::Status | Self::Quarantine(_) | Self::Raft(_) => true,
             Self::Store(command) => command.only_looks(),
             Self::Region(command) => command.only_looks(),
+            Self::Keyspace(command) => command.only_looks(),
             Self::Scheduler(command) => command.only_looks(),
             Self::Raw(command) => command.only_looks(),
             Self::Txn(command) => command.only_looks(),
             Self::Gc(command) => command.only_looks(),
             Self::Certificates { .. } | Self::Completion { .. } => false,
         }
+    }
+
+    /// Whether `--keyspace` changes what it does.
+    fn takes_keyspace(&self) -> bool {
+        use regions::Command::{List, Split};
+        matches!(self, Self::Raw(_) | Self::Txn(_) | Self::Gc(_) | Self::Region(List | Split { key: Some(_), .. }))
     }
 }
 
@@ -117,6 +131,10 @@ fn main() -> ExitCode {
     }
     if flags.watch.is_some() && !flags.command.only_looks() {
         eprintln!("tinykv-ctl: --watch works only with read-only commands");
+        return ExitCode::from(2);
+    }
+    if flags.keyspace.is_some() && !flags.command.takes_keyspace() {
+        eprintln!("tinykv-ctl: --keyspace works only with raw, txn, gc, region list and region split KEY");
         return ExitCode::from(2);
     }
     // clap's `conflicts_with` misses a global flag that precedes the subcommand.
@@ -138,7 +156,7 @@ fn main() -> ExitCode {
 async fn run(flags: Flags) -> ExitCode {
     let mut settings = SecuritySettings::default();
     flags.certificates.override_settings(&mut settings);
-    let mut cluster = Cluster { addresses: flags.scheduler, settings, connected: None };
+    let mut cluster = Cluster { addresses: flags.scheduler, keyspace: flags.keyspace, settings, connected: None };
     loop {
         let found = execute(&mut cluster, flags.command.clone()).await;
         let (text, code) = match &found {
@@ -165,6 +183,7 @@ async fn run(flags: Flags) -> ExitCode {
 /// The cluster that the command line names. Some commands do without it.
 struct Cluster {
     addresses: Vec<String>,
+    keyspace: Option<String>,
     settings: SecuritySettings,
     connected: Option<Ctl>,
 }
@@ -176,7 +195,10 @@ impl Cluster {
             if let Some(notice) = ctl.certificate_notice() {
                 eprintln!("tinykv-ctl: {notice}");
             }
-            self.connected = Some(ctl);
+            self.connected = Some(match &self.keyspace {
+                Some(name) => ctl.in_keyspace(name).await?,
+                None => ctl,
+            });
         }
         Ok(self.connected.as_ref().expect("invariant: the connection was just opened"))
     }
@@ -188,6 +210,7 @@ async fn execute(cluster: &mut Cluster, command: Command) -> ctl::Result<Option<
         Command::Status => cluster.connect().await?.status().await.map(Some),
         Command::Store(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Region(command) => command.run(cluster.connect().await?).await.map(Some),
+        Command::Keyspace(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Scheduler(schedulers::Command::Recover(recover)) => recover.run().await.map(Some),
         Command::Scheduler(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Raw(command) => command.run(cluster.connect().await?).await,

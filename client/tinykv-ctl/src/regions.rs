@@ -5,14 +5,14 @@ use server::ctl::{Ctl, Order, Output, Result, SplitAt, unescape};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// Lists the regions with their epoch (conf_ver/version), leader, size, stores and range.
+    /// Lists the regions with their epoch (conf_ver/version), leader, size, stores, keyspace and range.
     List,
     /// Shows everything that the scheduler knows about a region.
     Show { id: u64 },
     /// Splits a region at KEY, which becomes the start of the right-hand region, or into halves.
     #[command(group = ArgGroup::new("where").required(true))]
     Split {
-        /// The split key. A split does not separate raw keys that share their first eight bytes.
+        /// The split key. Outside a keyspace, a raw key of more than eight bytes needs exact-raw-splits.
         #[arg(group = "where")]
         key: Option<String>,
         /// Treat KEY as a transactional key instead of a raw key.

@@ -28,3 +28,13 @@ fn raw_scan_takes_one_output_format() {
     let (code, said) = ctl(&["--scheduler", "nowhere", "raw", "scan", "a", "z", "--keys-only", "--tsv"]);
     assert!(code == Some(1) && said.contains("port is missing"), "{code:?} {said}");
 }
+
+#[test]
+fn a_keyspace_is_rejected_where_it_would_be_ignored() {
+    let (code, said) = ctl(&["--scheduler", "nowhere", "--keyspace", "a", "store", "list"]);
+    assert!(code == Some(2) && said.contains("--keyspace works only"), "{code:?} {said}");
+    let (code, said) = ctl(&["--scheduler", "nowhere", "raw", "get", "k", "--keyspace", "a"]);
+    assert!(code == Some(1) && said.contains("port is missing"), "{code:?} {said}");
+    let (code, said) = ctl(&["keyspace", "create", "a", "--config", "k"]);
+    assert!(code == Some(2) && said.contains("KEY=VALUE"), "{code:?} {said}");
+}

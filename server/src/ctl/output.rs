@@ -59,6 +59,17 @@ impl Output {
         Self::List(List { columns, headings, rows: rows.into_iter().map(Vec::from).collect() })
     }
 
+    /// A list with another column before its last one.
+    pub(super) fn with_column(mut self, name: &'static str, cells: Vec<Cell>) -> Self {
+        if let Self::List(List { columns, headings, rows }) = &mut self {
+            let at = columns.len().saturating_sub(1);
+            columns.insert(at, name);
+            headings.insert(at, name);
+            rows.iter_mut().zip(cells).for_each(|(row, cell)| row.insert(at, cell));
+        }
+        self
+    }
+
     /// Words without facts.
     pub fn words(text: impl Into<String>) -> Self {
         Self::Words(text.into(), Facts::new())
@@ -200,35 +211,33 @@ impl Cell {
         Self::new(if ids.is_empty() { "-".to_owned() } else { words.join(",") }, ids)
     }
 
-    /// A region's epoch.
+    /// A region's epoch, without the keyspace mark in its version.
     pub fn epoch(region: &Region) -> Self {
         let epoch = region.region_epoch.unwrap_or_default();
-        let value = json!({ "conf_ver": epoch.conf_ver, "version": epoch.version });
-        Self::new(format!("{}/{}", epoch.conf_ver, epoch.version), value)
+        let (conf_ver, version) = (epoch.conf_ver, proto::keyspace::plain_version(epoch.version));
+        Self::new(format!("{conf_ver}/{version}"), json!({ "conf_ver": conf_ver, "version": version }))
     }
 
-    /// A region's keys: for people as they would name them, for programs as the region has them.
+    /// A region's range. The text names each boundary in a way that fits no other, and JSON has its bytes.
     pub fn range(region: &Region) -> Self {
         let [start, end] = [&region.start_key, &region.end_key];
-        let named = [cut_at(start), cut_at(end)];
-        // Between a raw key and a transactional one of the same name are keys, too.
-        let [from, to] = if named[0] == named[1] && start != end { [escape(start), escape(end)] } else { named };
-        let text = format!("[\"{from}\", \"{to}\")");
+        let text = format!("[{}, {})", boundary(start), boundary(end));
         Self::new(text, json!({ "start": escape(start), "end": escape(end) }))
     }
 }
 
-/// The key before which regions were cut at this bound. See [`raftstore::split::bound_for_raw`]: a cut before a raw key has the number in it that
-/// comes before the key's first eight bytes.
-fn cut_at(bound: &[u8]) -> String {
-    let key = decode_bytes_exact(bound).unwrap_or_else(|_| bound.to_vec());
+/// `"k"` for these very bytes, `E("k")` for the memcomparable encoding of a key, and `before("k")` for the encoding at
+/// which a region is split for a short raw key: that of the number before the key's first eight bytes.
+fn boundary(bound: &[u8]) -> String {
+    let quoted = |bytes: &[u8]| format!("\"{}\"", escape(bytes).replace('"', "\\x22"));
+    let Ok(key) = decode_bytes_exact(bound) else { return quoted(bound) };
     match <[u8; 8]>::try_from(&key[..]).map(u64::from_be_bytes) {
         Ok(before) if before != u64::MAX && before % 256 == 255 => {
             let group = (before + 1).to_be_bytes();
             let length = group.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-            escape(&group[..length])
+            format!("before({})", quoted(&group[..length]))
         }
-        _ => escape(&key),
+        _ => format!("E({})", quoted(&key)),
     }
 }
 
@@ -295,8 +304,16 @@ mod tests {
         let end_key = raftstore::split::bound_for_raw(b"echo").unwrap();
         let region =
             Region { start_key: storage::codec::encode_bytes(b"account 7").into(), end_key, ..Default::default() };
-        assert_eq!(Cell::range(&region).text, "[\"account 7\", \"echo\")");
+        assert_eq!(Cell::range(&region).text, r#"[E("account 7"), before("echo"))"#);
+        assert_eq!(boundary(b"account 7"), r#""account 7""#);
+        assert_eq!(boundary(b"a\", \"b"), r#""a\x22, \x22b""#);
         assert_eq!(Cell::range(&Region::default()).text, "[\"\", \"\")");
+    }
+
+    #[test]
+    fn an_epoch_is_shown_without_its_keyspace_mark() {
+        let epoch = proto::metapb::RegionEpoch { conf_ver: 2, version: proto::keyspace::marked_version(5, 7) };
+        assert_eq!(Cell::epoch(&Region { region_epoch: Some(epoch), ..Default::default() }).text, "2/5");
     }
 
     #[test]

@@ -78,12 +78,19 @@ pub async fn recover_scheduler_with(
     if !error.is_empty() {
         return Err(Error::Recovery(error));
     }
-    let told = format!(
+    let mut told = format!(
         "recovered cluster {cluster_id} (regions: {}, stores: {stores}); ids up to {ids} are in use\n\
          Start the scheduler with: tinykv-scheduler --data-dir {}",
         regions.len(),
         folder.display()
     );
+    let keyspaces: BTreeSet<u32> = regions.iter().filter_map(proto::keyspace::of_region).collect();
+    if !keyspaces.is_empty() {
+        told += &format!(
+            "\nThe keyspaces with the ids {keyspaces:?} have lost their names. Then name each one with: tinykv-ctl \
+             keyspace restore ID NAME"
+        );
+    }
     let facts = vec![("cluster id", cluster_id.into()), ("largest id", ids.into())];
     Ok(Output::Page(vec![("regions", Output::regions(&regions)), ("scheduler", Output::Words(told, facts))]))
 }

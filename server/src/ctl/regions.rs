@@ -7,6 +7,7 @@ use proto::kvrpcpb::SplitRegionRequest;
 use proto::metapb::{PeerRole, Region, Store, StoreState};
 use proto::pdpb;
 
+use super::keyspaces::split_in;
 use super::status_port::read_status;
 use super::{Cell, Ctl, Error, Output, Result};
 use crate::blocking::in_pool;
@@ -64,12 +65,18 @@ impl Ctl {
         Ok(Output::list_with_headings(columns, rows))
     }
 
-    /// One line for each region.
+    /// One line for each region, or for each region of this connection's keyspace.
     ///
     /// # Errors
     /// The scheduler.
     pub async fn regions(&self) -> Result<Output> {
-        let rows = self.scheduler.scan_regions(b"", b"", 0).await?.into_iter().map(|known| {
+        let mut all = self.scheduler.scan_regions(b"", b"", 0).await?;
+        if let Some(id) = self.client.keyspace_id() {
+            all.retain(|known| known.region.as_ref().and_then(proto::keyspace::of_region) == Some(id));
+        }
+        all.retain(|known| known.region.is_some());
+        let keyspaces = self.keyspace_cells(&all.iter().flat_map(|known| &known.region).collect::<Vec<_>>()).await?;
+        let rows = all.into_iter().map(|known| {
             let region = known.region.clone().unwrap_or_default();
             [
                 region.id.into(),
@@ -81,7 +88,11 @@ impl Ctl {
                 Cell::range(&region),
             ]
         });
-        Ok(Output::list(["region", "epoch", "leader", "mib", "keys", "stores", "range"], rows))
+        let list = Output::list(["region", "epoch", "leader", "mib", "keys", "stores", "range"], rows);
+        Ok(match keyspaces {
+            Some(cells) => list.with_column("keyspace", cells),
+            None => list,
+        })
     }
 
     /// All that the scheduler knows of one region.
@@ -93,7 +104,7 @@ impl Ctl {
         let is_wanted = |known: &pdpb::Region| known.region.as_ref().is_some_and(|region| region.id == id);
         let known = all.into_iter().find(is_wanted).ok_or(Error::UnknownRegion(id))?;
         let region = known.region.clone().unwrap_or_default();
-        let facts = vec![
+        let mut facts = vec![
             ("region", id.into()),
             ("epoch", Cell::epoch(&region)),
             ("range", Cell::range(&region)),
@@ -103,6 +114,7 @@ impl Ctl {
             ("reads", self.reads_of(&known, id).await?),
             ("flashback", flashback(&region)),
         ];
+        facts.extend(self.keyspace_cells(&[&region]).await?.into_iter().flatten().map(|cell| ("keyspace", cell)));
         let peers = region.peers.iter().map(|peer| {
             let role = PeerRole::try_from(peer.role).map_or("?", |role| role.as_str_name());
             let lags = known.pending_peers.iter().any(|other| other.id == peer.id);
@@ -139,7 +151,7 @@ impl Ctl {
     /// # Errors
     /// See [`Ctl::get`]; a store refuses to split where a region ends already, or a region without two keys that can be told apart.
     pub async fn split(&self, at: SplitAt) -> Result<Output> {
-        let (key, split_keys, is_raw_kv) = match at {
+        let (key, split_keys, is_raw_kv) = match split_in(self.client.keyspace_id(), at) {
             SplitAt::Raw(key) => (key.clone(), vec![key], true),
             SplitAt::Transactional(key) => (storage::codec::encode_bytes(&key).into(), vec![key], false),
             SplitAt::Middle(id) => {
@@ -148,7 +160,7 @@ impl Ctl {
             }
         };
         let request = SplitRegionRequest { split_keys, is_raw_kv, ..Default::default() };
-        let parts = self.client().await?.split_region(&key, &request).await?;
+        let parts = self.client().await?.in_keyspace_id(None).split_region(&key, &request).await?;
         Ok(Output::regions(&parts))
     }
 }
