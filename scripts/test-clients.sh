@@ -21,6 +21,11 @@ build_older_go() {
   (cd tests/clients/go && go build -modfile=older.mod -tags older -o "$BUILT/client-go-2.0.4" .)
 }
 
+# The PD client that client-go's master branch requires.
+build_pd() {
+  (cd tests/clients/pd && go build -o "$BUILT/client-pd" .)
+}
+
 build_rust() {
   cargo build -q --manifest-path tests/clients/rust/Cargo.toml --target-dir "$BUILT/rust"
 }
@@ -48,6 +53,7 @@ prepare() {
 
 clients=()
 mkdir -p "$BUILT"
+prepare pd go "$BUILT/client-pd"
 prepare go go "$BUILT/client-go"
 prepare older_go go "$BUILT/client-go-2.0.4"
 prepare rust protoc "$BUILT/rust/debug/client-etcd"

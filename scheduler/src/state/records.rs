@@ -8,6 +8,9 @@
 //! | `bootstrapped` | empty; present = yes |
 //! | `config` | `metapb.Cluster`, only once a client has changed it |
 //! | `schedule` | `operatorpb.Schedule`, only once somebody has changed it |
+//! | `external_ts` | u64, once a client has set it |
+//! | `merge_pause` | u64, when the pause of merges ends, in milliseconds |
+//! | `label_rules` | all region label rules; kept by [`super::label_rules`] |
 //! | `store/` + id | `metapb.Store` |
 //! | `region/` + id | `metapb.Region` |
 //! | `silence/` + store id | how long a store has been silent; kept by [`super::silence`] |
@@ -36,6 +39,9 @@ pub(crate) const GC_SAFE_POINT: &[u8] = b"gc_safe_point";
 pub(crate) const BOOTSTRAPPED: &[u8] = b"bootstrapped";
 pub(crate) const CONFIG: &[u8] = b"config";
 pub(crate) const SCHEDULE: &[u8] = b"schedule";
+pub(crate) const EXTERNAL_TS: &[u8] = b"external_ts";
+pub(crate) const MERGE_PAUSE: &[u8] = b"merge_pause";
+pub(crate) const LABEL_RULES: &[u8] = b"label_rules";
 pub(crate) const STORES: &[u8] = b"store/";
 pub(crate) const REGIONS: &[u8] = b"region/";
 pub(crate) const SILENCES: &[u8] = b"silence/";

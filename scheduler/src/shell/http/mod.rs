@@ -13,12 +13,15 @@
 //! goes on by itself when another one leads.
 
 mod changes;
+mod checkers;
 mod history;
 mod keyspaces;
+mod label_rules;
 mod metrics;
 mod page;
 mod pd_api;
 mod region_scan;
+mod resolved_ts;
 mod safe_points;
 mod status;
 
