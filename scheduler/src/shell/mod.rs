@@ -15,6 +15,7 @@ mod error;
 mod etcd;
 mod features;
 mod forwarding;
+mod health;
 mod http;
 mod keyspaces;
 pub mod logging;
@@ -25,13 +26,16 @@ mod pd;
 mod placement;
 #[cfg(feature = "rocksdb")]
 pub mod process;
+mod query_region;
 mod replica;
 mod reply;
 mod requests;
+mod resource_groups;
 #[cfg(feature = "rocksdb")]
 mod restore;
 mod schedule_config;
 mod server;
+mod split_and_scatter;
 mod split_regions;
 mod streams;
 mod tinysql;

@@ -6,12 +6,15 @@ use std::sync::Arc;
 use proto::metapb::Store;
 use proto::pdpb::pd_server::Pd;
 use proto::pdpb::*;
+use proto::server::ResponseStream;
 use slog::{error, info, warn};
 use storage::Engine;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::http::Load;
 use super::node::{Cluster, Node};
+use super::query_region;
+use super::split_and_scatter::split_and_scatter;
 use super::split_regions::split_regions;
 use super::streams::{self, Answers};
 use crate::state::{Author, Error, RegionInfo, RegionTree, Replacement};
@@ -57,6 +60,28 @@ impl<E: Engine> Pd for PdService<E> {
         let timestamp = self.0.timestamp(1);
         self.0.answer(request.get_ref().header.as_ref(), |_| {
             Ok(GetMinTsResponse { timestamp: Some(timestamp?), ..Default::default() })
+        })
+    }
+
+    async fn get_external_timestamp(
+        &self,
+        request: Request<GetExternalTimestampRequest>,
+    ) -> Answer<GetExternalTimestampResponse> {
+        self.0.answer(request.get_ref().header.as_ref(), |cluster| {
+            Ok(GetExternalTimestampResponse { header: None, timestamp: cluster.external_timestamp()? })
+        })
+    }
+
+    async fn set_external_timestamp(
+        &self,
+        request: Request<SetExternalTimestampRequest>,
+    ) -> Answer<SetExternalTimestampResponse> {
+        let SetExternalTimestampRequest { header, timestamp } = request.into_inner();
+        self.0.answer(header.as_ref(), |cluster| {
+            let now = self.0.timestamp(1)?;
+            let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
+            cluster.set_external_timestamp(timestamp, newest)?;
+            Ok(SetExternalTimestampResponse::default())
         })
     }
 
@@ -135,6 +160,7 @@ impl<E: Engine> Pd for PdService<E> {
                 self.0.heartbeat_streams.push(store_id, order);
             }
             self.0.look_around(cluster, now_ms);
+            self.split_at_label_bounds(cluster, now_ms);
             let cluster_version = CLUSTER_VERSION.to_owned();
             Ok(StoreHeartbeatResponse { cluster_version, state: state as i32, ..Default::default() })
         })
@@ -160,6 +186,13 @@ impl<E: Engine> Pd for PdService<E> {
     async fn get_region_by_id(&self, request: Request<GetRegionByIdRequest>) -> Answer<GetRegionResponse> {
         let GetRegionByIdRequest { header, region_id, .. } = request.into_inner();
         self.region(header, |regions| regions.get(region_id))
+    }
+
+    async fn query_region(
+        &self,
+        request: Request<Streaming<QueryRegionRequest>>,
+    ) -> Answer<ResponseStream<QueryRegionResponse>> {
+        Ok(Response::new(Box::pin(streams::serve(self.0.clone(), request.into_inner(), query_region::on_query))))
     }
 
     async fn scan_regions(&self, request: Request<ScanRegionsRequest>) -> Answer<ScanRegionsResponse> {
@@ -316,6 +349,13 @@ impl<E: Engine> Pd for PdService<E> {
     async fn split_regions(&self, request: Request<SplitRegionsRequest>) -> Answer<SplitRegionsResponse> {
         split_regions(self.0.clone(), request.into_inner()).await
     }
+
+    async fn split_and_scatter_regions(
+        &self,
+        request: Request<SplitAndScatterRegionsRequest>,
+    ) -> Answer<SplitAndScatterRegionsResponse> {
+        split_and_scatter(self.0.clone(), request.into_inner()).await
+    }
 }
 
 impl<E: Engine> PdService<E> {
@@ -337,6 +377,14 @@ impl<E: Engine> PdService<E> {
             warn!(self.0.logger, "replacing a corrupted replica";
                 "region" => region_id, "store" => store_id, "operator" => %kind);
             self.0.pass_order_on(cluster, region_id, now_ms);
+        }
+    }
+
+    /// Orders the splits that region label rules need. It runs after placement, so that a repair goes first.
+    fn split_at_label_bounds(&self, cluster: &mut Cluster<E>, now_ms: u64) {
+        match cluster.split_at_label_bounds(now_ms) {
+            Ok(regions) => regions.into_iter().for_each(|id| self.0.pass_order_on(cluster, id, now_ms)),
+            Err(error) => warn!(self.0.logger, "cannot split at the bounds of region label rules"; "error" => %error),
         }
     }
 

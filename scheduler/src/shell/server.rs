@@ -16,8 +16,10 @@ use proto::featurepb::features_server::FeaturesServer;
 use proto::keyspacepb::keyspace_server::KeyspaceServer;
 use proto::keyspacepb::keyspaceadmin_server::KeyspaceAdminServer;
 use proto::memberpb::members_server::MembersServer;
+use proto::meta_storagepb::metastorage_server::MetaStorageServer;
 use proto::operatorpb::operators_server::OperatorsServer;
 use proto::pdpb::pd_server::PdServer;
+use proto::resource_manager::resourcemanager_server::ResourceManagerServer;
 use proto::v3electionpb::election_server::ElectionServer;
 use proto::v3lockpb::lock_server::LockServer;
 use security::Security;
@@ -30,12 +32,14 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::service::Routes;
+use tonic_health::pb::health_server::HealthServer;
 
 use super::clock::Clock;
 use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, ToLeader};
 use super::features::FeatureService;
 use super::forwarding::is_forwarded;
+use super::health::SchedulerHealth;
 use super::http::pages;
 use super::keyspaces::KeyspaceService;
 use super::members::{self, MemberService};
@@ -44,6 +48,7 @@ use super::operators::OperatorService;
 use super::pd::PdService;
 use super::replica::{Replica, Ticker};
 use super::requests::Bounded;
+use super::resource_groups::ResourceGroups;
 use super::tinysql::TinySql;
 use super::transport::Transport;
 use crate::group::{self, Member};
@@ -113,8 +118,6 @@ pub async fn serve<E: Engine>(
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
 
     tokio::spawn(etcd::end_leases(node.clone()));
-    let (health, health_service) = tonic_health::server::health_reporter();
-    health.set_serving::<PdServer<PdService<E>>>().await;
     let mut signal = stopped.clone();
     let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
     let pd = PdServer::new(PdService(node.clone()));
@@ -127,7 +130,8 @@ pub async fn serve<E: Engine>(
         .add_service(ToLeader::new(node.clone(), options.security.clone(), keyspaces).only_if(is_forwarded))
         .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
         .add_service(MembersServer::new(MemberService(node.clone())))
-        .add_service(health_service);
+        .add_service(ResourceManagerServer::new(ResourceGroups(node.clone())))
+        .add_service(HealthServer::new(SchedulerHealth { stop: stopped.clone() }));
     let services = add_etcd(services, &node, &options.security);
     let services = Bounded::new(Routes::from(services.into_axum_router().fallback(unknown_service)).prepare());
     let pages = pages(node.clone(), options.security.clone());
@@ -154,8 +158,10 @@ pub async fn serve<E: Engine>(
 fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, security: &Security) -> Routes {
     let service = || EtcdService(node.clone());
     let kv = KvServer::new(service()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES);
+    let meta_storage = MetaStorageServer::new(service()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES);
     services
         .add_service(ToLeader::new(node.clone(), security.clone(), kv))
+        .add_service(ToLeader::new(node.clone(), security.clone(), meta_storage))
         .add_service(ToLeader::new(node.clone(), security.clone(), WatchServer::new(service())))
         .add_service(ToLeader::new(node.clone(), security.clone(), LeaseServer::new(service())))
         .add_service(ToLeader::new(node.clone(), security.clone(), LockServer::new(service())))

@@ -1,4 +1,4 @@
-//! The two long-lived streams, timestamps and region heartbeats: one task each, which ends with its stream or with the process.
+//! The long-lived streams, such as timestamps and region heartbeats: one task each, which ends with its stream or with the process.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

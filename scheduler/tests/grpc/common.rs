@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::pd_client::PdClient;
-use proto::pdpb::{RegionHeartbeatRequest, RequestHeader};
+use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse, RequestHeader};
 use scheduler::shell::clock::Clock;
 use scheduler::shell::{Identity, ServeOptions, bind, serve};
 use scheduler::state::{MANUAL, Options};
@@ -14,7 +14,7 @@ use slog::{Discard, Logger, o};
 use storage::MemEngine;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 
 pub const CLUSTER_ID: u64 = 4242;
 
@@ -60,15 +60,32 @@ impl TestScheduler {
     }
 
     pub async fn start_secured(engine: MemEngine, clock: HandClock, address: &str, security: Security) -> Self {
+        Self::start_with(engine, clock, address, security, Vec::new()).await
+    }
+
+    /// A new member of `leader`'s group.
+    pub async fn start_joining(leader: &Self) -> Self {
+        let join = vec![leader.address.clone()];
+        Self::start_with(MemEngine::new(), leader.clock.clone(), "127.0.0.1:0", Security::default(), join).await
+    }
+
+    async fn start_with(
+        engine: MemEngine,
+        clock: HandClock,
+        address: &str,
+        security: Security,
+        join: Vec<String>,
+    ) -> Self {
+        let name = if join.is_empty() { "test" } else { "joined" }.to_owned();
         let listener = bind(address).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (stop, stopped) = oneshot::channel::<()>();
         let options = ServeOptions {
-            identity: Identity { name: "test".into(), advertise_addr: address.clone() },
+            identity: Identity { name, advertise_addr: address.clone() },
             state: Options { new_cluster_id: Some(CLUSTER_ID), max_peer_count: 3, schedule: MANUAL },
             clock: Arc::new(clock.clone()),
             security,
-            join: Vec::new(),
+            join,
         };
         let shutdown = async move {
             let _dropped = stopped.await;
@@ -94,6 +111,16 @@ impl TestScheduler {
 
     pub async fn client(&self) -> PdClient<Channel> {
         PdClient::connect(format!("http://{}", self.address)).await.unwrap()
+    }
+
+    pub async fn channel(&self) -> Channel {
+        proto::client::connect(Endpoint::from_shared(format!("http://{}", self.address)).unwrap()).await.unwrap()
+    }
+
+    /// Sends one region heartbeat, and returns the response.
+    pub async fn report(&self, heartbeat: RegionHeartbeatRequest) -> RegionHeartbeatResponse {
+        let responses = self.client().await.region_heartbeat(tokio_stream::iter([heartbeat])).await;
+        responses.unwrap().into_inner().message().await.unwrap().unwrap()
     }
 
     pub async fn scheduler_client(&self) -> client::SchedulerClient {
@@ -143,4 +170,9 @@ pub fn first_regions() -> Vec<Region> {
 pub fn heartbeat(meta: Region, store_id: u64) -> RegionHeartbeatRequest {
     let leader = Some(peer(meta.id, store_id));
     RegionHeartbeatRequest { header: header(), region: Some(meta), leader, ..Default::default() }
+}
+
+/// The region key of a user key. The empty key stays empty: it is an open bound.
+pub fn encode_bound(key: &[u8]) -> bytes::Bytes {
+    if key.is_empty() { bytes::Bytes::new() } else { storage::codec::encode_bytes(key).into() }
 }

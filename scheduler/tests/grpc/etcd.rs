@@ -11,18 +11,12 @@ use proto::etcdserverpb::*;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::common::*;
 
 /// Generous: test machines are busy.
 const BOUND: Duration = Duration::from_secs(60);
-
-async fn channel(scheduler: &TestScheduler) -> Channel {
-    let url = format!("http://{}", scheduler.address);
-    proto::client::connect(tonic::transport::Endpoint::from_shared(url).unwrap()).await.unwrap()
-}
 
 fn put(key: &str, value: impl Into<bytes::Bytes>) -> PutRequest {
     PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() }
@@ -37,7 +31,7 @@ struct Watches {
 impl Watches {
     async fn open(scheduler: &TestScheduler) -> Self {
         let (requests, outgoing) = mpsc::channel(8);
-        let answers = WatchClient::new(channel(scheduler).await).watch(ReceiverStream::new(outgoing)).await;
+        let answers = WatchClient::new(scheduler.channel().await).watch(ReceiverStream::new(outgoing)).await;
         Self { requests: Some(requests), answers: answers.unwrap().into_inner() }
     }
 
@@ -69,7 +63,7 @@ fn create(key: &str) -> WatchCreateRequest {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_and_leases_survive_a_restart() {
     let scheduler = TestScheduler::start().await;
-    let (mut kv, mut lease) = (KvClient::new(channel(&scheduler).await), LeaseClient::new(channel(&scheduler).await));
+    let (mut kv, mut lease) = (KvClient::new(scheduler.channel().await), LeaseClient::new(scheduler.channel().await));
     let granted = lease.lease_grant(LeaseGrantRequest { ttl: 60, id: 0 }).await.unwrap().into_inner();
     assert!(granted.id > 0 && granted.ttl == 60);
     let header = kv.put(PutRequest { lease: granted.id, ..put("k", "v") }).await.unwrap().into_inner().header.unwrap();
@@ -77,7 +71,7 @@ async fn keys_and_leases_survive_a_restart() {
     assert!(header.member_id != 0 && header.raft_term > 0);
 
     let scheduler = scheduler.restart().await;
-    let (mut kv, mut lease) = (KvClient::new(channel(&scheduler).await), LeaseClient::new(channel(&scheduler).await));
+    let (mut kv, mut lease) = (KvClient::new(scheduler.channel().await), LeaseClient::new(scheduler.channel().await));
     let found = kv.range(RangeRequest { key: "k".into(), ..Default::default() }).await.unwrap().into_inner().kvs;
     assert_eq!((found[0].value.as_ref(), found[0].lease, found[0].mod_revision), (&b"v"[..], granted.id, 2));
     let leases = lease.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner().leases;
@@ -87,7 +81,7 @@ async fn keys_and_leases_survive_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_have_etcds_codes_and_words() {
     let scheduler = TestScheduler::start().await;
-    let mut kv = KvClient::new(channel(&scheduler).await);
+    let mut kv = KvClient::new(scheduler.channel().await);
     let mut refused = async |request| {
         let status = kv.put(request).await.unwrap_err();
         (status.code(), status.message().to_owned())
@@ -104,7 +98,7 @@ async fn refusals_have_etcds_codes_and_words() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_that_nobody_renews_ends_with_its_keys() {
     let scheduler = TestScheduler::start().await;
-    let (mut kv, mut lease) = (KvClient::new(channel(&scheduler).await), LeaseClient::new(channel(&scheduler).await));
+    let (mut kv, mut lease) = (KvClient::new(scheduler.channel().await), LeaseClient::new(scheduler.channel().await));
     let id = lease.lease_grant(LeaseGrantRequest { ttl: 2, id: 0 }).await.unwrap().into_inner().id;
     kv.put(PutRequest { lease: id, ..put("owner", "") }).await.unwrap();
     let mut watches = Watches::open(&scheduler).await;
@@ -117,7 +111,7 @@ async fn a_lease_that_nobody_renews_ends_with_its_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_of_a_stream_are_told_apart() {
     let scheduler = TestScheduler::start().await;
-    let mut kv = KvClient::new(channel(&scheduler).await);
+    let mut kv = KvClient::new(scheduler.channel().await);
     for value in ["1", "2", "3"] {
         kv.put(put("a", value)).await.unwrap();
     }
@@ -160,7 +154,7 @@ async fn watches_of_a_stream_are_told_apart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_does_not_cancel_a_watch_that_has_missed_nothing() {
     let scheduler = TestScheduler::start().await;
-    let mut kv = KvClient::new(channel(&scheduler).await);
+    let mut kv = KvClient::new(scheduler.channel().await);
     let mut watches = Watches::open(&scheduler).await;
     let quiet = watches.create(create("quiet")).await.watch_id;
     // Its events fill the stream, which is not read meanwhile, so the compaction overtakes both watches.
@@ -181,7 +175,7 @@ async fn compaction_does_not_cancel_a_watch_that_has_missed_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_news_come_in_parts_for_those_who_want_it() {
     let scheduler = TestScheduler::start().await;
-    let mut kv = KvClient::new(channel(&scheduler).await);
+    let mut kv = KvClient::new(scheduler.channel().await);
     for key in ["k/1", "k/2", "k/3"] {
         kv.put(put(key, vec![b'v'; 1 << 20])).await.unwrap();
     }
@@ -205,7 +199,7 @@ async fn answers_that_nobody_reads_take_no_more_than_their_room() {
     const VALUE: usize = 1 << 20;
     const KEYS: usize = 50;
     let scheduler = TestScheduler::start().await;
-    let mut kv = KvClient::new(channel(&scheduler).await).max_decoding_message_size(usize::MAX);
+    let mut kv = KvClient::new(scheduler.channel().await).max_decoding_message_size(usize::MAX);
     for key in 0..KEYS {
         kv.put(put(&format!("{key:02}"), vec![0; VALUE])).await.unwrap();
     }
@@ -219,7 +213,7 @@ async fn answers_that_nobody_reads_take_no_more_than_their_room() {
 
     let mut answers = Vec::new();
     for _ in 0..10 {
-        let mut greedy = tonic::client::Grpc::new(channel(&scheduler).await).max_decoding_message_size(usize::MAX);
+        let mut greedy = tonic::client::Grpc::new(scheduler.channel().await).max_decoding_message_size(usize::MAX);
         greedy.ready().await.unwrap();
         let codec = proto::codec::Codec::<RangeRequest, RangeResponse>::default();
         let path = tonic::codegen::http::uri::PathAndQuery::from_static("/etcdserverpb.KV/Range");

@@ -30,10 +30,10 @@ async fn methods_that_are_not_served_fail_with_their_name() {
     let scheduler = TestScheduler::bootstrapped().await;
     let mut channel = channel(&scheduler).await;
     for path in [
-        "/pdpb.PD/QueryRegion",
+        "/pdpb.PD/SyncRegions",
         "/pdpb.PD/SetGCBarrier",
         "/pdpb.PD/AdvanceTxnSafePoint",
-        "/meta_storagepb.MetaStorage/Get",
+        "/tsopb.TSO/Tso",
         "/keyspacepb.Keyspace/LookupKeyspace",
         "/etcdserverpb.KV/RangeStream",
         "/etcdserverpb.Cluster/MemberAdd",

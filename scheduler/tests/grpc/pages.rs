@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use crate::common::*;
 
 /// The answer to a request, with its head. `more` are lines of the request's head and its body.
-async fn ask(scheduler: &TestScheduler, request: &str, more: &str) -> (String, String) {
+pub async fn ask(scheduler: &TestScheduler, request: &str, more: &str) -> (String, String) {
     let mut stream = TcpStream::connect(&scheduler.address).await.unwrap();
     let end = if more.contains("\r\n\r\n") { "" } else { "\r\n" };
     stream.write_all(format!("{request} HTTP/1.0\r\nhost: scheduler\r\n{more}{end}").as_bytes()).await.unwrap();
@@ -21,7 +21,7 @@ async fn ask(scheduler: &TestScheduler, request: &str, more: &str) -> (String, S
     (head.to_owned(), body.to_owned())
 }
 
-async fn get(scheduler: &TestScheduler, path: &str) -> Value {
+pub async fn get(scheduler: &TestScheduler, path: &str) -> Value {
     let (head, body) = ask(scheduler, &format!("GET {path}"), "").await;
     assert!(head.starts_with("HTTP/1.0 200"), "{path}: {head}\n{body}");
     serde_json::from_str(&body).unwrap_or_else(|error| panic!("{path}: {error}: {body}"))
@@ -123,15 +123,6 @@ async fn ticdc_scans_regions_by_binary_keys() {
         let (head, why) = ask(&scheduler, &format!("GET /pd/api/v1/regions/key?{query}"), "").await;
         assert!(head.contains(" 400 ") && why.contains(name), "{query}: {head} {why}");
     }
-}
-
-#[tokio::test]
-async fn there_are_no_region_label_rules_and_none_can_be_set() {
-    let scheduler = with_reports().await;
-    let path = "/pd/api/v1/config/region-label/rules";
-    let (head, _) = ask(&scheduler, &format!("PATCH {path}"), "").await;
-    assert!(head.contains(" 405 "), "{head}");
-    assert_eq!(get(&scheduler, path).await, json!([]));
 }
 
 #[tokio::test]

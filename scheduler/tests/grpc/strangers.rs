@@ -97,6 +97,20 @@ fn calls() -> Vec<(&'static str, Vec<u8>)> {
             }
             .encode_to_vec(),
         ),
+        (
+            "PD/QueryRegion",
+            QueryRegionRequest {
+                keys: vec![key.clone()],
+                prev_keys: vec!["z".into()],
+                ids: vec![1],
+                ..Default::default()
+            }
+            .encode_to_vec(),
+        ),
+        (
+            "PD/SetExternalTimestamp",
+            SetExternalTimestampRequest { header: header.clone(), timestamp: 7 }.encode_to_vec(),
+        ),
         ("PD/GetOperator", GetOperatorRequest { header, region_id: 1 }.encode_to_vec()),
         ("/etcdserverpb.KV/Range", RangeRequest { key: key.clone(), limit: 3, ..Default::default() }.encode_to_vec()),
         ("/etcdserverpb.KV/Txn", txn(&key).encode_to_vec()),

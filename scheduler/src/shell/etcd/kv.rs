@@ -41,6 +41,7 @@ impl<E: Engine> Kv for EtcdService<E> {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        super::tidb_version::check(request.get_ref())?;
         self.0.answer_etcd(|etcd, _| etcd.put(request.get_ref()))
     }
 

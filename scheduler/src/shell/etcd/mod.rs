@@ -2,7 +2,7 @@
 //!
 //! | service | answered by |
 //! |---|---|
-//! | KV, Watch, Lease, Lock, Election | the scheduler that leads; the others pass calls and streams on to it (`to_leader.rs`) |
+//! | KV, Watch, Lease, Lock, Election; PD's MetaStorage | the scheduler that leads; the others pass calls and streams on to it (`to_leader.rs`) |
 //! | serializable reads of KV; Cluster, Maintenance, Auth | whoever is asked, but a linearizable `MemberList` is for the leader (`route.rs`) |
 //!
 //! A task on every scheduler ends the leases whose time is over, while it leads.
@@ -11,8 +11,10 @@ mod answers;
 mod kv;
 mod lease;
 mod local;
+mod meta_storage;
 mod queue;
 mod route;
+mod tidb_version;
 mod to_leader;
 mod watch;
 

@@ -23,7 +23,7 @@ use crate::shell::streams::Answers;
 use crate::state::etcd::{MAX_REQUEST_BYTES, News, Refusal, Watch};
 
 /// Answers that gRPC has not taken yet.
-const OUTGOING: usize = 4;
+pub(super) const OUTGOING: usize = 4;
 /// Who wants to know how far he has got is told so often, if nothing else was told.
 const PROGRESS: Duration = Duration::from_secs(600);
 /// What a watch takes in memory beside its keys, roughly.
@@ -171,9 +171,7 @@ impl<E: Engine> Stream<E> {
             }
             id => id,
         };
-        let bytes = WATCH_BYTES + request.key.len() + request.range_end.len();
-        let room = self.node.etcd.watch_room.clone().try_acquire_many_owned(bytes as u32);
-        let room = room.map_err(|_| "etcdserver: too many requests: the memory quota for watches is exhausted")?;
+        let room = take_room(&self.node, request)?;
         let followed = Followed {
             watch,
             in_parts: request.fragment,
@@ -236,6 +234,16 @@ impl<E: Engine> Stream<E> {
         let answer = self.node.complete(WatchResponse { header, ..answer });
         self.answers.send(Ok(answer)).await.map_err(|_| End::Left)
     }
+}
+
+/// Reserves the memory of one watch.
+pub(super) fn take_room<E: Engine>(
+    node: &Node<E>,
+    request: &WatchCreateRequest,
+) -> Result<OwnedSemaphorePermit, &'static str> {
+    let bytes = WATCH_BYTES + request.key.len() + request.range_end.len();
+    let room = node.etcd.watch_room.clone().try_acquire_many_owned(bytes as u32);
+    room.map_err(|_| "etcdserver: too many requests: the memory quota for watches is exhausted")
 }
 
 /// Events in parts that clients with the usual limit can read. One event is never cut.

@@ -1,5 +1,5 @@
-//! `/pd/api/v1`: what official tools ask the scheduler of a TiKV cluster, in the shapes that they expect (`tikv/pd`: `server/api`, `pkg/response`). They only
-//! look; orders are given with `tinykv-ctl`.
+//! `/pd/api/v1`: what official tools ask the scheduler of a TiKV cluster, in the shapes that they expect (`tikv/pd`: `server/api`, `pkg/response`).
+//! Operators are started with `tinykv-ctl`, not here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use storage::Engine;
 use storage::hex::hex;
 
 use super::region_scan::RegionScan;
-use super::{Shared, Site, from_cluster};
+use super::{Shared, Site, checkers, from_cluster, label_rules, resolved_ts};
 use crate::shell::node::Cluster;
 use crate::shell::pd::CLUSTER_VERSION;
 use crate::state::{Error, RegionInfo, Result, StoreInfo};
@@ -50,8 +50,10 @@ pub(super) fn routes<E: Engine>() -> Router<Arc<Site<E>>> {
         .route("/config/cluster-version", get(|| async { Json(CLUSTER_VERSION) }))
         // Placement rules are not known here; an SQL layer takes this for none.
         .route("/config/placement-rule", get(|| async { Json(json!([])) }))
-        // No label rule can be set, so there is none.
-        .route("/config/region-label/rules", get(|| async { Json(json!([])) }))
+        .nest("/config/region-label", label_rules::routes())
+        .route("/checker/{name}", get(checkers::show::<E>).post(checkers::pause::<E>))
+        .route("/min-resolved-ts", get(resolved_ts::of_scope::<E>))
+        .route("/min-resolved-ts/{id}", get(resolved_ts::of_store::<E>))
         .route("/stores", about(|cluster, _| Ok(stores(cluster))))
         .route("/store/{id}", about(|cluster, id| Ok(store(cluster, cluster.stores().get(id)?, name(cluster, id)))))
         .route("/regions", about(|cluster, _| Ok(regions(cluster.regions().iter()))))

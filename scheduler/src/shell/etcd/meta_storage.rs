@@ -1,0 +1,123 @@
+//! `meta_storagepb.MetaStorage`: the same keys as `etcdserverpb.KV` and `Watch`, in the messages of PD's client.
+//!
+//! Reads and writes go through the KV service, so they share its limits. Each watch has a task, which keeps no events
+//! for a slow client.
+
+use proto::etcdserverpb::kv_server::Kv;
+use proto::etcdserverpb::{self, DeleteRangeRequest, RangeRequest, WatchCreateRequest};
+use proto::meta_storagepb::metastorage_server::MetaStorage;
+use proto::meta_storagepb::*;
+use proto::pdpb;
+use storage::Engine;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::EtcdService;
+use super::watch::{OUTGOING, take_room};
+use crate::shell::node::Node;
+use crate::shell::streams::Answers;
+use crate::state::etcd::{News, Watch};
+
+type Responses = mpsc::Sender<Result<WatchResponse, Status>>;
+
+#[tonic::async_trait]
+impl<E: Engine> MetaStorage for EtcdService<E> {
+    type WatchStream = Answers<WatchResponse>;
+
+    async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
+        let GetRequest { header, key, range_end, limit, revision } = request.into_inner();
+        self.check_cluster(header)?;
+        let range = RangeRequest { key, range_end, limit, revision, ..RangeRequest::default() };
+        Ok(Kv::range(self, Request::new(range)).await?.map(|found| GetResponse {
+            header: header_from(found.header),
+            kvs: found.kvs,
+            more: found.more,
+            count: found.count,
+        }))
+    }
+
+    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        let PutRequest { header, key, value, lease, prev_kv } = request.into_inner();
+        self.check_cluster(header)?;
+        let put = etcdserverpb::PutRequest { key, value, lease, prev_kv, ..Default::default() };
+        let response = Kv::put(self, Request::new(put)).await?;
+        Ok(response.map(|put| PutResponse { header: header_from(put.header), prev_kv: put.prev_kv }))
+    }
+
+    async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<DeleteResponse>, Status> {
+        let DeleteRequest { header, key, range_end, prev_kv } = request.into_inner();
+        self.check_cluster(header)?;
+        let response = Kv::delete_range(self, Request::new(DeleteRangeRequest { key, range_end, prev_kv })).await?;
+        Ok(response.map(|done| DeleteResponse {
+            header: header_from(done.header),
+            deleted: done.deleted,
+            prev_kvs: done.prev_kvs,
+        }))
+    }
+
+    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        let WatchRequest { header, key, range_end, start_revision, prev_kv } = request.into_inner();
+        self.check_cluster(header)?;
+        if start_revision < 0 {
+            return Err(Status::invalid_argument("start_revision must not be negative"));
+        }
+        let request = WatchCreateRequest { key, range_end, start_revision, prev_kv, ..Default::default() };
+        let watch = self.0.with_etcd(|etcd, _| Ok(etcd.watch(&request)))?;
+        if watch.is_empty() {
+            return Err(Status::invalid_argument("the range is empty: range_end must be greater than key"));
+        }
+        let room = take_room(&self.0, &request).map_err(Status::resource_exhausted)?;
+        let (responses, outgoing) = mpsc::channel(OUTGOING);
+        let node = self.0.clone();
+        tokio::spawn(async move {
+            let _room = room;
+            let outcome = tokio::select! {
+                outcome = send_events(&node, watch, &responses) => outcome,
+                status = node.deposed() => Err(status),
+                () = responses.closed() => Ok(()),
+            };
+            if let Err(status) = outcome {
+                // This fails only if the client has gone.
+                drop(responses.send(Err(status)).await);
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(outgoing)))
+    }
+}
+
+impl<E: Engine> EtcdService<E> {
+    fn check_cluster(&self, header: Option<RequestHeader>) -> Result<(), Status> {
+        let cluster_id = header.map_or(0, |header| header.cluster_id);
+        self.0.check_cluster(Some(&pdpb::RequestHeader { cluster_id, ..Default::default() }))
+    }
+}
+
+fn header_from(header: Option<etcdserverpb::ResponseHeader>) -> Option<ResponseHeader> {
+    header.map(|header| ResponseHeader { cluster_id: header.cluster_id, revision: header.revision, error: None })
+}
+
+/// Sends the watch's events until the client goes, or the next event has been compacted.
+async fn send_events<E: Engine>(node: &Node<E>, mut watch: Watch, responses: &Responses) -> Result<(), Status> {
+    let mut revisions = node.etcd.revision.subscribe();
+    loop {
+        let (news, revision) = node.with_etcd(|etcd, _| Ok((etcd.news(&mut watch), etcd.revision())))?;
+        let header = |error| Some(ResponseHeader { cluster_id: node.cluster_id, revision, error });
+        let response = match news {
+            News::Events(events) => WatchResponse { header: header(None), compact_revision: 0, events },
+            News::Compacted(compact_revision) => {
+                let message = format!("the revisions before {compact_revision} have been compacted");
+                let error = Error { r#type: ErrorType::DataCompacted as i32, message };
+                let response = WatchResponse { header: header(Some(error)), compact_revision, events: Vec::new() };
+                drop(responses.send(Ok(response)).await);
+                return Ok(());
+            }
+        };
+        if !response.events.is_empty() && responses.send(Ok(response)).await.is_err() {
+            return Ok(());
+        }
+        if revisions.wait_for(|newest| !watch.is_up_to(*newest)).await.is_err() {
+            return Ok(());
+        }
+    }
+}
