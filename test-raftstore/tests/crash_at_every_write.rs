@@ -73,6 +73,7 @@ fn a_write_that_is_not_synced_is_noticed() {
         ("snapshot", Mark::second(Row::SnapshotRestored), "S-RESTART-EQ"),
         ("compaction", Mark::first(Row::LogCompaction), "WRITE-ORDER"),
         ("split", Mark::only(Row::Split), "R-OWN-DISK"),
+        ("assignment", Mark::only(Row::ChangeOfMembers), "S-EPOCH"),
         ("add-peer", Mark::only(Row::ChangeOfMembers), "S-EPOCH"),
         ("remove-peer", Mark::first(Row::EndOfPeer), "R-PROMISE"),
         ("missed-removal", Mark::first(Row::EndOfPeer), "S-TOMB"),

@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use proto::keyspace;
 use raftstore::{Config, store::Layout};
+use storage::codec::is_encoded;
 use test_raftstore::faults::FaultMix;
 use test_raftstore::sim::campaign::{Totals, run_seed, run_seeds};
 use test_raftstore::sim::disk::DiskLie;
@@ -56,6 +58,25 @@ fn a_slice_of_every_campaign_is_clean() {
         let totals = run_clean(0..5, &options);
         assert!(totals.seeds == 5 && totals.outcomes.0 > 0, "clients must make progress: {totals:?}");
     }
+}
+
+/// The seeds with the remainder 3 of 8 have raw keys with long prefixes, and assign regions to keyspaces.
+#[test]
+fn exact_splits_and_assignments_happen_under_faults() {
+    let (mut exact, mut marked, mut occupied) = (0, 0, 0);
+    for options in [Options::three_stores("exact_splits_and_assignments"), Options::losses()] {
+        for seed in (3..160).step_by(8) {
+            let mut simulation = Simulation::new(seed, options.clone());
+            simulation.run().unwrap_or_else(|failure| panic!("{failure}"));
+            for region in simulation.regions() {
+                exact += usize::from(!region.start_key.is_empty() && !is_encoded(&region.start_key));
+                marked += usize::from(keyspace::of_region(&region).is_some());
+                occupied +=
+                    usize::from(keyspace::covered_by(&region).is_some() && keyspace::of_region(&region).is_none());
+            }
+        }
+    }
+    assert!(exact > 20 && marked > 5 && occupied > 5, "{exact} exact, {marked} marked, {occupied} occupied");
 }
 
 #[test]

@@ -125,7 +125,12 @@ impl Cluster {
 }
 
 pub(crate) fn split_request(split_key: Bytes) -> AdminRequest {
-    let requests = vec![SplitRequest { split_key, ..Default::default() }];
+    split_request_at(vec![split_key])
+}
+
+/// A request to split at these keys, or in the middle if there are none.
+pub(crate) fn split_request_at(keys: Vec<Bytes>) -> AdminRequest {
+    let requests = keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
     let splits = Some(BatchSplitRequest { requests, ..Default::default() });
     AdminRequest { cmd_type: AdminCmdType::BatchSplit as i32, splits, ..Default::default() }
 }

@@ -252,6 +252,7 @@ impl Simulation {
             );
         }
         self.scheduler.register(id, incarnation, self.clock.now().as_micros() / 1000);
+        self.tell_features(id);
         self.note_return(id);
         self.check_applied_state(id)?;
         self.check_logs_on_disk(id)?;

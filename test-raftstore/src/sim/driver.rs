@@ -17,6 +17,7 @@ use super::client::{Client, Workload};
 use super::event::{Event, Queued};
 use super::external::{External, Externals, Gate};
 use super::finish::{HEALTHY_WORK, Stage};
+use super::key_shapes::KeyShapes;
 use super::local_reads::{LeaseCounters, LocalReads};
 use super::losses::Left;
 use super::members::{Graveyard, MEMBER_INTERVAL, MemberCounters};
@@ -161,6 +162,7 @@ pub struct Simulation {
     /// Those stores.
     pub(super) lost: Stores,
     pub(super) occasions: Occasions,
+    pub(super) key_shapes: Option<KeyShapes>,
     pub(super) heard: Heard,
     pub(super) timings: Timings,
     pub(super) partitions: Partitions,
@@ -258,6 +260,7 @@ impl Simulation {
             left: None,
             lost: Stores::new(),
             occasions: Occasions::draw(seed, &options),
+            key_shapes: None,
             heard: Heard::default(),
             timings: Timings::new(seed, &options),
             partitions: Partitions::new(seed, &options, mix, &store_ids),
@@ -265,6 +268,8 @@ impl Simulation {
             truth,
             options,
         };
+        simulation.key_shapes =
+            KeyShapes::draw(seed, &simulation.options, &simulation.scheduler, &mut simulation.workload.keys);
         simulation.create_stores(&store_ids, &regions, &mut setup);
         simulation.create_clients(clients);
         if simulation.options.scripted {
@@ -380,6 +385,11 @@ impl Simulation {
     /// What the clients saw.
     pub fn history(&self) -> &History {
         &self.history
+    }
+
+    /// The regions as the scheduler knows them, in key order.
+    pub fn regions(&self) -> Vec<Region> {
+        self.scheduler.regions()
     }
 
     /// What came from outside so far.

@@ -374,6 +374,9 @@ fn tombstones(store: &SimStore) -> Vec<u64> {
 
 /// What the scheduler orders, for the trace.
 fn in_words(request: &AdminRequest) -> String {
+    if raftstore::assignment::is_command(request) {
+        return "Assign".to_owned();
+    }
     let changes = request.change_peer.iter().chain(request.change_peer_v2.iter().flat_map(|joint| &joint.changes));
     let change = |change: &ChangePeerRequest| {
         let peer = change.peer.unwrap_or_default();

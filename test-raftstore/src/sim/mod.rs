@@ -28,6 +28,7 @@
 //! | `breakage.rs` | crashes, restarts, faults |
 //! | `traffic.rs` | clients' calls on their way to a store and back |
 //! | `operator.rs` | mail to the scheduler; somebody who has regions split |
+//! | `key_shapes.rs`, `boundary_check.rs` | raw keys with long prefixes, and assignments to keyspaces; the rules for both |
 //! | `local_reads.rs`, `store_clock.rs`, `lease_check.rs` | reads under a lease, the clocks that leases are counted by, the rule for both |
 //! | `client.rs` | what a client asks next, and what it makes of an answer |
 //! | `transactions/` | clients of transactions |
@@ -55,6 +56,7 @@
 //! | `external.rs`, `shrink.rs` | what comes from outside by name, and a failing run with as little of it as possible |
 
 mod answer_check;
+mod boundary_check;
 mod breakage;
 mod by_hand;
 pub mod campaign;
@@ -68,6 +70,7 @@ mod event;
 mod feed_check;
 mod finish;
 mod forgotten_check;
+mod key_shapes;
 pub mod lab;
 mod lease_check;
 mod local_reads;

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use proto::metapb::Region;
-use proto::raft_cmdpb::{AdminCmdType, AdminRequest, BatchSplitRequest, SplitRequest};
 use raftstore::AdminCommand;
 use raftstore::region::contains_key;
 use raftstore::split::bound_for_raw;
@@ -14,9 +13,12 @@ use super::finish::Stage;
 use super::partitions::Node;
 use super::traffic::header;
 use super::world::{CallId, SchedulerMail};
+use crate::cluster::regions::split_request_at;
 
 /// Microseconds between two wishes of the operator, on average.
 pub const OPERATOR_INTERVAL: u64 = 700_000;
+/// How much more often the operator acts in the seeds of `key_shapes.rs`, where an assignment takes several requests.
+const SHAPED_SPEEDUP: u64 = 4;
 /// Microseconds that a store's report on itself is under way.
 const STORE_MAIL: u64 = 1_000;
 /// The operator as a caller; no client has this number.
@@ -63,6 +65,12 @@ impl Simulation {
             self.check_order(&answer)?;
             self.send_order(store, answer);
         }
+        if is_report {
+            self.tell_features(store);
+            for (leader_store, order) in self.scheduler.keyspace_orders(now_ms) {
+                self.send_order(leader_store, order);
+            }
+        }
         if is_report && self.left.is_some() {
             self.on_look_at_what_is_left(store, now_ms);
         } else if is_report && self.options.self_running {
@@ -79,13 +87,14 @@ impl Simulation {
         }
         self.current = 0;
         let interval = self.rng.within(OPERATOR_INTERVAL / 2..=OPERATOR_INTERVAL * 3 / 2);
-        self.push_in(interval, Event::Operator);
+        self.push_in(if self.key_shapes.is_some() { interval / SHAPED_SPEEDUP } else { interval }, Event::Operator);
         self.wishes += 1;
         if !self.gate.admits(External::Wish(self.wishes)) {
             return Ok(());
         }
         let regions = self.scheduler.regions();
-        let Some(region) = self.rng.pick(&regions).cloned() else { return Ok(()) };
+        let (region, request) = self.draw_shaped_request().unzip();
+        let Some(region) = region.or_else(|| self.rng.pick(&regions).cloned()) else { return Ok(()) };
         let leader = self.scheduler.leader(region.id).map(|leader| leader.store_id);
         let Some(store) = leader.or_else(|| self.rng.pick(&region.peers).map(|peer| peer.store_id)) else {
             return Ok(());
@@ -95,16 +104,19 @@ impl Simulation {
         let Some(router) = sim_store.running.as_ref().map(|running| running.parts.router.clone()) else {
             return Ok(());
         };
-        self.on_occasion(store, region.id);
-        let keys = self.draw_split_keys(&region);
+        // The usual rate of occasions keeps stores from being stopped all the time.
+        if self.key_shapes.is_none() || self.wishes.is_multiple_of(SHAPED_SPEEDUP) {
+            self.on_occasion(store, region.id);
+        }
+        let request = request.unwrap_or_else(|| split_request_at(self.draw_split_keys(&region)));
         self.operator_calls += 1;
         let call = CallId { client: OPERATOR, call: self.operator_calls };
-        self.note("split wanted", store, region.id, vec![("keys", (keys.len() as u64).into())]);
+        match request.splits.as_ref().map(|splits| splits.requests.len() as u64) {
+            Some(keys) => self.note("split wanted", store, region.id, vec![("keys", keys.into())]),
+            None => self.note("ordered", store, region.id, vec![("what", "Assign".into())]),
+        }
         self.outstanding.insert(call, (store, incarnation));
         let peer = region.peers.iter().find(|peer| peer.store_id == store).copied().unwrap_or_default();
-        let requests = keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
-        let splits = Some(BatchSplitRequest { requests, ..Default::default() });
-        let request = AdminRequest { cmd_type: AdminCmdType::BatchSplit as i32, splits, ..Default::default() };
         router.admin(AdminCommand { header: header(&region, peer), request, callback: self.answers.on_admin(call) });
         self.after_step(store, &[])
     }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_serverpb::RegionLocalState;
 
+use super::boundary_check::Marks;
 use crate::show::{Show, quoted};
 
 /// What was seen of the regions so far.
@@ -24,6 +25,7 @@ pub struct RegionRecords {
     known: BTreeMap<(u64, u64, u64), Region>,
     /// Region and store of each peer.
     peers: BTreeMap<u64, (u64, u64)>,
+    marks: Marks,
 }
 
 impl RegionRecords {
@@ -38,6 +40,15 @@ impl RegionRecords {
             self.check_ids(region).map_err(|details| ("S-SPLIT-IDS", format!("store {store}: {details}")))?;
         }
         Ok(())
+    }
+
+    /// Checks the boundaries and marks of one store's regions (`boundary_check.rs`).
+    ///
+    /// # Errors
+    /// The rule and what is wrong.
+    pub fn check_boundaries(&mut self, store: u64, regions: &[&Region]) -> Result<(), (&'static str, String)> {
+        let checked = regions.iter().try_for_each(|region| self.marks.check(region));
+        checked.map_err(|(id, details)| (id, format!("store {store}: {details}")))
     }
 
     /// S-END: who says that this peer was removed? Its tombstone is new.

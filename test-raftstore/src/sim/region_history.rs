@@ -6,6 +6,7 @@
 //! | S-EPOCH-APPLY | a command whose epoch is not that of the region at its place in the log changes nothing, on no store; one whose epoch fits makes the same of the region everywhere | Raft, section 5.4.3; TiKV, `check_region_epoch` on apply |
 //! | S-KEY-PROPOSE | no entry writes outside of the region whose epoch it names: whoever shares it would be refused for what another one has asked | TiKV, checks before a proposal |
 //! | S-KEY-APPLY | what is written by a region lies in its range at that index | TiKV, `check_key_in_region` on apply |
+//! | S-KEYSPACE | an assignment marks a region exactly if it is empty at that index | `raftstore/src/assignment.rs` |
 //! | S-ONCE | what a client asks for is carried out once: who hears that an attempt was lost may try again, so it must not come later | Raft, section 8 |
 //!
 //! The entries are read from the store that comes to an index first, right after it has applied them: its log cannot have let go of them
@@ -17,17 +18,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 use proto::eraftpb::{Entry, EntryType};
+use proto::keyspace;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, RaftCmdRequest, Request};
+use raftstore::assignment;
 use raftstore::flashback;
 use raftstore::keys;
 use raftstore::membership::{changes_of, decode, region_after};
 use raftstore::region::contains_key;
-use raftstore::split::{parts_of, with_unseen_version};
+use raftstore::split::{exact::parts_of, with_unseen_version};
 use storage::{Cf, Reader};
 
 use super::disk::SimDisk;
 use super::region_check::in_short;
+use super::state_check::summarize;
 use crate::show::{Show, quoted};
 
 /// The course of one region.
@@ -48,11 +52,11 @@ impl Course {
         self.regions.range(..=index).next_back().map(|(_, region)| region)
     }
 
-    /// Follows one entry.
+    /// Follows one entry. `is_empty` says whether the region was empty at that entry.
     ///
     /// # Errors
     /// The entry should not have been proposed.
-    fn follow(&mut self, entry: &Entry) -> Result<Writes, String> {
+    fn follow(&mut self, entry: &Entry, is_empty: impl Fn(&Region) -> bool) -> Result<Writes, String> {
         self.index = entry.index;
         let (Some(now), Some(command)) = (self.at(entry.index), command_of(entry)) else { return Ok(Writes::None) };
         let sent = command.header.as_ref().and_then(|header| header.region_epoch).unwrap_or_default();
@@ -68,7 +72,7 @@ impl Course {
                 None => Ok(Writes::Done(command.requests)),
             };
         };
-        if let Some(next) = region_behind(now, &sent, &admin, entry.term) {
+        if let Some(next) = region_behind(now, &sent, &admin, entry.term, is_empty) {
             self.regions.insert(entry.index, next);
         }
         Ok(Writes::None)
@@ -117,13 +121,22 @@ impl RegionHistory {
         let course = self.courses.entry(region.id).or_insert_with(|| Course::from(applied, region));
         while course.index < applied {
             let index = course.index + 1;
-            let found = raft.get(Cf::Default, &keys::raft_log(region.id, index)).ok().flatten();
-            let Some(entry) = found.and_then(|value| Entry::decode(value).ok()) else {
+            let Some(entry) = entry_at(raft, region.id, index) else {
                 *course = Course::from(applied, region);
                 self.believed += 1;
                 break;
             };
-            let writes = course.follow(&entry).map_err(|details| ("S-KEY-PROPOSE", details))?;
+            // Nothing with a later version can be proposed before some store has applied an assignment. So this store
+            // still holds the data of that index, unless the stores that came first were lost.
+            let is_empty = |before: &Region| {
+                let version = before.region_epoch.unwrap_or_default().version;
+                let later = (index + 1..=applied).filter_map(|index| command_of(&entry_at(raft, region.id, index)?));
+                match later.filter_map(|command| command.header?.region_epoch).any(|sent| sent.version > version) {
+                    true => keyspace::of_region(region).is_some(),
+                    false => summarize(kv, before).keys == 0,
+                }
+            };
+            let writes = course.follow(&entry, is_empty).map_err(|details| ("S-KEY-PROPOSE", details))?;
             if self.values_are_unique {
                 check_writes(writes, &mut self.written, kv).map_err(|(id, details)| {
                     let region = course.at(index).map(in_short).unwrap_or_default();
@@ -133,7 +146,11 @@ impl RegionHistory {
         }
         match course.at(applied) {
             Some(expected) if expected != region => Err((
-                "S-EPOCH-APPLY",
+                if keyspace::of_region(expected) == keyspace::of_region(region) {
+                    "S-EPOCH-APPLY"
+                } else {
+                    "S-KEYSPACE"
+                },
                 format!(
                     "at applied index {applied}, the log should result in {}\nbut the store has {}",
                     in_short(expected),
@@ -171,6 +188,10 @@ fn check_writes(
     }
 }
 
+fn entry_at(raft: &SimDisk, region_id: u64, index: u64) -> Option<Entry> {
+    Entry::decode(raft.get(Cf::Default, &keys::raft_log(region_id, index)).ok()??).ok()
+}
+
 fn command_of(entry: &Entry) -> Option<RaftCmdRequest> {
     match entry.entry_type() {
         _ if entry.data.is_empty() => None,
@@ -185,7 +206,13 @@ fn is_inside(region: &Region, request: &Request) -> bool {
 }
 
 /// The region behind an admin command of this term; `None` if it stays as it is.
-fn region_behind(region: &Region, sent: &RegionEpoch, admin: &AdminRequest, term: u64) -> Option<Region> {
+fn region_behind(
+    region: &Region,
+    sent: &RegionEpoch,
+    admin: &AdminRequest,
+    term: u64,
+    is_empty: impl Fn(&Region) -> bool,
+) -> Option<Region> {
     let now = region.region_epoch.unwrap_or_default();
     let same_members = now.conf_ver == sent.conf_ver;
     let same_range = now.version == sent.version;
@@ -199,6 +226,10 @@ fn region_behind(region: &Region, sent: &RegionEpoch, admin: &AdminRequest, term
         }
         AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback if same_range => {
             Some(flashback::region_after(region, admin))
+        }
+        _ if assignment::is_command(admin) && same_members && same_range => {
+            let keyspace = assignment::keyspace_for(region).ok()?;
+            Some(assignment::region_after(region, term, is_empty(region).then_some(keyspace)))
         }
         _ => None,
     }

@@ -9,7 +9,7 @@
 //! hit nothing.
 
 use proto::metapb::Region;
-use raftstore::split::{CutPolicy, SplitLimits, check_region};
+use raftstore::split::{CutPolicy, SplitLimits, check_region, check_region_exactly};
 use storage::Reader;
 
 use crate::show::counted;
@@ -32,10 +32,18 @@ pub fn check_bound(bound: (u64, u64), size: (u64, u64)) -> Result<(), String> {
 
 /// Should a region of this size have been split, and can it be? A walk that finds a region within its limits is not repeated before a
 /// sixteenth of what a part holds has been written; so much may a region be over them.
-pub fn is_too_large(reader: &impl Reader, region: &Region, size: (u64, u64), limits: &SplitLimits) -> bool {
+pub fn is_too_large(
+    reader: &impl Reader,
+    region: &Region,
+    size: (u64, u64),
+    limits: &SplitLimits,
+    exact_splits: bool,
+) -> bool {
     let over = |size: u64, max: u64, split: u64| size > max.saturating_add(split / 16 + 1);
     let large = over(size.0, limits.max_bytes, limits.split_bytes) || over(size.1, limits.max_keys, limits.split_keys);
-    large && check_region(reader, region, limits, CutPolicy::Limits).is_ok_and(|found| !found.cuts.is_empty())
+    let is_exact = exact_splits && proto::keyspace::of_region(region).is_none();
+    let check = if is_exact { check_region_exactly } else { check_region };
+    large && check(reader, region, limits, CutPolicy::Limits).is_ok_and(|found| !found.cuts.is_empty())
 }
 
 #[cfg(test)]
@@ -61,11 +69,15 @@ mod tests {
             engine.write(batch, Durability::Sync).unwrap();
             engine
         };
-        let check = |keys: &[&[u8]], size| is_too_large(&engine(keys), &Region::default(), size, &limits);
+        let check = |keys: &[&[u8]], size| is_too_large(&engine(keys), &Region::default(), size, &limits, false);
         let many: Vec<[u8; 2]> = (0..18).map(|number| [b'k', number]).collect();
         let many: Vec<&[u8]> = many.iter().map(|key| &key[..]).collect();
         assert!(check(&many, (18 * 92, 18)));
         assert!(!check(&many[..11], (11 * 92, 11)), "about as large as allowed");
         assert!(!check(&[b"12345678a", b"12345678b"], (2_000, 2)), "no bound fits between its keys");
+        let alike: Vec<Vec<u8>> = many.iter().map(|key| [b"12345678", *key].concat()).collect();
+        let alike = engine(&Vec::from_iter(alike.iter().map(|key| &key[..])));
+        let is_noticed = |exact_splits| is_too_large(&alike, &Region::default(), (1_800, 18), &limits, exact_splits);
+        assert!(is_noticed(true) && !is_noticed(false));
     }
 }

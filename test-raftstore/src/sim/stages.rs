@@ -216,6 +216,7 @@ impl Simulation {
         check_restoring(store, &states).map_err(|details| broken("S-SNAP-RANGE", details))?;
         let checked = self.region_records.check(store, &in_use(&states));
         checked.map_err(|(id, details)| broken(id, details))?;
+        self.region_records.check_boundaries(store, &in_use(&states)).map_err(|(id, details)| broken(id, details))?;
         self.check_members(store, &states)?;
         Ok(states)
     }

@@ -4,9 +4,11 @@
 //! A script holds whether or not a store crashes for some ticks in the window. It runs on one seed: up to the crash everything is as it was
 //! when the changes were counted.
 
-use raftstore::Config;
+use proto::keyspace::{Mode, marked_version};
+use raftstore::{Config, assignment};
 
 use super::watch::Watch;
+use crate::cluster::regions::split_request_at;
 use crate::cluster::{Cluster, ELECTION, PATIENCE, SETTLING};
 use crate::history::Operation;
 use scheduler::state::OperatorKind;
@@ -78,6 +80,7 @@ pub const ALL: &[Scenario] = &[
     Scenario { name: "split", victims: &[LEADER, FOLLOWER], script: split, ..PLAIN },
     // Where nobody else has the new region, it comes from this store's disk or not at all.
     Scenario { name: "split-alone", stores: 1, victims: &[LEADER], script: split, ..PLAIN },
+    Scenario { name: "assignment", victims: &[LEADER, FOLLOWER], script: assign, ..PLAIN },
     Scenario { name: "late-split", victims: &[OTHER], script: late_split, ..PLAIN },
     Scenario {
         name: "add-peer",
@@ -259,6 +262,35 @@ fn check_split(cluster: &mut Cluster) {
     }
     let left = cluster.region("a");
     cluster.expect_eq("epoch version of the left region", left.region_epoch.unwrap_or_default().version, 2);
+}
+
+/// An empty region is assigned to a keyspace, and one with a key that was just written is not.
+fn assign(cluster: &mut Cluster, watch: &Watch) {
+    let (empty, occupied) = ("r\0\0\x01k", "r\0\0\x02k");
+    begin(cluster);
+    let bounds = [1, 2, 3].map(|id| Mode::Raw.bounds(id).0);
+    let whole = cluster.region(empty);
+    cluster.admin_at(LEADER, &whole, split_request_at(bounds.to_vec()), ELECTION);
+    cluster.settle();
+    watch.open();
+    cluster.put(occupied, "v1");
+    for key in [occupied, empty] {
+        let before = cluster.region(key);
+        for _ in 0..PATIENCE / ELECTION {
+            // A repeated command has a stale epoch.
+            if cluster.region(key) == before {
+                let leader = cluster.leader(key);
+                cluster.admin_at(leader, &before, assignment::command(), ELECTION);
+            }
+        }
+    }
+    cluster.put(empty, "v2");
+    end(cluster, watch);
+    for (key, value, version) in [(empty, "v2", marked_version(5, 1)), (occupied, "v1", 5)] {
+        cluster.must_get(key, value);
+        let found = cluster.region(key).region_epoch.unwrap_or_default().version;
+        cluster.expect_eq("epoch version after the assignment", found, version);
+    }
 }
 
 /// A store that was away applies the split when the new region has long been at work.

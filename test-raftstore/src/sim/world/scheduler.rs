@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use proto::featurepb::StoreReport;
 use proto::metapb::{Peer, Region, Store, StoreLabel};
 use proto::operatorpb::Schedule;
 use proto::pdpb::{OperatorStatus, RegionHeartbeatRequest, RegionHeartbeatResponse, StoreStats};
 use raftstore::store::bootstrap::{initial_id_count, initial_regions};
 use raftstore::{KnownRegion, ProbeCallback, RegionCallback, SchedulerLink, SplitIdsCallback};
 use scheduler::state::{
-    Admission, Cluster, DEFAULT_SCHEDULE, Decision, Error, MANUAL, OperatorKind, Options, RegionInfo, RegionTree,
-    StoreInfo,
+    Admission, Cluster, DEFAULT_SCHEDULE, Decision, Error, MANUAL, NewKeyspace, OperatorKind, Options, RegionInfo,
+    RegionTree, StoreInfo,
 };
 use storage::MemEngine;
 
@@ -66,13 +67,21 @@ struct SchedulerState {
     reported: BTreeMap<(u64, u64), RegionHeartbeatRequest>,
     /// Stores tell once more what they have told when the scheduler is back. Only one that was set back, or has to tell two processes apart, needs it.
     asks_again: bool,
+    exact_splits: bool,
 }
 
 impl SchedulerState {
     /// A store has started, or the scheduler does not know yet that it has.
     fn register(&mut self, store_id: u64, now_ms: u64) -> scheduler::state::Result<()> {
         let incarnation = self.starts.get(&store_id).copied().unwrap_or_default();
+        if self.cluster.cluster_format() == proto::format::CURRENT {
+            self.report_format(store_id)?;
+        }
         self.cluster.start_store(&Store { incarnation, ..store(store_id) }, now_ms)
+    }
+
+    fn report_format(&mut self, store_id: u64) -> scheduler::state::Result<()> {
+        self.cluster.report_store(StoreReport { store_id, format: proto::format::CURRENT, ..Default::default() })
     }
 
     /// As a store reports: if the scheduler does not know its start, it registers again.
@@ -152,6 +161,7 @@ impl SimScheduler {
             starts: BTreeMap::new(),
             reported: BTreeMap::new(),
             asks_again: false,
+            exact_splits: false,
         };
         (Self { state: Mutex::new(state), admits: true }, regions)
     }
@@ -228,6 +238,40 @@ impl SimScheduler {
         if reachable && !state.is_away {
             probes.into_iter().for_each(|on_success| on_success());
         }
+    }
+
+    /// Allows or forbids exact splits. A store learns it when it starts, and with its next heartbeat.
+    pub fn allow_exact_splits(&self, allow: bool) {
+        lock(&self.state).exact_splits = allow;
+    }
+
+    /// Whether exact splits are allowed.
+    pub fn exact_splits(&self) -> bool {
+        lock(&self.state).exact_splits
+    }
+
+    /// Starts to create a keyspace, unless it exists or is being created. The orders travel with the heartbeats. Repeat
+    /// the call until [`SimScheduler::keyspace_id`] knows the keyspace, because the scheduler may be down or lose its state.
+    pub fn create_keyspace(&self, name: &str, now_ms: u64) {
+        let mut state = lock(&self.state);
+        if state.is_away {
+            return;
+        }
+        let stores: Vec<u64> = state.cluster.stores().iter().map(|store| store.meta.id).collect();
+        stores.into_iter().try_for_each(|id| state.report_format(id)).expect("invariant: memory does not fail");
+        // A rejection shows in that the keyspace has no id.
+        let _ = state.cluster.create_keyspace(NewKeyspace::named(name), now_ms);
+    }
+
+    /// The id of a keyspace whose creation is complete.
+    pub fn keyspace_id(&self, name: &str) -> Option<u32> {
+        lock(&self.state).cluster.keyspace_by_name(name).map(|keyspace| keyspace.id)
+    }
+
+    /// The orders for new keyspaces that are due, each with the store of the region's leader.
+    pub(in crate::sim) fn keyspace_orders(&self, now_ms: u64) -> Vec<(u64, RegionHeartbeatResponse)> {
+        let mut state = lock(&self.state);
+        if state.is_away { Vec::new() } else { state.cluster.keyspace_orders(now_ms) }
     }
 
     /// What is under way, by region.
