@@ -319,6 +319,20 @@ mod tests {
     }
 
     #[test]
+    fn a_directory_of_format_1_gets_the_current_number_only_when_a_store_starts_on_it() {
+        let tmp = tempfile::tempdir().unwrap();
+        let kind = || fs::read_to_string(tmp.path().join("KIND")).unwrap();
+        fs::write(tmp.path().join("KIND"), "tinykv-data 1 standalone complete\n").unwrap();
+        fs::create_dir(tmp.path().join("kv")).unwrap();
+        fs::write(tmp.path().join("kv/CURRENT"), "").unwrap();
+        fs::write(tmp.path().join("kv/000004.log"), "log").unwrap();
+        let mut dir = DataDir::open(tmp.path(), Kind::Standalone).unwrap();
+        assert_eq!(kind(), "tinykv-data 1 standalone complete\n");
+        dir.mark_complete(None).unwrap();
+        assert_eq!(kind(), format!("tinykv-data {} standalone complete\n", proto::format::CURRENT));
+    }
+
+    #[test]
     fn a_folder_is_used_by_one_process_at_a_time() {
         let tmp = tempfile::tempdir().unwrap();
         let path = tmp.path().join("a/b");
