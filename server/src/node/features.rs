@@ -74,7 +74,7 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
             store_id: self.store_id,
             format: format::CURRENT,
             has_v1_transactions: !matches!(found, Ok(Ok(false))),
-            unsplittable_regions: Vec::new(),
+            unsplittable_regions: self.router.unsplittable_regions(),
             safe_ts: if wants_safe_ts { self.safe_ts().await } else { 0 },
         }
     }
