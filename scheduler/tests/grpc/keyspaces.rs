@@ -128,6 +128,20 @@ async fn a_watch_gets_all_keyspaces_and_then_the_changed_ones() {
 }
 
 #[tokio::test]
+async fn our_client_administers_keyspaces() {
+    let (scheduler, _) = with_stores().await;
+    let client = scheduler.scheduler_client().await;
+    let entry = |key: &str| BTreeMap::from([(key.to_owned(), "v".to_owned())]);
+    assert_eq!(client.create_keyspace("a", entry("old"), Some(9)).await.unwrap().config, entry("old"));
+    client.change_keyspace_config("a", entry("new"), vec!["old".to_owned()]).await.unwrap();
+    let disabled = client.set_keyspace_state(9, KeyspaceState::Disabled).await.unwrap();
+    assert_eq!((disabled.state(), &disabled.config), (KeyspaceState::Disabled, &entry("new")));
+    assert_eq!(client.keyspaces().await.unwrap(), [disabled]);
+    let error = client.restore_keyspace(9, "b", BTreeMap::new()).await.unwrap_err().to_string();
+    assert!(error.contains("is named a"), "{error}");
+}
+
+#[tokio::test]
 async fn the_http_routes_have_pds_json() {
     let (scheduler, _) = with_stores().await;
     let call = async |method, path, body| call(&scheduler, method, path, body).await;

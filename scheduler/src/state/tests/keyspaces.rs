@@ -234,6 +234,10 @@ fn v1_keys_with_a_counter_send_keyspaces_to_the_highest_ids() {
     assert!(world.marked().iter().all(|(_, id)| *id >= MAX_ID - 1), "the occupied id stays open to V1");
     assert_fails(world.create(NewKeyspace::named("b").with_id(Some(7))), "has data in its key range");
     assert_eq!(world.create(NewKeyspace::named("b").with_id(Some(40_000))).unwrap().id, 40_000);
+
+    let mut world = World::new(|mode, id| (mode, id) == (Mode::Raw, 0));
+    world.create_named("DEFAULT");
+    assert_eq!(world.create_named("a"), MAX_ID - 1, "id 1 is free, but the counter would reach it next");
 }
 
 #[test]
