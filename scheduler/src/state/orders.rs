@@ -253,10 +253,10 @@ impl<E: Engine> Cluster<E> {
 
     /// Completes the answer to a leader's report by what it is to do next.
     pub fn add_order(&mut self, mut answer: RegionHeartbeatResponse, now_ms: u64) -> RegionHeartbeatResponse {
-        let region_id = answer.region_id;
-        if let Some(order) = self.keyspace_order(region_id, now_ms) {
+        if let Some(order) = self.keyspace_order(answer.region_id, now_ms) {
             return RegionHeartbeatResponse { split_region: Some(order), ..answer };
         }
+        let region_id = answer.region_id;
         let Some(operator) = self.operators.running.get(&region_id) else { return answer };
         let patience_ms = if operator.kind == OperatorKind::Split { SPLIT_MS } else { TIMEOUT_MS };
         if operator.begun_ms.saturating_add(patience_ms) <= now_ms {

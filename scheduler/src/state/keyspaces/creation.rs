@@ -1,6 +1,6 @@
 //! Creating a keyspace: choose an id, wait for the splits at its bounds, then for the assignment of each range.
 //!
-//! Every step follows from the record and the region map, so the next scheduler leader continues where this one stopped.
+//! Every step follows from the record and the region map, so the next leader continues where this one stopped.
 //! The raw range is assigned first: if it holds V1 data, the transactional range stays open to V1 clients.
 
 use std::collections::BTreeMap;
@@ -107,7 +107,7 @@ impl<E: Engine> Cluster<E> {
         Ok(record.is_visible().then(|| record.meta.clone()))
     }
 
-    /// A keyspace for a client that connects: `None` while it is being created. The first load of `DEFAULT` starts that.
+    /// A keyspace for a client that connects: `None` while it is being created. Loading `DEFAULT` creates it.
     ///
     /// # Errors
     /// An unknown name, or `DEFAULT` cannot be created.

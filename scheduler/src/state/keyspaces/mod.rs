@@ -2,7 +2,7 @@
 //!
 //! [`creation`] takes a new keyspace through its phases, and [`orders`] derives what its regions' leaders must do.
 //!
-//! Invariants: a record is never deleted, so no id is used twice. A keyspace is visible only once both of its ranges are
+//! Invariants: a record is never deleted, so no id is used twice. A keyspace is visible only once both ranges are
 //! assigned. An id that a region's mark names always has an entry, even if the scheduler lost its records.
 
 mod creation;
