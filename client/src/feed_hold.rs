@@ -36,6 +36,11 @@ impl FeedHold {
         Self { maintenance, service, is_named: name.is_some(), since }
     }
 
+    /// Whether the scheduler has a hold with this name.
+    pub(crate) async fn exists(&self) -> Result<bool> {
+        Ok(self.maintenance.gc_state().await?.gc_barriers.iter().any(|barrier| barrier.barrier_id == self.service))
+    }
+
     /// Takes the hold. An unnamed feed runs without it for now; its stores say if `since` is too old.
     pub(crate) async fn take(&self) -> Result<()> {
         match self.hold(self.since).await {
