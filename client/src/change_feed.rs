@@ -88,6 +88,14 @@ impl Client {
         self.start_feed(Some(name), &range, since, old_values)
     }
 
+    /// Whether GC keeps changes for a feed with this name in the client's keyspace. Each keyspace has its own names.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`].
+    pub async fn has_named_changes(&self, name: &str) -> Result<bool> {
+        FeedHold::new(self.maintenance(), Some(name), 0).exists().await
+    }
+
     fn start_feed(
         &self,
         name: Option<&str>,

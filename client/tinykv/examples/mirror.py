@@ -7,7 +7,7 @@ Usage: mirror.py FILE [ARGUMENTS OF `tinykv watch`]
 
 The program `tinykv` must be on the PATH, or named by the environment variable TINYKV. You can stop the mirror at any
 time: it commits changes together with their resolved timestamp, and the next run resumes from that checkpoint. No
-change is missed or applied twice.
+change is missed or applied twice. A file mirrors one keyspace, and the mirror does not resume in another.
 """
 
 import hashlib
@@ -23,6 +23,8 @@ def mirror(path, arguments):
     copy.execute("CREATE TABLE IF NOT EXISTS pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL)")
     copy.execute("CREATE TABLE IF NOT EXISTS complete (id INTEGER PRIMARY KEY, up_to INTEGER NOT NULL)")
     known = copy.execute("SELECT up_to FROM complete").fetchone()
+    # The file's header holds the keyspace's id plus 1, or 0 for the data outside all keyspaces.
+    (keyspace,) = copy.execute("PRAGMA user_version").fetchone()
     begin = ["--from", str(known[0])] if known else ["--all"]
     if not any(argument.startswith("--name") for argument in arguments):
         # A name makes the cluster keep the changes for a day while the mirror is down.
@@ -33,6 +35,11 @@ def mirror(path, arguments):
         for line in feed.stdout:
             news = json.loads(line)
             if "resolved_ts" in news:
+                watched = int(news.get("keyspace_id", -1)) + 1
+                if known and watched != keyspace:
+                    feed.terminate()
+                    sys.exit(f"mirror.py: {path} mirrors another keyspace; use the same --keyspace, or a new file")
+                copy.execute(f"PRAGMA user_version = {watched}")
                 copy.execute("REPLACE INTO complete VALUES (1, ?)", [news["resolved_ts"]])
                 copy.execute("COMMIT")
                 copy.execute("BEGIN")

@@ -4,6 +4,7 @@
 mod bench;
 mod error;
 mod files;
+mod resume;
 mod session;
 mod shell;
 mod time;

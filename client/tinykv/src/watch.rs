@@ -11,6 +11,7 @@ use kv_types::timestamp::{physical, timestamp};
 use serde::Serialize;
 
 use crate::error::{Error, Result};
+use crate::resume::check_feed;
 use crate::session::{bytes_of, range};
 use crate::time::{Moment, written};
 
@@ -58,6 +59,9 @@ enum Line {
     },
     Resolved {
         resolved_ts: u64,
+        /// Lets a reader check that its checkpoint is from the same keyspace.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        keyspace_id: Option<u32>,
     },
 }
 
@@ -67,6 +71,10 @@ impl Watch {
     /// # Errors
     /// The feed cannot go on, or nobody reads what is shown.
     pub async fn run(self, client: &Client) -> Result<()> {
+        if let (Some(name), Moment::Timestamp(_)) = (&self.name, self.from) {
+            check_feed(client, name).await?;
+        }
+        let keyspace_id = client.keyspace_id();
         let now = client.transactions().snapshot().await?.ts();
         let (since, range) = (self.from.timestamp(now), range(self.prefix.clone(), behind(&self.prefix)));
         // Before the scan, so that the feed's safe point protects the scan too.
@@ -76,9 +84,9 @@ impl Watch {
         };
         let show = async {
             if self.all {
-                self.show_all(client.transactions().snapshot_at(now).scan(range), now).await?;
+                self.show_all(client.transactions().snapshot_at(now).scan(range), now, keyspace_id).await?;
             }
-            self.show(&mut feed, now).await
+            self.show(&mut feed, now, keyspace_id).await
         };
         let shown = tokio::select! {
             shown = show => shown,
@@ -88,7 +96,7 @@ impl Watch {
         shown
     }
 
-    async fn show(&self, feed: &mut ChangeFeed, now: u64) -> Result<()> {
+    async fn show(&self, feed: &mut ChangeFeed, now: u64, keyspace_id: Option<u32>) -> Result<()> {
         let until = self.until.as_ref().map(|until| until.timestamp(now));
         let mut last_checkpoint = 0;
         loop {
@@ -104,7 +112,7 @@ impl Watch {
             let is_due = self.name.is_some() && physical(resolved_ts) >= physical(last_checkpoint) + CHECKPOINT_MS;
             if self.json && (is_over || is_due || !text.is_empty()) {
                 last_checkpoint = resolved_ts;
-                line(&mut text, &Line::Resolved { resolved_ts });
+                line(&mut text, &Line::Resolved { resolved_ts, keyspace_id });
             }
             show(&text)?;
             if is_over {
@@ -114,7 +122,12 @@ impl Watch {
     }
 
     /// Pairs as they were at `now`, as if all of them had been written then.
-    async fn show_all(&self, pairs: impl Stream<Item = Result<Pair, CallError>>, now: u64) -> Result<()> {
+    async fn show_all(
+        &self,
+        pairs: impl Stream<Item = Result<Pair, CallError>>,
+        now: u64,
+        keyspace_id: Option<u32>,
+    ) -> Result<()> {
         let mut pairs = std::pin::pin!(pairs);
         while let Some((key, value)) = pairs.try_next().await? {
             let mut text = Vec::new();
@@ -123,7 +136,7 @@ impl Watch {
         }
         let mut text = Vec::new();
         if self.json {
-            line(&mut text, &Line::Resolved { resolved_ts: now });
+            line(&mut text, &Line::Resolved { resolved_ts: now, keyspace_id });
         }
         show(&text)
     }
@@ -183,6 +196,15 @@ mod tests {
     fn a_name_is_short_and_printable() {
         assert!(feed_name("copy of users").is_ok());
         assert!(["", "two\nlines", &"x".repeat(201)].iter().all(|name| feed_name(name).is_err()));
+    }
+
+    #[test]
+    fn a_checkpoint_names_its_keyspace() {
+        let mut text = Vec::new();
+        for keyspace_id in [None, Some(0)] {
+            line(&mut text, &Line::Resolved { resolved_ts: 5, keyspace_id });
+        }
+        assert_eq!(text, b"{\"resolved_ts\":5}\n{\"resolved_ts\":5,\"keyspace_id\":0}\n");
     }
 
     #[test]
