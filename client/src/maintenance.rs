@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use client_core::maintenance::SafePoints;
 use client_core::{Error as CallError, Unreachable};
-use kv_types::codec::encode_bytes;
 use proto::kvrpcpb::{MvccGetByKeyRequest, MvccInfo, SplitRegionRequest};
 use proto::{metapb, pdpb};
 
@@ -32,17 +31,22 @@ impl Client {
     /// # Errors
     /// [`CallError::TimedOut`], [`CallError::Refused`].
     pub async fn mvcc_info(&self, key: Bytes) -> Result<MvccInfo, CallError> {
-        let (sender, key) = (self.sender(), &key);
+        let (sender, layout) = (self.sender(), self.sender().txn_layout());
+        let (place, key) = (layout.place(&key), &layout.wire_key(&key));
         let send = |store, context| async move {
             let request = MvccGetByKeyRequest { context: Some(context), key: key.clone() };
             let call = sender.cluster().unary(store, |mut rpc| async move { rpc.mvcc_get_by_key(request).await });
             call.await.map(|mut response| (response.region_error.take(), response))
         };
-        let response = sender.ask_with(&encode_bytes(key), send, &mut sender.budget()).await?;
-        match response.error.is_empty() {
-            true => Ok(response.info.unwrap_or_default()),
-            false => Err(CallError::Refused(response.error)),
+        let response = sender.ask_with(&place, send, &mut sender.budget()).await?;
+        if !response.error.is_empty() {
+            return Err(CallError::Refused(response.error));
         }
+        let mut info = response.info.unwrap_or_default();
+        for key in info.lock.iter_mut().flat_map(|lock| lock.secondaries.iter_mut().chain([&mut lock.primary])) {
+            *key = layout.user_key(key)?;
+        }
+        Ok(info)
     }
 
     /// Sends `request` to the region that contains `place`, a key in the encoding of region boundaries. Returns the
@@ -68,7 +72,7 @@ impl Client {
 
 impl SafePoints for Stores {
     async fn gc_state(&self) -> Result<pdpb::GcState, Unreachable> {
-        self.scheduler().get_gc_state().await.map_err(unanswered)
+        self.scheduler().maintenance_gc_state(None).await.map_err(unanswered)
     }
 
     async fn advance_safe_point(&self, ts: u64) -> Result<u64, Unreachable> {
@@ -77,6 +81,25 @@ impl SafePoints for Stores {
 
     async fn update_service_safe_point(&self, service: &str, ts: u64, ttl_seconds: i64) -> Result<u64, Unreachable> {
         self.scheduler().update_service_safe_point(service, ts, ttl_seconds).await.map_err(unanswered)
+    }
+
+    async fn keyspace_gc_state(&self, keyspace: u32) -> Result<pdpb::GcState, Unreachable> {
+        self.scheduler().maintenance_gc_state(Some(keyspace)).await.map_err(unanswered)
+    }
+
+    async fn advance_keyspace_safe_point(&self, keyspace: u32, ts: u64) -> Result<u64, Unreachable> {
+        self.scheduler().advance_keyspace_safe_point(keyspace, ts).await.map_err(unanswered)
+    }
+
+    async fn update_keyspace_service_safe_point(
+        &self,
+        keyspace: u32,
+        service: &str,
+        ts: u64,
+        ttl_seconds: i64,
+    ) -> Result<u64, Unreachable> {
+        let update = self.scheduler().update_keyspace_service_safe_point(keyspace, service, ts, ttl_seconds);
+        update.await.map_err(unanswered)
     }
 }
 

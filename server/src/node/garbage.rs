@@ -1,11 +1,12 @@
 //! Garbage collection on a running store, in rounds: it learns the cluster's safe point, and removes what lies behind it from the regions
-//! that it leads. One of the stores, the leader of the first region, also moves the safe point forward.
+//! that it leads. One of the stores, the leader of the first region, also moves the safe point forward. Each keyspace has a safe point of
+//! its own, to which all of this applies too.
 //!
 //! Readers are refused from the moment that the store knows of a safe point. What lies behind one is removed two rounds later: by then the other
 //! stores know it too, of which one may lead the region next. A store that cannot ask the scheduler does not know it. It takes for removed what
 //! the others may have removed by then, and has clients wait who need that.
 //!
-//! To sweep and to move the safe point may take hours, and learning must not wait for either: these are three loops.
+//! To sweep and to move the safe point may take hours, and learning must not wait for either: these are separate loops.
 //!
 //! Owner: the thread `gc`, which gives way to those that work for clients, and waits after each step (`gc.rate`) and between regions that it wakes
 //! (`gc.region-pause`).
@@ -15,7 +16,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use client::SchedulerClient;
+use client::{Collection, KeyspaceRotation, SchedulerClient, ScopeSafePoint};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use proto::kvrpcpb::Context;
 use raftstore::Router;
 use raftstore::peer::PeerStatus;
@@ -27,7 +30,7 @@ use storage::txn::TxnStore;
 use storage::{Engine, Result, Storage};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::replicated::EngineExtras;
 use crate::clock::SystemClock;
@@ -51,6 +54,13 @@ pub(super) struct Collector<S, E: Engine> {
     pub(super) config: GcConfig,
     pub(super) metrics: Arc<Metrics>,
     pub(super) log: Logger,
+}
+
+/// The safe points that the scheduler has listed.
+#[derive(Clone, Default)]
+struct Learned {
+    cluster: u64,
+    keyspaces: BTreeMap<u32, u64>,
 }
 
 /// A region as the last sweep has left it.
@@ -84,36 +94,36 @@ impl<S: Storage, E: Engine> Collector<S, E> {
     }
 
     async fn run(self) {
-        let (shared, is_shared) = watch::channel(0);
-        tokio::join!(self.keep_learning(shared), self.keep_sweeping(is_shared), self.keep_moving());
+        let (rounds, new_rounds) = watch::channel(());
+        let (learning, sweeping) = (self.keep_learning(rounds), self.keep_sweeping(new_rounds));
+        tokio::join!(learning, sweeping, self.keep_moving(), self.keep_moving_keyspaces());
     }
 
-    /// Tells in each round which safe point all stores know by now.
-    async fn keep_learning(&self, shared: watch::Sender<u64>) {
+    /// Records in each round which safe points all stores know by now, and signals `rounds`.
+    async fn keep_learning(&self, rounds: watch::Sender<()>) {
         // The safe points that were known one and two rounds ago.
-        let (mut last, mut before) = (0, 0);
+        let (mut last, mut before) = (Learned::default(), Learned::default());
         loop {
-            let mut is_sure = self.learn().await;
-            self.store.safe_point().share(before);
-            shared.send_replace(before);
-            (last, before) = (self.store.safe_point().get(), last);
+            let learned = self.learn().await;
+            let mut is_sure = learned.is_some();
+            self.store.safe_point().share(before.cluster);
+            self.store.safe_point().share_keyspaces(&before.keyspaces);
+            rounds.send_replace(());
+            (last, before) = (learned.unwrap_or_else(|| last.clone()), last);
             let next = Instant::now() + self.config.interval.duration();
             while !is_sure && Instant::now() + ASK_AGAIN < next {
                 tokio::time::sleep(ASK_AGAIN).await;
-                is_sure = self.learn().await;
+                is_sure = self.learn().await.is_some();
             }
             tokio::time::sleep_until(next).await;
         }
     }
 
-    async fn keep_sweeping(&self, mut shared: watch::Receiver<u64>) {
+    async fn keep_sweeping(&self, mut rounds: watch::Receiver<()>) {
         let throttle = Throttle::new(self.config.rate.0);
         let mut clean = BTreeMap::new();
-        while shared.changed().await.is_ok() {
-            let safe_point = *shared.borrow_and_update();
-            if safe_point > 0 {
-                clean = self.sweep_all(safe_point, &clean, &throttle).await;
-            }
+        while rounds.changed().await.is_ok() {
+            clean = self.sweep_all(&clean, &throttle).await;
             if let Some(Err(error)) = self.engine.as_ref().map(|engine| engine.reclaim()) {
                 info!(self.log, "cannot reclaim disk space"; "error" => %error);
             }
@@ -121,12 +131,11 @@ impl<S: Storage, E: Engine> Collector<S, E> {
     }
 
     async fn keep_moving(&self) {
-        let GcConfig { keep, interval, region_pause, .. } = self.config;
         let mut held_back_by = None;
         loop {
-            tokio::time::sleep(interval.duration()).await;
-            if keep.0 > 0 && self.leads_first_region() {
-                match self.ctl.advance_safe_point(keep.duration(), region_pause.duration()).await {
+            tokio::time::sleep(self.config.interval.duration()).await;
+            if self.leads_first_region() {
+                match self.collect(None).await {
                     Ok(done) => {
                         debug!(self.log, "GC round finished"; "safe_point" => done.safe_point, "locks" => done.locks);
                         if let Some(service) = done.held_back_by.as_ref().filter(|_| done.held_back_by != held_back_by)
@@ -141,17 +150,72 @@ impl<S: Storage, E: Engine> Collector<S, E> {
         }
     }
 
-    /// Returns whether the safe point is known now.
-    async fn learn(&self) -> bool {
-        match self.scheduler.get_gc_safe_point().await {
-            Ok(safe_point) => self.store.safe_point().advance(safe_point),
-            Err(error) => {
-                debug!(self.log, "cannot fetch the GC safe point"; "error" => %error);
-                self.suspect();
-                return false;
+    /// Collects in the keyspaces side by side, so that a large or failing one does not delay the others.
+    async fn keep_moving_keyspaces(&self) {
+        let (mut rotation, mut running) = (KeyspaceRotation::default(), FuturesUnordered::new());
+        let interval = self.config.interval.duration();
+        let mut rounds = tokio::time::interval_at(Instant::now() + interval, interval);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(keyspace) = running.next() => rotation.finish(keyspace),
+                _ = rounds.tick() => {
+                    let due = self.due_keyspaces().await;
+                    let started = (0..).zip(rotation.start(&due));
+                    running.extend(started.map(|(position, keyspace)| self.collect_keyspace(keyspace, position)));
+                }
             }
         }
-        true
+    }
+
+    /// The keyspaces whose safe point this store should advance now, by ascending id.
+    async fn due_keyspaces(&self) -> Vec<u32> {
+        if !self.leads_first_region() {
+            return Vec::new();
+        }
+        let listed = self.scheduler.list_safe_points().await.unwrap_or_else(|error| {
+            debug!(self.log, "cannot list the keyspaces' GC safe points"; "error" => %error);
+            Vec::new()
+        });
+        let is_due = |scope: &&ScopeSafePoint| scope.is_due(self.config.keep.0 > 0);
+        listed.iter().filter(is_due).filter_map(|scope| scope.keyspace).collect()
+    }
+
+    /// One collection in a keyspace, the one at this `position` of its round. Returns the keyspace.
+    async fn collect_keyspace(&self, keyspace: u32, position: u32) -> u32 {
+        tokio::time::sleep(self.config.region_pause.duration().saturating_mul(position)).await;
+        let log = self.log.new(slog::o!("keyspace" => keyspace));
+        match self.collect(Some(keyspace)).await {
+            Ok(done) => debug!(log, "GC round finished";
+                "safe_point" => done.safe_point, "locks" => done.locks, "held_back_by" => done.held_back_by),
+            Err(error) => info!(log, "cannot advance the GC safe point"; "error" => %error),
+        }
+        keyspace
+    }
+
+    /// Without automatic GC, the stores still have to follow the safe points that applications set.
+    async fn collect(&self, keyspace: Option<u32>) -> crate::ctl::Result<Collection> {
+        let GcConfig { keep, region_pause, .. } = self.config;
+        let keep = if keep.0 > 0 { keep.duration() } else { Duration::MAX };
+        self.ctl.in_keyspace_id(keyspace).advance_safe_point(keep, region_pause.duration()).await
+    }
+
+    /// Returns the safe points, if they are known now.
+    async fn learn(&self) -> Option<Learned> {
+        let listed = self.scheduler.list_safe_points().await.inspect_err(|error| {
+            debug!(self.log, "cannot fetch the GC safe point"; "error" => %error);
+            self.suspect();
+        });
+        let mut learned = Learned::default();
+        for scope in listed.ok()? {
+            match scope.keyspace {
+                None => learned.cluster = scope.safe_point,
+                Some(id) => learned.keyspaces.extend([(id, scope.safe_point)]),
+            }
+        }
+        self.store.safe_point().advance(learned.cluster);
+        self.store.safe_point().advance_keyspaces(&learned.keyspaces);
+        Some(learned)
     }
 
     /// What others remove until the next round lies behind a safe point that they have known for two intervals, so it is an interval old by now.
@@ -171,14 +235,13 @@ impl<S: Storage, E: Engine> Collector<S, E> {
     }
 
     /// Sweeps the regions that have garbage for all that is known, and says how they were left.
-    async fn sweep_all(
-        &self,
-        safe_point: u64,
-        clean: &BTreeMap<u64, Clean>,
-        throttle: &Throttle,
-    ) -> BTreeMap<u64, Clean> {
+    async fn sweep_all(&self, clean: &BTreeMap<u64, Clean>, throttle: &Throttle) -> BTreeMap<u64, Clean> {
         let mut left = BTreeMap::new();
         for status in self.led_regions() {
+            let safe_point = self.store.safe_point().shared_in(&context_of(&status));
+            if safe_point == 0 {
+                continue;
+            }
             let (id, state) = (status.region.id, (status.term, status.applied));
             let is_clean =
                 |before: &&Clean| before.state == state && before.safe_point.is_none_or(|ts| ts == safe_point);
@@ -202,10 +265,8 @@ impl<S: Storage, E: Engine> Collector<S, E> {
 
     /// Removes the garbage of one region. Returns whether a later safe point makes more of it.
     async fn sweep(&self, status: &PeerStatus, safe_point: u64, throttle: &Throttle) -> Result<bool> {
-        let region = &status.region;
-        let (region_epoch, peer) = (region.region_epoch, Some(status.peer));
-        let ctx = Context { region_id: region.id, region_epoch, peer, ..Default::default() };
-        let (mut from, mut leaves_garbage) = (region.start_key.clone(), false);
+        let ctx = context_of(status);
+        let (mut from, mut leaves_garbage) = (status.region.start_key.clone(), false);
         loop {
             let swept = self.store.sweep(&ctx, &from, safe_point).await?;
             self.metrics.gc_removed.inc_by(swept.removed as u64);
@@ -219,4 +280,10 @@ impl<S: Storage, E: Engine> Collector<S, E> {
             }
         }
     }
+}
+
+/// The epoch says which keyspace's safe point applies. A sweep fails if the region was assigned to one meanwhile.
+fn context_of(status: &PeerStatus) -> Context {
+    let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
+    Context { region_id, region_epoch, peer: Some(status.peer), ..Default::default() }
 }

@@ -2,6 +2,8 @@
 //!
 //! Invariant: the safe point reaches a timestamp only after every lock up to it is resolved. Otherwise GC could delete
 //! the commit record of a primary key that a secondary lock still depends on.
+//!
+//! Every call applies to the sender's keyspace, or to API V1 data if it has none: a sender cannot see other locks.
 
 use std::time::Duration;
 
@@ -19,7 +21,8 @@ const COLLECTOR_TTL: Duration = Duration::from_secs(3600);
 
 /// The scheduler's safe points.
 pub trait SafePoints: Cluster {
-    /// The cluster's safe point, and the service safe points.
+    /// The safe point of API V1 data, and the service safe points. `gc_safe_point` is the one that stores apply.
+    /// `txn_safe_point` is higher while an application has asked for more, and those locks are not resolved yet.
     fn gc_state(&self) -> impl Future<Output = Result<GcState, Unreachable>> + Send;
 
     /// Advances the safe point as far as the services allow, without claiming it for an application. Returns it.
@@ -33,6 +36,36 @@ pub trait SafePoints: Cluster {
         ts: u64,
         ttl_seconds: i64,
     ) -> impl Future<Output = Result<u64, Unreachable>> + Send;
+
+    /// [`gc_state`](Self::gc_state) of a keyspace.
+    fn keyspace_gc_state(&self, keyspace: u32) -> impl Future<Output = Result<GcState, Unreachable>> + Send {
+        unsupported(keyspace)
+    }
+
+    /// [`advance_safe_point`](Self::advance_safe_point) in a keyspace.
+    fn advance_keyspace_safe_point(
+        &self,
+        keyspace: u32,
+        _ts: u64,
+    ) -> impl Future<Output = Result<u64, Unreachable>> + Send {
+        unsupported(keyspace)
+    }
+
+    /// [`update_service_safe_point`](Self::update_service_safe_point) in a keyspace.
+    fn update_keyspace_service_safe_point(
+        &self,
+        keyspace: u32,
+        _service: &str,
+        _ts: u64,
+        _ttl_seconds: i64,
+    ) -> impl Future<Output = Result<u64, Unreachable>> + Send {
+        unsupported(keyspace)
+    }
+}
+
+async fn unsupported<T>(keyspace: u32) -> Result<T, Unreachable> {
+    let reason = format!("this implementation of `SafePoints` has no safe points for keyspace {keyspace}");
+    Err(Unreachable { is_final: true, ..Unreachable::unsent(reason) })
 }
 
 /// The result of [`Maintenance::collect_garbage`].
@@ -49,12 +82,14 @@ pub struct Collection {
 
 impl<C: SafePoints> Maintenance<C> {
     /// Advances the safe point to `wanted`, or as far as the services allow. Older transactions are resolved first, as
-    /// by [`resolve_locks`](Self::resolve_locks).
+    /// by [`resolve_locks`](Self::resolve_locks). It also advances to a later safe point that an application has set,
+    /// or that a keyspace with unified GC has to follow.
     ///
     /// # Errors
     /// [`Error::TimedOut`], [`Error::Refused`]. The call can be repeated.
     pub async fn collect_garbage(&self, wanted: u64, pause: Duration) -> Result<Collection> {
-        let present = self.gc_state().await?.gc_safe_point;
+        let state = self.gc_state().await?;
+        let (present, wanted) = (state.gc_safe_point, wanted.max(state.txn_safe_point));
         if wanted <= present {
             return Ok(Collection { safe_point: present, locks: 0, held_back_by: None });
         }
@@ -69,8 +104,15 @@ impl<C: SafePoints> Maintenance<C> {
 
     async fn advance(&self, target: u64, pause: Duration) -> Result<(u64, usize)> {
         let locks = self.resolve_locks(.., target, pause).await?;
-        let safe_point = self.ask_scheduler(|| self.sender.cluster().advance_safe_point(target)).await?;
-        Ok((safe_point, locks))
+        Ok((self.publish(target).await?, locks))
+    }
+
+    async fn publish(&self, ts: u64) -> Result<u64> {
+        let cluster = self.sender.cluster();
+        match self.sender.keyspace() {
+            None => self.ask_scheduler(|| cluster.advance_safe_point(ts)).await,
+            Some(id) => self.ask_scheduler(|| cluster.advance_keyspace_safe_point(id, ts)).await,
+        }
     }
 
     async fn oldest_service_below(&self, ts: u64) -> Result<Option<String>> {
@@ -78,12 +120,16 @@ impl<C: SafePoints> Maintenance<C> {
         Ok(below.min_by_key(|service| service.barrier_ts).map(|service| service.barrier_id))
     }
 
-    /// The cluster's safe point, and the service safe points.
+    /// The safe point, and the service safe points; see [`SafePoints::gc_state`].
     ///
     /// # Errors
     /// [`Error::TimedOut`], [`Error::Refused`].
     pub async fn gc_state(&self) -> Result<GcState> {
-        self.ask_scheduler(|| self.sender.cluster().gc_state()).await
+        let cluster = self.sender.cluster();
+        match self.sender.keyspace() {
+            None => self.ask_scheduler(|| cluster.gc_state()).await,
+            Some(id) => self.ask_scheduler(|| cluster.keyspace_gc_state(id)).await,
+        }
     }
 
     /// Keeps the data readable at `ts` and later, for `ttl`, under the name `service`. Call it again to renew or move
@@ -107,8 +153,13 @@ impl<C: SafePoints> Maintenance<C> {
     }
 
     async fn update_service(&self, service: &str, ts: u64, ttl: Duration) -> Result<u64> {
-        let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
-        self.ask_scheduler(|| self.sender.cluster().update_service_safe_point(service, ts, seconds)).await
+        let (cluster, seconds) = (self.sender.cluster(), i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
+        match self.sender.keyspace() {
+            None => self.ask_scheduler(|| cluster.update_service_safe_point(service, ts, seconds)).await,
+            Some(id) => {
+                self.ask_scheduler(|| cluster.update_keyspace_service_safe_point(id, service, ts, seconds)).await
+            }
+        }
     }
 
     async fn ask_scheduler<T, F: Future<Output = Result<T, Unreachable>>>(&self, ask: impl Fn() -> F) -> Result<T> {
