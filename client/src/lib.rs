@@ -52,6 +52,7 @@ mod keyspace_admin;
 mod maintenance;
 mod operators;
 mod region_heartbeats;
+mod safe_points;
 mod scheduler_client;
 mod store_links;
 mod store_stream;
@@ -59,7 +60,7 @@ mod timestamps;
 
 pub use change_feed::ChangeFeed;
 pub use client_core::feed::{Change, Changes};
-pub use client_core::maintenance::Collection;
+pub use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint};
 pub use client_core::txn::Mode;
 pub use client_core::{Error as CallError, Located, Pair, Replica, Swapped};
 pub use cluster::{Client, RawClient, Snapshot, Stores, Transaction, TxnClient};

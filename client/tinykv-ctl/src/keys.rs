@@ -70,7 +70,7 @@ pub enum Lock {
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Gc {
-    /// Shows the GC safe point and the service safe points.
+    /// Shows the GC safe point and the service safe points; without --keyspace, also those of the keyspaces.
     Status,
     /// Rolls back older transactions and advances the GC safe point, so that the stores delete older versions.
     ///
@@ -80,10 +80,27 @@ pub enum Gc {
         #[arg(long, value_name = "TIME", default_value = "10m")]
         keep: Millis,
     },
+    /// Keeps GC from passing a timestamp for some time. Repeat the command to renew the hold.
+    Hold {
+        /// The name under which `gc status` lists the hold, and `gc remove` removes it.
+        name: String,
+        /// How long the hold lasts.
+        #[arg(long, value_name = "TIME")]
+        ttl: Millis,
+        /// The oldest timestamp to keep readable. By default, all history that is left is kept.
+        #[arg(long, value_name = "TIMESTAMP")]
+        ts: Option<u64>,
+        /// Holds GC back in API V1 data and in every keyspace.
+        #[arg(long)]
+        global: bool,
+    },
     /// Removes a service safe point, even that of gc_worker. GC may then delete the versions that it protected.
     Remove {
         /// The service's name in `gc status`.
         service: String,
+        /// Removes a global barrier.
+        #[arg(long)]
+        global: bool,
     },
 }
 
@@ -184,14 +201,26 @@ impl Gc {
                 let mut facts = vec![("safe point", safe_point.into()), ("removed locks", locks.into())];
                 if let Some(service) = done.held_back_by {
                     told += &format!(
-                        "\nthe service `{service}` holds the safe point back; if it is gone, use `tinykv-ctl gc remove`"
+                        "\n`{service}` holds the safe point back; see `tinykv-ctl gc status`, and use `tinykv-ctl gc \
+                         remove` for a service that is gone"
                     );
                     facts.push(("held back by", service.into()));
                 }
                 Ok(Output::Words(told, facts))
             }
-            Self::Remove { service } => {
-                ctl.remove_service_safe_point(&service).await?;
+            Self::Hold { name, ttl, ts, global } => {
+                let ts = match global {
+                    true => ctl.hold_gc_globally(&name, ts, ttl.duration()).await?,
+                    false => ctl.hold_gc(&name, ts, ttl.duration()).await?,
+                };
+                let told = format!("`{name}` keeps timestamp {ts} and later readable for {ttl}");
+                Ok(Output::Words(told, vec![("keeps versions from", ts.into())]))
+            }
+            Self::Remove { service, global } => {
+                match global {
+                    true => ctl.remove_global_gc_barrier(&service).await?,
+                    false => ctl.remove_service_safe_point(&service).await?,
+                }
                 Ok(Output::words("ok"))
             }
         }

@@ -15,6 +15,7 @@ mod error;
 mod etcd;
 mod features;
 mod forwarding;
+mod gc;
 mod health;
 mod http;
 mod keyspaces;

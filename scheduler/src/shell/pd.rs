@@ -252,65 +252,82 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn get_gc_safe_point(&self, request: Request<GetGcSafePointRequest>) -> Answer<GetGcSafePointResponse> {
-        self.0.answer(request.get_ref().header.as_ref(), |cluster| {
-            Ok(GetGcSafePointResponse { safe_point: cluster.gc_safe_point(), ..Default::default() })
-        })
+        self.0.get_gc_safe_point(request.into_inner())
     }
 
     async fn update_gc_safe_point(
         &self,
         request: Request<UpdateGcSafePointRequest>,
     ) -> Answer<UpdateGcSafePointResponse> {
-        let UpdateGcSafePointRequest { header, safe_point } = request.into_inner();
-        self.0.answer(header.as_ref(), |cluster| {
-            self.0.check_safe_point(safe_point)?;
-            let new_safe_point =
-                match header.as_ref().is_some_and(|it| it.caller_component == proto::GC_CALLER_COMPONENT) {
-                    true => cluster.advance_gc_safe_point(safe_point, self.0.now_ms())?,
-                    false => cluster.advance_gc_safe_point_for_application(safe_point, self.0.now_ms())?,
-                };
-            Ok(UpdateGcSafePointResponse { new_safe_point, ..Default::default() })
-        })
+        self.0.update_gc_safe_point(request.into_inner())
+    }
+
+    async fn update_gc_safe_point_v2(
+        &self,
+        request: Request<UpdateGcSafePointV2Request>,
+    ) -> Answer<UpdateGcSafePointV2Response> {
+        self.0.update_gc_safe_point_v2(request.into_inner())
     }
 
     async fn update_service_gc_safe_point(
         &self,
         request: Request<UpdateServiceGcSafePointRequest>,
     ) -> Answer<UpdateServiceGcSafePointResponse> {
-        let UpdateServiceGcSafePointRequest { header, service_id, ttl, safe_point } = request.into_inner();
-        let now_ms = self.0.now_ms();
-        self.0.answer(header.as_ref(), |cluster| {
-            self.0.check_safe_point(if ttl > 0 { safe_point } else { 0 })?;
-            let smallest = cluster.update_service_safe_point(&service_id, safe_point, ttl, now_ms)?;
-            Ok(UpdateServiceGcSafePointResponse {
-                ttl: smallest.ttl(now_ms / 1000),
-                min_safe_point: smallest.safe_point,
-                service_id: smallest.service_id,
-                ..Default::default()
-            })
-        })
+        self.0.update_service_gc_safe_point(request.into_inner())
+    }
+
+    async fn update_service_safe_point_v2(
+        &self,
+        request: Request<UpdateServiceSafePointV2Request>,
+    ) -> Answer<UpdateServiceSafePointV2Response> {
+        self.0.update_service_safe_point_v2(request.into_inner())
+    }
+
+    async fn advance_txn_safe_point(
+        &self,
+        request: Request<AdvanceTxnSafePointRequest>,
+    ) -> Answer<AdvanceTxnSafePointResponse> {
+        self.0.advance_txn_safe_point(request.into_inner())
+    }
+
+    async fn advance_gc_safe_point(
+        &self,
+        request: Request<AdvanceGcSafePointRequest>,
+    ) -> Answer<AdvanceGcSafePointResponse> {
+        self.0.advance_gc_safe_point(request.into_inner())
+    }
+
+    async fn set_gc_barrier(&self, request: Request<SetGcBarrierRequest>) -> Answer<SetGcBarrierResponse> {
+        self.0.set_gc_barrier(request.into_inner())
+    }
+
+    async fn delete_gc_barrier(&self, request: Request<DeleteGcBarrierRequest>) -> Answer<DeleteGcBarrierResponse> {
+        self.0.delete_gc_barrier(request.into_inner())
+    }
+
+    async fn set_global_gc_barrier(
+        &self,
+        request: Request<SetGlobalGcBarrierRequest>,
+    ) -> Answer<SetGlobalGcBarrierResponse> {
+        self.0.set_global_gc_barrier(request.into_inner())
+    }
+
+    async fn delete_global_gc_barrier(
+        &self,
+        request: Request<DeleteGlobalGcBarrierRequest>,
+    ) -> Answer<DeleteGlobalGcBarrierResponse> {
+        self.0.delete_global_gc_barrier(request.into_inner())
     }
 
     async fn get_gc_state(&self, request: Request<GetGcStateRequest>) -> Answer<GetGcStateResponse> {
-        let GetGcStateRequest { header, keyspace_scope, exclude_gc_barriers, .. } = request.into_inner();
-        let now_ms = self.0.now_ms();
-        self.0.answer(header.as_ref(), |cluster| {
-            let state = cluster.gc_state(now_ms);
-            let barriers = state.services.iter().filter(|_| !exclude_gc_barriers).map(|service| GcBarrierInfo {
-                barrier_id: String::from_utf8_lossy(&service.service_id).into_owned(),
-                barrier_ts: service.safe_point,
-                ttl_seconds: service.ttl(now_ms / 1000),
-            });
-            let gc_state = GcState {
-                keyspace_scope,
-                is_keyspace_level_gc: false,
-                // There is one safe point: what transactions may not read and what may be removed are the same.
-                txn_safe_point: state.safe_point,
-                gc_safe_point: state.safe_point,
-                gc_barriers: barriers.collect(),
-            };
-            Ok(GetGcStateResponse { gc_state: Some(gc_state), ..Default::default() })
-        })
+        self.0.get_gc_state(request.into_inner())
+    }
+
+    async fn get_all_keyspaces_gc_states(
+        &self,
+        request: Request<GetAllKeyspacesGcStatesRequest>,
+    ) -> Answer<GetAllKeyspacesGcStatesResponse> {
+        self.0.get_all_keyspaces_gc_states(request.into_inner())
     }
 
     async fn scatter_region(&self, request: Request<ScatterRegionRequest>) -> Answer<ScatterRegionResponse> {

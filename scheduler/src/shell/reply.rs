@@ -50,6 +50,19 @@ replies!(
 );
 
 replies!(
+    pdpb:
+    AdvanceGcSafePointResponse,
+    AdvanceTxnSafePointResponse,
+    DeleteGcBarrierResponse,
+    DeleteGlobalGcBarrierResponse,
+    GetAllKeyspacesGcStatesResponse,
+    SetGcBarrierResponse,
+    SetGlobalGcBarrierResponse,
+    UpdateGcSafePointV2Response,
+    UpdateServiceSafePointV2Response,
+);
+
+replies!(
     operatorpb:
     AddOperatorResponse,
     ChangeStoreResponse,

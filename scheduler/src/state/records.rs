@@ -19,6 +19,10 @@
 //! | `format`, `exact_splits` | u64, the cluster format and a `featurepb.ExactSplits`; absent until they change |
 //! | `report/` + store id | `featurepb.StoreReport` |
 //! | `keyspace/` + id | a keyspace, or an id that a creation has used; kept by [`super::keyspaces`] |
+//! | `gc/requested` | u64, a GC safe point that an application has set; this and the next three are kept by [`super::gc`] |
+//! | `gc/keyspace/` + id | a keyspace's safe points |
+//! | `gc/barrier/` + keyspace id + name | a keyspace's GC barrier |
+//! | `gc/global/` + name | a global GC barrier |
 //! | `member/` + id | `pdpb.Member`, a scheduler; kept by [`crate::group`] |
 //! | `etcd/version/` + revision and place in it | a version of a key of [`super::etcd`] |
 //! | `etcd/lease/` + id | a lease of it |
@@ -51,6 +55,10 @@ pub(crate) const FORMAT: &[u8] = b"format";
 pub(crate) const EXACT_SPLITS: &[u8] = b"exact_splits";
 pub(crate) const STORE_REPORTS: &[u8] = b"report/";
 pub(crate) const KEYSPACES: &[u8] = b"keyspace/";
+pub(crate) const GC_REQUESTED: &[u8] = b"gc/requested";
+pub(crate) const GC_KEYSPACES: &[u8] = b"gc/keyspace/";
+pub(crate) const GC_KEYSPACE_BARRIERS: &[u8] = b"gc/barrier/";
+pub(crate) const GC_GLOBAL_BARRIERS: &[u8] = b"gc/global/";
 pub(crate) const MEMBERS: &[u8] = b"member/";
 pub(crate) const ETCD_VERSIONS: &[u8] = b"etcd/version/";
 pub(crate) const ETCD_LEASES: &[u8] = b"etcd/lease/";

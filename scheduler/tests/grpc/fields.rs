@@ -31,8 +31,8 @@ async fn methods_that_are_not_served_fail_with_their_name() {
     let mut channel = channel(&scheduler).await;
     for path in [
         "/pdpb.PD/SyncRegions",
-        "/pdpb.PD/SetGCBarrier",
-        "/pdpb.PD/AdvanceTxnSafePoint",
+        "/pdpb.PD/GetGCSafePointV2",
+        "/pdpb.PD/WatchGCSafePointV2",
         "/tsopb.TSO/Tso",
         "/keyspacepb.Keyspace/LookupKeyspace",
         "/etcdserverpb.KV/RangeStream",

@@ -22,7 +22,7 @@ use tonic::transport::Channel;
 use crate::common::*;
 
 /// A cluster at format 2 whose leaders execute every order, and report a region only when it changes.
-async fn with_stores() -> (TestScheduler, KeyspaceClient<Channel>) {
+pub async fn with_stores() -> (TestScheduler, KeyspaceClient<Channel>) {
     let scheduler = TestScheduler::bootstrapped().await;
     let client = scheduler.scheduler_client().await;
     for store_id in 1..=3 {
@@ -74,7 +74,7 @@ fn assert_rejected(header: Option<ResponseHeader>, kind: ErrorType, words: &str)
 }
 
 /// The status and body of the response. `headers` are complete lines.
-async fn send(scheduler: &TestScheduler, method: &str, path: &str, headers: &str, body: &str) -> (u16, String) {
+pub async fn send(scheduler: &TestScheduler, method: &str, path: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(&scheduler.address).await.unwrap();
     let length = body.len();
     let head = format!("{method} {path} HTTP/1.0\r\n{headers}content-length: {length}\r\n\r\n");
@@ -87,7 +87,7 @@ async fn send(scheduler: &TestScheduler, method: &str, path: &str, headers: &str
 const ROUTES: &str = "/pd/api/v2/keyspaces";
 const JSON: &str = "content-type: application/json\r\n";
 
-async fn call(scheduler: &TestScheduler, method: &str, path: &str, body: Value) -> (u16, Value) {
+pub async fn call(scheduler: &TestScheduler, method: &str, path: &str, body: Value) -> (u16, Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let (status, body) = send(scheduler, method, &format!("{ROUTES}{path}"), JSON, &body).await;
     (status, serde_json::from_str(&body).unwrap_or_else(|error| panic!("{method} {path}: {status} {body}: {error}")))

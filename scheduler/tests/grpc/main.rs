@@ -7,6 +7,7 @@ mod client_calls;
 mod common;
 mod etcd;
 mod fields;
+mod gc;
 mod keyspaces;
 mod meta_storage;
 mod pages;

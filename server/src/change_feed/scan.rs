@@ -9,6 +9,7 @@ use change_feed::errors::{busy, congested};
 use change_feed::{Address, Beginning, Scan, Ticket, Wanted, size_of_row};
 use proto::cdcpb::event::Entries;
 use proto::cdcpb::{Compatibility, Error, Event, event};
+use proto::kvrpcpb::Context;
 use raftstore::RegionSnapshot;
 use storage::txn::TxnStore;
 use storage::{Reader, Storage};
@@ -40,7 +41,8 @@ impl Task {
         S: Storage,
     {
         let number = self.ticket.number();
-        let done = match store.check_history(self.since) {
+        let ctx = Context { region_epoch: snapshot.region.region_epoch, ..Default::default() };
+        let done = match store.check_history_in(&ctx, self.since) {
             // The one error that ends a client's feed for good, and is shown to people.
             Err(error) => Err(Box::new(Error {
                 compatibility: Some(Compatibility { required_version: error.to_string() }),

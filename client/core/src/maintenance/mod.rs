@@ -7,10 +7,12 @@
 //! | `walk.rs` | which region gets the next request of a range |
 //! | `locks.rs` | which locks there are, and how all of them are resolved |
 //! | `gc.rs` | how far the safe point moves, and how a service holds it back |
+//! | `gc_rotation.rs` | which keyspaces a GC round visits |
 //! | `flashback.rs` | how a range returns to an earlier version |
 
 mod flashback;
 mod gc;
+mod gc_rotation;
 mod locks;
 mod walk;
 
@@ -20,6 +22,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::DeleteRangeRequest;
 
 pub use self::gc::{Collection, SafePoints};
+pub use self::gc_rotation::{KeyspaceRotation, ScopeSafePoint};
 use self::walk::Walk;
 use crate::error::{Error, Result};
 use crate::scan::Range;

@@ -22,19 +22,21 @@ impl<E: Engine> Kv for EtcdService<E> {
         if request.serializable {
             return self.0.answer_locally(|local, room| {
                 let mut answer = local.range(&request, room)?;
-                if reads_safe_point(&request) {
+                if safe_point_scope(&request) == Some(None) {
                     add_safe_point(&request, &mut answer, local.gc_safe_point());
                 }
                 Ok(answer)
             });
         }
         let mut answer = self.0.answer_etcd(|etcd, _| etcd.range(&request))?;
-        if reads_safe_point(&request) {
+        if let Some(keyspace) = safe_point_scope(&request) {
+            // A keyspace that does not exist has no safe point.
             let safe_point =
-                self.0.with_cluster(|cluster| Ok(cluster.gc_safe_point())).map_err(|error| match error {
-                    Error::Storage(cause) => self.0.broken(&cause),
-                    error => Status::internal(error.to_string()),
-                })?;
+                self.0.with_cluster(|cluster| Ok(cluster.txn_safe_point(keyspace, self.0.now_ms()).unwrap_or(0)));
+            let safe_point = safe_point.map_err(|error| match error {
+                Error::Storage(cause) => self.0.broken(&cause),
+                error => Status::internal(error.to_string()),
+            })?;
             add_safe_point(&request, answer.get_mut(), safe_point);
         }
         Ok(answer)
@@ -64,9 +66,13 @@ impl<E: Engine> Kv for EtcdService<E> {
     }
 }
 
-/// Whether the request reads the newest version of the safe point's key.
-fn reads_safe_point(request: &RangeRequest) -> bool {
-    request.key == SAVED_SAFE_POINT && request.range_end.is_empty() && request.revision <= 0
+/// If the request reads the newest version of a safe point's key: its keyspace, or `None` for the cluster's.
+fn safe_point_scope(request: &RangeRequest) -> Option<Option<u32>> {
+    let is_newest = request.range_end.is_empty() && request.revision <= 0;
+    match request.key.strip_suffix(SAVED_SAFE_POINT).filter(|_| is_newest)? {
+        b"" => Some(None),
+        prefix => std::str::from_utf8(prefix.strip_prefix(b"/keyspaces/tidb/")?).ok()?.parse().ok().map(Some),
+    }
 }
 
 /// Puts the scheduler's own safe point in the place of an older one, or of none.
@@ -79,7 +85,7 @@ fn add_safe_point(request: &RangeRequest, answer: &mut RangeResponse, safe_point
     // The made-up key has revision 1, so only a lower bound can filter it out.
     let is_filtered = request.min_mod_revision.max(request.min_create_revision) > 1;
     if !(is_written || is_filtered || request.count_only) {
-        let key = SAVED_SAFE_POINT.into();
+        let key = request.key.clone();
         answer.kvs = vec![KeyValue { key, create_revision: 1, mod_revision: 1, version: 1, ..KeyValue::default() }];
     }
     if let Some(kv) = answer.kvs.first_mut().filter(|_| !request.keys_only) {
