@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker};
 
 use leaders::Leaders;
 use proto::kvrpcpb::{
-    BatchRollbackRequest, CommitRequest, GetRequest, GetResponse, Op, PessimisticLockRequest,
+    BatchRollbackRequest, CheckTxnStatusRequest, CommitRequest, GetRequest, GetResponse, Op, PessimisticLockRequest,
     PessimisticRollbackRequest, PrewriteRequest, PrewriteResponse, ResolveLockRequest, ScanRequest,
 };
 use storage::mvcc::{Key, Lock, Write, WriteKind};
@@ -306,4 +306,17 @@ fn a_request_that_leaves_no_lock_does_not_raise_the_commit_ts() {
     let check = leaders.run(PrewriteRequest { mutations: vec![mutation(Op::CheckNotExists, "b", "")], ..request });
     assert_eq!(check, PrewriteResponse { min_commit_ts, ..Default::default() });
     assert!(min_commit_ts <= of_locks);
+}
+
+/// A reader that has seen the transaction outlive its `max_commit_ts` forces the rest of it into two phases.
+#[test]
+fn a_status_check_counts_as_a_read() {
+    let leaders = Leaders::new();
+    let lock_ts = leaders.tick();
+    let request = |name| PrewriteRequest { max_commit_ts: lock_ts + 10, ..async_commit(lock_ts, &[name]) };
+    assert_ne!(leaders.run(request("a")).min_commit_ts, 0);
+    let (primary_key, caller_start_ts) = ("a".into(), leaders.pass(20));
+    let status = leaders.run(CheckTxnStatusRequest { primary_key, lock_ts, caller_start_ts, ..Default::default() });
+    assert!(status.lock_info.is_some(), "{status:?}");
+    assert_eq!(leaders.run(request("z")), PrewriteResponse::default());
 }

@@ -423,3 +423,101 @@ fn writes<'a>(world: &'a World, names: &'a [&'a str], index: usize) -> Task<'a> 
         }
     })
 }
+
+fn share(name: &str, start_version: u64) -> PessimisticLockRequest {
+    let (mutations, primary_lock) = (vec![mutation(Op::SharedPessimisticLock, name, "")], "primary".into());
+    PessimisticLockRequest { mutations, primary_lock, ..lock(name, start_version, start_version) }
+}
+
+/// Each task begins after so many milliseconds, and keeps its lock for so many. Returns when each got it.
+fn take_turns(plan: &[(u64, bool, u64)]) -> Vec<u64> {
+    let (world, served) = (World::new(), RefCell::new(vec![0; plan.len()]));
+    let tasks = plan.iter().enumerate().map(|(index, &(delay, is_shared, hold))| {
+        let (world, served, start) = (&world, &served, world.tick());
+        let task: Task<'_> = Box::pin(async move {
+            world.time.sleep_micros(delay * 1000).await;
+            let request = if is_shared { share("k", start) } else { lock("k", start, start) };
+            assert_eq!(world.run(request).await.errors, []);
+            served.borrow_mut()[index] = world.time.now() / 100_000 * 100;
+            world.time.sleep_micros(hold * 1000).await;
+            world.roll_back("k", start).await;
+        });
+        task
+    });
+    run(&world, tasks.collect());
+    served.into_inner()
+}
+
+#[test]
+fn a_writer_waits_for_all_holders_and_later_holders_wait_for_the_writer() {
+    let plan = [(0, true, 100), (10, true, 200), (20, false, 100), (30, true, 100), (40, true, 100)];
+    assert_eq!(take_turns(&plan), [0, 0, 200, 300, 300]);
+}
+
+#[test]
+fn shared_requests_go_on_when_the_writer_gives_up() {
+    let world = World::new();
+    let [holder, writer, late] = [(); 3].map(|()| world.tick());
+    let tasks: Vec<Task<'_>> = vec![
+        Box::pin(async {
+            assert_eq!(world.run(share("k", holder)).await.errors, []);
+            let response = world.run(PessimisticLockRequest { wait_timeout: 50, ..lock("k", writer, writer) }).await;
+            assert!(response.errors[0].locked.is_some());
+        }),
+        Box::pin(async {
+            world.time.sleep_micros(10_000).await;
+            assert_eq!(world.run(share("k", late)).await.errors, []);
+        }),
+    ];
+    run(&world, tasks);
+    assert!((50_000..60_000).contains(&world.time.now()), "{}", world.time.now());
+}
+
+#[test]
+fn a_deadlock_through_any_holder_is_reported_with_the_tags_of_its_requests() {
+    let world = World::new();
+    let [bystander, holder, writer] = [(); 3].map(|()| world.tick());
+    let tagged = async |tag: &'static str, request| {
+        let ctx = Context { resource_group_tag: tag.into(), ..Default::default() };
+        let response: PessimisticLockResponse =
+            world.store.run::<PessimisticLockRequest>(&ctx, request, &Unlimited).await;
+        response.errors
+    };
+    let tasks: Vec<Task<'_>> = vec![
+        Box::pin(async {
+            assert_eq!(world.run(share("k", bystander)).await.errors, []);
+            assert_eq!(world.run(share("k", holder)).await.errors, []);
+            assert_eq!(tagged("holder", lock("mine", holder, holder)).await, []);
+        }),
+        Box::pin(async {
+            assert_eq!(world.lock("mine", writer).await.errors, []);
+            world.time.sleep_micros(20_000).await;
+            let deadlock = tagged("writer", lock("k", writer, writer)).await.remove(0).deadlock.expect("a deadlock");
+            let chain: Vec<_> =
+                deadlock.wait_chain.iter().map(|wait| (wait.wait_for_txn, &wait.resource_group_tag[..])).collect();
+            assert_eq!(chain, [(writer, &b"holder"[..]), (holder, b"writer")]);
+            world.roll_back("mine", writer).await;
+        }),
+    ];
+    run(&world, tasks);
+}
+
+#[test]
+fn a_request_with_its_own_timeout_is_woken_with_a_write_conflict() {
+    let world = World::new();
+    let [holder, first, second] = [(); 3].map(|()| world.tick());
+    let mut tasks: Vec<Task<'_>> = vec![Box::pin(async {
+        assert_eq!(world.lock("k", holder).await.errors, []);
+        world.time.sleep_micros(50_000).await;
+        world.roll_back("k", holder).await;
+    })];
+    for request in [lock("k", first, first), share("k", second)] {
+        tasks.push(Box::pin(async {
+            world.time.sleep_micros(10_000).await;
+            let mut response = world.run(PessimisticLockRequest { wait_timeout: 900, ..{ request } }).await;
+            assert_eq!(response.errors.remove(0).conflict.map(|conflict| conflict.conflict_ts), Some(holder));
+        }));
+    }
+    run(&world, tasks);
+    assert!(world.time.now() < 100_000, "{}", world.time.now());
+}

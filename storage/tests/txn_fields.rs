@@ -144,11 +144,13 @@ fn what_stores_do_not_implement_is_rejected_by_name() {
         (PrewriteRequest { pessimistic_actions: vec![1], ..prewrite() }, "pessimistic_actions has length 1 for 2"),
         (PrewriteRequest { mutations: only(99, 0), ..prewrite() }, "op 99"),
         (PrewriteRequest { mutations: only(0, 9), ..prewrite() }, "assertion 9"),
-        (PrewriteRequest { mutations: only(Op::SharedLock as i32, 0), ..prewrite() }, "SharedLock"),
+        (PrewriteRequest { mutations: only(Op::SharedLock as i32, 0), ..prewrite() }, "SharedLock on the primary"),
     ];
     let shared = only(Op::SharedPessimisticLock as i32, 0);
+    let mixed = vec![mutation(Op::SharedPessimisticLock, "b", ""), mutation(Op::PessimisticLock, "b", "")];
     let locks = [
-        (PessimisticLockRequest { mutations: shared, ..forced_lock("a") }, "SharedPessimisticLock"),
+        (PessimisticLockRequest { mutations: mixed, wake_up_mode: 0, ..forced_lock("a") }, "shared and exclusive"),
+        (PessimisticLockRequest { mutations: shared, ..forced_lock("a") }, "SharedPessimisticLock on the primary"),
         (PessimisticLockRequest { wake_up_mode: 9, ..forced_lock("a") }, "wake_up_mode 9"),
         (PessimisticLockRequest { mutations: prewrite().mutations, ..forced_lock("a") }, "several keys"),
     ];
@@ -160,4 +162,16 @@ fn what_stores_do_not_implement_is_rejected_by_name() {
         assert!(error.as_ref().is_some_and(|error| error.abort.contains(name)), "{name}: {error:?}");
     }
     assert_eq!(fixture.records(), (0, 0, 0));
+}
+
+#[test]
+fn a_failed_assertion_is_reported_only_if_no_key_has_another_error() {
+    let fixture = Fixture::new();
+    let mut request = PrewriteRequest { assertion_level: AssertionLevel::Strict as i32, ..prewrite() };
+    request.mutations[0].set_assertion(Assertion::Exist);
+    assert!(fixture.run(request.clone()).errors[0].assertion_failed.is_some());
+    fixture.committed("b", "newer", 11, 12);
+    assert!(fixture.run(request.clone()).errors[0].conflict.is_some());
+    fixture.prewritten("b", "locked", 13, 100);
+    assert_eq!(locked(fixture.run(request).errors.pop()).lock_version, 13);
 }

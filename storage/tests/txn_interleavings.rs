@@ -6,7 +6,8 @@
 //! - who is told that a transaction is committed at a timestamp, or has failed, has been told the truth, and whoever asks for a timestamp now sees it;
 //! - a read at a timestamp gives what the transactions committed up to it have written, whenever it was made (so it can be repeated, and no
 //!   transaction is seen by halves);
-//! - of two transactions that wrote the same key, one began after the other was committed.
+//! - of two transactions that wrote the same key, one began after the other was committed;
+//! - nobody writes a key between the moment that a transaction has locked it shared and that transaction's commit.
 
 #[path = "support/leaders.rs"]
 mod leaders;
@@ -17,8 +18,9 @@ use bytes::Bytes;
 use leaders::Leaders;
 use proptest::prelude::*;
 use proto::kvrpcpb::{
-    BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, GetRequest, KeyError, Op,
-    PessimisticLockRequest, PrewriteRequest, PrewriteResponse, ResolveLockRequest, prewrite_request::PessimisticAction,
+    BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, FlushRequest, GetRequest,
+    KeyError, Op, PessimisticLockRequest, PrewriteRequest, PrewriteResponse, ResolveLockRequest,
+    prewrite_request::PessimisticAction,
 };
 use txn_fixture::{keys, locked, mutation};
 
@@ -30,6 +32,9 @@ enum Way {
     TwoPhases,
     Async,
     AtOnce,
+    /// An optimistic transaction flushes a draft of each key, and then its value. A pessimistic one shares all keys but
+    /// its primary. Both commit in two phases.
+    PipelinedOrShared,
 }
 
 /// What may happen next. The numbers choose among what there is.
@@ -52,7 +57,7 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let way = prop_oneof![Just(Way::TwoPhases), Just(Way::Async), Just(Way::AtOnce)];
+    let way = prop_oneof![Just(Way::TwoPhases), Just(Way::Async), Just(Way::AtOnce), Just(Way::PipelinedOrShared)];
     let patience = prop_oneof![3 => Just(u64::MAX), 1 => 1..20u64];
     prop_oneof![
         2 => (0..KEYS.len(), 1..=KEYS.len(), any::<bool>(), way, patience).prop_map(
@@ -69,6 +74,7 @@ fn step() -> impl Strategy<Value = Step> {
 enum Request {
     Lock(PessimisticLockRequest),
     Prewrite(PrewriteRequest),
+    Flush(FlushRequest),
     Commit(CommitRequest),
     RollBack(BatchRollbackRequest),
 }
@@ -82,8 +88,10 @@ struct Txn {
     pessimistic: bool,
     way: Way,
     max_commit_ts: u64,
-    /// Keys that are locked, if it is pessimistic; prewritten; committed.
-    done: [usize; 3],
+    /// Keys that are locked, if it is pessimistic; prewritten; committed; flushed as drafts.
+    done: [usize; 4],
+    /// As of when each key was locked, if it is pessimistic.
+    locked_at: Vec<u64>,
     /// Its client was told so.
     committed: bool,
     /// Its client was told that it will never be.
@@ -104,25 +112,42 @@ impl Txn {
         Bytes::from_static(self.names[0].as_bytes())
     }
 
+    fn shares(&self, name: &str) -> bool {
+        self.way == Way::PipelinedOrShared && self.pessimistic && self.names[1..].contains(&name)
+    }
+
+    fn writes(&self, name: &str) -> bool {
+        self.names.contains(&name) && !self.shares(name)
+    }
+
     /// The next request, and its phase.
     fn next(&mut self, now: u64) -> Option<(usize, Request)> {
         let (start_version, primary_lock) = (self.start_ts, self.primary());
-        let [locked, prewritten, committed] = self.done;
+        let [locked, prewritten, committed, drafted] = self.done;
         if self.pessimistic && locked < self.names.len() {
-            let lock = mutation(Op::PessimisticLock, self.names[locked], "");
+            let op = if self.shares(self.names[locked]) { Op::SharedPessimisticLock } else { Op::PessimisticLock };
+            let lock = mutation(op, self.names[locked], "");
             let (mutations, for_update_ts) = (vec![lock], now);
             let request =
                 PessimisticLockRequest { mutations, primary_lock, start_version, for_update_ts, ..Default::default() };
             return Some((0, Request::Lock(request)));
         }
+        if prewritten < self.names.len() && self.way == Way::PipelinedOrShared && !self.pessimistic {
+            let (phase, generation, value) = if drafted < self.names.len() { (3, 1, 0) } else { (1, 2, start_version) };
+            let mutations = vec![mutation(Op::Put, self.names[self.done[phase]], &value.to_string())];
+            let (primary_key, start_ts) = (primary_lock, start_version);
+            let request = FlushRequest { mutations, primary_key, start_ts, generation, ..Default::default() };
+            return Some((phase, Request::Flush(request)));
+        }
         if prewritten < self.names.len() {
+            let op = |name| if self.shares(name) { Op::SharedLock } else { Op::Put };
             let names = match self.way {
                 Way::AtOnce => &self.names[..],
-                Way::Async | Way::TwoPhases => &self.names[prewritten..=prewritten],
+                _ => &self.names[prewritten..=prewritten],
             };
             let action = PessimisticAction::DoPessimisticCheck as i32;
             let request = PrewriteRequest {
-                mutations: names.iter().map(|name| mutation(Op::Put, name, &start_version.to_string())).collect(),
+                mutations: names.iter().map(|name| mutation(op(name), name, &start_version.to_string())).collect(),
                 primary_lock,
                 start_version,
                 lock_ttl: 1,
@@ -152,7 +177,7 @@ impl Txn {
     fn prewritten(&mut self, answer: &PrewriteResponse) {
         self.done[1] = if self.way == Way::AtOnce { self.names.len() } else { self.done[1] + 1 };
         match (self.way, answer.one_pc_commit_ts, answer.min_commit_ts) {
-            (Way::TwoPhases, 0, 0) => {}
+            (Way::TwoPhases | Way::PipelinedOrShared, 0, 0) => {}
             (Way::AtOnce, 0, 0) | (Way::Async, 0, 0) => (self.way, self.commit_ts) = (Way::TwoPhases, 0),
             (Way::AtOnce, at, 0) => (self.commit_ts, self.committed, self.over) = (at, true, true),
             (Way::Async, 0, at) => {
@@ -178,6 +203,7 @@ impl World {
                 answer = self.leaders.run(request);
                 errors = answer.errors.clone();
             }
+            Request::Flush(request) => errors = self.leaders.run(request).errors,
             Request::Commit(request) => errors.extend(self.leaders.run(request).error),
             Request::RollBack(request) => errors.extend(self.leaders.run(request).error),
         }
@@ -196,6 +222,7 @@ impl World {
             Ok(answer) if phase == 1 => txn.prewritten(&answer),
             Ok(_) => {
                 txn.done[phase] += 1;
+                txn.locked_at.extend((phase == 0).then_some(now));
                 txn.committed |= phase == 2;
             }
             Err(error) => {
@@ -290,7 +317,7 @@ impl World {
                 let start_ts = self.leaders.tick();
                 let names = (0..count).map(|offset| KEYS[(first + offset) % KEYS.len()]).collect();
                 let max_commit_ts = start_ts.saturating_add(patience);
-                let (done, commit_ts, [committed, failed, over]) = ([0; 3], 0, [false; 3]);
+                let (done, commit_ts, [committed, failed, over]) = ([0; 4], 0, [false; 3]);
                 self.txns.push(Txn {
                     start_ts,
                     commit_ts,
@@ -299,6 +326,7 @@ impl World {
                     way,
                     max_commit_ts,
                     done,
+                    locked_at: Vec::new(),
                     committed,
                     failed,
                     over,
@@ -340,10 +368,14 @@ impl World {
         }
         committed.sort_by_key(|(commit_ts, _)| *commit_ts);
         for (ts, name, seen) in &self.reads {
-            let writer = committed.iter().rfind(|(commit_ts, txn)| commit_ts <= ts && txn.names.contains(name));
+            let writer = committed.iter().rfind(|(commit_ts, txn)| commit_ts <= ts && txn.writes(name));
             assert_eq!(*seen, writer.map(|(_, txn)| txn.start_ts), "{name} as of {ts}");
         }
         for (commit_ts, txn) in &committed {
+            for (name, since) in txn.names.iter().zip(&txn.locked_at).filter(|(name, _)| txn.shares(name)) {
+                let writer = committed.iter().find(|(ts, other)| since < ts && ts <= commit_ts && other.writes(name));
+                assert_eq!(writer.map(|(_, other)| other.start_ts), None, "{} shares {name}", txn.start_ts);
+            }
             let since = if txn.pessimistic { *commit_ts } else { txn.start_ts + 1 };
             for (_, other) in committed
                 .iter()

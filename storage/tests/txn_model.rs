@@ -21,7 +21,11 @@ const KEYS: [&str; 2] = ["a", "b"];
 enum Command {
     Get,
     Lock,
+    Share,
     Prewrite,
+    PrewriteShared,
+    Flush,
+    Buffered,
     Commit,
     RollBack,
     Unlock,
@@ -34,12 +38,31 @@ enum Command {
     Move,
 }
 
-const COMMANDS: [Command; 15] = {
+const COMMANDS: [Command; 21] = {
     use Command::*;
     // What makes a history comes more often.
     [
-        Get, Get, Lock, Prewrite, Prewrite, Prewrite, Commit, RollBack, Unlock, HeartBeat, Status, Secondary, Resolve,
-        Collect, Move,
+        Get,
+        Get,
+        Lock,
+        Prewrite,
+        Prewrite,
+        Prewrite,
+        Commit,
+        RollBack,
+        Unlock,
+        HeartBeat,
+        Status,
+        Secondary,
+        Resolve,
+        Collect,
+        Move,
+        Share,
+        Share,
+        PrewriteShared,
+        Flush,
+        Flush,
+        Buffered,
     ]
 };
 
@@ -78,6 +101,11 @@ fn refused(error: &KeyError) -> Said {
     error.locked.as_ref().map_or(Said::Refused, |lock| Said::Locked(lock.lock_version))
 }
 
+/// Which transaction has written a value.
+fn value(value: &[u8]) -> Said {
+    Said::Value(std::str::from_utf8(value).unwrap().trim_end_matches('.').parse().ok())
+}
+
 /// What an answer says that has no error.
 fn ended(commit_ts: u64) -> Said {
     if commit_ts == 0 { Said::RolledBack } else { Said::Committed(commit_ts) }
@@ -91,8 +119,7 @@ impl World {
 
     fn get(&mut self, key: usize, version: u64) {
         let answer = self.leaders.run(GetRequest { key: KEYS[key].into(), version, ..Default::default() });
-        let text = std::str::from_utf8(&answer.value).unwrap().trim_end_matches('.');
-        let said = answer.error.as_ref().map_or(Said::Value(text.parse().ok()), refused);
+        let said = answer.error.as_ref().map_or(value(&answer.value), refused);
         let expected = match self.model[key].get(version) {
             Said::Value(_) if version < self.safe_point => Said::Refused,
             said => said,
@@ -148,6 +175,32 @@ impl World {
         });
     }
 
+    fn prewrite_shared(&mut self, step: &Step, start: u64, name: &str) {
+        let answer = self.leaders.run(PrewriteRequest {
+            mutations: vec![mutation(Op::SharedLock, name, "")],
+            primary_lock: "another".into(),
+            start_version: start,
+            lock_ttl: step.number,
+            for_update_ts: start,
+            pessimistic_actions: vec![1],
+            min_commit_ts: start + 1,
+            use_async_commit: step.way == Way::Async,
+            ..Default::default()
+        });
+        assert_eq!(answer.min_commit_ts, 0, "a shared lock commits in two phases");
+        let said = answer.errors.first().map_or(Said::Done, refused);
+        self.compare_locking(step, start, said, |key| key.prewrite_shared(start, step.number));
+    }
+
+    fn flush(&mut self, step: &Step, start_ts: u64, name: &str) {
+        let op = [Op::Put, Op::Del, Op::Lock][step.kind as usize];
+        let (mutations, generation) = (vec![mutation(op, name, &start_ts.to_string())], step.number);
+        let answer =
+            self.leaders.run(FlushRequest { mutations, start_ts, generation, lock_ttl: 1, ..Default::default() });
+        let said = answer.errors.first().map_or(Said::Done, refused);
+        self.compare_locking(step, start_ts, said, |key| key.flush(start_ts, step.kind, generation));
+    }
+
     fn step(&mut self, step: &Step) {
         let (name, number) = (KEYS[step.key], step.number);
         if self.txns[step.txn].0 == 0 {
@@ -158,6 +211,7 @@ impl World {
         {
             // As it was promised, or now.
             let promised = self.model[step.key].promised(self.txns[step.txn].0);
+            let promised = promised.filter(|_| !self.model.iter().any(|key| key.is_shared_by(self.txns[step.txn].0)));
             self.txns[step.txn].1 = promised.unwrap_or_else(|| self.leaders.tick());
         }
         let (start, commit_version) = self.txns[step.txn];
@@ -165,21 +219,37 @@ impl World {
         let (said, expected) = match step.command {
             Command::Get => return self.get(step.key, self.leaders.now().saturating_sub(number - 1).max(1)),
             // No client locks another key when it has begun to commit.
-            Command::Lock | Command::Prewrite if commit_version != 0 && !key.knows(start) => return,
+            Command::Lock | Command::Share | Command::Prewrite | Command::Flush
+                if commit_version != 0 && !key.knows(start) =>
+            {
+                return;
+            }
             Command::Prewrite => return self.prewrite(step, start, name),
-            Command::Lock => {
+            Command::PrewriteShared => return self.prewrite_shared(step, start, name),
+            Command::Flush => return self.flush(step, start, name),
+            Command::Buffered => {
+                let answer =
+                    self.leaders.run(BufferBatchGetRequest { keys: keys(&[name]), version: start, context: None });
+                let said = answer.pairs.first().map_or(Said::Done, |pair| value(&pair.value));
+                let expected = if start < self.safe_point { Said::Refused } else { key.buffered(start) };
+                (answer.error.as_ref().map_or(said, refused), expected)
+            }
+            Command::Lock | Command::Share => {
+                let is_shared = matches!(step.command, Command::Share);
+                let op = if is_shared { Op::SharedPessimisticLock } else { Op::PessimisticLock };
                 let for_update_ts =
                     self.leaders.tick() - if step.flag { 0 } else { number.min(self.leaders.now() - start) };
                 let answer = self.leaders.run(PessimisticLockRequest {
-                    mutations: vec![mutation(Op::PessimisticLock, name, "")],
-                    primary_lock: name.into(),
+                    mutations: vec![mutation(op, name, "")],
+                    primary_lock: if is_shared { "another" } else { name }.into(),
                     start_version: start,
                     for_update_ts,
                     lock_ttl: number,
                     ..Default::default()
                 });
                 let said = answer.errors.first().map_or(Said::Done, refused);
-                return self.compare_locking(step, start, said, |key| key.lock(start, for_update_ts, number));
+                return self
+                    .compare_locking(step, start, said, |key| key.lock(start, for_update_ts, number, is_shared));
             }
             Command::Commit => {
                 let request =

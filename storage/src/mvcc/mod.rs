@@ -2,7 +2,7 @@
 //!
 //! | column family | key | value |
 //! |---|---|---|
-//! | `lock` | E(key) | [`Lock`]: an undecided transaction holds the key |
+//! | `lock` | E(key) | [`Lock`]: an undecided transaction holds the key ([`LockRecord`]: or several do) |
 //! | `write` | E(key), `commit_ts` | [`Write`]: a transaction committed, or was rolled back, on this key |
 //! | `default` | E(key), `start_ts` | the value, if it is too long to be stored in those two records |
 //!
@@ -17,6 +17,7 @@
 
 mod garbage;
 mod key;
+mod lock_record;
 mod patience;
 mod rc_check_ts;
 mod records;
@@ -27,6 +28,7 @@ mod view;
 pub use garbage::{Swept, sweep};
 pub use key::{Key, split_versioned};
 pub use kv_types::timestamp::{physical, timestamp};
+pub use lock_record::LockRecord;
 pub use patience::within;
 pub use records::{Lock, LockKind, LockRecords, SHORT_VALUE, Write, WriteKind};
 pub use scanner::{Row, Scanner};

@@ -7,7 +7,7 @@ use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use proto::kvrpcpb::{LockInfo, Op};
 
-use super::physical;
+use super::{LockRecord, physical};
 use crate::{Error, Result};
 
 /// A value of up to this many bytes is stored in the lock and the write record, not in the column family `default`.
@@ -69,11 +69,18 @@ pub struct Lock {
 pub type LockRecords = BTreeMap<Bytes, Bytes>;
 
 impl Lock {
-    /// Parses a record of the column family `lock`.
+    /// Parses a record of the column family `lock`. Of a shared lock it returns the oldest holder.
     ///
     /// # Errors
     /// [`Error::TxnRecord`] if it is malformed.
     pub fn parse(stored: &[u8]) -> Result<Self> {
+        match LockRecord::is_plain(stored) {
+            true => Self::parse_exclusive(stored),
+            false => Ok(LockRecord::parse(stored)?.seen_by(0)),
+        }
+    }
+
+    pub(super) fn parse_exclusive(stored: &[u8]) -> Result<Self> {
         let lock = Lock::decode(stored).map_err(|e| no_record("lock", stored, &e.to_string()))?;
         LockKind::try_from(lock.kind).map_err(|e| no_record("lock", stored, &e.to_string()))?;
         Ok(lock)
@@ -198,7 +205,7 @@ impl<'a> StoredWrite<'a> {
     }
 }
 
-fn no_record(what: &str, stored: &[u8], why: &str) -> Error {
+pub(super) fn no_record(what: &str, stored: &[u8], why: &str) -> Error {
     Error::TxnRecord { message: format!("\"{}\" is not a {what} record: {why}", stored.escape_ascii()) }
 }
 

@@ -2,16 +2,19 @@
 //!
 //! Owner: the running command. Reads do not see the collected changes, so a command decides about each key once.
 
+mod whole_records;
+
 use bytes::Bytes;
 use prost::Message;
 
+use super::lock_record::{self, LockRecord};
 use super::{Key, Lock, LockRecords, SHORT_VALUE, Write, WriteKind, patience::pass_record, split_versioned};
 use crate::{Cf, Cursor, Error, Modify, Reader, Result};
 
 /// A snapshot, a transaction's `start_ts`, and the changes that a command has collected for it.
 pub struct MvccTxn<'a, R> {
     reader: &'a R,
-    /// In-memory locks, which take precedence over those in the snapshot.
+    /// Lock records that take precedence over those in the snapshot: in-memory locks, and those that are not plain.
     locks: Option<&'a LockRecords>,
     start_ts: u64,
     changes: Vec<Modify>,
@@ -39,7 +42,10 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     }
 
     /// Returns the collected changes, in order.
-    pub fn into_changes(self) -> Vec<Modify> {
+    pub fn into_changes(mut self) -> Vec<Modify> {
+        if let Some(records) = self.locks {
+            lock_record::merge(&mut self.changes, records, self.start_ts);
+        }
         self.changes
     }
 
@@ -49,7 +55,7 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     /// The engine's errors and [`Error::TxnRecord`], as for all reads of this type.
     pub fn lock(&self, key: &Key) -> Result<Option<Lock>> {
         if let Some(record) = self.locks.and_then(|locks| locks.get(key.encoded())) {
-            return Lock::parse(record).map(Some);
+            return Ok(Some(LockRecord::parse(record)?.seen_by(self.start_ts)));
         }
         // lab:begin 4A txn::lock  hint="the key's lock in Cf::Lock, of any transaction; None if it has none"
         self.reader.get(Cf::Lock, key.encoded())?.map(|stored| Lock::parse(&stored)).transpose()

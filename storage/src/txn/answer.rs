@@ -3,11 +3,11 @@
 use proto::{
     errorpb,
     kvrpcpb::{
-        BatchGetResponse, BatchRollbackResponse, CheckSecondaryLocksResponse, CheckTxnStatusResponse, CleanupResponse,
-        CommitResponse, DeleteRangeResponse, FlashbackToVersionResponse, GcResponse, GetResponse, KeyError,
-        MvccGetByKeyResponse, MvccGetByStartTsResponse, PessimisticLockResponse, PessimisticRollbackResponse,
-        PrepareFlashbackToVersionResponse, PrewriteResponse, ResolveLockResponse, ScanLockResponse, ScanResponse,
-        TxnHeartBeatResponse,
+        BatchGetResponse, BatchRollbackResponse, BufferBatchGetResponse, CheckSecondaryLocksResponse,
+        CheckTxnStatusResponse, CleanupResponse, CommitResponse, DeleteRangeResponse, FlashbackToVersionResponse,
+        FlushResponse, GcResponse, GetResponse, KeyError, MvccGetByKeyResponse, MvccGetByStartTsResponse,
+        PessimisticLockResponse, PessimisticRollbackResponse, PrepareFlashbackToVersionResponse, PrewriteResponse,
+        ResolveLockResponse, ScanLockResponse, ScanResponse, TxnHeartBeatResponse,
     },
 };
 
@@ -70,6 +70,8 @@ answers!(
     BatchGetResponse: error = Some,
     ScanResponse: error = Some,
     PrewriteResponse: errors = one,
+    FlushResponse: errors = one,
+    BufferBatchGetResponse: error = Some,
     CommitResponse: error = Some,
     CleanupResponse: error = Some,
     BatchRollbackResponse: error = Some,

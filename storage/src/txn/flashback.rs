@@ -110,7 +110,7 @@ impl Portion {
 
     /// Whether `key` has to wait for the next one.
     fn ends_before(&mut self, key: &Key) -> Result<bool> {
-        if self.keys == LOOK || self.bytes >= PORTION {
+        if self.keys >= LOOK || self.bytes >= PORTION {
             self.next = Some(key.to_user()?);
         }
         Ok(self.next.is_some())
@@ -123,10 +123,12 @@ fn locks_to_remove<R: Reader>(
     from: &[u8],
     request: &FlashbackToVersionRequest,
 ) -> Result<Portion> {
-    let mut portion = Portion::default();
+    let (mut portion, mut last) = (Portion::default(), None);
     // All of them are in the log: a region has no others when it is closed.
     visit_locks((region, &LockRecords::new()), (from, &request.end_key), |key, lock| {
-        if portion.ends_before(key)? {
+        // The rollback of a shared lock's oldest holder deletes the record, so all holders are in one portion.
+        let is_next_key = last.replace(key.clone()).as_ref() != Some(key);
+        if portion.next.is_some() || (is_next_key && portion.ends_before(key)?) {
             return Ok(false);
         }
         let mut txn = MvccTxn::new(&region.reader, lock.start_ts);

@@ -27,7 +27,10 @@ use std::{
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
-use crate::{Cf, Modify, mvcc::LockRecords};
+use crate::{
+    Cf, Modify,
+    mvcc::{LockRecord, LockRecords},
+};
 
 /// Bytes that the locks of a region may take: they have to fit into an entry of the log.
 const REGION_BYTES: usize = 512 << 10;
@@ -110,7 +113,9 @@ impl InMemoryLocks {
     /// Keeps the locks that `changes` put, all of them or none. The term in `ctx` is that of the snapshot on which they stand. False if they have
     /// to go into the log.
     pub(super) fn keep(&self, ctx: &Context, changes: &[Modify]) -> bool {
-        if self.0.room == 0 {
+        // Other holders depend on the record of a shared lock.
+        let is_shared = |change: &Modify| matches!(change, Modify::Put { value, .. } if !LockRecord::is_plain(value));
+        if self.0.room == 0 || changes.iter().any(is_shared) {
             return false;
         }
         let (mut regions, version) = (self.regions(), ctx.region_epoch.unwrap_or_default().version);

@@ -17,6 +17,8 @@
 //!
 //! Whoever takes the lock next is waited for by all who stay in the queue. If they wait for each other, the youngest gives up ([`super::wait_graph`]).
 //!
+//! A request waits for every holder of a shared lock. Shared requests wait while an exclusive one does, and retry together when none is left.
+//!
 //! Waiting parks no thread: a request is a future, and time comes through a [`Timer`].
 
 use std::{
@@ -33,11 +35,14 @@ use proto::{deadlock::WaitForEntry, kvrpcpb::LockInfo};
 use super::wait_graph::{Victim, WaitGraph};
 use crate::{
     Cf, Modify,
-    mvcc::{Key, Lock, Write, WriteKind, split_versioned},
+    mvcc::{Key, LockRecord, Write, WriteKind, split_versioned},
 };
 
 /// Milliseconds for which the key is left to the client that was told to come.
 const WAKE_UP_DELAY: u64 = 20;
+
+/// The longest `resource_group_tag` that a wait keeps, in bytes.
+const LONGEST_TAG: usize = 1024;
 
 /// A future that ends when time has passed.
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -72,8 +77,11 @@ struct State {
 type Place = (u64, u64);
 
 struct Waiting {
-    /// For whom it waits; for transaction 0 while nobody has the lock.
-    wait: WaitForEntry,
+    /// Its transaction, key and tag.
+    request: WaitForEntry,
+    /// The transactions that hold the key.
+    owners: Vec<u64>,
+    is_shared: bool,
     seen: u64,
     call: Call,
     waker: Option<Waker>,
@@ -144,50 +152,72 @@ impl LockWaits {
     pub fn deadlock(&self, circle: Vec<WaitForEntry>) {
         let Some(last) = circle.last() else { return };
         let mut state = self.state();
-        for waiting in state.waiting(Key::new(&last.key).encoded()).filter(|waiting| waiting.wait == *last) {
+        for waiting in state.waiting(Key::new(&last.key).encoded()).filter(|waiting| waiting.has(last)) {
             waiting.call(Call::Deadlock(circle.clone()));
         }
     }
 
     /// A request of the transaction `txn` waits for `lock`. It must hold the latch of the key.
-    pub(super) fn enter(&self, Patience { txn, seen, .. }: Patience, lock: &LockInfo) -> Waiter {
-        let wait = WaitForEntry { txn, wait_for_txn: lock.lock_version, key: lock.key.clone(), ..Default::default() };
+    pub(super) fn enter(
+        &self,
+        Patience { txn, seen, .. }: Patience,
+        lock: &LockInfo,
+        is_shared: bool,
+        tag: &[u8],
+    ) -> Waiter {
+        let resource_group_tag = if tag.len() <= LONGEST_TAG { Bytes::copy_from_slice(tag) } else { Bytes::new() };
+        let request = WaitForEntry { txn, key: lock.key.clone(), resource_group_tag, ..Default::default() };
+        let owners = match &lock.shared_lock_infos[..] {
+            [] => vec![lock.lock_version],
+            holders => holders.iter().map(|holder| holder.lock_version).collect(),
+        };
         let key = Key::new(&lock.key).encoded().clone();
         let mut state = self.state();
         state.last += 1;
         let place = (txn, state.last);
-        let waiting = Waiting { wait: wait.clone(), seen, call: Call::Wait, waker: None };
+        let waiting = Waiting { request, owners: owners.clone(), is_shared, seen, call: Call::Wait, waker: None };
         state.queues.entry(key.clone()).or_default().insert(place, waiting);
-        state.wait_for(place.1, wait);
+        owners.into_iter().for_each(|owner| state.wait_for(&key, place, owner));
         drop(state);
         self.changed();
-        Waiter { waits: self.clone(), key, place, calls_next: true }
+        Waiter { waits: self.clone(), key, place, blocker: lock.lock_version, calls_next: true }
+    }
+
+    /// Whether a request for an exclusive lock waits for the key.
+    pub(super) fn has_exclusive_waiter(&self, key: &Key) -> bool {
+        self.state().has_exclusive_waiter(key.encoded())
     }
 
     /// What has to be dropped when `changes` have taken effect. Their keys are latched: nobody enters the queues until then.
     pub(super) fn release(&self, changes: &[Modify]) -> Release {
         let (mut state, mut keys) = (self.state(), BTreeMap::new());
         let changes = if state.queues.is_empty() { &[] } else { changes };
-        let mut has_new_owners = false;
+        let (mut has_new_owners, mut commits) = (false, Vec::new());
         for change in changes {
             match change {
                 Modify::Delete { cf: Cf::Lock, key } if state.queues.contains_key(key) => {
-                    has_new_owners |= state.change_owner(key, 0);
+                    has_new_owners |= state.change_owners(key, &[]);
                     keys.entry(key.clone()).or_insert(0);
                 }
                 Modify::Put { cf: Cf::Lock, key, value } if state.queues.contains_key(key) => {
-                    has_new_owners |= Lock::parse(value).is_ok_and(|lock| state.change_owner(key, lock.start_ts));
+                    has_new_owners |= LockRecord::parse(value).is_ok_and(|record| state.lock(key, &record));
                 }
                 Modify::Put { cf: Cf::Write, key, value } => {
                     let (Ok((key, commit_ts)), Ok(write)) = (split_versioned(key), Write::parse(value)) else {
                         continue;
                     };
                     if write.kind() != WriteKind::Rollback && state.queues.contains_key(key) {
-                        state.invite(key, Written { start_ts: write.start_ts, commit_ts });
-                        keys.insert(Bytes::copy_from_slice(key), commit_ts);
+                        commits.push((Bytes::copy_from_slice(key), Written { start_ts: write.start_ts, commit_ts }));
                     }
                 }
                 _ => {}
+            }
+        }
+        for (key, written) in commits {
+            // A shared lock is only free after its last holder.
+            if let Some(commit_ts) = keys.get_mut(&key) {
+                state.invite(&key, written);
+                *commit_ts = written.commit_ts.max(*commit_ts);
             }
         }
         drop(state);
@@ -199,39 +229,62 @@ impl LockWaits {
 }
 
 impl State {
-    /// Takes note of a wait, and ends those that have to end for it.
-    fn wait_for(&mut self, number: u64, wait: WaitForEntry) {
-        for Victim { source, circle } in self.graph.add(number, wait) {
+    /// Notes that a request waits for `owner`, unless it has been told to stop. Ends the waits that have to end for it.
+    fn wait_for(&mut self, key: &[u8], place: Place, owner: u64) {
+        let waiting = self.queues.get(key).and_then(|queue| queue.get(&place));
+        let Some(wait) = waiting.filter(|waiting| waiting.is_open()).map(|waiting| waiting.edge(owner)) else { return };
+        for Victim { source, circle } in self.graph.add(place.1, wait) {
             let victim = circle.last().expect("invariant: a deadlock cycle is not empty");
             let queue = self.queues.get_mut(Key::new(&victim.key).encoded());
             let waiting = queue.and_then(|queue| queue.get_mut(&(victim.txn, source)));
             // Who has been called already tries again, and finds out by itself.
             if let Some(waiting) = waiting.filter(|waiting| waiting.is_open()) {
+                waiting.owners.iter().for_each(|owner| self.graph.remove(source, &waiting.edge(*owner)));
                 waiting.call(Call::Deadlock(circle));
             }
         }
     }
 
-    /// Who waits for the lock on `key` waits for the transaction `owner` from now on; 0 is nobody. False if that is nothing new.
-    fn change_owner(&mut self, key: &[u8], owner: u64) -> bool {
-        let mut changed = Vec::new();
-        let queue = self.queues.get_mut(key).into_iter().flatten();
-        for ((txn, number), waiting) in queue.filter(|(_, waiting)| waiting.is_open()) {
-            if waiting.wait.wait_for_txn == owner {
-                continue;
-            }
-            self.graph.remove(*number, &waiting.wait);
-            waiting.wait.wait_for_txn = owner;
-            changed.push((*number, waiting.wait.clone()));
-            if *txn == owner {
-                waiting.call(Call::Now); // the request has come twice
-            }
-        }
-        let is_new = !changed.is_empty();
-        for (number, wait) in changed.into_iter().filter(|(_, wait)| owner != 0 && owner != wait.txn) {
-            self.wait_for(number, wait);
+    /// The key is about to get this record. False if its holders are the same as before.
+    fn lock(&mut self, key: &[u8], record: &LockRecord) -> bool {
+        let owners: Vec<u64> = record.holders().iter().map(|lock| lock.start_ts).collect();
+        let is_new = self.change_owners(key, &owners);
+        if is_new && record.is_shared() {
+            self.call_shared(key);
         }
         is_new
+    }
+
+    /// The requests that wait for `key` wait for these transactions from now on. False if that is nothing new.
+    fn change_owners(&mut self, key: &[u8], owners: &[u64]) -> bool {
+        let (mut added, mut is_new) = (Vec::new(), false);
+        let queue = self.queues.get_mut(key).into_iter().flatten();
+        for (place, waiting) in queue.filter(|(_, waiting)| waiting.is_open() && waiting.owners != owners) {
+            // Both lists are sorted.
+            let before = std::mem::replace(&mut waiting.owners, owners.to_vec());
+            for gone in before.iter().filter(|owner| owners.binary_search(owner).is_err()) {
+                self.graph.remove(place.1, &waiting.edge(*gone));
+            }
+            let new = owners.iter().filter(|owner| before.binary_search(owner).is_err());
+            added.extend(new.map(|owner| (*place, *owner)));
+            if owners.contains(&place.0) {
+                waiting.call(Call::Now); // the request has come twice
+            }
+            is_new = true;
+        }
+        added.into_iter().for_each(|(place, owner)| self.wait_for(key, place, owner));
+        is_new
+    }
+
+    fn has_exclusive_waiter(&self, key: &[u8]) -> bool {
+        self.queues.get(key).is_some_and(|queue| queue.values().any(|waiting| !waiting.is_shared))
+    }
+
+    /// If only shared requests wait for a locked key, they all try to join its holders.
+    fn call_shared(&mut self, key: &[u8]) {
+        if !self.has_exclusive_waiter(key) {
+            self.waiting(key).filter(|waiting| !waiting.owners.is_empty()).for_each(|waiting| waiting.call(Call::Now));
+        }
     }
 
     /// The oldest transaction that has not seen what is about to be written is told so.
@@ -258,6 +311,15 @@ impl State {
 }
 
 impl Waiting {
+    /// Its edge to `owner` in the wait-for graph.
+    fn edge(&self, owner: u64) -> WaitForEntry {
+        WaitForEntry { wait_for_txn: owner, ..self.request.clone() }
+    }
+
+    fn has(&self, edge: &WaitForEntry) -> bool {
+        self.request.txn == edge.txn && self.owners.contains(&edge.wait_for_txn)
+    }
+
     /// Whether it has not been told to stop.
     fn is_open(&self) -> bool {
         matches!(self.call, Call::Wait | Call::Soon)
@@ -290,6 +352,8 @@ pub(super) struct Waiter {
     waits: LockWaits,
     key: Bytes,
     place: Place,
+    /// The transaction whose lock it met.
+    pub(super) blocker: u64,
     /// If it was called and leaves, the next one is called after a while.
     calls_next: bool,
 }
@@ -304,6 +368,11 @@ impl Waiter {
     /// The user's key.
     pub(super) fn key(&self) -> Bytes {
         Key::from_encoded(&self.key).to_user().expect("invariant: it was encoded here")
+    }
+
+    /// Whether the key had no lock when the request was called.
+    pub(super) fn is_key_free(&self) -> bool {
+        self.waits.state().queues[&self.key][&self.place].owners.is_empty()
     }
 
     /// Waits to be called, until `limit`.
@@ -342,7 +411,10 @@ impl Drop for Waiter {
         if queue.is_empty() {
             state.queues.remove(&self.key);
         }
-        state.graph.remove(self.place.1, &left.wait);
+        left.owners.iter().for_each(|owner| state.graph.remove(self.place.1, &left.edge(*owner)));
+        if !left.is_shared {
+            state.call_shared(&self.key);
+        }
         if self.calls_next && matches!(left.call, Call::Now | Call::Soon) {
             state.call_next(&self.key, u64::MAX);
         }

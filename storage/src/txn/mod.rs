@@ -33,6 +33,7 @@ pub mod lock_waits;
 mod max_ts;
 pub mod orphans;
 mod refusals;
+mod shared_locks;
 pub mod stale;
 mod steps;
 mod unsupported;
@@ -68,7 +69,7 @@ use crate::{
 pub struct Input<'a, R> {
     /// A snapshot that contains every write acknowledged before the command arrived.
     pub region: &'a RegionReader<R>,
-    /// The in-memory locks that concern the command.
+    /// The in-memory locks that concern the command and, if it writes, the shared and flushed locks on its keys.
     pub locks: &'a LockRecords,
     /// The request's context: its region, and the transaction outcomes that the client knows.
     pub ctx: &'a Context,
@@ -149,6 +150,22 @@ pub trait Command: Clone + Send + Sync + 'static {
 
     /// How it waits for a blocking lock. With `None` it does not wait.
     fn patience(&self) -> Option<Patience> {
+        None
+    }
+
+    /// Whether a wait that ends because the key is free is reported as a write conflict, for the client to retry.
+    /// Otherwise the command runs again.
+    fn reports_wake_up(&self) -> bool {
+        false
+    }
+
+    /// The user keys on which it acquires shared locks.
+    fn shared_keys(&self) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    /// The name of the feature that it uses, if that writes records which only the current data format has.
+    fn feature(&self) -> Option<&'static str> {
         None
     }
 
@@ -260,6 +277,9 @@ impl<S: Storage> TxnStore<S> {
     /// Those of [`Command::execute`], and of the storage.
     pub async fn try_run<C: Command>(&self, ctx: &Context, command: C, room: &dyn Room) -> Result<C::Answer> {
         command.validate(ctx)?;
+        if let Some(feature) = command.feature() {
+            self.storage.features().require_current_format(feature)?;
+        }
         let rejection = command.rejection();
         let ran = match command.keys().is_empty() && command.narrowed(Vec::new()).is_some() {
             true => self.run_for_locks(ctx, &command, room).await,
@@ -294,10 +314,12 @@ impl<S: Storage> TxnStore<S> {
         patience: Patience,
         timer: &dyn Timer,
     ) -> Result<C::Answer> {
-        let mut waiting = Waiting::new(patience, timer);
+        let mut waiting = Waiting::new(patience, timer, command.reports_wake_up());
+        let is_shared = !command.shared_keys().is_empty();
         loop {
             let mut next = None;
-            let mut in_the_way = |lock: &LockInfo| next = Some(self.waits.enter(patience, lock));
+            let mut in_the_way =
+                |lock: &LockInfo| next = Some(self.waits.enter(patience, lock, is_shared, &ctx.resource_group_tag));
             let ran = self.run_once(ctx, command.clone(), room, &mut in_the_way).await;
             let Some(waiter) = next else { return ran };
             if !waiting.turn(waiter).await? {
@@ -315,10 +337,13 @@ impl<S: Storage> TxnStore<S> {
         in_the_way: &mut (dyn FnMut(&LockInfo) + Send),
     ) -> Result<C::Answer> {
         let needs = self.needs(&command)?;
-        let entered = self.enter(ctx, &needs, &|key| command.covers(key)).await?;
+        let mut entered = self.enter(ctx, &needs, &|key| command.covers(key)).await?;
+        check_keys(&entered.region, ctx, &needs.keys)?;
+        entered.load_whole_records(&needs)?;
         let promise = entered.promise.as_ref().map(|made| made.ts);
         let input = Input { region: &entered.region, locks: &entered.locks, ctx, room, promise };
-        let executed = check_keys(&input, &needs.keys)
+        let txn = input.txn(needs.as_of.unwrap_or_default());
+        let executed = shared_locks::yield_to_writers(&txn, &needs.shared_keys, &self.waits)
             .and_then(|()| command.detect_orphan(&self.orphans, &input))
             .and_then(|()| command.execute(&input));
         if let Err(Error::Key(refusal)) = &executed
@@ -390,13 +415,13 @@ impl<C: Command, R: Reader> Prepared<C, R> {
     pub fn execute(self, room: &dyn Room) -> Result<C::Answer> {
         let Self { command, ctx, keys, region, locks } = self;
         let input = Input { region: &region, locks: &locks, ctx: &ctx, room, promise: None };
-        check_keys(&input, &keys)?;
+        check_keys(&region, &ctx, &keys)?;
         command.execute(&input).map(|(answer, _)| answer)
     }
 }
 
-fn check_keys<R: Reader>(input: &Input<'_, R>, keys: &[Bytes]) -> Result<()> {
-    keys.iter().try_for_each(|key| input.region.check_key(input.ctx, key))
+fn check_keys<R: Reader>(region: &RegionReader<R>, ctx: &Context, keys: &[Bytes]) -> Result<()> {
+    keys.iter().try_for_each(|key| region.check_key(ctx, key))
 }
 
 /// The bytes to charge for a per-key error in a response.

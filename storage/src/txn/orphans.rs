@@ -23,7 +23,7 @@ use proto::kvrpcpb::CheckTxnStatusRequest;
 use super::concurrency::known;
 use crate::{
     Cf, Cursor, Reader,
-    mvcc::{Lock, physical},
+    mvcc::{LockRecord, physical},
 };
 
 /// Milliseconds that a secondary lock of an official client lives after it was written, at most.
@@ -80,7 +80,9 @@ fn judge_by_locks(reader: &impl Reader, request: &CheckTxnStatusRequest) -> Opti
         if !cursor.valid() {
             break;
         }
-        if let Some(lock) = Lock::parse(cursor.value()).ok().filter(|lock| lock.start_ts == request.lock_ts) {
+        if let Ok(record) = LockRecord::parse(cursor.value())
+            && let Some(lock) = record.holder(request.lock_ts)
+        {
             if !lock.is_expired(request.current_ts) {
                 return Some(false);
             }

@@ -12,12 +12,12 @@ use super::{
     commands::visit_locks,
     concurrency::{Promise, known},
     latches::Latched,
-    lock_waits::{Patience, Sleep, Timer, Turn, Waiter},
+    lock_waits::{Patience, Sleep, Timer, Turn, Waiter, Written},
     refusals,
 };
 use crate::{
-    Modify, RegionReader, Result, Storage,
-    mvcc::{Key, Lock, LockRecords},
+    Cf, Modify, Reader, RegionReader, Result, Storage,
+    mvcc::{Key, Lock, LockRecord, LockRecords},
 };
 
 /// Locks for which a command that finds its keys itself is run in one write.
@@ -30,6 +30,8 @@ pub(super) struct Needs {
     /// The encoded keys that it names.
     pub keys: Vec<Bytes>,
     pub as_of: Option<u64>,
+    /// User keys.
+    pub shared_keys: Vec<Bytes>,
     writes: bool,
     may_be_lost: bool,
     range: Option<(Bytes, Bytes)>,
@@ -43,6 +45,7 @@ impl Needs {
         Self {
             keys,
             as_of: command.as_of(),
+            shared_keys: command.shared_keys(),
             writes: C::WRITES,
             may_be_lost: C::MAY_BE_LOST,
             range: command.range(),
@@ -62,6 +65,23 @@ pub(super) struct Entered<R> {
     pub locks: LockRecords,
     pub promise: Option<Promise>,
     latched: Option<Latched>,
+}
+
+impl<R: Reader> Entered<R> {
+    /// Adds the stored records of a writer's keys that hold more than one [`Lock`] can, so that its changes are merged
+    /// into them.
+    pub fn load_whole_records(&mut self, needs: &Needs) -> Result<()> {
+        for key in needs.keys.iter().filter(|_| needs.writes) {
+            if !self.locks.contains_key(key)
+                && let Some(stored) = self.region.reader.get(Cf::Lock, key)?
+                && !LockRecord::is_plain(&stored)
+            {
+                LockRecord::parse(&stored)?;
+                self.locks.insert(key.clone(), stored);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl<S: Storage> TxnStore<S> {
@@ -166,6 +186,7 @@ impl<S: Storage> TxnStore<S> {
             }
             Ok(rest.is_none())
         })?;
+        keys.dedup(); // a shared lock may have several matching holders
         Ok((keys, rest))
     }
 }
@@ -176,11 +197,12 @@ pub(super) struct Waiting<'a> {
     timer: &'a dyn Timer,
     limit: Sleep,
     place: Option<Waiter>,
+    reports_wake_up: bool,
 }
 
 impl<'a> Waiting<'a> {
-    pub fn new(patience: Patience, timer: &'a dyn Timer) -> Self {
-        Self { patience, timer, limit: timer.sleep(patience.millis), place: None }
+    pub fn new(patience: Patience, timer: &'a dyn Timer, reports_wake_up: bool) -> Self {
+        Self { patience, timer, limit: timer.sleep(patience.millis), place: None, reports_wake_up }
     }
 
     /// Waits for its turn in a queue. Returns whether to try again: false if its time is over.
@@ -192,6 +214,10 @@ impl<'a> Waiting<'a> {
             before.make_way(&waiter);
         }
         match waiter.turn(self.timer, &mut self.limit).await {
+            Turn::Again if self.reports_wake_up && waiter.is_key_free() => {
+                let released = Written { start_ts: waiter.blocker, commit_ts: 0 };
+                return Err(refusals::written_meanwhile(self.patience.txn, waiter.key(), released));
+            }
             Turn::Again => self.place = Some(waiter),
             Turn::TimedOut => return Ok(false),
             Turn::Conflict(written) => {

@@ -4,11 +4,11 @@
 //! writes is checked here before the command runs.
 
 use proto::kvrpcpb::{
-    Assertion, AssertionLevel, Context, Mutation, Op, PessimisticLockRequest, PessimisticLockWakeUpMode,
+    Assertion, AssertionLevel, Context, FlushRequest, Mutation, Op, PessimisticLockRequest, PessimisticLockWakeUpMode,
     PrewriteRequest, prewrite_request::PessimisticAction,
 };
 
-use super::refusals;
+use super::{refusals, shared_locks::is_shared};
 use crate::{Error, Result};
 
 fn unsupported(what: &str, remedy: &str) -> Error {
@@ -24,23 +24,41 @@ fn known_value<E: TryFrom<i32>>(field: &str, value: i32) -> Result<E> {
     E::try_from(value).map_err(|_| unsupported(&format!("{field} {value}"), "turn off the feature that sends it"))
 }
 
-fn check_mutations(mutations: &[Mutation]) -> Result<()> {
+fn check_mutations(mutations: &[Mutation], primary: &[u8]) -> Result<()> {
     mutations.iter().try_for_each(|mutation| {
         known_value::<Assertion>("Mutation.assertion", mutation.assertion)?;
-        match known_value("Mutation.op", mutation.op)? {
-            op @ (Op::SharedLock | Op::SharedPessimisticLock) => {
-                Err(unsupported(&format!("Mutation.op {}", op.as_str_name()), "take an exclusive lock"))
-            }
-            _ => Ok(()),
+        let op = known_value::<Op>("Mutation.op", mutation.op)?.as_str_name();
+        match is_shared(mutation) && mutation.key == primary {
+            true => Err(unsupported(&format!("Mutation.op {op} on the primary key"), "lock the primary exclusively")),
+            false => Ok(()),
         }
     })
 }
 
-pub(super) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result<()> {
-    // Locks and versions have no place for the source. Without it, change feeds could not honour `filter_loop`.
-    if ctx.txn_source != 0 {
-        return Err(unsupported(&format!("Context.txn_source {}", ctx.txn_source), "write with txn_source 0"));
+/// Locks and versions have no place for the source. Without it, change feeds could not honour `filter_loop`.
+fn check_source(ctx: &Context) -> Result<()> {
+    match ctx.txn_source {
+        0 => Ok(()),
+        source => Err(unsupported(&format!("Context.txn_source {source}"), "write with txn_source 0")),
     }
+}
+
+pub(super) fn check_flush(ctx: &Context, request: &FlushRequest) -> Result<()> {
+    check_source(ctx)?;
+    if request.generation == 0 {
+        return Err(refusals::abort("FlushRequest.generation must not be 0; number a transaction's flushes from 1"));
+    }
+    known_value::<AssertionLevel>("FlushRequest.assertion_level", request.assertion_level)?;
+    check_mutations(&request.mutations, &request.primary_key)?;
+    let is_optimistic = |op: &Op| matches!(op, Op::Put | Op::Insert | Op::Del | Op::Lock | Op::CheckNotExists);
+    match request.mutations.iter().map(Mutation::op).find(|op| !is_optimistic(op)) {
+        Some(op) => Err(unsupported(&format!("Mutation.op {} in a Flush", op.as_str_name()), "turn pipelining off")),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result<()> {
+    check_source(ctx)?;
     if !request.txn_file_chunks.is_empty() {
         return Err(txn_file("PrewriteRequest.txn_file_chunks"));
     }
@@ -55,7 +73,7 @@ pub(super) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result
             "pessimistic_actions has length {actions} for {mutations} mutations; send one for each mutation"
         )));
     }
-    check_mutations(&request.mutations)
+    check_mutations(&request.mutations, &request.primary_lock)
 }
 
 pub(super) fn check_pessimistic_lock(request: &PessimisticLockRequest) -> Result<()> {
@@ -63,5 +81,8 @@ pub(super) fn check_pessimistic_lock(request: &PessimisticLockRequest) -> Result
     if mode == PessimisticLockWakeUpMode::WakeUpModeForceLock && request.mutations.len() > 1 {
         return Err(unsupported("WakeUpModeForceLock for several keys", "lock one key with each request"));
     }
-    check_mutations(&request.mutations)
+    if request.mutations.iter().any(is_shared) && !request.mutations.iter().all(is_shared) {
+        return Err(unsupported("a request for both shared and exclusive locks", "send one request for each kind"));
+    }
+    check_mutations(&request.mutations, &request.primary_lock)
 }

@@ -1,5 +1,5 @@
 //! What the commands of transactions mean, without records, encodings and timestamps that take each other's place: at each key there is at most one
-//! lock, and every transaction is decided or it is not. A lock that was only taken is in the memory of the leader, and lost with it.
+//! exclusive lock or any number of shared ones, and every transaction is decided or it is not. An exclusive lock that was only taken is in the memory of the leader, and lost with it.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +45,8 @@ struct Lock {
     is_async: bool,
     /// It is committed by being there: there are no other keys.
     is_alone: bool,
+    /// The flush that wrote it, or 0.
+    generation: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -58,6 +60,8 @@ pub struct Key {
     lock: Option<Lock>,
     /// What is left of that when the leader is gone.
     written: Option<Lock>,
+    /// The holders of a shared lock, by start timestamp. No leader loses them.
+    shared: BTreeMap<u64, Lock>,
     /// By start timestamp.
     ended: BTreeMap<u64, End>,
 }
@@ -78,13 +82,22 @@ pub struct Prewrite {
 impl Key {
     /// The lock of a transaction, if it is the one that has the key.
     fn own(&mut self, txn: u64) -> Option<&mut Lock> {
-        self.lock.as_mut().filter(|lock| lock.txn == txn)
+        self.lock.as_mut().filter(|lock| lock.txn == txn).or(self.shared.get_mut(&txn))
+    }
+
+    /// Removes a transaction's lock, of either kind.
+    fn release(&mut self, txn: u64) -> Lock {
+        self.written = None;
+        self.shared.remove(&txn).or(self.lock.take()).expect("somebody has looked at it")
+    }
+
+    pub fn is_shared_by(&self, txn: u64) -> bool {
+        self.shared.contains_key(&txn)
     }
 
     /// Commits what the lock says.
-    fn commit_lock(&mut self, at: u64) {
-        let lock = self.lock.take().expect("somebody has looked at it");
-        self.written = None;
+    fn commit_lock(&mut self, txn: u64, at: u64) {
+        let lock = self.release(txn);
         self.ended.insert(lock.txn, End::Committed(at, lock.kind));
     }
 
@@ -99,7 +112,7 @@ impl Key {
 
     /// Whether a transaction has been here.
     pub fn knows(&self, txn: u64) -> bool {
-        self.ended.contains_key(&txn) || self.lock.is_some_and(|lock| lock.txn == txn)
+        self.ended.contains_key(&txn) || self.is_shared_by(txn) || self.lock.is_some_and(|lock| lock.txn == txn)
     }
 
     fn is_committed(&self, txn: u64) -> bool {
@@ -120,9 +133,12 @@ impl Key {
         }
     }
 
-    pub fn lock(&mut self, txn: u64, for_update_ts: u64, ttl: u64) -> Said {
+    pub fn lock(&mut self, txn: u64, for_update_ts: u64, ttl: u64, is_shared: bool) -> Said {
         let since = |end: &End| matches!(end, End::Committed(at, _) if *at > for_update_ts);
-        match &mut self.lock {
+        if let Some(oldest) = self.shared.keys().next().filter(|_| !is_shared) {
+            return if self.is_shared_by(txn) { Said::Refused } else { Said::Locked(*oldest) };
+        }
+        match self.lock.as_mut().or(self.shared.get_mut(&txn)) {
             Some(lock) if lock.txn != txn => return Said::Locked(lock.txn),
             Some(lock) if lock.kind != Kind::Pessimistic => return Said::Refused,
             Some(lock) if lock.for_update_ts < for_update_ts => {
@@ -132,7 +148,8 @@ impl Key {
             None if self.ended.contains_key(&txn) || self.ended.values().any(since) => return Said::Refused,
             None => {
                 let (kind, least, is_async, is_alone) = (Kind::Pessimistic, 0, false, false);
-                self.lock = Some(Lock { txn, kind, ttl, for_update_ts, least, is_async, is_alone });
+                let lock = Lock { txn, kind, ttl, for_update_ts, least, is_async, is_alone, generation: 0 };
+                if is_shared { _ = self.shared.insert(txn, lock) } else { self.lock = Some(lock) }
             }
         }
         Said::Done
@@ -144,7 +161,10 @@ impl Key {
             End::RolledBack => *start > txn,
             End::Committed(at, _) => *at > txn,
         };
-        let own = match self.lock {
+        if self.is_shared_by(txn) {
+            return Said::Refused;
+        }
+        let own = match self.lock.or(self.shared.values().next().copied()) {
             Some(lock) if lock.txn != txn && !is_pessimistic && !self.is_committed(txn) => {
                 return Said::Locked(lock.txn);
             }
@@ -172,19 +192,57 @@ impl Key {
             least,
             is_async: way == Way::Async,
             is_alone: asked.is_alone,
+            generation: 0,
         });
         self.written = self.lock;
         if way == Way::AtOnce {
-            self.commit_lock(least);
+            self.commit_lock(txn, least);
         }
         if way == Way::TwoPhases { Said::Done } else { Said::Committed(least) }
+    }
+
+    /// The prewrite of a shared lock, which the transaction must still have. It is never promised anything.
+    pub fn prewrite_shared(&mut self, txn: u64, ttl: u64) -> Said {
+        let is_committed = self.is_committed(txn);
+        let Some(lock) = self.own(txn) else { return if is_committed { Said::Done } else { Said::Refused } };
+        if lock.kind == Kind::Pessimistic {
+            (lock.kind, lock.ttl, lock.least) = (Kind::Lock, lock.ttl.max(ttl), txn + 1);
+            self.written = self.lock;
+        }
+        Said::Done
+    }
+
+    pub fn flush(&mut self, txn: u64, kind: Kind, generation: u64) -> Said {
+        let said = match self.own(txn) {
+            Some(lock) if lock.generation == 0 => return Said::Refused,
+            Some(lock) if lock.generation >= generation => return Said::Done,
+            Some(_) => Said::Done,
+            None => {
+                let way = Way::TwoPhases;
+                self.prewrite(&Prewrite { txn, kind, for_update_ts: 0, way, is_alone: false, promise: 0, ttl: 1 })
+            }
+        };
+        if let Some(lock) = self.own(txn) {
+            (lock.generation, lock.kind) = (generation, if kind == Kind::Lock { lock.kind } else { kind });
+            self.written = self.lock;
+        }
+        said
+    }
+
+    /// What a transaction has written and not committed.
+    pub fn buffered(&mut self, txn: u64) -> Said {
+        match self.own(txn).map(|lock| lock.kind) {
+            Some(Kind::Put) => Said::Value(Some(txn)),
+            Some(Kind::Delete) => Said::Value(None),
+            _ => Said::Done,
+        }
     }
 
     pub fn commit(&mut self, txn: u64, at: u64) -> Said {
         match (self.own(txn).copied(), self.ended.get(&txn)) {
             (Some(lock), _) if lock.least > at => Said::Refused,
             (Some(_), _) => {
-                self.commit_lock(at);
+                self.commit_lock(txn, at);
                 Said::Done
             }
             (None, Some(End::Committed(..))) => Said::Done,
@@ -195,7 +253,7 @@ impl Key {
     /// Ends the transaction here, unless it is committed.
     pub fn roll_back(&mut self, txn: u64) -> Said {
         if self.own(txn).is_some() {
-            (self.lock, self.written) = (None, None);
+            self.release(txn);
         }
         match self.ended.entry(txn).or_insert(End::RolledBack) {
             End::Committed(at, _) => Said::Committed(*at),
@@ -205,7 +263,7 @@ impl Key {
 
     pub fn unlock(&mut self, txn: u64) -> Said {
         if self.own(txn).is_some_and(|lock| lock.kind == Kind::Pessimistic) {
-            (self.lock, self.written) = (None, None);
+            self.release(txn);
         }
         Said::Done
     }
@@ -216,7 +274,7 @@ impl Key {
             lock.ttl = ttl;
             self.written = self.lock;
         }
-        Said::Alive(self.lock.map_or(0, |lock| lock.ttl))
+        Said::Alive(self.own(txn).map_or(0, |lock| lock.ttl))
     }
 
     /// What has become of a transaction, asked by a reader at `reader`.
@@ -244,8 +302,8 @@ impl Key {
     /// `at` 0: the transaction was rolled back.
     pub fn resolve(&mut self, txn: u64, at: u64) -> Said {
         match self.own(txn).copied() {
-            Some(lock) if lock.is_async && lock.is_alone => self.commit_lock(lock.least),
-            Some(_) if at != 0 => self.commit_lock(at),
+            Some(lock) if lock.is_async && lock.is_alone => self.commit_lock(txn, lock.least),
+            Some(_) if at != 0 => self.commit_lock(txn, at),
             Some(_) => _ = self.roll_back(txn),
             None => {}
         }
@@ -271,6 +329,6 @@ impl Key {
 
     /// Whether a transaction is open that began up to `safe_point`: then nothing may be collected.
     pub fn is_open(&self, safe_point: u64) -> bool {
-        self.lock.is_some_and(|lock| lock.txn <= safe_point)
+        self.lock.iter().chain(self.shared.values()).any(|lock| lock.txn <= safe_point)
     }
 }

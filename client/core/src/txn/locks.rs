@@ -161,8 +161,18 @@ impl<C: Cluster> Sender<C> {
         error.map_or(Ok(()), |error| Err(Error::of_key(start_version, error)))
     }
 
-    /// Removes a lock if its transaction is decided. Returns whether it was.
+    /// Removes a lock if its transaction is decided, or each such holder of a shared lock. Returns whether all were.
     pub(super) async fn settle(&self, lock: &LockInfo, budget: &mut Budget) -> Result<bool> {
+        let holders =
+            if lock.shared_lock_infos.is_empty() { std::slice::from_ref(lock) } else { &lock.shared_lock_infos };
+        let mut are_gone = true;
+        for holder in holders {
+            are_gone &= self.settle_holder(holder, budget).await?;
+        }
+        Ok(are_gone)
+    }
+
+    async fn settle_holder(&self, lock: &LockInfo, budget: &mut Budget) -> Result<bool> {
         budget.check(&**self.cluster(), &in_the_way(lock))?;
         let fate = self.fate_of(lock, 0, budget).await?;
         self.finish(std::slice::from_ref(lock), fate, budget).await?;

@@ -14,13 +14,19 @@ use proto::kvrpcpb::{PrewriteRequest, PrewriteResponse};
 use crate::{
     Cf, Modify, Reader, Result,
     mvcc::{Key, Lock, MvccTxn},
-    txn::decide::{self, Fate},
+    txn::{
+        decide::{self, Fate},
+        shared_locks,
+    },
 };
 
-/// The least commit timestamp that the transaction accepts, if the client asks for a promise.
+/// The least commit timestamp that the transaction accepts, if the client asks for a promise. A shared lock
+/// gets none: two of its holders could be given the same commit timestamp.
 pub(super) fn least_promise(request: &PrewriteRequest) -> Option<u64> {
     let newest = request.start_version.max(request.for_update_ts);
-    (request.use_async_commit || request.try_one_pc).then(|| request.min_commit_ts.max(newest.saturating_add(1)))
+    let is_wanted = request.use_async_commit || request.try_one_pc;
+    (is_wanted && !request.mutations.iter().any(shared_locks::is_shared))
+        .then(|| request.min_commit_ts.max(newest.saturating_add(1)))
 }
 
 /// The request as it can be granted with this promise.

@@ -52,8 +52,9 @@ impl Command for CheckTxnStatusRequest {
         self.lock_ts.max(known(self.caller_start_ts))
     }
 
+    /// The caller may go on to read past the transaction's locks, so no later async commit may go below its timestamp.
     fn settles_ts(&self) -> u64 {
-        self.lock_ts
+        self.newest_ts()
     }
 
     fn detect_orphan<R: Reader>(&mut self, orphans: &Orphans, input: &Input<'_, R>) -> Result<()> {

@@ -1,4 +1,6 @@
 //! `TxnHeartBeat`: the client of a long transaction is alive, so nobody may roll it back yet.
+//!
+//! A pipelined transaction also raises its `min_commit_ts`, so that readers pass its primary without pushing it.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{Context, TxnHeartBeatRequest, TxnHeartBeatResponse};
@@ -22,7 +24,7 @@ impl Command for TxnHeartBeatRequest {
     }
 
     fn newest_ts(&self) -> u64 {
-        self.start_version
+        self.start_version.max(self.min_commit_ts)
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<TxnHeartBeatResponse> {
@@ -31,8 +33,10 @@ impl Command for TxnHeartBeatRequest {
             return Err(refusals::txn_not_found(self.start_version, self.primary_lock));
         };
         let lock_ttl = lock.ttl.max(self.advise_lock_ttl);
-        if lock_ttl > lock.ttl {
-            txn.put_lock(&key, &Lock { ttl: lock_ttl, ..lock });
+        let is_pipelined = txn.generation(&key)? > 0;
+        let min_commit_ts = lock.min_commit_ts.max(if is_pipelined { self.min_commit_ts } else { 0 });
+        if lock_ttl > lock.ttl || min_commit_ts > lock.min_commit_ts {
+            txn.put_lock(&key, &Lock { ttl: lock_ttl, min_commit_ts, ..lock });
         }
         Ok((TxnHeartBeatResponse { lock_ttl, ..Default::default() }, txn.into_changes()))
     }

@@ -6,6 +6,7 @@
 //! | `scan.rs` | `Scan` | reads a range, either way |
 //! | `prewrite.rs` | `Prewrite` | phase one: locks and values |
 //! | `async_commit.rs` | | what a prewrite's answer may promise |
+//! | `flush.rs` | `Flush`, `BufferBatchGet` | phase one of a pipelined transaction |
 //! | `commit.rs` | `Commit` | phase two: versions |
 //! | `rollback.rs` | `BatchRollback`, `Cleanup` | ends a transaction that is not committed |
 //! | `check_txn_status.rs` | `CheckTxnStatus` | what has become of a transaction, asked at its primary key |
@@ -22,6 +23,7 @@ mod check_secondary_locks;
 mod check_txn_status;
 mod commit;
 mod delete_range;
+mod flush;
 mod get;
 mod heart_beat;
 mod mvcc_info;

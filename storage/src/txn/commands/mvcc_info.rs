@@ -9,7 +9,7 @@ use proto::kvrpcpb::{
 
 use crate::{
     Cf, Cursor, Reader, RegionReader, Result,
-    mvcc::{Key, Lock, Write, WriteKind, split_versioned},
+    mvcc::{Key, LockRecord, Write, WriteKind, split_versioned},
     txn::{Command, Executed, Input, commands::visit_locks},
 };
 
@@ -26,7 +26,7 @@ impl Command for MvccGetByKeyRequest {
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<MvccGetByKeyResponse> {
-        let info = Some(info(input, &Key::new(&self.key))?);
+        let info = Some(info(input, &Key::new(&self.key), 0)?);
         Ok((MvccGetByKeyResponse { info, ..Default::default() }, Vec::new()))
     }
 }
@@ -47,14 +47,16 @@ impl Command for MvccGetByStartTsRequest {
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<MvccGetByStartTsResponse> {
         let mut key = None;
         visit_locks((input.region, input.locks), (b"", b""), |locked, lock| {
-            key = (lock.start_ts == self.start_ts).then(|| locked.clone());
+            if lock.start_ts == self.start_ts {
+                key = Some(locked.clone());
+            }
             Ok(key.is_none())
         })?;
         if key.is_none() {
             key = key_written_by(input.region, self.start_ts)?;
         }
         let Some(key) = key else { return Ok((MvccGetByStartTsResponse::default(), Vec::new())) };
-        let (info, key) = (Some(info(input, &key)?), key.to_user()?);
+        let (info, key) = (Some(info(input, &key, self.start_ts)?), key.to_user()?);
         Ok((MvccGetByStartTsResponse { key, info, ..Default::default() }, Vec::new()))
     }
 }
@@ -73,9 +75,14 @@ fn key_written_by<R: Reader>(region: &RegionReader<R>, start_ts: u64) -> Result<
     Ok(None)
 }
 
-fn info<R: Reader>(input: &Input<'_, R>, key: &Key) -> Result<MvccInfo> {
+/// The response has room for one lock. Of a shared lock, that is the holder `start_ts`, or else the oldest.
+fn info<R: Reader>(input: &Input<'_, R>, key: &Key, start_ts: u64) -> Result<MvccInfo> {
     let reader = &input.region.reader;
-    let lock = input.txn(0).lock(key)?.map(lock_info);
+    let stored = match input.locks.get(key.encoded()) {
+        Some(in_memory) => Some(in_memory.clone()),
+        None => reader.get(Cf::Lock, key.encoded())?,
+    };
+    let lock = stored.map(|stored| LockRecord::parse(&stored)).transpose()?.map(|record| lock_info(record, start_ts));
     let write = |ts, stored: &[u8]| {
         input.room.take(size_of::<MvccWrite>() + stored.len())?;
         Ok(write_info(ts, Write::parse(stored)?))
@@ -102,9 +109,15 @@ fn versions<R: Reader, T>(reader: &R, cf: Cf, key: &Key, describe: impl Fn(u64, 
     Ok(found)
 }
 
-fn lock_info(lock: Lock) -> MvccLock {
+fn lock_info(record: LockRecord, start_ts: u64) -> MvccLock {
+    let (is_shared, lock) = (record.is_shared(), record.seen_by(start_ts));
+    let kind = match is_shared {
+        true if lock.is_pessimistic() => Op::SharedPessimisticLock,
+        true => Op::SharedLock,
+        false => lock.info(Bytes::new()).lock_type(),
+    };
     MvccLock {
-        r#type: lock.info(Bytes::new()).lock_type,
+        r#type: kind as i32,
         start_ts: lock.start_ts,
         primary: lock.primary,
         short_value: lock.short_value.unwrap_or_default(),

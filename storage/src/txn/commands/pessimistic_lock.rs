@@ -5,6 +5,8 @@
 //!
 //! If the key has been written since `for_update_ts` the client has to look again, with a newer one. In the mode `ForceLock` it gets the lock
 //! and the newest value all the same, and is told of which time they are.
+//!
+//! A `SharedPessimisticLock` mutation makes the transaction one of the key's holders (`txn/shared_locks.rs`).
 
 use std::collections::BTreeSet;
 
@@ -17,8 +19,8 @@ use proto::kvrpcpb::{
 
 use crate::{
     Reader, Result,
-    mvcc::{Key, Lock, LockKind, MvccTxn, WriteKind},
-    txn::{Command, Executed, Input, lock_waits::Patience, refusals, unsupported},
+    mvcc::{Key, Lock, LockKind, LockRecord, MvccTxn, WriteKind},
+    txn::{Command, Executed, Input, lock_waits::Patience, refusals, shared_locks, unsupported},
 };
 
 /// The longest time for which a request waits, in milliseconds, and the one for those that name none. The official Rust client hangs up after
@@ -65,6 +67,21 @@ impl Command for PessimisticLockRequest {
         };
         let seen = if is_forced(self) { u64::MAX } else { self.for_update_ts };
         Some(Patience { txn: self.start_version, seen, millis })
+    }
+
+    /// That is what the protocol specifies for the mode `Normal`. A request without a timeout of its own gets the lock
+    /// instead: the official Rust client sends those, and fails on a conflict instead of retrying.
+    fn reports_wake_up(&self) -> bool {
+        !is_forced(self) && self.wait_timeout > 0
+    }
+
+    fn shared_keys(&self) -> Vec<Bytes> {
+        let shared = self.mutations.iter().filter(|mutation| shared_locks::is_shared(mutation));
+        shared.map(|mutation| mutation.key.clone()).collect()
+    }
+
+    fn feature(&self) -> Option<&'static str> {
+        self.mutations.iter().any(shared_locks::is_shared).then_some("shared locks")
     }
 
     fn validate(&self, _ctx: &Context) -> Result<()> {
@@ -133,7 +150,12 @@ fn lock<R: Reader>(
     mutation: &Mutation,
 ) -> Result<(u64, Option<Bytes>)> {
     let (key, start_ts) = (Key::new(&mutation.key), txn.start_ts());
-    let own = match txn.lock(&key)? {
+    let shared = txn.shared_lock(&key)?;
+    let held = match &shared {
+        Some(record) => shared_locks::admit(record, start_ts, mutation)?,
+        None => txn.lock(&key)?,
+    };
+    let own = match held {
         Some(lock) if lock.start_ts != start_ts => return Err(refusals::locked(lock.info(mutation.key.clone()))),
         Some(lock) if !lock.is_pessimistic() => {
             return Err(refusals::abort(format!("transaction {start_ts} is committing and cannot lock more keys")));
@@ -160,6 +182,8 @@ fn lock<R: Reader>(
     if is_duplicate {
         return Err(refusals::already_exists(mutation.key.clone()));
     }
+    // An exclusive lock that the transaction already has stays exclusive.
+    let starts_sharing = shared_locks::is_shared(mutation) && own.is_none();
     let own = own.unwrap_or_default();
     if wanted && as_of > own.for_update_ts {
         let lock = Lock {
@@ -171,7 +195,11 @@ fn lock<R: Reader>(
             min_commit_ts: request.min_commit_ts.max(own.min_commit_ts),
             ..Default::default()
         };
-        txn.put_lock(&key, &lock);
+        match shared {
+            Some(record) => txn.put_lock_record(&key, record.with_holder(lock)),
+            None if starts_sharing => txn.put_lock_record(&key, LockRecord::shared(lock)),
+            None => txn.put_lock(&key, &lock),
+        }
     }
     let value = match version.filter(|_| request.return_values || request.check_existence || is_forced(request)) {
         Some((_, write)) => Some(txn.value_at(&key, write.start_ts, write.short_value)?),

@@ -19,7 +19,7 @@ use crate::{
     Error, Reader, Result,
     mvcc::{Key, Lock, LockKind, MvccTxn, Write, place_value},
     raw::Room,
-    txn::{Command, Executed, Input, decide, refusals, size_of_error, unsupported},
+    txn::{Command, Executed, Input, decide, refusals, shared_locks, size_of_error, unsupported},
 };
 
 use super::async_commit;
@@ -111,6 +111,8 @@ struct Locked {
 fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room: &dyn Room) -> Result<Locked> {
     check_for_update(txn, request)?;
     let (mut locked, wants_promise) = (Locked::default(), request.use_async_commit || request.try_one_pc);
+    // A failed assertion may only be the result of another key's conflict, so it is reported last.
+    let mut failed_assertion = None;
     for (mutation, action) in last_of_each_key(request) {
         let (key, changes) = (Key::new(&mutation.key), txn.changes().len());
         let is_checked = match action {
@@ -121,6 +123,7 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room
         if !is_checked && decide::fate(txn, &key)?.is_some() {
             return Err(refusals::lock_lost(txn.start_ts(), mutation.key.clone()));
         }
+        shared_locks::check_prewrite(txn, &key, &mutation)?;
         if wants_promise && action == PessimisticAction::DoPessimisticCheck {
             locked.has_lost_locks |= txn.lock(&key)?.is_none();
         }
@@ -133,6 +136,7 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room
                 room.take(size_of_error(&error))?;
                 locked.errors.push(*error);
             }
+            Err(Error::Key(error)) if error.assertion_failed.is_some() => _ = failed_assertion.get_or_insert(error),
             Err(Error::Key(mut error)) if action == PessimisticAction::DoConstraintCheck => {
                 if let Some(conflict) = error.conflict.as_mut().filter(|found| found.reason() == Reason::Optimistic) {
                     conflict.set_reason(Reason::LazyUniquenessCheck);
@@ -142,7 +146,7 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room
             Err(error) => return Err(error),
         }
     }
-    Ok(locked)
+    failed_assertion.filter(|_| locked.errors.is_empty()).map_or(Ok(locked), |error| Err(Error::Key(error)))
 }
 
 /// Pairs each mutation with its pessimistic action. For a repeated key, the last mutation wins.
@@ -285,7 +289,7 @@ fn put_lock_and_value<R: Reader>(
     let kind = match mutation.op() {
         Op::Put | Op::Insert => LockKind::Put,
         Op::Del => LockKind::Delete,
-        Op::Lock => LockKind::Lock,
+        Op::Lock | Op::SharedLock => LockKind::Lock,
         Op::CheckNotExists => return Ok(()),
         other => return Err(refusals::abort(format!("cannot prewrite a {} mutation", other.as_str_name()))),
     };

@@ -10,7 +10,7 @@ use proto::kvrpcpb::{Context, ResolveLockRequest, ResolveLockResponse};
 use crate::{
     Modify, Reader, Result,
     mvcc::{Key, Lock},
-    txn::{Command, Executed, Input, decide, refusals},
+    txn::{Command, Executed, Input, decide, refusals, shared_locks},
 };
 
 impl Command for ResolveLockRequest {
@@ -54,7 +54,7 @@ impl Command for ResolveLockRequest {
             if let Some((start_ts, commit_ts)) = committed_by_its_lock(input, &key, &user_key)? {
                 txns.entry(start_ts).and_modify(|decided| *decided = commit_ts);
             }
-            changes.append(&mut resolve(input, &txns, &key)?);
+            changes.append(&mut shared_locks::resolve_each(input, &key, |input| resolve(input, &txns, &key))?);
         }
         Ok((ResolveLockResponse::default(), changes))
     }

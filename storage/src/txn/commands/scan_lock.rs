@@ -7,7 +7,7 @@ use proto::kvrpcpb::{Context, LockInfo, ScanLockRequest, ScanLockResponse};
 
 use crate::{
     Cf, Cursor, Reader, RegionReader, Result,
-    mvcc::{Key, Lock, LockRecords},
+    mvcc::{Key, Lock, LockRecord, LockRecords},
     txn::{Command, Executed, Input, concurrency::known},
 };
 
@@ -31,6 +31,8 @@ impl Command for ScanLockRequest {
         self.max_version
     }
 
+    /// Lists each holder of a shared lock like an exclusive lock. Clients continue after the last key, so all its
+    /// holders are listed even if they exceed the limit.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanLockResponse> {
         // No limit is one, too.
         let limit = if self.limit == 0 { usize::MAX } else { self.limit as usize };
@@ -47,6 +49,7 @@ impl Command for ScanLockRequest {
 }
 
 /// Shows the locks in a range of users' keys, with those that are only in memory, until `visit` says false. An empty end is unbounded.
+/// It shows every holder of a shared lock, and stops only between two keys.
 pub(in crate::txn) fn visit_locks<R: Reader>(
     (region, in_memory): (&RegionReader<R>, &LockRecords),
     (start, end): (&[u8], &[u8]),
@@ -68,7 +71,11 @@ pub(in crate::txn) fn visit_locks<R: Reader>(
             (None, None) => return cursor.status(),
         };
         let is_stored = stored == Some(key);
-        if !visit(&Key::from_encoded(key), &Lock::parse(record)?)? {
+        let (key, mut goes_on) = (Key::from_encoded(key), true);
+        for lock in LockRecord::parse(record)?.holders() {
+            goes_on &= visit(&key, lock)?;
+        }
+        if !goes_on {
             return Ok(());
         }
         if is_stored {
