@@ -4,6 +4,7 @@
 //! and no lock. Names begin with `tinykv_`; the `process_` family (memory, CPU, open files) comes from the library.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
@@ -149,6 +150,8 @@ struct CommandMetrics {
 pub struct Metrics {
     registry: Registry,
     commands: Vec<CommandMetrics>,
+    /// Commands that took longer than a second, by discriminant.
+    slow: [AtomicU64; Command::ALL.len()],
     /// Streams of `BatchCommands` that are open.
     pub batch_streams: IntGauge,
     /// Commands that came in through `BatchCommands`.
@@ -237,6 +240,7 @@ impl Metrics {
         let gauge = |name: &str, help: &str| registered(&registry, IntGauge::new(name, help));
         let metrics = Self {
             commands,
+            slow: std::array::from_fn(|_| AtomicU64::new(0)),
             batch_streams: gauge("tinykv_batch_streams", "Open BatchCommands streams"),
             batch_commands: counter("tinykv_batch_commands_total", "Requests received through BatchCommands"),
             answer_bytes: gauge("tinykv_answer_bytes", "Memory held by responses not yet written to a socket"),
@@ -337,7 +341,11 @@ impl Metrics {
     /// Records one command that began at `start`.
     pub fn observe(&self, command: Command, start: Instant, failed: bool) {
         let metrics = &self.commands[command as usize];
-        metrics.latency.observe(start.elapsed().as_secs_f64());
+        let seconds = start.elapsed().as_secs_f64();
+        metrics.latency.observe(seconds);
+        if seconds > 1.0 {
+            self.slow[command as usize].fetch_add(1, Ordering::Relaxed);
+        }
         if failed {
             metrics.errors.inc();
         }
@@ -346,6 +354,14 @@ impl Metrics {
     /// How many of them there were since the start.
     pub fn count(&self, command: Command) -> u64 {
         self.commands[command as usize].latency.get_sample_count()
+    }
+
+    /// How many puts, prewrites and commits there were, and how many of them were slow. Other writes may wait for a
+    /// lock, or process a whole region.
+    pub(crate) fn short_writes(&self) -> (u64, u64) {
+        let writes = [Command::RawPut, Command::RawBatchPut, Command::KvPrewrite, Command::KvCommit];
+        let slow = writes.map(|command| self.slow[command as usize].load(Ordering::Relaxed));
+        (writes.map(|command| self.count(command)).iter().sum(), slow.iter().sum())
     }
 
     /// Copies counters of the raftstore: name, help, count.

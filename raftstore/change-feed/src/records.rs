@@ -6,14 +6,14 @@ use bytes::Bytes;
 use raftstore::event::DataChange;
 use storage::{
     Cf, Modify, Result,
-    mvcc::{Key, Lock, Write, split_versioned},
+    mvcc::{Key, Lock, LockRecord, Write, split_versioned},
 };
 
 /// A change of one key, or of a range. Keys are encoded.
 #[derive(Debug)]
 pub(crate) enum Record {
     /// A lock was put, or changed. The value is there if it was written with it.
-    Locked { key: Key, lock: Lock, value: Option<Bytes> },
+    Locked { key: Key, lock: Lock, generation: u64, value: Option<Bytes> },
     /// A lock is gone.
     Unlocked { key: Key },
     /// All locks of a range are gone, with everything else.
@@ -34,9 +34,11 @@ pub(crate) fn records(changes: &[DataChange]) -> Result<Vec<Record>> {
         match op {
             Modify::Put { cf: Cf::Default, key, value } => drop(values.insert(&key[..], value)),
             Modify::Put { cf: Cf::Lock, key, value } => {
-                let (key, lock) = (Key::from_encoded(key), Lock::parse(value)?);
+                let (key, record) = (Key::from_encoded(key), LockRecord::parse(value)?);
+                // The holders of a shared lock write nothing, so any of them stands for all.
+                let (lock, generation) = (record.holders()[0].clone(), record.generation());
                 let value = value_of(&values, &key, lock.start_ts, lock.short_value.as_ref());
-                records.push(Record::Locked { key, lock, value });
+                records.push(Record::Locked { key, lock, generation, value });
             }
             Modify::Put { cf: Cf::Write, key, value } => {
                 let (encoded, commit_ts) = split_versioned(key)?;

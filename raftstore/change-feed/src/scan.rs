@@ -8,7 +8,7 @@ use proto::cdcpb::{
 use raftstore::{RegionSnapshot, records::applied_index};
 use storage::{
     Cf, Cursor, Reader, Result,
-    mvcc::{Key, Lock, LockKind, MvccTxn, Write, WriteKind, split_versioned},
+    mvcc::{Key, Lock, LockKind, LockRecord, MvccTxn, Write, WriteKind, split_versioned},
 };
 
 use crate::{
@@ -149,7 +149,8 @@ impl Scan {
             }
             let (key, lock) = (Key::from_encoded(cursor.key()), Lock::parse(cursor.value())?);
             if Open::of(&lock).is_some() {
-                piece.push(self.prewritten(snapshot, &key, &lock)?);
+                let generation = LockRecord::parse(cursor.value())?.generation();
+                piece.push(Row { generation, ..self.prewritten(snapshot, &key, &lock)? });
             }
             cursor.next();
         }

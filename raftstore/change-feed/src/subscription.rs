@@ -218,8 +218,8 @@ impl Subscription {
 
     fn row(&mut self, record: &Record, history: &dyn History, rows: &mut Vec<Row>) -> Result<()> {
         match record {
-            Record::Locked { key, lock, value } if self.covers(key) => {
-                rows.extend(self.locked(key, lock, value.as_ref(), history)?);
+            Record::Locked { key, lock, generation, value } if self.covers(key) => {
+                rows.extend(self.locked(key, (lock, *generation), value.as_ref(), history)?);
             }
             Record::Decided { key, commit_ts, write, value } if self.covers(key) => {
                 let op_type = match write.kind() {
@@ -252,15 +252,23 @@ impl Subscription {
         Ok(())
     }
 
-    fn locked(&mut self, key: &Key, lock: &Lock, value: Option<&Bytes>, history: &dyn History) -> Result<Option<Row>> {
+    fn locked(
+        &mut self,
+        key: &Key,
+        (lock, generation): (&Lock, u64),
+        value: Option<&Bytes>,
+        history: &dyn History,
+    ) -> Result<Option<Row>> {
         let Some(open) = Open::of(lock) else { return Ok(None) };
         let before = self.locks.put(key.encoded(), open);
-        if before.is_some_and(|before| before.start_ts == open.start_ts) {
+        // A pipelined transaction may replace what it has written. Clients keep the row of the highest generation.
+        let may_be_rewritten = generation > 0 && (value.is_some() || lock.kind() == LockKind::Delete);
+        if before.is_some_and(|before| before.start_ts == open.start_ts) && !may_be_rewritten {
             return Ok(None); // it lives longer, or takes note of a reader
         }
         let value = value_for(lock.kind() == LockKind::Put, value, key)?;
         let old_value = self.old_value(key, lock.start_ts.max(lock.for_update_ts), history)?;
-        Ok(Some(prewrite(key, lock, value, old_value)?))
+        Ok(Some(Row { generation, ..prewrite(key, lock, value, old_value)? }))
     }
 
     /// A lock is gone, and nothing was committed in its place.

@@ -29,9 +29,17 @@ impl Matcher {
     pub(super) fn take(&mut self, row: Row, changes: &mut Vec<Change>) -> Result<(), Unmatched> {
         match row.r#type() {
             LogType::Prewrite => {
-                self.open.entry((row.start_ts, row.key.clone())).or_insert(row);
+                // A pipelined transaction may write a key again, and the initial scan may deliver the older row later.
+                let place = (row.start_ts, row.key.clone());
+                if self.open.get(&place).is_none_or(|known| known.generation < row.generation) {
+                    self.open.insert(place, row);
+                }
             }
             LogType::Committed => changes.push(change(row.commit_ts, row)),
+            // The scan may still deliver an older generation, which nothing would remove afterwards.
+            LogType::Commit | LogType::Rollback if !self.is_initialized && self.is_pipelined(&row) => {
+                self.early.push(row)
+            }
             LogType::Commit | LogType::Rollback => match self.open.remove(&(row.start_ts, row.key.clone())) {
                 Some(_) if row.r#type() == LogType::Rollback => {}
                 Some(written) => changes.push(change(row.commit_ts, written)),
@@ -48,6 +56,10 @@ impl Matcher {
             LogType::Unknown => {}
         }
         Ok(())
+    }
+
+    fn is_pipelined(&self, decision: &Row) -> bool {
+        self.open.get(&(decision.start_ts, decision.key.clone())).is_some_and(|written| written.generation > 0)
     }
 
     /// The oldest transaction that is not decided, and one of its keys.
@@ -75,6 +87,17 @@ mod tests {
         let mut changes = Vec::new();
         matcher.take(row, &mut changes)?;
         Ok(changes.into_iter().map(|change| (change.commit_ts, change.value.unwrap())).collect())
+    }
+
+    #[test]
+    fn the_highest_generation_is_committed_and_no_other_stays_open() {
+        let matcher = &mut Matcher::default();
+        let flushed = |generation, value| Row { generation, ..row(LogType::Prewrite, 5, 0, value) };
+        for row in [flushed(2, "b"), flushed(3, "c"), row(LogType::Commit, 5, 6, ""), flushed(1, "a")] {
+            assert_eq!(take(matcher, row), Ok(vec![]));
+        }
+        assert_eq!(take(matcher, row(LogType::Initialized, 0, 0, "")), Ok(vec![(6, "c".into())]));
+        assert_eq!(matcher.oldest(), None);
     }
 
     #[test]

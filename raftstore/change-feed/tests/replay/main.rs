@@ -21,6 +21,7 @@ use self::world::{Input, KEYS, REGION, World};
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
     Prewrite { txn: usize, key: usize, op: Op },
+    Flush { txn: usize, key: usize, op: Op, is_long: bool },
     AsyncCommit { txn: usize, key: usize },
     OnePhase { key: usize, is_long: bool },
     LockFirst { txn: usize, key: usize },
@@ -37,6 +38,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let (txn, key) = (0..3usize, 0..KEYS.len());
     let op = prop::sample::select(vec![Op::Put, Op::Put, Op::Del, Op::Lock]);
     let step = prop_oneof![
+        6 => (txn.clone(), key.clone(), op.clone(), any::<bool>())
+            .prop_map(|(txn, key, op, is_long)| Step::Flush { txn, key, op, is_long }),
         6 => (txn.clone(), key.clone(), op).prop_map(|(txn, key, op)| Step::Prewrite { txn, key, op }),
         2 => (txn.clone(), key.clone()).prop_map(|(txn, key)| Step::AsyncCommit { txn, key }),
         2 => (key.clone(), any::<bool>()).prop_map(|(key, is_long)| Step::OnePhase { key, is_long }),

@@ -16,8 +16,8 @@ use pollster::block_on;
 use proto::{
     cdcpb::{ChangeDataEvent, Event as Sent, ResolvedTs, event},
     kvrpcpb::{
-        BatchRollbackRequest, CommitRequest, Context, IsolationLevel, Mutation, Op, PessimisticLockRequest,
-        PrewriteRequest, TxnHeartBeatRequest,
+        BatchRollbackRequest, CommitRequest, Context, FlushRequest, IsolationLevel, Mutation, Op,
+        PessimisticLockRequest, PrewriteRequest, TxnHeartBeatRequest,
     },
     metapb,
 };
@@ -168,6 +168,19 @@ impl World {
         match step {
             Step::Prewrite { txn, key, op } => {
                 let Some(request) = self.prewrite(txn, key, op) else { return };
+                if self.run(request).errors.is_empty() {
+                    self.txns[txn].locked.push(KEYS[key]);
+                }
+            }
+            Step::Flush { txn, key, op, is_long } => {
+                let Some(PrewriteRequest { mut mutations, primary_lock: primary_key, start_version: start_ts, .. }) =
+                    self.prewrite(txn, key, op)
+                else {
+                    return;
+                };
+                let generation = self.now();
+                mutations[0].value = format!("{generation}{}", " ".repeat(300 * usize::from(is_long))).into();
+                let request = FlushRequest { mutations, primary_key, start_ts, generation, ..Default::default() };
                 if self.run(request).errors.is_empty() {
                     self.txns[txn].locked.push(KEYS[key]);
                 }
