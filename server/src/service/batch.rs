@@ -15,9 +15,11 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use coprocessor::Dag;
 use futures_util::stream::{FuturesUnordered, Stream};
+use prost::Message as _;
 use proto::kvrpcpb;
 use proto::tikvpb::batch_commands_request::{self, request::Cmd as Request};
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd as Answer};
@@ -25,11 +27,12 @@ use proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest};
 use tonic::{Status, Streaming};
 
 use super::answers::{AnswerMemory, AnswerRoom, Unsent};
+use super::feedback::{self, Feedback};
 use super::raw::RawCommands;
 use super::requests::{RequestRoom, Taken};
 use super::txn::TxnCommands;
 use super::unsupported;
-use super::wire::{Batch, Entry, Requests, Responses};
+use super::wire::{self, Batch, Entry, Other, Requests, Responses};
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 use storage::Storage;
@@ -86,6 +89,9 @@ pub struct BatchStream<S: Storage, Q: Batch = BatchCommandsRequest> {
     room: Option<Arc<RequestRoom>>,
     unsent: Unsent,
     metrics: Arc<Metrics>,
+    feedback: Option<Arc<Feedback>>,
+    /// When the stream last carried health feedback, or was opened.
+    reported_at: Instant,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
@@ -117,7 +123,31 @@ impl<S: Storage, Q: Batch> BatchStream<S, Q> {
             answers,
             unsent: Unsent::default(),
             metrics,
+            feedback: None,
+            reported_at: Instant::now(),
             stop,
+        }
+    }
+
+    /// The same, with health feedback in its responses.
+    pub(super) fn with_feedback(mut self, feedback: Arc<Feedback>) -> Self {
+        self.feedback = Some(feedback);
+        self
+    }
+
+    /// Adds health feedback if it is due, or requested. client-go only acts on the copy outside the responses.
+    fn report_health(&mut self, message: &mut Responses) {
+        let Some(feedback) = &self.feedback else { return };
+        let (now, report) = (Instant::now(), &mut message.health_feedback);
+        let next = || feedback.report(now, || self.metrics.short_writes());
+        for response in &mut message.responses {
+            if let Some(Answer::GetHealthFeedback(response)) = &mut response.known.cmd {
+                response.health_feedback = Some(*report.get_or_insert_with(next));
+            }
+        }
+        if now - self.reported_at >= feedback::INTERVAL {
+            report.get_or_insert_with(next);
+            self.reported_at = now;
         }
     }
 
@@ -151,7 +181,10 @@ impl<S: Storage, Q: Batch> BatchStream<S, Q> {
                 Some(command) => Some(run(&message, command, &room).await),
                 None => None,
             };
-            let other = command.other.map(|other| Box::new((other.0, unsupported::reject_in_batch(other.0))));
+            let other = match command.other {
+                Some(other) => Some(Box::new(Box::pin(run_other(&message.txn, other, &room)).await)),
+                None => None,
+            };
             let answer = Entry { known: Response { cmd }, other };
             drop(message);
             Done { id, answer, room }
@@ -216,6 +249,7 @@ impl<S: Storage, Q: Batch> Stream for BatchStream<S, Q> {
             }
         }
         if !answers.request_ids.is_empty() {
+            this.report_health(&mut answers);
             Poll::Ready(Some(Ok(answers.into())))
         } else if this.finished && this.running.is_empty() {
             Poll::Ready(None)
@@ -266,6 +300,17 @@ async fn run<S: Storage>(Message { raw, txn, .. }: &Message<S>, command: Request
         }
         Request::GetHealthFeedback(_) => Answer::GetHealthFeedback(kvrpcpb::GetHealthFeedbackResponse::default()),
     }
+}
+
+/// Runs or rejects a command that the generated messages lack.
+async fn run_other<S: Storage>(txn: &TxnCommands<S>, command: Box<Other>, room: &Arc<AnswerRoom>) -> Other {
+    let (number, response) = match *command {
+        Other::Flush(request) => (wire::FLUSH, txn.run(request, room).await.encode_to_vec()),
+        Other::BufferBatchGet(request) => (wire::BUFFER_BATCH_GET, txn.run(request, room).await.encode_to_vec()),
+        Other::Encoded(number @ wire::BROADCAST_TXN_STATUS, _) => (number, Vec::new()),
+        Other::Encoded(number, _) => (number, unsupported::reject_in_batch(number)),
+    };
+    Other::Encoded(number, response.into())
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@
 //! | [`incoming`] | the same for streams between stores |
 //! | [`walks`] | how many scans run at a time |
 //! | [`shares`] | how memory is divided among clients |
+//! | `feedback` | `GetHealthFeedback` |
 //! | [`health`] | the standard health service |
 //!
 //! A request runs on the task that HTTP/2 gave it, on a thread of the async runtime; no thread is parked for it. Reads of
@@ -28,6 +29,7 @@ pub mod answers;
 pub mod batch;
 pub mod context;
 pub mod deadlock;
+mod feedback;
 pub mod health;
 pub mod incoming;
 mod panics;
@@ -69,6 +71,7 @@ use crate::snapshots::SnapshotTraffic;
 use crate::stop::StopSignal;
 use answers::{AnswerMemory, Unsent};
 use batch::BatchStream;
+use feedback::Feedback;
 use raft::{RaftInbox, RaftReceiver};
 use raw::RawCommands;
 use split::RegionSplitter;
@@ -91,6 +94,7 @@ pub struct TikvService<S: Storage> {
     stop: StopSignal,
     snapshots: Option<SnapshotTraffic>,
     cluster: Option<Ctl>,
+    feedback: Arc<Feedback>,
 }
 
 impl<S: Storage> TikvService<S> {
@@ -116,6 +120,7 @@ impl<S: Storage> TikvService<S> {
             stop,
             snapshots: None,
             cluster: None,
+            feedback: Arc::new(Feedback::new(0)),
         }
     }
 
@@ -132,6 +137,11 @@ impl<S: Storage> TikvService<S> {
     /// The same, with a way to all regions of the cluster.
     pub fn in_cluster(self, cluster: Ctl) -> Self {
         Self { cluster: Some(cluster), ..self }
+    }
+
+    /// The same, naming this store in its health feedback.
+    pub fn with_store_id(self, store_id: u64) -> Self {
+        Self { feedback: Arc::new(Feedback::new(store_id)), ..self }
     }
 
     /// The part of it that TinySQL knows in another form.
@@ -153,7 +163,8 @@ impl<S: Storage> TikvService<S> {
             self.batch_concurrency,
             self.metrics.clone(),
             self.stop.clone(),
-        );
+        )
+        .with_feedback(self.feedback.clone());
         let unsent = stream.unsent().clone();
         let mut response = Response::new(stream);
         response.extensions_mut().insert(unsent);
@@ -257,7 +268,8 @@ impl<S: Storage> Tikv for TikvService<S> {
         &self,
         _request: Request<GetHealthFeedbackRequest>,
     ) -> Answer<GetHealthFeedbackResponse> {
-        Ok(Response::new(GetHealthFeedbackResponse::default()))
+        let health_feedback = Some(self.feedback.report(std::time::Instant::now(), || self.metrics.short_writes()));
+        Ok(Response::new(GetHealthFeedbackResponse { health_feedback, region_error: None }))
     }
 
     async fn coprocessor(&self, request: Request<proto::coprocessor::Request>) -> Answer<proto::coprocessor::Response> {
@@ -274,6 +286,22 @@ impl<S: Storage> Tikv for TikvService<S> {
 
     async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Answer<PrewriteResponse> {
         self.kv(request).await
+    }
+
+    async fn kv_flush(&self, request: Request<FlushRequest>) -> Answer<FlushResponse> {
+        self.kv(request).await
+    }
+
+    async fn kv_buffer_batch_get(&self, request: Request<BufferBatchGetRequest>) -> Answer<BufferBatchGetResponse> {
+        self.kv(request).await
+    }
+
+    /// The request fills a cache in TiKV. Here the primary key alone tells the status of a transaction.
+    async fn broadcast_txn_status(
+        &self,
+        _request: Request<BroadcastTxnStatusRequest>,
+    ) -> Answer<BroadcastTxnStatusResponse> {
+        Ok(Response::new(BroadcastTxnStatusResponse {}))
     }
 
     async fn kv_pessimistic_lock(&self, request: Request<PessimisticLockRequest>) -> Answer<PessimisticLockResponse> {

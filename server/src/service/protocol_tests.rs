@@ -1,4 +1,4 @@
-//! What a client sees when a command panics or is not supported, over real sockets.
+//! What a client sees of panics, and of the commands that the generated messages lack, over real sockets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +50,8 @@ async fn serve() -> (Channel, Arc<AtomicBool>, StopTrigger) {
     let (metrics, panics, (trigger, stop)) = (Arc::new(Metrics::new()), Arc::default(), crate::stop::pair());
     let storage = Faulty(Standalone::new(MemEngine::new()), Arc::clone(&panics));
     let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 7, metrics.clone());
-    let service = TikvService::new(raw, AnswerMemory::new(1 << 20, &metrics), NoRaft, 16, metrics, stop);
+    let service =
+        TikvService::new(raw, AnswerMemory::new(1 << 20, &metrics), NoRaft, 16, metrics, stop).with_store_id(3);
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}", incoming.local_addr().unwrap());
     tokio::spawn(Server::builder().add_service(TikvRouter::new(service, 1 << 20)).serve_with_incoming(incoming));
@@ -135,26 +136,71 @@ fn body_of(number: u32, mut message: Bytes) -> Bytes {
     body
 }
 
-async fn call_in_batch(channel: &Channel, number: u32) -> Bytes {
-    let request = [field(1, field(number, field(2, b"key".to_vec()))), field(2, vec![9])].concat();
+async fn send_in_batch(channel: &Channel, number: u32, request: Vec<u8>) -> Bytes {
+    let request = [field(1, field(number, request)), field(2, vec![9])].concat();
     body_of(number, body_of(1, call(channel, "BatchCommands", request).await))
+}
+
+async fn call_in_batch(channel: &Channel, number: u32) -> Bytes {
+    send_in_batch(channel, number, field(2, b"key".to_vec())).await
+}
+
+#[tokio::test]
+async fn pipelined_commands_are_served_alone_and_in_a_batch() {
+    let (channel, _, _trigger) = serve().await;
+    let mut client = TikvClient::new(channel.clone());
+    let flush = |generation, value: &'static str| {
+        let mutations = vec![Mutation { key: "a".into(), value: value.into(), ..Default::default() }];
+        FlushRequest { mutations, primary_key: "a".into(), start_ts: 5, generation, ..Default::default() }
+    };
+    let get = BufferBatchGetRequest { keys: vec!["a".into()], version: 5, context: None };
+    assert_eq!(client.kv_flush(flush(1, "alone")).await.unwrap().into_inner(), FlushResponse::default());
+    let read = BufferBatchGetResponse::decode(send_in_batch(&channel, 38, get.encode_to_vec()).await).unwrap();
+    assert_eq!(read.pairs[0].value, "alone");
+    assert_eq!(send_in_batch(&channel, 37, flush(2, "batched").encode_to_vec()).await, "");
+    assert_eq!(client.kv_buffer_batch_get(get).await.unwrap().into_inner().pairs[0].value, "batched");
+    let invalid = FlushResponse::decode(send_in_batch(&channel, 37, flush(0, "").encode_to_vec()).await).unwrap();
+    assert!(invalid.errors[0].abort.contains("generation"), "{invalid:?}");
+    client.broadcast_txn_status(BroadcastTxnStatusRequest::default()).await.unwrap();
+    assert_eq!(call_in_batch(&channel, 40).await, "");
+}
+
+#[tokio::test]
+async fn health_feedback_names_the_store_alone_and_in_a_batch() {
+    let (channel, _, _trigger) = serve().await;
+    let (mut client, request) = (TikvClient::new(channel), GetHealthFeedbackRequest::default());
+    let first = client.get_health_feedback(request.clone()).await.unwrap().into_inner().health_feedback.unwrap();
+    assert_eq!((first.store_id, first.slow_score), (3, 1));
+    let requests = tokio_stream::once(commands(vec![(1, Command::GetHealthFeedback(request))]));
+    let mut message = client.batch_commands(requests).await.unwrap().into_inner().message().await.unwrap().unwrap();
+    let Some(Answer::GetHealthFeedback(response)) = message.responses.remove(0).cmd else { panic!("{message:?}") };
+    let next = Some(HealthFeedback { feedback_seq_no: first.feedback_seq_no + 1, ..first });
+    assert_eq!((response.health_feedback, message.health_feedback), (next, next));
 }
 
 #[tokio::test]
 async fn an_unsupported_command_fails_by_name_in_its_own_response() {
     let (channel, _, _trigger) = serve().await;
-    for (rpc, number, is_key_error) in
-        [("KvFlush", 37, true), ("KvBufferBatchGet", 38, true), ("KvImport", 5, false), ("RawCoprocessor", 34, false)]
-    {
-        for response in [call(&channel, rpc, Vec::new()).await, call_in_batch(&channel, number).await] {
-            let error = body_of(2, response);
-            let text = if is_key_error { KeyError::decode(error).unwrap().abort.into() } else { error };
-            assert!(text.starts_with(format!("{rpc} is not supported").as_bytes()), "{text:?}");
-        }
+    let assert_names = |rpc: &str, text: Bytes| {
+        assert!(text.starts_with(format!("{rpc} is not supported").as_bytes()), "{text:?}");
+    };
+    for (rpc, number) in [("KvImport", 5), ("RawCoprocessor", 34)] {
+        assert_names(rpc, body_of(2, call(&channel, rpc, Vec::new()).await));
+        assert_names(rpc, body_of(2, call_in_batch(&channel, number).await));
+    }
+    for (rpc, path) in [
+        ("BatchCoprocessor", &[2][..]),
+        ("DelegateCoprocessor", &[5]),
+        ("DispatchMPPTask", &[1, 2]),
+        ("CancelMPPTask", &[1, 2]),
+        ("ReportMPPTaskStatus", &[1, 2]),
+        ("EstablishMPPConnection", &[2, 2]),
+    ] {
+        let response = call(&channel, rpc, Vec::new()).await;
+        assert_names(rpc, path.iter().fold(response, |message, number| body_of(*number, message)));
     }
     let query = proto::coprocessor::Response::decode(call(&channel, "CoprocessorStream", Vec::new()).await).unwrap();
     assert!(query.other_error.starts_with("CoprocessorStream is not supported"), "{query:?}");
-    assert_eq!(call_in_batch(&channel, 40).await, "", "BroadcastTxnStatus is acknowledged");
     let error = proto::errorpb::Error::decode(body_of(1, call_in_batch(&channel, 99).await)).unwrap();
     assert!(error.message.contains("command 99") && error.raft_entry_too_large.is_some(), "{error:?}");
 }
@@ -210,8 +256,8 @@ async fn a_context_that_the_store_cannot_honour_is_rejected_by_name() {
 async fn a_node_serves_through_the_router() {
     let (node, _) = super::tests::start_with(super::tests::config()).await;
     let channel = Channel::from_shared(format!("http://{}", node.addr())).unwrap().connect().await.unwrap();
-    let error = KeyError::decode(body_of(2, call_in_batch(&channel, 37).await)).unwrap();
-    assert!(error.abort.starts_with("KvFlush is not supported"), "{error:?}");
+    let error = body_of(2, call_in_batch(&channel, 5).await);
+    assert!(error.starts_with(b"KvImport is not supported"), "{error:?}");
     drop(channel);
     node.stop().await.unwrap();
 }

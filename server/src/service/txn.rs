@@ -53,6 +53,8 @@ rpcs!(
     BatchGetRequest = KvBatchGet true,
     ScanRequest = KvScan true,
     PrewriteRequest = KvPrewrite false,
+    FlushRequest = KvPrewrite false,
+    BufferBatchGetRequest = KvBatchGet true,
     CommitRequest = KvCommit false,
     CleanupRequest = KvCleanup false,
     BatchRollbackRequest = KvBatchRollback false,

@@ -3,10 +3,9 @@
 //! client-go takes every gRPC error and every empty response for a network failure, and retries for up to 40 seconds.
 //! So the error goes into the command's own response message, in the field that the client reports at once.
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use prost::Message;
 use proto::codec::{Incoming, Outgoing};
-use proto::kvrpcpb::KeyError;
 use tonic::Status;
 use tonic::codec::EncodeBuf;
 
@@ -22,44 +21,40 @@ pub(super) struct Unsupported {
     remedy: &'static str,
 }
 
-/// Where a response has its error.
+/// Where a response has its error, by field number.
 #[derive(Clone, Copy)]
 enum ErrorField {
-    /// A `KeyError` in field 2.
-    Key,
-    /// A string in field 2.
-    Text,
-    /// `other_error` of a coprocessor response.
-    Coprocessor,
-    /// The response has no fields: the request is a hint that a store may drop.
-    None,
+    /// A string.
+    Text(u32),
+    /// An `mpp.Error`, whose field 2 is the text.
+    Mpp(u32),
 }
 
-const NO_PIPELINING: &str = "turn pipelined transactions off in the client";
+/// A command that only TiFlash serves.
+const fn tiflash(rpc: &'static str, error_field: ErrorField) -> Unsupported {
+    Unsupported { rpc, number: None, error_field, remedy: "the cluster has no TiFlash; use Coprocessor" }
+}
 
-static COMMANDS: [Unsupported; 6] = [
-    Unsupported { rpc: "KvFlush", number: Some(37), error_field: ErrorField::Key, remedy: NO_PIPELINING },
-    Unsupported { rpc: "KvBufferBatchGet", number: Some(38), error_field: ErrorField::Key, remedy: NO_PIPELINING },
-    Unsupported { rpc: "BroadcastTxnStatus", number: Some(40), error_field: ErrorField::None, remedy: NO_PIPELINING },
-    Unsupported { rpc: "KvImport", number: Some(5), error_field: ErrorField::Text, remedy: "use transactions" },
-    Unsupported { rpc: "RawCoprocessor", number: Some(34), error_field: ErrorField::Text, remedy: "use RawScan" },
-    Unsupported {
-        rpc: "CoprocessorStream",
-        number: None,
-        error_field: ErrorField::Coprocessor,
-        remedy: "use Coprocessor",
-    },
+static COMMANDS: [Unsupported; 9] = [
+    Unsupported { rpc: "KvImport", number: Some(5), error_field: ErrorField::Text(2), remedy: "use transactions" },
+    Unsupported { rpc: "RawCoprocessor", number: Some(34), error_field: ErrorField::Text(2), remedy: "use RawScan" },
+    Unsupported { rpc: "CoprocessorStream", number: None, error_field: ErrorField::Text(4), remedy: "use Coprocessor" },
+    tiflash("BatchCoprocessor", ErrorField::Text(2)),
+    tiflash("DelegateCoprocessor", ErrorField::Text(5)),
+    tiflash("DispatchMPPTask", ErrorField::Mpp(1)),
+    tiflash("CancelMPPTask", ErrorField::Mpp(1)),
+    tiflash("ReportMPPTaskStatus", ErrorField::Mpp(1)),
+    tiflash("EstablishMPPConnection", ErrorField::Mpp(2)),
 ];
 
-/// The error fields of all these responses.
-#[derive(Message)]
-pub(super) struct Rejection {
-    #[prost(message, optional, tag = "1")]
-    region_error: Option<proto::errorpb::Error>,
-    #[prost(bytes = "bytes", tag = "2")]
-    error: Bytes,
-    #[prost(string, tag = "4")]
-    other_error: String,
+/// An encoded response that has nothing but an error.
+pub(super) struct Rejection(Vec<u8>);
+
+/// A message with one length-delimited field.
+fn field(number: u32, body: Vec<u8>) -> Vec<u8> {
+    let mut message = Vec::new();
+    prost::encoding::bytes::encode(number, &body, &mut message);
+    message
 }
 
 impl Unsupported {
@@ -70,36 +65,30 @@ impl Unsupported {
 
     /// Its response.
     pub fn reject(&self) -> Rejection {
-        let text = format!("{} is not supported by this server; {}", self.rpc, self.remedy);
-        let empty = Rejection::default();
-        match self.error_field {
-            ErrorField::Key => {
-                Rejection { error: KeyError { abort: text, ..Default::default() }.encode_to_vec().into(), ..empty }
-            }
-            ErrorField::Text => Rejection { error: text.into(), ..empty },
-            ErrorField::Coprocessor => Rejection { other_error: text, ..empty },
-            ErrorField::None => empty,
-        }
+        let text = format!("{} is not supported by this server; {}", self.rpc, self.remedy).into_bytes();
+        Rejection(match self.error_field {
+            ErrorField::Text(number) => field(number, text),
+            ErrorField::Mpp(number) => field(number, field(2, text)),
+        })
     }
 }
 
 /// The encoded response to the member `number` of `BatchCommands`.
-pub(super) fn reject_in_batch(number: u32) -> Bytes {
-    let rejection = match COMMANDS.iter().find(|command| command.number == Some(number)) {
-        Some(command) => command.reject(),
+pub(super) fn reject_in_batch(number: u32) -> Vec<u8> {
+    match COMMANDS.iter().find(|command| command.number == Some(number)) {
+        Some(command) => command.reject().0,
         // A command of a later protocol. By kvproto's convention, field 1 of its response is the region error.
         None => {
             let text =
                 format!("command {number} of BatchCommands is not supported by this server; use an older client");
-            Rejection { region_error: Some(Failure::Text(text).region_error()), ..Default::default() }
+            field(1, Failure::Text(text).region_error().encode_to_vec())
         }
-    };
-    rejection.encode_to_vec().into()
+    }
 }
 
 impl Outgoing for Rejection {
     fn write(&self, buffer: &mut EncodeBuf<'_>) {
-        self.encode_raw(buffer);
+        buffer.put_slice(&self.0);
     }
 }
 

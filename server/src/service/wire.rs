@@ -8,6 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{self, DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use proto::codec::{Incoming, Outgoing};
+use proto::kvrpcpb::{BufferBatchGetRequest, FlushRequest, HealthFeedback};
 use proto::tikvpb::batch_commands_request::Request;
 use proto::tikvpb::batch_commands_response::Response;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
@@ -44,14 +45,29 @@ pub struct Responses {
     pub(super) responses: Vec<Entry<Response>>,
     #[prost(uint64, repeated, tag = "2")]
     pub(super) request_ids: Vec<u64>,
+    #[prost(message, optional, tag = "4")]
+    pub(super) health_feedback: Option<HealthFeedback>,
 }
 
 /// One command or its response. `M` is the generated message with the `oneof`.
 #[derive(Debug, Default)]
 pub(super) struct Entry<M> {
     pub known: M,
-    /// The field number and the encoding of a member that `M` lacks.
-    pub other: Option<Box<(u32, Bytes)>>,
+    pub other: Option<Box<Other>>,
+}
+
+/// The field numbers of the commands of pipelined transactions.
+pub(super) const FLUSH: u32 = 37;
+pub(super) const BUFFER_BATCH_GET: u32 = 38;
+pub(super) const BROADCAST_TXN_STATUS: u32 = 40;
+
+/// A member that the generated `oneof` lacks.
+#[derive(Debug)]
+pub(super) enum Other {
+    Flush(FlushRequest),
+    BufferBatchGet(BufferBatchGetRequest),
+    /// Its field number and its encoding. The body of a request is dropped.
+    Encoded(u32, Bytes),
 }
 
 /// A generated message that consists of one `oneof`.
@@ -74,12 +90,14 @@ impl OneOf for Response {
 impl<M: OneOf> Message for Entry<M> {
     fn encode_raw(&self, buf: &mut impl BufMut) {
         match self.other.as_deref() {
-            Some((number, body)) => encoding::bytes::encode(*number, body, buf),
+            Some(Other::Flush(request)) => encoding::message::encode(FLUSH, request, buf),
+            Some(Other::BufferBatchGet(request)) => encoding::message::encode(BUFFER_BATCH_GET, request, buf),
+            Some(Other::Encoded(number, body)) => encoding::bytes::encode(*number, body, buf),
             None => self.known.encode_raw(buf),
         }
     }
 
-    /// Keeps the number of an unknown member, but not its body.
+    /// Decodes a member of a request.
     fn merge_field(
         &mut self,
         tag: u32,
@@ -87,14 +105,25 @@ impl<M: OneOf> Message for Entry<M> {
         buf: &mut impl Buf,
         ctx: DecodeContext,
     ) -> Result<(), DecodeError> {
-        self.known.merge_field(tag, wire_type, buf, ctx)?;
-        self.other = (!self.known.is_set()).then(|| Box::new((tag, Bytes::new())));
+        let other = match tag {
+            FLUSH => Other::Flush(member(wire_type, buf, ctx)?),
+            BUFFER_BATCH_GET => Other::BufferBatchGet(member(wire_type, buf, ctx)?),
+            _ => {
+                self.known.merge_field(tag, wire_type, buf, ctx)?;
+                self.other = (!self.known.is_set()).then(|| Box::new(Other::Encoded(tag, Bytes::new())));
+                return Ok(());
+            }
+        };
+        self.known.clear();
+        self.other = Some(Box::new(other));
         Ok(())
     }
 
     fn encoded_len(&self) -> usize {
         match self.other.as_deref() {
-            Some((number, body)) => encoding::bytes::encoded_len(*number, body),
+            Some(Other::Flush(request)) => encoding::message::encoded_len(FLUSH, request),
+            Some(Other::BufferBatchGet(request)) => encoding::message::encoded_len(BUFFER_BATCH_GET, request),
+            Some(Other::Encoded(number, body)) => encoding::bytes::encoded_len(*number, body),
             None => self.known.encoded_len(),
         }
     }
@@ -105,6 +134,12 @@ impl<M: OneOf> Message for Entry<M> {
     }
 }
 
+fn member<M: Message + Default>(wire_type: WireType, buf: &mut impl Buf, ctx: DecodeContext) -> Result<M, DecodeError> {
+    let mut message = M::default();
+    encoding::message::merge(wire_type, &mut message, buf, ctx)?;
+    Ok(message)
+}
+
 impl From<BatchCommandsRequest> for Requests {
     fn from(batch: BatchCommandsRequest) -> Self {
         let requests = batch.requests.into_iter().map(|known| Entry { known, other: None }).collect();
@@ -113,8 +148,9 @@ impl From<BatchCommandsRequest> for Requests {
 }
 
 impl From<Responses> for BatchCommandsResponse {
-    fn from(Responses { responses, request_ids }: Responses) -> Self {
-        Self { responses: responses.into_iter().map(|entry| entry.known).collect(), request_ids, ..Default::default() }
+    fn from(Responses { responses, request_ids, health_feedback }: Responses) -> Self {
+        let responses = responses.into_iter().map(|entry| entry.known).collect();
+        Self { responses, request_ids, health_feedback, ..Default::default() }
     }
 }
 
