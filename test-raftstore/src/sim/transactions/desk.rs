@@ -17,6 +17,7 @@ use storage::txn::{Chore, Command, Timestamps, TxnStore};
 use super::super::disk::SimDisk;
 use super::changes::{ChangeService, Fetch};
 use super::own_client::GcWorld;
+use super::sharing::Shares;
 use super::subscriber::Fed;
 use crate::snapshot_isolation::History;
 
@@ -226,6 +227,7 @@ pub struct Desk {
     history: RefCell<History>,
     counters: RefCell<TransactionCounters>,
     fed: RefCell<Fed>,
+    pub(super) shares: RefCell<Shares>,
     pub(super) gc: GcWorld,
     calls: RefCell<CallCounts>,
     /// The first invariant that a client found broken, and how.

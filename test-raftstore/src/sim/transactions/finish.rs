@@ -67,6 +67,9 @@ impl Transactions {
         let history = self.desk.history();
         check(&history)?;
         let skewed = self.workload.check(&history)?;
+        for _ in 0..super::sharing::check(&history, &self.desk.shares.borrow())? {
+            self.desk.count_call("shared lock", "held together");
+        }
         let fed = self.desk.fed();
         fed.check(&history)?;
         let ended = |fate: fn(&Fate) -> bool| history.transactions().filter(|txn| txn.told.iter().any(fate)).count();

@@ -10,6 +10,8 @@
 //! | `events.rs` | commands on their way to a store and back: late, twice, or never |
 //! | `port.rs` | a client finds the right store |
 //! | `transaction.rs`, `reads.rs`, `queries.rs`, `requests.rs` | one transaction |
+//! | `pipelined.rs` | the commit of a pipelined transaction |
+//! | `sharing.rs` | the invariant of shared locks |
 //! | `locks.rs` | what a client does about the locks of others |
 //! | `own_client/` | programs that use this project's client, which is on trial here like the stores |
 //! | `subscriber.rs`, `changes.rs` | somebody who follows all changes, and the stores that tell them |
@@ -23,10 +25,12 @@ mod finish;
 mod future;
 mod locks;
 mod own_client;
+mod pipelined;
 mod port;
 mod queries;
 mod reads;
 mod requests;
+mod sharing;
 mod subscriber;
 pub mod tasks;
 mod transaction;

@@ -18,8 +18,24 @@ pub enum Write {
     Delete,
     /// It stays as it is, and nobody else may write it.
     Lock,
+    /// The same, but others may hold it like that too.
+    SharedLock,
     /// It was inserted and deleted again: it must not exist, and gets no lock.
     CheckNotExists,
+}
+
+impl Write {
+    /// Its form in a prewrite or a flush.
+    pub fn mutation(&self, key: &Bytes) -> Mutation {
+        let (op, value) = match self {
+            Self::Put(value) => (Op::Put, value.clone()),
+            Self::Delete => (Op::Del, Bytes::new()),
+            Self::Lock => (Op::Lock, Bytes::new()),
+            Self::SharedLock => (Op::SharedLock, Bytes::new()),
+            Self::CheckNotExists => (Op::CheckNotExists, Bytes::new()),
+        };
+        Mutation { op: op as i32, key: key.clone(), value, ..Default::default() }
+    }
 }
 
 /// What a transaction wants, and who it is.
@@ -55,8 +71,11 @@ impl Plan {
 
     /// Locks keys that it may write.
     pub fn pessimistic_lock(&self, keys: &[Bytes]) -> PessimisticLockRequest {
-        let mutation =
-            |key: &Bytes| Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() };
+        let mutation = |key: &Bytes| {
+            let op =
+                if self.writes[key] == Write::SharedLock { Op::SharedPessimisticLock } else { Op::PessimisticLock };
+            Mutation { op: op as i32, key: key.clone(), ..Default::default() }
+        };
         PessimisticLockRequest {
             mutations: keys.iter().map(mutation).collect(),
             primary_lock: self.primary.clone(),
@@ -72,15 +91,7 @@ impl Plan {
 
     /// The first phase for some keys.
     pub fn prewrite(&self, keys: &[Bytes]) -> PrewriteRequest {
-        let mutation = |key: &Bytes| {
-            let (op, value) = match &self.writes[key] {
-                Write::Put(value) => (Op::Put, value.clone()),
-                Write::Delete => (Op::Del, Bytes::new()),
-                Write::Lock => (Op::Lock, Bytes::new()),
-                Write::CheckNotExists => (Op::CheckNotExists, Bytes::new()),
-            };
-            Mutation { op: op as i32, key: key.clone(), value, ..Default::default() }
-        };
+        let mutation = |key: &Bytes| self.writes[key].mutation(key);
         let is_pessimistic = self.for_update_ts > 0;
         let others = self.locked_keys().filter(|key| **key != self.primary && self.asks_for_less);
         let action = PessimisticAction::DoPessimisticCheck as i32;

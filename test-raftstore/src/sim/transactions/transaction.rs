@@ -13,7 +13,7 @@ use super::requests::{Plan, Write, commit};
 use crate::snapshot_isolation::{Fate, Read, Transaction as Record};
 
 /// How often a transaction waits for others before it gives way.
-const PATIENCE: u32 = 12;
+pub(super) const PATIENCE: u32 = 12;
 
 /// What the answers to the prewrites promise.
 enum Promise {
@@ -31,7 +31,7 @@ pub struct Transaction<'a> {
     /// Its name.
     pub start_ts: u64,
     /// What the others need to know of it.
-    plan: Plan,
+    pub(super) plan: Plan,
     /// Transactions whose locks do not matter for its reads, and those whose values are read from their locks.
     passed: (Vec<u64>, Vec<u64>),
 }
@@ -115,8 +115,15 @@ impl<'a> Transaction<'a> {
         Err(self.abort().await?)
     }
 
+    /// The same with shared locks, once the transaction has locked its primary.
+    pub async fn share(&mut self, keys: &[Bytes]) -> Step<Vec<Option<Bytes>>> {
+        self.plan.writes.extend(keys.iter().map(|key| (key.clone(), Write::SharedLock)));
+        self.port.desk().shares.borrow_mut().extend(keys.iter().map(|key| (self.start_ts, key.clone())));
+        self.lock(keys).await
+    }
+
     /// Others are in the way of a write. Those that have ended are removed; if one has won already, this transaction ends.
-    async fn give_way(&mut self, errors: Vec<KeyError>) -> Step<()> {
+    pub(super) async fn give_way(&mut self, errors: Vec<KeyError>) -> Step<()> {
         let is_pessimistic = self.plan.for_update_ts > 0;
         for error in errors {
             let may_go_on = error.locked.is_some() || (is_pessimistic && error.conflict.is_some());
@@ -174,6 +181,9 @@ impl<'a> Transaction<'a> {
             self.plan.primary = primary;
         }
         self.announce();
+        if self.plan.for_update_ts == 0 && self.port.rng.chance(200) {
+            return self.commit_pipelined().await;
+        }
         if self.plan.asks_for_less {
             // Behind all that was acknowledged before, even if the stores of its keys have not heard of that.
             self.plan.min_commit_ts = self.port.timestamp().await? + 1;
@@ -237,7 +247,7 @@ impl<'a> Transaction<'a> {
             match write {
                 Write::Put(value) => _ = record.writes.insert(key.clone(), Some(value.clone())),
                 Write::Delete => _ = record.writes.insert(key.clone(), None),
-                Write::Lock | Write::CheckNotExists => {}
+                Write::Lock | Write::SharedLock | Write::CheckNotExists => {}
             }
         }
     }
@@ -286,7 +296,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// The transaction is committed as soon as its primary key is.
-    async fn commit_primary(&mut self) -> Step<u64> {
+    pub(super) async fn commit_primary(&mut self) -> Step<u64> {
         loop {
             let commit_ts = self.port.timestamp().await?;
             let primary = &self.plan.primary;
@@ -307,7 +317,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Gives the transaction up, and sometimes leaves it to others to find out.
-    async fn abort(&mut self) -> Step<Stop> {
+    pub(super) async fn abort(&mut self) -> Step<Stop> {
         let keys: Vec<Bytes> = self.plan.locked_keys().cloned().collect();
         // If only a `CheckNotExists` has failed, an async commit has all its locks and a resolver may commit it.
         let is_undetermined = self.plan.asks_for_less && keys.len() < self.plan.writes.len();

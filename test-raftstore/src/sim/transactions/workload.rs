@@ -6,6 +6,7 @@
 //! | a counter | add one | T-COUNT: it counts the transactions that were committed |
 //! | two on duty | one goes off duty if the other one stays; both are locked | T-DUTY: never are both off duty |
 //! | two on duty | the same without locks | that is write skew, and allowed |
+//! | accounts, two on duty | lock them shared | T-SHARED: nobody holds them exclusively meanwhile |
 //! | others | write and remove what they like; they follow the keys above, so that scans meet no others | |
 
 use std::collections::BTreeMap;
@@ -53,6 +54,8 @@ impl Workload {
         let (activity, is_pessimistic) = (port.rng.below(100), port.rng.chance(400));
         let mut txn = Transaction::begin(port).await?;
         match activity {
+            0..22 if is_pessimistic && activity % 2 == 0 => self.inspect(&mut txn).await?,
+            50..65 if is_pessimistic && activity % 2 == 0 => go_off_duty_sharing(&mut txn, &self.duty).await?,
             0..30 => self.transfer(&mut txn, is_pessimistic).await?,
             30..50 => self.count(&mut txn, is_pessimistic).await?,
             50..65 => go_off_duty(&mut txn, &self.duty, is_pessimistic, true).await?,
@@ -94,6 +97,15 @@ impl Workload {
             txn.put(&account, value);
         }
         Ok(())
+    }
+
+    /// Keeps writers away from two accounts for a while.
+    async fn inspect(&self, txn: &mut Transaction<'_>) -> Step<()> {
+        let primary = txn.port.rng.below(self.others.len() as u64) as usize;
+        txn.lock(&self.others[primary..=primary]).await?;
+        let accounts = self.two_accounts(&mut txn.port.rng);
+        txn.share(&accounts).await?;
+        txn.think(60_000).await
     }
 
     async fn count(&self, txn: &mut Transaction<'_>, is_pessimistic: bool) -> Step<()> {
@@ -174,6 +186,16 @@ async fn go_off_duty(txn: &mut Transaction<'_>, pair: &[Bytes; 2], is_pessimisti
     if holds {
         txn.hold(&pair[1 - one]);
     }
+    Ok(())
+}
+
+/// The same with a shared lock on the one that stays.
+async fn go_off_duty_sharing(txn: &mut Transaction<'_>, pair: &[Bytes; 2]) -> Step<()> {
+    let one = txn.port.rng.below(2) as usize;
+    let mut values = txn.lock(&pair[one..=one]).await?;
+    values.extend(txn.share(&pair[1 - one..=1 - one]).await?);
+    txn.think(20_000).await?;
+    put(txn, &pair[one], i64::from(!values.iter().all(|value| number(value, 1) == 1)));
     Ok(())
 }
 
