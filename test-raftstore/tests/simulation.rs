@@ -206,7 +206,8 @@ fn transactions_are_isolated_while_the_own_client_meets_every_outcome() {
     let succeeded = transactional.split(' ').chain(maintenance.split(' ')).chain(raw).chain(more_raw);
     let commits = ["conflict", "exists", "rolled back", "timed out", "undetermined"].map(|error| ("commit", error));
     let others = [("any", "cancelled"), ("lock", "timed out"), ("insert", "exists"), ("flashback", "timed out")];
-    for wanted in succeeded.map(|call| (call, "ok")).chain(commits).chain(others) {
+    let format_2 = [("pipelined commit", "ok"), ("shared lock", "held together")];
+    for wanted in succeeded.map(|call| (call, "ok")).chain(commits).chain(others).chain(format_2) {
         assert!(calls.contains_key(&wanted), "no run had {wanted:?}: {calls:#?}");
     }
 }

@@ -121,6 +121,7 @@ pub async fn serve<E: Engine>(
     let timestamps = Arc::new(FallbackClock::new(&scheduler));
     let ctl = Ctl::new(scheduler.clone(), ports.security().clone());
     let service = service.with_snapshots(traffic).with_transactions(timestamps, waits.clone()).in_cluster(ctl.clone());
+    let service = service.with_store_id(ident.store_id);
     let collector = Collector {
         store: service.transactions().store().clone(),
         router: router.clone(),
