@@ -308,4 +308,12 @@ impl SafePoints for Model {
     async fn update_service_safe_point(&self, _: &str, ts: u64, _: i64) -> Result<u64, Unreachable> {
         Ok(ts)
     }
+
+    async fn keyspace_gc_state(&self, _: u32) -> Result<GcState, Unreachable> {
+        Ok(GcState::default())
+    }
+
+    async fn update_keyspace_service_safe_point(&self, _: u32, _: &str, ts: u64, _: i64) -> Result<u64, Unreachable> {
+        Ok(ts)
+    }
 }
