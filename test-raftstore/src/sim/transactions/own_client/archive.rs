@@ -31,7 +31,7 @@ pub(in crate::sim::transactions) fn is_archived(key: &[u8]) -> bool {
     key.starts_with(PREFIX.as_bytes())
 }
 
-fn key(number: u64) -> Bytes {
+pub(super) fn key(number: u64) -> Bytes {
     format!("{PREFIX}{number:04}").into()
 }
 

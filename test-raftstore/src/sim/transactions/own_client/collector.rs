@@ -13,9 +13,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client_core::{Cluster, Maintenance};
+use proto::featurepb::StoreReport;
+use proto::keyspace::{Mode, marked_version};
 use proto::kvrpcpb::{Context, GcRequest, Op};
-use scheduler::state::{MANUAL, Options};
+use proto::metapb::{Peer, Region, RegionEpoch, Store};
+use proto::pdpb::RegionHeartbeatRequest;
+use scheduler::state::{GcCaller, MANUAL, Options};
 use storage::MemEngine;
+use storage::txn::gc::SafePoint;
 
 use super::super::desk::Letter;
 use super::super::finish::in_doubt;
@@ -23,6 +28,8 @@ use super::super::port::Port;
 use super::{Process, World};
 use crate::show::quoted;
 use crate::snapshot_isolation::Fate;
+
+const KNOWN: &str = "invariant: the scheduler of the safe points accepts a keyspace, and keeps it";
 
 /// The state of garbage collection that all tasks of a run share.
 pub(in crate::sim::transactions) struct GcWorld {
@@ -50,6 +57,40 @@ impl GcWorld {
 
     pub(in crate::sim::transactions) fn safe_point(&self) -> u64 {
         self.scheduler.borrow().gc_safe_point()
+    }
+
+    /// A store learns all safe points, and that all other stores know them.
+    pub(in crate::sim::transactions) fn tell(&self, store: &SafePoint) {
+        let scheduler = self.scheduler.borrow();
+        let safe_point = |id| scheduler.gc_state_in(Some(id), GcCaller::Maintenance, 0).expect(KNOWN).gc_safe_point;
+        let keyspaces = scheduler.keyspaces().map(|keyspace| (keyspace.id, safe_point(keyspace.id))).collect();
+        store.advance(scheduler.gc_safe_point());
+        store.share(scheduler.gc_safe_point());
+        store.advance_keyspaces(&keyspaces);
+        store.share_keyspaces(&keyspaces);
+    }
+
+    /// Makes a keyspace of the run known. This scheduler has no stores to create it with, so it learns it as one does
+    /// that has lost its records: from a region's mark, and then from the operator.
+    pub(super) fn add_keyspace(&self, name: &str, id: u32, has_own_gc: bool) {
+        let mut scheduler = self.scheduler();
+        let (first, leader) =
+            (scheduler.alloc_ids(3).expect(KNOWN) - 2, |id| Peer { id, store_id: 1, ..Default::default() });
+        let region = |(start_key, end_key), version| {
+            let (peers, region_epoch) = (vec![leader(first + 2)], Some(RegionEpoch { conf_ver: 1, version }));
+            Region { id: first + 1, start_key, end_key, region_epoch, peers, ..Default::default() }
+        };
+        if !scheduler.is_bootstrapped() {
+            let store = Store { id: 1, address: "127.0.0.1:20001".to_owned(), ..Default::default() };
+            scheduler.bootstrap(&store, vec![region(Default::default(), 1)]).expect(KNOWN);
+            let report = StoreReport { store_id: 1, format: proto::format::CURRENT, ..Default::default() };
+            scheduler.report_store(report).expect(KNOWN);
+        }
+        let (region, leader) = (Some(region(Mode::Txn.bounds(id), marked_version(2, id))), Some(leader(first + 2)));
+        scheduler.region_heartbeat(RegionHeartbeatRequest { region, leader, ..Default::default() }).expect(KNOWN);
+        let kind = if has_own_gc { "keyspace_level" } else { "unified" };
+        let config = [("gc_management_type".to_owned(), kind.to_owned())].into();
+        scheduler.restore_keyspace(id, name, config, 0).expect(KNOWN);
     }
 
     /// Says whose reads the workload's service safe point protects.
@@ -131,7 +172,7 @@ async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted
 }
 
 /// Asks the leader of every region, once, to delete its garbage.
-async fn sweep(process: &Process, safe_point: u64) {
+pub(super) async fn sweep(process: &Process, safe_point: u64) {
     let world = process.sender.cluster();
     for (region, leader) in world.regions(Default::default(), u32::MAX).await.unwrap_or_default() {
         let Some(leader) = leader else { continue };

@@ -10,6 +10,9 @@
 //! | `raw.rs`, `raw_store.rs` | calls the raw API in any order; serves it | C-RAW |
 //! | `collector.rs` | resolves locks and collects garbage | G-LOCKS, G-SAFE-POINT |
 //! | `archive.rs` | flashes back and destroys keys of its own | M-FLASHBACK, M-DESTROY |
+//! | `tenants.rs` | adds two keyspaces and raw keys with long prefixes to some seeds | |
+//! | `ledger.rs` | runs transactions and GC in a keyspace | K-APART, K-KEPT, K-HOLD |
+//! | `outsider.rs` | uses the keyspaces' keys through API V1 | K-APART |
 
 /// Fails the run with the invariant `$rule` unless the condition holds.
 macro_rules! require {
@@ -21,10 +24,13 @@ macro_rules! require {
 mod archive;
 mod bank;
 mod collector;
+mod ledger;
+mod outsider;
 mod process;
 mod program;
 mod raw;
 mod raw_store;
+mod tenants;
 mod world;
 
 use std::rc::Rc;
@@ -34,6 +40,7 @@ pub(super) use self::collector::{GcWorld, collect_garbage};
 pub(super) use self::process::Process;
 pub(in crate::sim) use self::raw::is_own_raw_key;
 pub(super) use self::raw::{own_raw_keys, use_raw_keys};
+pub(super) use self::tenants::Tenants;
 pub(super) use self::world::World;
 use super::workload::Workload;
 

@@ -57,11 +57,12 @@ impl Process {
         Self { client, rng, desk: desk.clone(), death_permille, sender, replica }
     }
 
-    /// Kills the process and starts it again, with an empty region cache and other settings.
+    /// Kills the process and starts it again, with an empty region cache and other settings, in the same keyspace.
     pub(super) fn restart(&mut self) {
         self.desk.counters().died += 1;
         let world = self.sender.cluster().restart();
-        (self.sender, self.replica) = connect(world, &mut self.rng);
+        let (sender, replica) = connect(world, &mut self.rng);
+        (self.sender, self.replica) = (sender.in_keyspace(self.sender.keyspace()), replica);
     }
 
     /// Another handle on the same running process.

@@ -29,7 +29,7 @@ use crate::snapshot_isolation::{Fate, Read, Transaction as Record, time};
 /// Microseconds within which a call is cancelled: about as long as one takes.
 const CANCEL_WITHIN: u64 = 6_000;
 
-fn draw_mode(rng: &mut SeededRng) -> Mode {
+pub(super) fn draw_mode(rng: &mut SeededRng) -> Mode {
     Mode { is_pessimistic: rng.chance(500), may_promise: rng.chance(500) }
 }
 

@@ -4,11 +4,12 @@
 //! a request may take effect at any later time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeBounds;
+use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 use client_core::{Error, RawClient};
 use futures_util::TryStreamExt;
+use storage::codec::decode_bytes_exact;
 
 use super::Process;
 use super::program::{draw_range, scanned};
@@ -16,16 +17,17 @@ use crate::show::Show;
 
 /// No other key of a run begins with this byte. The keys differ in the next one, so regions can split between them.
 const PREFIX: u8 = b'~';
-const SUFFIX: &[u8] = b" of the own client";
+/// The end of every raw key of the own client.
+pub(super) const SUFFIX: &[u8] = b" of the own client";
 const KEYS: u8 = 5;
 
 pub(in crate::sim::transactions) fn own_raw_keys() -> impl Iterator<Item = Bytes> {
     (0..KEYS).map(|index| [&[PREFIX, b'a' + index][..], SUFFIX].concat().into())
 }
 
-/// Whether a raw key belongs to this program, which repeats writes and checks its own history.
+/// Whether a stored raw key belongs to this program, which repeats writes and checks its own history.
 pub(in crate::sim) fn is_own_raw_key(key: &[u8]) -> bool {
-    matches!(key, [PREFIX, b'a'..=b'z', ..]) && key.ends_with(SUFFIX)
+    key.ends_with(SUFFIX) || decode_bytes_exact(key).is_ok_and(|in_keyspace| in_keyspace.ends_with(SUFFIX))
 }
 
 /// What a key may hold.
@@ -44,23 +46,40 @@ struct Model {
 
 /// Makes calls until the run ends.
 pub(in crate::sim::transactions) async fn use_raw_keys(process: Process) {
-    let keys = own_raw_keys().collect();
-    let mut model = Model { process, keys, registers: BTreeMap::new(), values_written: 0 };
-    while !model.process.desk.is_closed() {
-        model.make_call().await;
-        model.process.pause(40_000).await;
-        if model.process.rng.chance(20) {
-            model.process.restart();
+    Model::run(process, own_raw_keys().collect()).await;
+}
+
+/// The same with other keys, which are sorted and have no others between them. In the end it reads them all.
+pub(super) async fn use_and_read_back(process: Process, keys: Vec<Bytes>) {
+    let mut model = Model::run(process, keys.clone()).await;
+    let found: BTreeMap<Bytes, Bytes> = loop {
+        match RawClient::new(model.process.sender.clone()).batch_get(keys.clone()).await {
+            Ok(found) => break found.into_iter().collect(),
+            Err(_) => model.process.restart(),
         }
-    }
+        model.process.pause(40_000).await;
+    };
+    keys.iter().for_each(|key| model.saw(key, found.get(key).cloned()));
 }
 
 impl Model {
+    async fn run(process: Process, keys: Vec<Bytes>) -> Self {
+        let mut model = Model { process, keys, registers: BTreeMap::new(), values_written: 0 };
+        while !model.process.desk.is_closed() {
+            model.make_call().await;
+            model.process.pause(40_000).await;
+            if model.process.rng.chance(20) {
+                model.process.restart();
+            }
+        }
+        model
+    }
+
     async fn make_call(&mut self) {
         let raw = RawClient::new(self.process.sender.clone());
         let (key, value) = (self.draw_key(), self.draw_value());
         let some: Vec<Bytes> = (0..self.process.rng.within(0..=4)).map(|_| self.draw_key()).collect();
-        let range = draw_range(&mut self.process.rng, &self.keys);
+        let range = self.draw_range();
         match self.process.rng.below(12) {
             0 => {
                 let found = self.counted("raw get", raw.get(key.clone()).await);
@@ -201,12 +220,19 @@ impl Model {
         result.ok()
     }
 
+    /// In a keyspace the program is alone, so its ranges may be unbounded.
+    fn draw_range(&mut self) -> (Bound<Bytes>, Bound<Bytes>) {
+        let (is_alone, rng) = (self.process.sender.keyspace().is_some(), &mut self.process.rng);
+        let bounds: [Bound<Bytes>; 2] = draw_range(rng, &self.keys).into();
+        bounds.map(|bound| if is_alone && rng.chance(300) { Bound::Unbounded } else { bound }).into()
+    }
+
     fn draw_key(&mut self) -> Bytes {
         self.keys[self.process.rng.below(self.keys.len() as u64) as usize].clone()
     }
 
     fn draw_value(&mut self) -> Bytes {
         self.values_written += 1;
-        format!("{:-<60}", self.values_written).into()
+        format!("{:-<60}", format!("{} of client {}", self.values_written, self.process.client)).into()
     }
 }

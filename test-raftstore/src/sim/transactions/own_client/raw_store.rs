@@ -8,6 +8,7 @@ use proto::errorpb;
 use proto::kvrpcpb::*;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
+use storage::keyspace::RawKeys;
 use storage::raw::{Limits, Pair, RawStore, Scan};
 use storage::{Error, Storage};
 
@@ -23,7 +24,7 @@ macro_rules! respond {
 
 /// Serves a raw request. The clock stands still, so nothing expires.
 pub(super) async fn serve<S: Storage>(storage: S, ctx: &Context, request: Outgoing) -> Incoming {
-    let raw = RawStore::new(storage, Limits::default(), Arc::new(|| 1));
+    let raw = RawStore::new(RawKeys::new(storage), Limits::default(), Arc::new(|| 1));
     let request = match request {
         Outgoing::Batched(request) => request,
         Outgoing::Swap(swap) => {
@@ -75,7 +76,7 @@ fn pairs(found: Vec<Pair>) -> Vec<KvPair> {
     found.into_iter().map(|(key, value)| KvPair { key, value, ..Default::default() }).collect()
 }
 
-/// The requests are valid, so any other error is a failing store, and leaves a write's outcome open.
+/// Any other error is a failing store or a rejected V1 write in a keyspace. It leaves a write's outcome open.
 fn region_error(error: Error) -> errorpb::Error {
     match error {
         Error::Region(error) => *error,

@@ -20,12 +20,17 @@ use proto::kvrpcpb::Context;
 use proto::pdpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
+use scheduler::state::GcCaller;
 use send_wrapper::SendWrapper;
-use storage::MemEngine;
+use storage::raw::Unlimited;
+use storage::txn::{Chore, Command};
+use storage::{MemEngine, keyspace};
 
 use super::super::super::world::SimScheduler;
 use super::super::desk::{Desk, Letter, Reply, Service, Wish};
 use super::raw_store;
+
+const CALLER: GcCaller = GcCaller::Maintenance;
 
 /// The simulation as a client sees it. All of it stays on one thread, whatever the client's code asks for.
 pub(in crate::sim::transactions) struct World {
@@ -69,6 +74,16 @@ impl World {
         self.unanswered.load(Ordering::Relaxed)
     }
 
+    pub(super) fn scheduler(&self) -> &SimScheduler {
+        &self.scheduler
+    }
+
+    /// Starts to create a keyspace, unless that has begun. Returns its id once it exists.
+    pub(super) fn create_keyspace(&self, name: &str) -> Option<u32> {
+        self.scheduler.create_keyspace(name, self.now().as_millis() as u64);
+        self.scheduler.keyspace_id(name)
+    }
+
     /// Sends a letter. `None` if there is no answer.
     pub(in crate::sim::transactions) fn post(
         &self,
@@ -104,6 +119,26 @@ impl World {
 
 /// A response on its way; `None` if it is lost.
 type Pending = Pin<Box<dyn Future<Output = Option<Incoming>>>>;
+
+fn name_of<T>() -> &'static str {
+    std::any::type_name::<T>().rsplit("::").next().unwrap_or_default()
+}
+
+/// A command that passes the store's checks of keyspaces, as that of any client does in production.
+fn command<C: Command + Clone>(ctx: Context, command: C) -> Letter {
+    Letter::for_work(name_of::<C>(), ctx.region_id, move |service| {
+        let (ctx, command) = (ctx.clone(), command.clone());
+        async move { keyspace::run(&service.commands, &ctx, command, &Unlimited).await }
+    })
+}
+
+/// The same for a command that works through a whole region.
+fn chore<C: Chore + Clone>(ctx: Context, chore: C) -> Letter {
+    Letter::for_work(name_of::<C>(), ctx.region_id, move |service| {
+        let (ctx, chore) = (ctx.clone(), chore.clone());
+        async move { keyspace::carry_out(&service.commands, &ctx, chore).await }
+    })
+}
 
 macro_rules! ask {
     ($world:ident, $store:ident, $ctx:ident, $command:expr; $($letter:path: $($name:ident),+);+) => {
@@ -146,9 +181,9 @@ impl Cluster for World {
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
         let ctx = call.take_context();
         let answer = waits(ask!(self, store, ctx, call.into_outgoing();
-            Letter::new: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
+            command: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
                 TxnHeartBeat, CheckTxnStatus, CheckSecondaryLocks, ResolveLock, ScanLock, DeleteRange;
-            Letter::for_chore: PrepareFlashbackToVersion, FlashbackToVersion));
+            chore: PrepareFlashbackToVersion, FlashbackToVersion));
         let Some(answer) = answer.await else {
             self.unanswered.fetch_add(1, Ordering::Relaxed);
             return Err(lost());
@@ -217,6 +252,28 @@ impl SafePoints for World {
         let service = Bytes::from(service.to_owned());
         let update = self
             .at_scheduler(|scheduler, now_ms| scheduler.update_service_safe_point(&service, ts, ttl_seconds, now_ms));
+        Ok(update.await?.safe_point)
+    }
+
+    async fn keyspace_gc_state(&self, id: u32) -> Result<pdpb::GcState, Unreachable> {
+        self.at_scheduler(|scheduler, now_ms| scheduler.gc_state_in(Some(id), CALLER, now_ms)).await
+    }
+
+    async fn advance_keyspace_safe_point(&self, id: u32, ts: u64) -> Result<u64, Unreachable> {
+        self.at_scheduler(|scheduler, now_ms| scheduler.update_gc_safe_point_in(Some(id), CALLER, ts, now_ms)).await
+    }
+
+    async fn update_keyspace_service_safe_point(
+        &self,
+        id: u32,
+        service: &str,
+        ts: u64,
+        ttl_seconds: i64,
+    ) -> Result<u64, Unreachable> {
+        let service = Bytes::from(service.to_owned());
+        let update = self.at_scheduler(|scheduler, now_ms| {
+            scheduler.update_service_safe_point_in(Some(id), CALLER, &service, ts, ttl_seconds, now_ms)
+        });
         Ok(update.await?.safe_point)
     }
 }
