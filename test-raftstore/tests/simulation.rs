@@ -213,6 +213,26 @@ fn transactions_are_isolated_while_the_own_client_meets_every_outcome() {
 }
 
 #[test]
+fn transactions_are_isolated_in_keyspaces_beside_exactly_split_raw_keys() {
+    let (mut calls, mut exact_splits, mut keyspace_splits) = (CallCounts::new(), 0, 0);
+    for seed in (402..600).step_by(4) {
+        let mut simulation = Simulation::new(seed, Options::transactions());
+        simulation.run().unwrap_or_else(|failure| panic!("{failure}"));
+        simulation.client_calls().into_iter().for_each(|(call, count)| *calls.entry(call).or_default() += count);
+        for region in simulation.regions().iter().skip(1) {
+            exact_splits += u64::from(!storage::codec::is_encoded(&region.start_key));
+            let is_assigned = proto::keyspace::of_region(region).is_some();
+            keyspace_splits += u64::from(is_assigned && proto::keyspace::covered_by(region).is_none());
+        }
+    }
+    println!("{exact_splits} exact boundaries, {keyspace_splits} regions of split keyspaces, {calls:#?}");
+    assert!(exact_splits > 20 && keyspace_splits > 20, "regions have to split: {exact_splits}, {keyspace_splits}");
+    for call in ["keyspace transfer", "keyspace scan", "keyspace sweep", "outsider raw", "outsider transactional"] {
+        assert!(calls.get(&(call, "ok")).is_some_and(|count| *count > 50), "too few of {call:?}: {calls:#?}");
+    }
+}
+
+#[test]
 fn a_seed_is_its_own_replay() {
     for (seed, options) in (0..5).map(|seed| (seed, Options::campaign())).chain([(1, Options::transactions())]) {
         let run = || {

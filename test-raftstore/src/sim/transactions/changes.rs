@@ -124,6 +124,7 @@ impl ChangeService {
         let ChangeDataRequest { region_id, request_id, start_key, end_key, checkpoint_ts, .. } = request.clone();
         let address = Address { stream, request_id, region_id };
         let wanted = Wanted { address, start: start_key, end: end_key, old_values: false };
+        let wanted = wanted.visible_to(request.kv_api(), request.region_epoch.unwrap_or_default());
         let number = {
             let state = &mut *self.state.borrow_mut();
             state.streams.entry(stream).or_default().requests += 1;

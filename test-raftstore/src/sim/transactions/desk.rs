@@ -16,7 +16,7 @@ use storage::txn::{Chore, Command, Timestamps, TxnStore};
 
 use super::super::disk::SimDisk;
 use super::changes::{ChangeService, Fetch};
-use super::own_client::GcWorld;
+use super::own_client::{GcWorld, Tenants};
 use super::sharing::Shares;
 use super::subscriber::Fed;
 use crate::snapshot_isolation::History;
@@ -229,6 +229,7 @@ pub struct Desk {
     fed: RefCell<Fed>,
     pub(super) shares: RefCell<Shares>,
     pub(super) gc: GcWorld,
+    pub(super) tenants: Tenants,
     calls: RefCell<CallCounts>,
     /// The first invariant that a client found broken, and how.
     pub(super) violation: RefCell<Option<(&'static str, String)>>,

@@ -112,9 +112,7 @@ impl Simulation {
         };
         // In production a store learns a safe point well before any store deletes below it.
         if let Some((_, service)) = store.and_then(|store| self.transactions.services.get(&store)) {
-            let (known, safe_point) = (service.commands.safe_point(), self.transactions.desk.gc.safe_point());
-            known.advance(safe_point);
-            known.share(safe_point);
+            self.transactions.desk.gc.tell(service.commands.safe_point());
         }
         self.transactions.desk.history().forget_before(self.transactions.desk.gc.safe_point());
         self.transactions.tasks.poll(task);

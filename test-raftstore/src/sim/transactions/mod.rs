@@ -118,7 +118,8 @@ impl Transactions {
         transactions
     }
 
-    /// Some runs also have a raw client, up to two garbage collectors, and an operator who flashes back and destroys keys.
+    /// Some runs also have a raw client, up to two garbage collectors, an operator who flashes back and destroys keys, and
+    /// the clients of keyspaces.
     fn start_operators(&mut self, seed: u64, clients: u64, has_feed: bool, clock: &Arc<AtomicU64>) {
         let mut rng = SeededRng::stream(seed, "operators");
         // The subscriber's number comes before these.
@@ -138,13 +139,21 @@ impl Transactions {
             let (process, port) = (self.process(collector, 0, seed, clock), self.port(collector, 0, seed));
             self.tasks.spawn(Owner::Client(collector), own_client::collect_garbage(process, port, service));
         }
+        for (client, program) in
+            self.desk.tenants.programs(seed, |client, deaths| self.process(client, deaths, seed, clock))
+        {
+            self.tasks.spawn(Owner::Client(client), program);
+        }
     }
 
     /// Region boundaries between the keys that the own client's random programs use, and at the empty key.
     pub(super) fn split_keys(&self) -> Vec<Bytes> {
         let keys = std::iter::once(&[][..]).chain(self.workload.free_keys().iter().map(|key| &key[..]));
         let transactional = keys.map(bound_for_transactional);
-        transactional.chain(own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2)).collect()
+        let raw = own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2);
+        let mut all: Vec<Bytes> = transactional.chain(raw).chain(self.desk.tenants.split_keys()).collect();
+        all.sort();
+        all
     }
 
     fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
