@@ -47,7 +47,7 @@ impl KeyShapes {
         scheduler: &SimScheduler,
         groups: &mut Vec<Vec<Bytes>>,
     ) -> Option<Self> {
-        if seed % SEEDS.1 != SEEDS.0 || options.scripted || options.transactions {
+        if seed % SEEDS.1 != SEEDS.0 || options.scripted || options.transactions || options.self_running {
             return None;
         }
         let mut rng = SeededRng::stream(seed, "key shapes");
