@@ -15,7 +15,7 @@ use super::http::Load;
 use super::node::{Cluster, Node};
 use super::query_region;
 use super::split_and_scatter::split_and_scatter;
-use super::split_regions::split_regions;
+use super::split_regions::split_regions_in_time;
 use super::streams::{self, Answers};
 use crate::state::{Author, Error, RegionInfo, RegionTree, Replacement};
 
@@ -364,7 +364,7 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn split_regions(&self, request: Request<SplitRegionsRequest>) -> Answer<SplitRegionsResponse> {
-        split_regions(self.0.clone(), request.into_inner()).await
+        split_regions_in_time(self.0.clone(), request).await
     }
 
     async fn split_and_scatter_regions(

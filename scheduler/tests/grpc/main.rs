@@ -15,5 +15,6 @@ mod pd_client;
 mod pd_routes;
 mod resource_groups;
 mod service;
+mod split_regions;
 mod strangers;
 mod streams;

@@ -322,6 +322,7 @@ async fn regions_are_scattered_as_official_clients_wait_for_it() {
 #[tokio::test]
 async fn regions_are_split_and_the_client_waits_until_they_are() {
     let scheduler = TestScheduler::bootstrapped().await;
+    crate::split_regions::allow_exact_splits(&scheduler).await;
     let mut client = scheduler.client().await;
     let stores = scheduler.scheduler_client().await;
     let (heartbeats, mut answers) = stores.region_heartbeats();

@@ -160,7 +160,8 @@ async fn split_into(cluster: &Cluster, count: usize) {
 async fn split(cluster: &Cluster, keys: &[Bytes]) {
     wait_until("a split", BOUND, || async {
         let located = cluster.locate(&keys[0]).await;
-        let (context, split_keys) = (Some(located.context()), keys.to_vec());
+        let context = Some(located.context());
+        let split_keys = keys.iter().filter_map(|key| raftstore::split::bound_for_raw(key)).collect();
         let request = SplitRegionRequest { context, split_keys, is_raw_kv: true, ..Default::default() };
         let mut store = rpc::store_client(&located.address).await?;
         let answer = store.split_region(request).await.map_err(|status| status.to_string())?.into_inner();

@@ -177,7 +177,7 @@ async fn split(cluster: &Cluster) {
         if located.region.start_key.ends_with(BORDER.as_bytes()) {
             return Ok(());
         }
-        let split_keys = vec![BORDER.into()];
+        let split_keys = Vec::from_iter(raftstore::split::bound_for_raw(BORDER.as_bytes()));
         let request =
             SplitRegionRequest { context: Some(located.context()), split_keys, is_raw_kv: true, ..Default::default() };
         let mut store = rpc::store_client(&located.address).await?;

@@ -102,7 +102,7 @@ async fn put_until(client: RawClient, seed: u64, stop: Arc<AtomicBool>) -> (Vec<
 async fn split(cluster: &Cluster, at: &[u8]) {
     wait_until("a split", SPLIT_BOUND, || async {
         let located = cluster.locate(at).await;
-        let split_keys = vec![at.to_vec().into()];
+        let split_keys = Vec::from_iter(raftstore::split::bound_for_raw(at));
         let request =
             SplitRegionRequest { context: Some(located.context()), split_keys, is_raw_kv: true, ..Default::default() };
         let mut store = rpc::store_client(&located.address).await?;

@@ -152,7 +152,8 @@ impl Ctl {
     /// See [`Ctl::get`]; a store refuses to split where a region ends already, or a region without two keys that can be told apart.
     pub async fn split(&self, at: SplitAt) -> Result<Output> {
         let (key, split_keys, is_raw_kv) = match split_in(self.client.keyspace_id(), at) {
-            SplitAt::Raw(key) => (key.clone(), vec![key], true),
+            // An encoding with the same effect adds one region instead of three, and every client can decode it.
+            SplitAt::Raw(key) => (key.clone(), vec![storage::boundary::encoding_for_raw(&key).unwrap_or(key)], true),
             SplitAt::Transactional(key) => (storage::codec::encode_bytes(&key).into(), vec![key], false),
             SplitAt::Middle(id) => {
                 let known = self.scheduler.get_region_by_id(id).await?.and_then(|known| known.region);

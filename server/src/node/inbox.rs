@@ -97,6 +97,10 @@ impl<E: Engine> RaftInbox for Inbox<E> {
 
 #[tonic::async_trait]
 impl<E: Engine> RegionSplitter for Inbox<E> {
+    fn features(&self) -> storage::Features {
+        self.router.features().clone()
+    }
+
     async fn split(&self, ctx: &Context, keys: Vec<Bytes>) -> std::result::Result<Vec<Region>, Failure> {
         let (sender, answer) = oneshot::channel();
         let callback = Box::new(move |result| {

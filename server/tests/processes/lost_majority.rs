@@ -16,7 +16,7 @@ async fn what_is_left() -> (Cluster, Vec<u64>) {
     let settings = "[raftstore]\nstore-heartbeat = \"300ms\"\nregion-heartbeat = \"2s\"\nmax-leader-missing = \"2s\"\n";
     let options = Options { store_config: Some(settings.to_owned()), scheduler_args: Vec::new(), ..Options::default() };
     let mut cluster = Cluster::start_with(options).await;
-    run(&cluster, &["region", "split", &key(KEYS / 2)]);
+    run(&cluster, &["region", "split", &key(KEYS / 2)[..8]]);
     let client = cluster.raw_client().await;
     for number in 0..KEYS {
         client.put(key(number), "before".to_owned()).await.expect("put");
