@@ -12,6 +12,7 @@
 //! | [`expiry`] | Certificate expiry |
 //! | [`serve`] | The server side |
 //! | [`roles`] | The role that each RPC requires |
+//! | [`limited`] | Certificates that are limited to keyspaces |
 //! | [`make`] | Generating a CA and certificates |
 //!
 //! The crate has no thread: the task that opens or accepts a connection checks the files for changes. Connections
@@ -19,6 +20,7 @@
 
 pub mod certificates;
 pub mod expiry;
+pub mod limited;
 pub mod make;
 pub mod roles;
 pub mod serve;

@@ -5,13 +5,15 @@
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    SanType,
 };
 use time::{Duration, OffsetDateTime};
 
+use crate::limited::URI_PREFIX;
 use crate::roles::Role;
 use crate::{Error, Result};
 
@@ -43,6 +45,33 @@ pub fn make(folder: &Path, hosts: &[String], days: u32) -> Result<()> {
         member(folder, &authority, (file, name, is_server), hosts, days).map_err(failed)?;
     }
     Ok(())
+}
+
+/// Issues a client certificate that is [limited](crate::limited) to these keyspaces, with the CA in `folder`. Returns the
+/// path of the certificate, such as `keyspace-shop+billing.pem`; its key is in `keyspace-shop+billing-key.pem`.
+///
+/// # Errors
+/// [`Error::Make`]: the directory has no CA, a name is invalid, or a file cannot be written.
+pub fn make_for_keyspaces(folder: &Path, keyspaces: &[&str], days: u32) -> Result<PathBuf> {
+    let failed = |reason: String| Error::Make { path: folder.to_owned(), reason };
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if keyspaces.is_empty() || keyspaces.iter().any(|name| name.is_empty() || !name.bytes().all(is_allowed)) {
+        let rule = "a keyspace name consists of ASCII letters, digits, hyphens and underscores";
+        return Err(failed(format!("invalid keyspace names {keyspaces:?}: {rule}")));
+    }
+    if !folder.join("ca.pem").exists() {
+        return Err(failed("it has no CA; use the directory of the cluster's certificates".to_owned()));
+    }
+    let file = format!("keyspace-{}", keyspaces.join("+"));
+    // The certificate for "shop-key" would otherwise replace the key for "shop".
+    let file = if file.ends_with("-key") { format!("{file}+") } else { file };
+    let uri = |name| format!("{URI_PREFIX}{name}").try_into().map(SanType::URI);
+    let mut params = CertificateParams::default();
+    let uris = keyspaces.iter().map(uri).collect::<std::result::Result<_, _>>();
+    params.subject_alt_names = uris.map_err(|error: rcgen::Error| failed(error.to_string()))?;
+    let authority = authority(folder).map_err(failed)?;
+    issue(folder, &authority, (&file, Role::Client.name(), false), params, days).map_err(failed)?;
+    Ok(folder.join(format!("{file}.pem")))
 }
 
 /// The folder's authority; a new one if there is none yet.
@@ -85,6 +114,17 @@ fn member(
     let names: Vec<String> = [name.to_owned()].into_iter().chain(here).chain(hosts.iter().cloned()).collect();
     let params = CertificateParams::new(names)
         .map_err(|error| format!("a host is not a valid DNS name or IP address: {error}"))?;
+    issue(folder, authority, (file, name, is_server), params, days)
+}
+
+/// Signs a certificate with the subject alternative names in `params`, and writes it and its key.
+fn issue(
+    folder: &Path,
+    authority: &Issuer<'static, KeyPair>,
+    (file, name, is_server): (&str, &str, bool),
+    params: CertificateParams,
+    days: u32,
+) -> std::result::Result<(), String> {
     let mut params = valid_for(params, days.into());
     params.distinguished_name.push(DnType::CommonName, name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

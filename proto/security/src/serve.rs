@@ -29,6 +29,7 @@ use tower::util::BoxCloneService;
 
 use crate::Security;
 use crate::certificates::Certificates;
+use crate::limited::{self, Guard};
 use crate::roles::{self, Role};
 
 /// From the connection to the caller's first words.
@@ -39,7 +40,7 @@ const HANDSHAKES: usize = 1024;
 
 impl Security {
     /// Serves gRPC on a port until `stop`: with certificates as TLS, and each caller gets what its role allows. If there are `pages`, they answer all
-    /// requests that are no calls; every caller may see them.
+    /// requests that are no calls. A certificate that is limited to keyspaces gets nothing; see [`Self::serve_guarded`].
     pub async fn serve<S>(
         &self,
         http2: Http2,
@@ -51,7 +52,23 @@ impl Security {
         S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send + 'static,
     {
-        let service = Port { calls: BoxCloneService::new(calls), pages, has_roles: self.is_on() };
+        self.serve_guarded(http2, calls, None, pages, listener, stop).await;
+    }
+
+    /// Like [`serve`](Self::serve), and `guard` decides the calls of certificates that are limited to keyspaces.
+    pub async fn serve_guarded<S>(
+        &self,
+        http2: Http2,
+        calls: S,
+        guard: Option<Arc<dyn Guard>>,
+        pages: Option<Routes>,
+        listener: Listener,
+        stop: impl Future<Output = ()> + Send,
+    ) where
+        S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible> + Clone + Send + 'static,
+        S::Future: Send + 'static,
+    {
+        let service = Port { calls: BoxCloneService::new(calls), guard, pages, has_roles: self.is_on() };
         let serving = self.serve_port(http2, service, listener, Box::pin(stop));
         match &self.0 {
             None => serving.await,
@@ -71,7 +88,7 @@ impl Security {
         stop: impl Future<Output = ()> + Send,
     ) {
         let calls = BoxCloneService::new(Routes::default());
-        let service = Port { calls, pages: Some(pages), has_roles: self.is_on() };
+        let service = Port { calls, guard: None, pages: Some(pages), has_roles: self.is_on() };
         self.serve_port(http2, service, listener, Box::pin(stop)).await;
     }
 
@@ -150,9 +167,32 @@ impl Running {
 #[derive(Clone)]
 struct Port {
     calls: BoxCloneService<http::Request<Body>, http::Response<Body>, Infallible>,
+    guard: Option<Arc<dyn Guard>>,
     pages: Option<Routes>,
     /// Callers get what their certificates allow.
     has_roles: bool,
+}
+
+impl Port {
+    /// Serves a caller whose certificate is limited to `keyspaces`.
+    fn call_limited(&self, keyspaces: Vec<String>, request: http::Request<Body>) -> BoxFuture<'static, Answer> {
+        let path = request.uri().path();
+        let rejection = if !is_call(&request) {
+            let text = format!("{}\n", limited::denied(&keyspaces, path).message());
+            let mut forbidden = http::Response::new(Body::new(text));
+            *forbidden.status_mut() = http::StatusCode::FORBIDDEN;
+            forbidden
+        } else {
+            match roles::needed_for(path) {
+                Some(Role::Client) => {
+                    return Box::pin(limited::call(self.calls.clone(), self.guard.clone(), keyspaces, request));
+                }
+                Some(_) => limited::denied(&keyspaces, path).into_http(),
+                None => unknown(path).into_http(),
+            }
+        };
+        Box::pin(ready(Ok(rejection)))
+    }
 }
 
 impl Service<http::Request<Body>> for Port {
@@ -166,6 +206,11 @@ impl Service<http::Request<Body>> for Port {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        if self.has_roles
+            && let Some(keyspaces) = limit_of(&request)
+        {
+            return Either::Left(self.call_limited(keyspaces, request));
+        }
         if let Some(pages) = self.pages.as_mut().filter(|_| !is_call(&request)) {
             return Either::Right(Either::Left(pages.call(request)));
         }
@@ -186,13 +231,23 @@ fn is_call(request: &http::Request<Body>) -> bool {
     is_grpc && request.version() == http::Version::HTTP_2
 }
 
+/// The keyspaces that the caller's certificate is limited to, if it is limited.
+fn limit_of(request: &http::Request<Body>) -> Option<Vec<String>> {
+    let chain = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>().and_then(TlsConnectInfo::peer_certs);
+    chain.as_ref().and_then(|chain| chain.first()).map_or(Some(Vec::new()), limited::keyspaces_of)
+}
+
+fn unknown(path: &str) -> Status {
+    Status::unimplemented(format!("{path} is not supported by this server"))
+}
+
 fn check(request: &http::Request<Body>) -> Result<(), Status> {
     let path = request.uri().path();
     let role = match roles::needed_for(path) {
         // Every caller on such a port is one.
         Some(Role::Client) => return Ok(()),
         Some(role) => role,
-        None => return Err(Status::unimplemented(format!("unknown method {path}"))),
+        None => return Err(unknown(path)),
     };
     let caller = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>().and_then(TlsConnectInfo::peer_certs);
     if caller.is_some_and(|chain| chain.first().is_some_and(|certificate| role.is_given_by(certificate))) {

@@ -173,3 +173,29 @@ async fn the_certificate_of_another_process_is_looked_at() {
     assert!(error.contains("certificate expired"), "{error}");
     served.await.unwrap().unwrap_err();
 }
+
+#[test]
+fn a_certificate_is_limited_by_its_tinykv_uris() {
+    use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
+
+    let folder = tempfile::tempdir().unwrap();
+    let issue = |names: &[&str]| make::make_for_keyspaces(folder.path(), names, 1);
+    assert!(issue(&["shop"]).unwrap_err().to_string().contains("no CA"));
+    make(folder.path(), &[], 1).unwrap();
+    for invalid in [&[][..], &[""], &["../shop"]] {
+        assert!(issue(invalid).unwrap_err().to_string().contains("invalid keyspace names"));
+    }
+    let limit =
+        |path: PathBuf| limited::keyspaces_of(&CertificateDer::from_pem_slice(&fs::read(path).unwrap()).unwrap());
+    assert_eq!(limit(issue(&["Shop", "-a_b"]).unwrap()).unwrap(), ["Shop", "-a_b"]);
+    assert_eq!(limit(folder.path().join("client.pem")), None);
+    issue(&["shop"]).and_then(|_| issue(&["shop-key"])).unwrap();
+    Security::open(&settings(folder.path(), "keyspace-shop"), &log()).unwrap();
+
+    for (uri, expected) in [("TinyKV:keyspaces:shop", Some(Vec::new())), ("spiffe://example/shop", None)] {
+        let mut params = rcgen::CertificateParams::default();
+        params.subject_alt_names = vec![rcgen::SanType::URI(uri.try_into().unwrap())];
+        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        assert_eq!(limited::keyspaces_of(certificate.der()), expected, "{uri}");
+    }
+}
