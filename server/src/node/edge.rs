@@ -9,6 +9,7 @@ use proto::cdcpb::changedata_server::ChangeDataServer;
 use proto::deadlock::deadlock_server::DeadlockServer;
 use proto::tinykvpb::tinykv_server::TinyKvServer;
 use security::Security;
+use security::limited::Guard;
 use slog::{Logger, info, warn};
 use storage::Storage;
 use tokio::net::TcpListener;
@@ -88,6 +89,7 @@ pub(super) struct MemberServices {
     pub deadlock: DeadlockService,
     pub changes: ChangeDataService,
     pub forwarder: Arc<Forwarder>,
+    pub guard: Arc<dyn Guard>,
 }
 
 /// The servers of a store while they run.
@@ -123,8 +125,9 @@ impl Edge {
         let (requests, stores) =
             (RequestMemory::new(memory, &metrics), RequestMemory::between_stores(memory, &metrics));
         let (tikv, health_service) = (AnyService::new(tikv), AnyService::new(health_service));
+        let guard = of_members.as_ref().map(|services| services.guard.clone());
         let (deadlock, changes, forwarder) = match of_members {
-            Some(MemberServices { deadlock, changes, forwarder }) => (
+            Some(MemberServices { deadlock, changes, forwarder, .. }) => (
                 Some(AnyService::new(DeadlockServer::new(deadlock))),
                 Some(AnyService::new(ChangeDataServer::new(changes))),
                 Some(forwarder),
@@ -139,7 +142,7 @@ impl Edge {
         let listener = Listener::new(ports.grpc, Protocol::GRPC, files.connections(), log);
         let (security, grpc_stop) = (ports.security.clone(), signal.clone());
         let grpc = tokio::spawn(async move {
-            security.serve(http2, services, None, listener, grpc_stop.stopped()).await;
+            security.serve_guarded(http2, services, guard, None, listener, grpc_stop.stopped()).await;
         });
         let status = ports.status.map(|socket| {
             let listener = Listener::new(socket, Protocol::HTTP, files.onlookers(), log);

@@ -4,6 +4,7 @@
 //!
 //! Invariants: the target is a store of this cluster, whatever address the client names; only methods that every client
 //! may call are forwarded, because the target sees this store's certificate; a request is forwarded at most once.
+//! The limit of a caller's certificate to keyspaces has been enforced before, at this store's port.
 
 use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};

@@ -20,6 +20,7 @@ use super::edge::MemberServices;
 use super::features::Reporter;
 use super::forwarding::Forwarder;
 use super::garbage::Collector;
+use super::guard::{KeyspaceNames, StoreGuard};
 use super::inbox::{Inbox, LostMessages};
 use super::member_status::ReplicatedStatus;
 use super::regions::Regions;
@@ -161,11 +162,12 @@ pub async fn serve<E: Engine>(
         router,
         extras,
     };
+    let guard = Arc::new(StoreGuard(KeyspaceNames::new(scheduler.clone())));
     let teller = Teller { waits, bell, scheduler, addresses: addresses.clone(), dialer, log: log.clone() };
     let forwarder = Forwarder::new(addresses.clone(), ports.security().clone(), servers_stop.clone());
     let edge = Edge::start(
         ports,
-        (service, Some(MemberServices { deadlock, changes, forwarder })),
+        (service, Some(MemberServices { deadlock, changes, forwarder, guard })),
         Arc::new(source),
         metrics,
         config,

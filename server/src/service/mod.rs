@@ -95,6 +95,7 @@ pub struct TikvService<S: Storage> {
     snapshots: Option<SnapshotTraffic>,
     cluster: Option<Ctl>,
     feedback: Arc<Feedback>,
+    store_id: u64,
 }
 
 impl<S: Storage> TikvService<S> {
@@ -121,6 +122,7 @@ impl<S: Storage> TikvService<S> {
             snapshots: None,
             cluster: None,
             feedback: Arc::new(Feedback::new(0)),
+            store_id: 0,
         }
     }
 
@@ -139,9 +141,9 @@ impl<S: Storage> TikvService<S> {
         Self { cluster: Some(cluster), ..self }
     }
 
-    /// The same, naming this store in its health feedback.
+    /// The same, naming this store in its health feedback. `UnsafeDestroyRange` starts with the regions that it leads.
     pub fn with_store_id(self, store_id: u64) -> Self {
-        Self { feedback: Arc::new(Feedback::new(store_id)), ..self }
+        Self { feedback: Arc::new(Feedback::new(store_id)), store_id, ..self }
     }
 
     /// The part of it that TinySQL knows in another form.
@@ -382,13 +384,13 @@ impl<S: Storage> Tikv for TikvService<S> {
     ) -> Answer<UnsafeDestroyRangeResponse> {
         let Some(cluster) = &self.cluster else { return unimplemented("UnsafeDestroyRange") };
         let UnsafeDestroyRangeRequest { context, start_key, end_key } = request.into_inner();
-        if let Err(error) = self.txn.check_context(&context.unwrap_or_default()) {
-            return Ok(Response::new(UnsafeDestroyRangeResponse { error, ..Default::default() }));
-        }
-        // Clients ask all stores, because TiKV's remove the range from their own disks. Here each of them sees to all regions, wherever they are
-        // led by then, and most find nothing left to do.
-        let error = cluster.txn_delete_range(start_key, end_key).await.err();
-        let error = error.map(|error| error.to_string()).unwrap_or_default();
+        let context = context.unwrap_or_default();
+        let is_v2 = context.api_version() == ApiVersion::V2;
+        let destroyed = match self.txn.check_context(&context) {
+            Ok(()) => cluster.destroy_range(self.store_id, is_v2, start_key, end_key).await,
+            Err(error) => Err(error),
+        };
+        let error = destroyed.err().unwrap_or_default();
         Ok(Response::new(UnsafeDestroyRangeResponse { error, ..Default::default() }))
     }
 
