@@ -6,6 +6,7 @@
 #[cfg(feature = "rocksdb")]
 mod aside;
 mod certificates;
+mod destroy;
 mod error;
 mod flashback;
 mod gc;
@@ -124,7 +125,10 @@ impl Ctl {
 
     /// The client, once the scheduler has regions. The client itself would wait for them, and report only a timeout.
     async fn client(&self) -> Result<&Client> {
-        self.scheduler.get_region(b"").await?;
+        // The lookup gives the error. A certificate that is limited to keyspaces may not make it.
+        if !self.scheduler.is_bootstrapped().await? {
+            self.scheduler.get_region(b"").await?;
+        }
         Ok(&self.client)
     }
 }

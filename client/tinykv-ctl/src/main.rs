@@ -29,7 +29,7 @@ struct Flags {
     /// Scheduler addresses, separated by commas.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
     scheduler: Vec<String>,
-    /// Work in this keyspace (API V2): for raw, txn, gc, region list and region split.
+    /// Work in this keyspace (API V2): for raw, txn, gc, region list, region split and certificates.
     #[arg(long, global = true, value_name = "NAME")]
     keyspace: Option<String>,
     /// Print JSON instead of a table.
@@ -79,7 +79,7 @@ enum Command {
     /// Creates or renews a cluster's TLS certificates.
     ///
     /// These are a certificate authority (CA), and one certificate each for schedulers, stores, administrators and
-    /// clients.
+    /// clients. With `--keyspace NAME,...` it issues only a client certificate that is limited to those keyspaces.
     Certificates {
         /// The directory for the certificates and their keys.
         #[arg(value_name = "DIR")]
@@ -118,6 +118,7 @@ impl Command {
     fn takes_keyspace(&self) -> bool {
         use regions::Command::{List, Split};
         matches!(self, Self::Raw(_) | Self::Txn(_) | Self::Gc(_) | Self::Region(List | Split { key: Some(_), .. }))
+            || matches!(self, Self::Certificates { hosts, .. } if hosts.is_empty())
     }
 }
 
@@ -134,7 +135,8 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     if flags.keyspace.is_some() && !flags.command.takes_keyspace() {
-        eprintln!("tinykv-ctl: --keyspace works only with raw, txn, gc, region list and region split KEY");
+        let commands = "raw, txn, gc, region list, region split KEY, and certificates without --host";
+        eprintln!("tinykv-ctl: --keyspace works only with {commands}");
         return ExitCode::from(2);
     }
     // clap's `conflicts_with` misses a global flag that precedes the subcommand.
@@ -219,6 +221,10 @@ async fn execute(cluster: &mut Cluster, command: Command) -> ctl::Result<Option<
         Command::Raft(command) => command.run().map(Some),
         Command::Quarantine(command) => command.run().map(Some),
         Command::Certificates { folder, hosts, days } => {
+            if let Some(names) = &cluster.keyspace {
+                let path = security::make::make_for_keyspaces(&folder, &names.split(',').collect::<Vec<_>>(), days)?;
+                return Ok(Some(Output::words(format!("certificate {} and its key written", path.display()))));
+            }
             security::make::make(&folder, &hosts, days)?;
             let authority = folder.join("ca-key.pem");
             let told = format!(

@@ -16,6 +16,7 @@ mod etcd;
 mod features;
 mod forwarding;
 mod gc;
+mod guard;
 mod health;
 mod http;
 mod keyspaces;

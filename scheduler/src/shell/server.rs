@@ -39,6 +39,7 @@ use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, ToLeader};
 use super::features::FeatureService;
 use super::forwarding::is_forwarded;
+use super::guard::SchedulerGuard;
 use super::health::SchedulerHealth;
 use super::http::pages;
 use super::keyspaces::KeyspaceService;
@@ -135,7 +136,8 @@ pub async fn serve<E: Engine>(
     let services = add_etcd(services, &node, &options.security);
     let services = Bounded::new(Routes::from(services.into_axum_router().fallback(unknown_service)).prepare());
     let pages = pages(node.clone(), options.security.clone());
-    let serving = options.security.serve(HTTP2, services, Some(pages), listener, async move {
+    let guard = Arc::new(SchedulerGuard(node.clone()));
+    let serving = options.security.serve_guarded(HTTP2, services, Some(guard), Some(pages), listener, async move {
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });
     tokio::pin!(serving);

@@ -13,6 +13,7 @@ mod edge;
 mod features;
 mod forwarding;
 mod garbage;
+mod guard;
 mod inbox;
 mod load;
 mod member_status;
@@ -28,6 +29,8 @@ mod scheduler_link;
 pub mod standalone;
 pub(crate) mod starts;
 mod storage;
+#[cfg(test)]
+mod tests;
 
 use edge::Edge;
 pub use edge::Ports;
