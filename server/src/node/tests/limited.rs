@@ -213,9 +213,9 @@ async fn the_scheduler_denies_what_a_client_of_the_keyspaces_does_not_need() {
         }
     }
 
-    let from_shop_on =
-        ScanRegionsRequest { header: header(), start_key: Mode::Txn.bounds(shop).0, ..Default::default() };
-    assert_denied(call(limited, "/pdpb.PD/ScanRegions", from_shop_on).await);
+    let (start_key, end_key) = (Mode::Txn.bounds(shop).0, Mode::Txn.bounds(bank).1);
+    let into_bank = ScanRegionsRequest { header: header(), start_key, end_key, ..Default::default() };
+    assert_denied(call(limited, "/pdpb.PD/ScanRegions", into_bank).await);
     let only_header = || GetRegionRequest { header: header(), ..Default::default() };
     for path in [
         "/pdpb.PD/GetRegion",
