@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::Cluster;
 use crate::budget::{Budget, Reason};
-use crate::error::Result;
+use crate::error::{Error, Result, Unreachable};
 use crate::regions::{Region, RegionCache};
 use crate::sender::Sender;
 
@@ -93,19 +93,20 @@ impl<C: Cluster> Sender<C> {
                     continue;
                 }
                 Ok(_) => "the scheduler has no region for the key yet".to_owned(),
-                Err(reason) => reason,
+                Err(denied) if denied.is_final => return Err(Error::Refused(denied.reason)),
+                Err(unreachable) => unreachable.reason,
             };
             budget.wait(&**self.cluster(), Reason::Scheduler, &last).await?;
         }
     }
 
     /// Loads regions from the scheduler into the cache. Returns the end of the last one, which may be empty.
-    async fn load(&self, start: Bytes, limit: u32) -> Result<Bytes, String> {
+    async fn load(&self, start: Bytes, limit: u32) -> Result<Bytes, Unreachable> {
         let spans = [self.raw_layout().span(), self.txn_layout().span()];
         let end = spans.into_iter().find(|(first, end)| (first..end).contains(&&start)).unwrap_or_default().1;
         let located = self.cluster().regions_in(start, end, limit).await;
         self.regions().scheduler_answers(located.is_ok(), self.cluster().now());
-        let located = located.map_err(|unreachable| unreachable.reason)?;
+        let located = located?;
         let reached = located.last().map(|(region, _)| region.end_key.clone()).unwrap_or_default();
         self.regions().learn(located, self.cluster().now(), self.cluster().random());
         Ok(reached)
