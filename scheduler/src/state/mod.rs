@@ -35,6 +35,7 @@ mod tso;
 pub use cluster::{Cluster, Options};
 pub use damage::Replacement;
 pub use error::{Error, Result};
+#[cfg(feature = "shell")]
 pub(crate) use gc::REMOVERS;
 pub use gc::{GcCaller, GcState, ServiceSafePoint, TxnSafePointAdvance};
 pub use ids::MAX_IDS_PER_REQUEST;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, START_BOUND, ports};
+use crate::splits::run;
 use tikv_client::{ColumnFamily, Key, KvPair, RawClient, Value};
 
 /// The longest that an operation on a healthy or half-healthy cluster may be retried by these tests.
@@ -253,10 +254,18 @@ async fn unsupported(client: &RawClient) {
 }
 
 async fn keyspaces(cluster: &Cluster) {
-    let config = tikv_client::Config::default().with_keyspace("DEFAULT");
-    let refused =
-        RawClient::new_with_config(vec![cluster.scheduler_addr()], config).await.err().expect("API version 2");
-    assert!(refused.to_string().contains("connect without a keyspace"), "{refused}");
+    let connect = |name| {
+        let config = tikv_client::Config::default().with_keyspace(name);
+        RawClient::new_with_config(vec![cluster.scheduler_addr()], config)
+    };
+    let refused = connect("missing").await.err().expect("an unknown keyspace");
+    assert!(refused.to_string().contains("does not exist"), "{refused}");
+    run(cluster, &["keyspace", "create", "app"]);
+    let (inside, outside) = (connect("app").await.expect("connect"), cluster.raw_client().await);
+    inside.put(key("shared"), b"inside".to_vec()).await.expect("put");
+    assert_eq!(outside.get(key("shared")).await.expect("get"), None);
+    outside.delete_range(key("q")..key("z")).await.expect("delete around the keyspace");
+    assert_eq!(pairs(inside.scan(.., 10).await.expect("scan")), [(b"shared".to_vec(), b"inside".to_vec())].into());
 }
 
 #[tokio::test(flavor = "multi_thread")]

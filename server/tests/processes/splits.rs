@@ -149,3 +149,37 @@ async fn regions_that_grow_are_split_by_themselves() {
     check(&client, 400, &value).await;
     cluster.assert_running();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raw_keys_with_a_common_prefix_split_beside_transactions_once_the_operator_allows_it() {
+    let settings = "[raftstore]\nregion-max-size = \"48KiB\"\nregion-split-size = \"32KiB\"\n\
+                    split-check-interval = \"200ms\"\n";
+    let options = Options { store_config: Some(settings.to_owned()), ..Options::default() };
+    let cluster = Cluster::start_with(options).await;
+    let client = crate::own_client::connect(&cluster).await;
+    client.transactions().transact(client::Mode::OPTIMISTIC, |txn| Box::pin(txn.put("t", "1"))).await.expect("commit");
+    wait_until("exact splits to stop", SPLIT_BOUND, || async {
+        let features = client.scheduler().get_features().await.map_err(|error| error.to_string())?;
+        if features.exact_splits { Err(format!("{features:?}")) } else { Ok(()) }
+    })
+    .await;
+
+    let raw = cluster.raw_client().await;
+    let keys: Vec<Key> = (0..200).map(|number| format!("session:{number:07}").into()).collect();
+    for key in &keys {
+        raw.put(key.clone(), vec![b'v'; 1_000]).await.expect("put");
+    }
+    wait_until("the status to name the remedy", SPLIT_BOUND, || async {
+        let status = String::from_utf8_lossy(&ctl(&cluster, &["status"]).stdout).into_owned();
+        if status.contains("exact-raw-splits on") { Ok(()) } else { Err(status) }
+    })
+    .await;
+
+    run(&cluster, &["scheduler", "set", "exact-raw-splits", "on"]);
+    wait_regions(&cluster, |count| count >= 200 / 48 + 3).await;
+    assert_eq!(raw.scan_keys(keys[0].clone()..Key::from("session;".to_owned()), 1_000).await.expect("scan"), keys);
+    let snapshot = client.transactions().snapshot().await.expect("a timestamp");
+    let pairs: Vec<_> =
+        futures_util::TryStreamExt::try_collect(snapshot.scan(..)).await.expect("scan over all regions");
+    assert_eq!(pairs, [("t".into(), "1".into())]);
+}

@@ -27,12 +27,20 @@ struct Expected {
     /// Keys that are still locked.
     locks: Vec<String>,
     history: Option<History>,
+    /// The data of each keyspace, by its name.
+    keyspaces: BTreeMap<String, Keyspace>,
     etcd: Pairs,
     etcd_revision: Option<i64>,
     /// Start keys of the regions, in hexadecimal.
     region_starts: Option<Vec<String>>,
     /// The newest timestamp that the release allocated.
     newest: u64,
+}
+
+#[derive(Deserialize)]
+struct Keyspace {
+    raw: Pairs,
+    txn: Pairs,
 }
 
 /// The transactional data at an earlier timestamp.
@@ -51,6 +59,11 @@ async fn data_of_97be2a8_opens() {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_a417eff_opens() {
     opens("a417eff").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_format_2_opens() {
+    opens("format-2").await;
 }
 
 async fn opens(release: &str) {
@@ -104,6 +117,13 @@ async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
     if let Some(History { timestamp, txn }) = &expected.history {
         let old = client.transactions().snapshot_at(*timestamp).scan(..).try_collect().await.expect("scan");
         assert_eq!(&as_text(old), txn, "old versions");
+    }
+
+    for (name, Keyspace { raw, txn }) in &expected.keyspaces {
+        let client = client.in_keyspace(name).await.expect("load the keyspace");
+        assert_eq!(&as_text(client.raw().scan(..).try_collect().await.expect("raw scan")), raw, "raw data of {name}");
+        let snapshot = client.transactions().snapshot().await.expect("a timestamp");
+        assert_eq!(&as_text(snapshot.scan(..).try_collect().await.expect("scan")), txn, "transactions of {name}");
     }
 
     let mut etcd = KvClient::connect(format!("http://{}", cluster.scheduler_addr())).await.expect("connect");
