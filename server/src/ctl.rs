@@ -106,6 +106,11 @@ impl Ctl {
         if bootstrapped {
             page.push(("regions", self.regions().await?));
         }
+        // The rest of the status is still useful with a released scheduler or a client's certificate, which get an error.
+        if let Some(problems) = self.scheduler.explain(0, 0).await.ok().filter(|text| bootstrapped && !text.is_empty())
+        {
+            page.push(("problems", Output::words(problems)));
+        }
         if let Some(old) = self.old_certificates().await? {
             page.push(("certificates to replace", old));
         }

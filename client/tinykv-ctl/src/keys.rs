@@ -202,7 +202,8 @@ impl Gc {
                 if let Some(service) = done.held_back_by {
                     told += &format!(
                         "\n`{service}` holds the safe point back; see `tinykv-ctl gc status`, and use `tinykv-ctl gc \
-                         remove` for a service that is gone"
+                         remove` for a service that is gone. A keyspace with unified GC also follows the cluster's \
+                         safe point: run these commands with and without --keyspace"
                     );
                     facts.push(("held back by", service.into()));
                 }

@@ -29,7 +29,8 @@ struct Flags {
     /// Scheduler addresses, separated by commas.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
     scheduler: Vec<String>,
-    /// Work in this keyspace (API V2): for raw, txn, gc, region list, region split and certificates.
+    /// Work in this keyspace (API V2): for raw, txn, gc, region list, region split and certificates. The default is
+    /// $TINYKV_KEYSPACE, except for certificates; "" means the data outside all keyspaces.
     #[arg(long, global = true, value_name = "NAME")]
     keyspace: Option<String>,
     /// Print JSON instead of a table.
@@ -123,7 +124,7 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let mut flags = Flags::parse();
     if let Command::Completion { shell } = flags.command {
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut Flags::command(), "tinykv-ctl", &mut script);
@@ -134,6 +135,13 @@ fn main() -> ExitCode {
         eprintln!("tinykv-ctl: --watch works only with read-only commands");
         return ExitCode::from(2);
     }
+    if flags.keyspace.is_none()
+        && flags.command.takes_keyspace()
+        && !matches!(flags.command, Command::Certificates { .. })
+    {
+        flags.keyspace = std::env::var_os("TINYKV_KEYSPACE").map(|name| name.to_string_lossy().into_owned());
+    }
+    flags.keyspace.take_if(|name| name.is_empty());
     if flags.keyspace.is_some() && !flags.command.takes_keyspace() {
         let commands = "raw, txn, gc, region list, region split KEY, and certificates without --host";
         eprintln!("tinykv-ctl: --keyspace works only with {commands}");

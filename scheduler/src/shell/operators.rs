@@ -12,6 +12,9 @@ use tonic::{Request, Response, Status};
 use super::node::Node;
 use crate::state::{Error, Operator, OperatorKind};
 
+/// How many regions an `Explain` without ids inspects for the cluster's problems. It holds the state's lock meanwhile.
+const INSPECTED_REGIONS: usize = 20_000;
+
 type Answer<T> = Result<Response<T>, Status>;
 
 /// Implements the service.
@@ -115,6 +118,13 @@ impl<E: Engine> Operators for OperatorService<E> {
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             let text = match store_id {
+                0 if region_id == 0 => {
+                    let problems = cluster.condition(INSPECTED_REGIONS).problems.into_iter();
+                    problems
+                        .map(|problem| format!("{} {}", problem.what, problem.remedy))
+                        .collect::<Vec<_>>()
+                        .join("\n")
+                }
                 0 => cluster.why_region(region_id, now_ms)?,
                 store_id => cluster.why_store(store_id)?,
             };

@@ -157,8 +157,8 @@ impl<E: Engine> Cluster<E> {
         let remedy = match self.features.format < format::CURRENT {
             true => "Upgrade all stores and schedulers.",
             false => {
-                "Move the raw data to a keyspace, or allow exact splits: tinykv-ctl scheduler set exact-raw-splits on. \
-                 After that, the scans of official transactional clients fail where they cross these keys."
+                "Move the raw data to a keyspace. Or allow exact splits, after which the scans of official transactional \
+                 clients fail where they cross these keys: tinykv-ctl scheduler set exact-raw-splits on"
             }
         };
         (regions, remedy)
