@@ -135,13 +135,13 @@ fn main() -> ExitCode {
         eprintln!("tinykv-ctl: --watch works only with read-only commands");
         return ExitCode::from(2);
     }
-    if flags.keyspace.is_none()
-        && flags.command.takes_keyspace()
-        && !matches!(flags.command, Command::Certificates { .. })
-    {
-        flags.keyspace = std::env::var_os("TINYKV_KEYSPACE").map(|name| name.to_string_lossy().into_owned());
+    // For certificates, no keyspace means unlimited ones, so an empty name must stay an error.
+    if !matches!(flags.command, Command::Certificates { .. }) {
+        if flags.keyspace.is_none() && flags.command.takes_keyspace() {
+            flags.keyspace = std::env::var_os("TINYKV_KEYSPACE").map(|name| name.to_string_lossy().into_owned());
+        }
+        flags.keyspace.take_if(|name| name.is_empty());
     }
-    flags.keyspace.take_if(|name| name.is_empty());
     if flags.keyspace.is_some() && !flags.command.takes_keyspace() {
         let commands = "raw, txn, gc, region list, region split KEY, and certificates without --host";
         eprintln!("tinykv-ctl: --keyspace works only with {commands}");

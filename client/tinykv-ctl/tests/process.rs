@@ -38,3 +38,10 @@ fn a_keyspace_is_rejected_where_it_would_be_ignored() {
     let (code, said) = ctl(&["keyspace", "create", "a", "--config", "k"]);
     assert!(code == Some(2) && said.contains("KEY=VALUE"), "{code:?} {said}");
 }
+
+#[test]
+fn an_empty_keyspace_name_issues_no_unlimited_certificates() {
+    let directory = format!("{}/empty-keyspace", env!("CARGO_TARGET_TMPDIR"));
+    let (code, said) = ctl(&["certificates", &directory, "--keyspace", ""]);
+    assert!(code == Some(1) && said.contains("invalid keyspace names"), "{code:?} {said}");
+}
