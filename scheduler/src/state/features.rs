@@ -3,7 +3,7 @@
 //! Owner: [`Cluster`]. Invariants: the format rises only when every store and scheduler supports it, and never falls;
 //! after that, an older store is not admitted. A store that has never reported is a released one, of the first format.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::featurepb::{ExactSplits, FeaturesResponse, StoreReport};
 use proto::{format, pdpb};
@@ -149,11 +149,11 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// The oversized regions that wait for exact splits to be allowed, and what would allow them.
-    pub(super) fn unsplittable_regions(&self) -> (Vec<u64>, &'static str) {
-        let reported = self.live_reports().filter(|_| !self.exact_splits());
-        let mut regions: Vec<u64> = reported.flat_map(|report| report.unsplittable_regions.iter().copied()).collect();
-        regions.sort_unstable();
-        regions.dedup();
+    pub(super) fn unsplittable_regions(&self) -> (BTreeSet<u64>, &'static str) {
+        let regions = match self.exact_splits() {
+            true => BTreeSet::new(),
+            false => self.live_reports().flat_map(|report| report.unsplittable_regions.iter().copied()).collect(),
+        };
         let remedy = match self.features.format < format::CURRENT {
             true => "Upgrade all stores and schedulers.",
             false => {
@@ -170,10 +170,8 @@ impl<E: Engine> Cluster<E> {
             return Ok(Vec::new());
         }
         // A store can hold replicas without being registered, after the scheduler's state was restored from a backup.
-        let mut stores =
-            self.regions.stores().into_iter().chain(self.stores.iter().map(|store| store.meta.id)).collect::<Vec<_>>();
-        stores.sort_unstable();
-        stores.dedup();
+        let mut stores: BTreeSet<u64> = self.stores.iter().map(|store| store.meta.id).collect();
+        stores.extend(self.regions.stores());
         stores.retain(|id| !self.is_removed(*id) && self.store_format(*id) < format::CURRENT);
         let mut schedulers: Vec<pdpb::Member> = self.records.load_all(records::MEMBERS)?;
         schedulers.retain(|member| format::of_version(&member.binary_version) < format::CURRENT);

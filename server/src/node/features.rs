@@ -10,12 +10,12 @@ use proto::featurepb::StoreReport;
 use proto::kvrpcpb::Context;
 use proto::{format, keyspace};
 use raftstore::Router;
-use raftstore::peer::PeerStatus;
 use slog::{Logger, debug};
 use storage::txn::TxnStore;
 use storage::{Cf, Cursor, Engine, Reader, Storage};
 use tokio::runtime::Handle;
 
+use super::garbage::context_of;
 use crate::stop::StopSignal;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -81,13 +81,7 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
 
     /// The timestamp up to which all replicas of this store are resolved, or 0.
     async fn safe_ts(&self) -> u64 {
-        let context = |PeerStatus { region, peer, .. }| Context {
-            region_id: region.id,
-            region_epoch: region.region_epoch,
-            peer: Some(peer),
-            ..Default::default()
-        };
-        let regions: Vec<Context> = self.router.statuses().into_iter().map(context).collect();
+        let regions: Vec<Context> = self.router.statuses().iter().map(context_of).collect();
         if self.store.track_resolved(&regions) == 0 {
             // The resolver's next round may be a second away. A round that fails leaves the result at 0.
             let (store, runtime) = (self.store.clone(), Handle::current());

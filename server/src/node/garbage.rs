@@ -283,7 +283,7 @@ impl<S: Storage, E: Engine> Collector<S, E> {
 }
 
 /// The epoch says which keyspace's safe point applies. A sweep fails if the region was assigned to one meanwhile.
-fn context_of(status: &PeerStatus) -> Context {
+pub(super) fn context_of(status: &PeerStatus) -> Context {
     let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
     Context { region_id, region_epoch, peer: Some(status.peer), ..Default::default() }
 }
