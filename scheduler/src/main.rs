@@ -26,7 +26,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments: Arguments = program::parse_flags!();
     let outcome = match arguments.restore_into {
         Some(directory) => restore_from_stdin(&directory).map_err(|error| format!("--restore-into: {error}")),
         None => run(&arguments.flags).map_err(|error| error.to_string()),

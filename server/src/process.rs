@@ -93,7 +93,7 @@ fn begin_anew() -> Error {
 async fn serve(config: &Config, standalone: bool, log: &Logger, asked_to_stop: Arc<AtomicBool>) -> Result<()> {
     // Taken before the start, so that a signal during it is not lost.
     let (mut term, mut int) = (listen_for(SignalKind::terminate())?, listen_for(SignalKind::interrupt())?);
-    info!(log, "starting"; "version" => env!("CARGO_PKG_VERSION"), "data_dir" => %config.storage.data_dir.display());
+    info!(log, "starting"; "version" => program::version(), "data_dir" => %config.storage.data_dir.display());
     let signalled = async move {
         tokio::select! {
             _ = term.recv() => {}

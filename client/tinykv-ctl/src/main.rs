@@ -124,7 +124,7 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    let mut flags = Flags::parse();
+    let mut flags: Flags = program::parse_flags!();
     if let Command::Completion { shell } = flags.command {
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut Flags::command(), "tinykv-ctl", &mut script);

@@ -56,7 +56,7 @@ enum Command {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match run(Flags::parse()).await {
+    match run(program::parse_flags!()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("tinykv: {error}");

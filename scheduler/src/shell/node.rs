@@ -47,6 +47,7 @@ impl Identity {
             client_urls: urls.clone(),
             peer_urls: urls,
             binary_version: proto::format::versioned(env!("CARGO_PKG_VERSION")),
+            git_hash: program::version().to_owned(),
             ..Default::default()
         }
     }

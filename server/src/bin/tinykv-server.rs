@@ -102,7 +102,7 @@ fn label(text: &str) -> std::result::Result<(String, String), String> {
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags: Flags = program::parse_flags!();
     match start(&flags) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error @ Error::Config(_)) => {

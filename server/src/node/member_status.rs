@@ -31,7 +31,7 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
         StatusReport {
             store_id: self.store_id,
             cluster_id: self.cluster_id,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: program::version().to_owned(),
             mode: "replicated".to_owned(),
             addr: self.addr.clone(),
             pid: std::process::id(),

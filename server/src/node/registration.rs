@@ -86,6 +86,7 @@ impl Registration {
             status_address: config.server.status_addr.clone(),
             labels: config.server.labels.iter().map(label).collect(),
             version: PROTOCOL_VERSION.to_owned(),
+            git_hash: program::version().to_owned(),
             start_timestamp: i64::try_from(SystemClock.unix_seconds()).unwrap_or(0),
             deploy_path: config.storage.data_dir.display().to_string(),
             incarnation,

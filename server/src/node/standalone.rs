@@ -70,7 +70,7 @@ struct StandaloneStatus {
 impl StatusSource for StandaloneStatus {
     fn report(&self) -> StatusReport {
         StatusReport {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: program::version().to_owned(),
             mode: "standalone".to_owned(),
             addr: self.addr.clone(),
             pid: std::process::id(),

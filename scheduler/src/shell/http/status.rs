@@ -135,7 +135,7 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Json<Status> {
         name: node.own.name.clone(),
         member_id: node.own.member_id,
         cluster_id: node.cluster_id,
-        version: env!("CARGO_PKG_VERSION"),
+        version: program::version(),
         addr: node.own.address().unwrap_or_default().to_owned(),
         pid: std::process::id(),
         leads: cluster.is_some(),

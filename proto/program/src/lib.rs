@@ -1,0 +1,49 @@
+//! What the four programs share: their version, and the parsing of their command line.
+//!
+//! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
+
+use std::sync::OnceLock;
+
+static VERSION: OnceLock<String> = OnceLock::new();
+
+/// The version of this process, with its commit if that is known: `0.1.2 (2ce9afa)`.
+pub fn version() -> &'static str {
+    VERSION.get_or_init(|| describe(None))
+}
+
+fn describe(commit: Option<&str>) -> String {
+    let number = env!("CARGO_PKG_VERSION");
+    match commit.filter(|commit| !commit.is_empty()).or(option_env!("TINYKV_RELEASE_COMMIT")) {
+        Some(commit) => format!("{number} ({commit})"),
+        None => number.to_owned(),
+    }
+}
+
+/// Parses the command line into a [`clap::Parser`], and records the commit in `$TINYKV_COMMIT` at compile time.
+///
+/// This is a macro so that a new commit recompiles only the program's own crate.
+#[macro_export]
+macro_rules! parse_flags {
+    () => {
+        $crate::parse(option_env!("TINYKV_COMMIT"))
+    };
+}
+
+/// The implementation of [`parse_flags!`]. Exits for `--help`, `--version` and invalid flags.
+pub fn parse<P: clap::Parser>(commit: Option<&str>) -> P {
+    let version = VERSION.get_or_init(|| describe(commit)).as_str();
+    let mut command = P::command().version(version);
+    let mut matches = command.get_matches_mut();
+    P::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commit_follows_the_number() {
+        assert_eq!(describe(Some("2ce9afa")), format!("{} (2ce9afa)", env!("CARGO_PKG_VERSION")));
+        assert_eq!(describe(Some("")), describe(None));
+    }
+}
