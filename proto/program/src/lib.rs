@@ -1,8 +1,10 @@
-//! What the four programs share: their version, and the parsing of their command line.
+//! What the four programs share: their version, the parsing of their command line, and their manual pages.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 
-use std::sync::OnceLock;
+mod manual;
+
+use std::{env, sync::OnceLock};
 
 static VERSION: OnceLock<String> = OnceLock::new();
 
@@ -29,10 +31,14 @@ macro_rules! parse_flags {
     };
 }
 
-/// The implementation of [`parse_flags!`]. Exits for `--help`, `--version` and invalid flags.
+/// The implementation of [`parse_flags!`]. Exits for `--help`, `--version`, `--generate-manual DIR` and invalid flags.
 pub fn parse<P: clap::Parser>(commit: Option<&str>) -> P {
     let version = VERSION.get_or_init(|| describe(commit)).as_str();
     let mut command = P::command().version(version);
+    // Not a flag of the command itself, which may require a subcommand, and whose completions would offer it.
+    if env::args_os().nth(1).is_some_and(|first| manual::is_flag(&first)) {
+        manual::run(command);
+    }
     let mut matches = command.get_matches_mut();
     P::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
