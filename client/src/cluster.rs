@@ -9,12 +9,18 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use client_core::bulk::{PageRequest, PageResponse};
 use client_core::call::{Incoming, Outgoing};
 use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
+use proto::codec::{self, Codec};
+use proto::kvrpcpb::{RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawScanRequest, RawScanResponse};
+use proto::kvrpcpb::{ScanRequest, ScanResponse};
 use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use slog::Logger;
+use tonic::client::Grpc;
+use tonic::codegen::http::uri::PathAndQuery;
 
 use crate::discovery::Endpoints;
 use crate::error::Result;
@@ -210,11 +216,33 @@ impl Stores {
     where
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
+        self.on_channel(store, |channel| call(TikvClient::new(channel).max_decoding_message_size(usize::MAX))).await
+    }
+
+    /// Like [`unary`](Self::unary), for messages that the generated client does not know.
+    async fn extended<Q: codec::Outgoing, A: codec::Incoming>(
+        &self,
+        store: u64,
+        path: &'static str,
+        request: Q,
+    ) -> Result<A, Unreachable> {
+        let call = |channel| async move {
+            let mut grpc = Grpc::new(channel).max_decoding_message_size(usize::MAX);
+            let not_ready = |error| tonic::Status::unknown(format!("the connection is not ready: {error}"));
+            grpc.ready().await.map_err(not_ready)?;
+            grpc.unary(tonic::Request::new(request), PathAndQuery::from_static(path), Codec::<Q, A>::default()).await
+        };
+        self.on_channel(store, call).await
+    }
+
+    async fn on_channel<A, F>(&self, store: u64, call: impl FnOnce(StoreChannel) -> F) -> Result<A, Unreachable>
+    where
+        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
+    {
         let store = self.store(store).await?;
         let dial = || async { store.route.with_timeout(UNARY_PATIENCE).connect().await };
         let channel = store.channel.get_or_try_init(dial).await.map_err(Unreachable::unsent)?.clone();
-        let answer = call(TikvClient::new(channel).max_decoding_message_size(usize::MAX)).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| Unreachable {
+        call(channel).await.map(tonic::Response::into_inner).map_err(|status| Unreachable {
             reason: status.message().to_owned(),
             is_unsent: could_not_connect(&status),
             is_final: matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::PermissionDenied),
@@ -263,6 +291,26 @@ impl Cluster for Stores {
         };
         let other = "the response type does not match the request".to_owned();
         C::Answer::from_incoming(incoming).ok_or(Unreachable { reason: other, is_unsent: false, is_final: true })
+    }
+
+    async fn scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<ScanRequest>,
+    ) -> Result<PageResponse<ScanResponse>, Unreachable> {
+        self.extended(store, "/tikvpb.Tikv/KvScan", request).await
+    }
+
+    async fn raw_scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<RawScanRequest>,
+    ) -> Result<PageResponse<RawScanResponse>, Unreachable> {
+        self.extended(store, "/tikvpb.Tikv/RawScan", request).await
+    }
+
+    async fn raw_key_ttl(&self, store: u64, request: RawGetKeyTtlRequest) -> Result<RawGetKeyTtlResponse, Unreachable> {
+        self.unary(store, |mut rpc| async move { rpc.raw_get_key_ttl(request).await }).await
     }
 
     fn is_elsewhere(&self, store: u64) {

@@ -15,6 +15,7 @@
 //! | `replica.rs` | choosing the replica for a read |
 //! | `scan.rs` | paging through a range, region by region |
 //! | `raw.rs` | the raw API |
+//! | `bulk/` | reading whole ranges in pages of bounded size, and raw pairs with their TTLs |
 //! | `txn/` | TiKV's transaction protocol, and resolving the locks of other transactions |
 //! | `maintenance/` | lock resolution, the GC safe point, range deletion and flashback |
 //! | `feed/` | change feeds: the changes of a key range, in commit order |
@@ -22,6 +23,7 @@
 //! | `prefix.rs` | the fields of each message that carry a keyspace's prefix |
 
 pub mod budget;
+pub mod bulk;
 pub mod call;
 mod error;
 pub mod feed;
@@ -40,8 +42,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::kvrpcpb::{RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawScanRequest, RawScanResponse};
+use proto::kvrpcpb::{ScanRequest, ScanResponse};
 use proto::metapb;
 
+use crate::bulk::{PageRequest, PageResponse};
+
+pub use bulk::{KeyRange, RawEntry};
 pub use call::{Answer, Call};
 pub use error::{Error, Result, Unreachable};
 pub use layout::{Layout, first_key_from};
@@ -80,6 +87,35 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// Sends a command to a store, once.
     fn send<C: Call>(&self, store: u64, call: C) -> impl Future<Output = Result<C::Answer, Unreachable>> + Send;
+
+    /// Like [`send`](Self::send), for a scan with a byte limit. The default ignores that, as a released store does.
+    fn scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<ScanRequest>,
+    ) -> impl Future<Output = Result<PageResponse<ScanResponse>, Unreachable>> + Send {
+        async move { self.send(store, request.base).await.map(PageResponse::from) }
+    }
+
+    /// The same for raw data. The default returns no expiry times, so the client uses
+    /// [`raw_key_ttl`](Self::raw_key_ttl).
+    fn raw_scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<RawScanRequest>,
+    ) -> impl Future<Output = Result<PageResponse<RawScanResponse>, Unreachable>> + Send {
+        async move { self.send(store, request.base).await.map(PageResponse::from) }
+    }
+
+    /// Sends `RawGetKeyTTL` to a store, once.
+    fn raw_key_ttl(
+        &self,
+        _store: u64,
+        _request: RawGetKeyTtlRequest,
+    ) -> impl Future<Output = Result<RawGetKeyTtlResponse, Unreachable>> + Send {
+        let unsupported = Unreachable::unsent("this implementation of `Cluster` cannot read TTLs");
+        std::future::ready(Err(Unreachable { is_final: true, ..unsupported }))
+    }
 
     /// Another store has answered in this one's place.
     fn is_elsewhere(&self, store: u64);

@@ -227,7 +227,7 @@ impl<C: Cluster> Source<C> for RawPairs<C> {
     }
 }
 
-fn checked(pair: KvPair) -> Result<Pair> {
+pub(crate) fn checked(pair: KvPair) -> Result<Pair> {
     match pair.error {
         Some(error) => Err(Error::Refused(error.abort)),
         None => Ok((pair.key, pair.value)),

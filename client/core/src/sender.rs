@@ -224,7 +224,7 @@ impl<C: Cluster> Sender<C> {
         }
     }
 
-    async fn attempt_with<T, F: Future<Output = Sent<T>>>(
+    pub(crate) async fn attempt_with<T, F: Future<Output = Sent<T>>>(
         &self,
         region: &Arc<Region>,
         send: impl FnOnce(u64, Context) -> F,
@@ -346,7 +346,7 @@ impl<C: Cluster> Sender<C> {
     }
 
     /// Sorted items by their regions, in parts that fit into requests.
-    async fn divide<T: Item>(
+    pub(crate) async fn divide<T: Item>(
         &self,
         items: Vec<T>,
         layout: Layout,

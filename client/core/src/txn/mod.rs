@@ -9,6 +9,8 @@
 //! | file | what it decides |
 //! |---|---|
 //! | `snapshot.rs` | what a reader sees, and how it gets past locks |
+//! | `pages.rs` | how a snapshot reads a whole range |
+//! | `load.rs` | how many pairs are written without one large transaction |
 //! | `transaction.rs` | what each call of a transaction does |
 //! | `buffer.rs` | what a transaction has written, and which keys must be new |
 //! | `pessimistic.rs` | its pessimistic locks, and its primary key |
@@ -17,7 +19,9 @@
 
 mod buffer;
 mod commit;
+mod load;
 pub(crate) mod locks;
+mod pages;
 mod pessimistic;
 mod snapshot;
 mod transaction;

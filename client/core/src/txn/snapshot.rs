@@ -64,7 +64,7 @@ impl<C: Cluster> Snapshot<C> {
         self.passed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn context(&self) -> Option<Context> {
+    pub(super) fn context(&self) -> Option<Context> {
         let Passed { past, through } = self.passed().clone();
         Some(Context { resolved_locks: past, committed_locks: through, replica_read: true, ..Default::default() })
     }
@@ -147,7 +147,7 @@ impl<C: Cluster> Snapshot<C> {
     }
 
     /// Gets past what stops a read, or waits a little.
-    async fn pass(&self, error: KeyError, budget: &mut Budget) -> Result<()> {
+    pub(super) async fn pass(&self, error: KeyError, budget: &mut Budget) -> Result<()> {
         let Some(lock) = error.locked else { return Err(Error::of_key(self.ts, error)) };
         let fate = self.sender.fate_of(&lock, self.ts, budget).await?;
         match fate {

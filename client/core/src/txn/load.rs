@@ -1,0 +1,158 @@
+//! Bulk loading: blind writes, as one small transaction for each request. Nearly all commit in one phase.
+//!
+//! Owned by one call. Invariants:
+//!
+//! - Every attempt has a start timestamp of its own, and all its keys are in one request. So no attempt is partly
+//!   committed, and one with an unknown outcome is simply followed by another.
+//! - Stores check for write conflicts, so a delayed attempt cannot overwrite what was committed after it began.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use proto::kvrpcpb::{CommitRequest, KeyError, Mutation, Op, PrewriteRequest};
+
+use super::locks::in_the_way;
+use super::{LOCK_LIFE, TxnClient};
+use crate::Cluster;
+use crate::budget::{Budget, Reason};
+use crate::error::{Error, Result};
+use crate::regions::Region;
+use crate::sender::Item;
+
+impl Item for Mutation {
+    fn key(&self) -> &Bytes {
+        &self.key
+    }
+
+    /// Its lock also names the primary key, which is the shortest one of the request.
+    fn size(&self) -> usize {
+        2 * self.key.len() + self.value.len()
+    }
+}
+
+impl<C: Cluster> TxnClient<C> {
+    /// Writes each value, or deletes the key for `None`, whatever it holds. The last write of a key wins.
+    ///
+    /// The call is not atomic: it commits one transaction for each region and 512 KiB, all concurrently.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`]. Some keys may be written then, and the call can be repeated.
+    pub async fn load(&self, writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) -> Result<()> {
+        let mutation = |(key, value): (Bytes, Option<Bytes>)| {
+            let op = if value.is_some() { Op::Put } else { Op::Del } as i32;
+            Mutation { op, key, value: value.unwrap_or_default(), ..Default::default() }
+        };
+        let mut left: Vec<Mutation> = BTreeMap::from_iter(writes).into_iter().map(mutation).collect();
+        let mut budget = self.sender.budget();
+        while !left.is_empty() {
+            let parts = self.sender.divide(std::mem::take(&mut left), self.sender.txn_layout(), &mut budget).await?;
+            let attempts = parts.into_iter().map(|(region, part)| {
+                let mut budget = budget.clone();
+                async move { (self.try_load(&region, &part, &mut budget).await, part, budget) }
+            });
+            let mut spent = Vec::new();
+            for (is_committed, part, budget) in join_all(attempts).await {
+                if !is_committed? {
+                    left.extend(part);
+                }
+                spent.push(budget);
+            }
+            budget.join(spent);
+        }
+        Ok(())
+    }
+
+    /// Runs one transaction. Returns whether it is known to be committed; if not, the backoff has passed.
+    async fn try_load(&self, region: &Arc<Region>, part: &[Mutation], budget: &mut Budget) -> Result<bool> {
+        let start_ts = self.sender.timestamp(budget).await?;
+        let primary = part.iter().map(Item::key).min_by_key(|key| key.len()).cloned().unwrap_or_default();
+        let request = PrewriteRequest {
+            mutations: part.to_vec(),
+            primary_lock: primary.clone(),
+            start_version: start_ts,
+            lock_ttl: LOCK_LIFE.as_millis() as u64,
+            txn_size: part.len() as u64,
+            min_commit_ts: start_ts + 1,
+            try_one_pc: true,
+            ..Default::default()
+        };
+        let errors = match self.sender.attempt(region, request, budget).await {
+            Ok(Some(response)) if !response.errors.is_empty() => response.errors,
+            Ok(Some(response)) if response.one_pc_commit_ts > 0 => return Ok(true),
+            Ok(Some(_)) => match self.commit_loaded(start_ts, primary, part, budget).await {
+                Ok(None) => return Ok(true),
+                Ok(Some(error)) => vec![error],
+                Err(error) => return self.back_off(error, budget).await,
+            },
+            Ok(None) => return Ok(false),
+            Err(error) => return self.back_off(error, budget).await,
+        };
+        self.clear_way(start_ts, errors, budget).await
+    }
+
+    /// The second phase, for a store that has declined one-phase commit. Returns the error of a key, if any.
+    async fn commit_loaded(
+        &self,
+        start_version: u64,
+        primary: Bytes,
+        part: &[Mutation],
+        budget: &mut Budget,
+    ) -> Result<Option<KeyError>> {
+        let request = |keys: &[Bytes], commit_version| CommitRequest {
+            start_version,
+            commit_version,
+            keys: keys.to_vec(),
+            ..Default::default()
+        };
+        let commit_ts = loop {
+            let commit_ts = self.sender.timestamp(budget).await?;
+            let commit = request(std::slice::from_ref(&primary), commit_ts);
+            match self.sender.ask_key(&primary, &commit, budget).await?.error {
+                None => break commit_ts,
+                Some(error) if error.commit_ts_expired.is_some() => {
+                    budget.check(&**self.sender.cluster(), "readers keep pushing the commit timestamp")?;
+                }
+                Some(error) => return Ok(Some(error)),
+            }
+        };
+        let secondaries: Vec<Bytes> = part.iter().map(Item::key).filter(|key| **key != primary).cloned().collect();
+        let responses = self.sender.ask_all(secondaries, |keys| request(keys, commit_ts), budget).await?;
+        Ok(responses.into_iter().find_map(|(_, response)| response.error))
+    }
+
+    /// Removes the locks that stopped an attempt, or waits for them. Returns `false`, for the next attempt.
+    async fn clear_way(&self, start_ts: u64, errors: Vec<KeyError>, budget: &mut Budget) -> Result<bool> {
+        let mut by_txn = BTreeMap::<_, Vec<_>>::new();
+        for mut error in errors {
+            match error.locked.take() {
+                Some(lock) => by_txn.entry((lock.lock_version, lock.lock_type)).or_default().push(lock),
+                None => return self.back_off(Error::of_key(start_ts, error), budget).await,
+            }
+        }
+        for locks in by_txn.values() {
+            // An interrupted load leaves thousands of locks with one outcome. Only a prewrite lock tells that outcome.
+            if [Op::Put, Op::Del].contains(&locks[0].lock_type()) {
+                let fate = self.sender.fate_of(&locks[0], 0, budget).await?;
+                self.sender.finish(locks, fate, budget).await?;
+            } else {
+                for lock in locks {
+                    self.sender.settle(lock, budget).await?;
+                }
+            }
+        }
+        let last = by_txn.values().flatten().next().map(in_the_way).unwrap_or_default();
+        budget.wait(&**self.sender.cluster(), Reason::Lock, &last).await.map(|()| false)
+    }
+
+    /// Returns `false` after a pause if another attempt may succeed, and otherwise the error.
+    async fn back_off(&self, error: Error, budget: &mut Budget) -> Result<bool> {
+        match error {
+            Error::Conflict { .. } | Error::RolledBack { .. } | Error::Undetermined(_) => {
+                budget.wait(&**self.sender.cluster(), Reason::Lock, &error.to_string()).await.map(|()| false)
+            }
+            error => Err(error),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The scheduler's etcd keys, as far as backup and restore need them. Applications use an etcd client.
+//!
+//! A request is repeated after a transport error, so a write may be applied twice.
+
+use bytes::Bytes;
+use client_core::Pair;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, request_op,
+    response_op,
+};
+use proto::pdpb::ResponseHeader;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use crate::connection::Answer;
+use crate::error::{Error, Result};
+use crate::scheduler_client::SchedulerClient;
+
+/// Keys per request. The scheduler limits all keys and values together to 64 MiB.
+const PAGE: i64 = 1024;
+/// How often a read starts again because its revision was compacted.
+const RESTARTS: usize = 5;
+/// As a range's start it is the least key, and as its end it means unbounded.
+const NUL: Bytes = Bytes::from_static(b"\0");
+
+/// An etcd response. Its errors are gRPC statuses, so its header is empty.
+struct Etcd<T>(T, ResponseHeader);
+
+impl<T> Answer for Etcd<T> {
+    fn header(&self) -> Option<&ResponseHeader> {
+        Some(&self.1)
+    }
+}
+
+impl SchedulerClient {
+    /// A revision, and all keys that have no lease at that revision, in order.
+    ///
+    /// # Errors
+    /// The scheduler is unreachable, or rejects the request. So it is for all calls on etcd keys.
+    pub async fn etcd_snapshot(&self) -> Result<(i64, Vec<Pair>)> {
+        for _ in 0..RESTARTS {
+            match self.read_etcd_pages().await {
+                Err(Error::Status { code: Code::OutOfRange, .. }) => {}
+                read => return read,
+            }
+        }
+        self.read_etcd_pages().await
+    }
+
+    /// The value of an etcd key.
+    pub async fn etcd_get(&self, key: Bytes) -> Result<Option<Bytes>> {
+        Ok(self.etcd_range(RangeRequest { key, ..Default::default() }).await?.kvs.pop().map(|found| found.value))
+    }
+
+    /// Writes an etcd key without a lease.
+    pub async fn etcd_put(&self, key: Bytes, value: Bytes) -> Result<()> {
+        let request = PutRequest { key, value, ..Default::default() };
+        self.call_etcd("Put", request, |mut kv, request| async move { kv.put(request).await }).await.map(drop)
+    }
+
+    /// Writes an etcd key unless it exists. Returns the existing value, which after a retry may be the caller's own.
+    pub async fn etcd_put_if_absent(&self, key: Bytes, value: Bytes) -> Result<Option<Bytes>> {
+        let is_absent = Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Create.into(),
+            key: key.clone(),
+            target_union: Some(TargetUnion::CreateRevision(0)),
+            range_end: Bytes::new(),
+        };
+        let put = request_op::Request::RequestPut(PutRequest { key: key.clone(), value, ..Default::default() });
+        let get = request_op::Request::RequestRange(RangeRequest { key, ..Default::default() });
+        let only = |request| vec![RequestOp { request: Some(request) }];
+        let request = TxnRequest { compare: vec![is_absent], success: only(put), failure: only(get) };
+        let mut txn = self.call_etcd("Txn", request, |mut kv, request| async move { kv.txn(request).await }).await?;
+        match txn.responses.pop().and_then(|op| op.response) {
+            _ if txn.succeeded => Ok(None),
+            Some(response_op::Response::ResponseRange(mut range)) if !range.kvs.is_empty() => {
+                Ok(range.kvs.pop().map(|found| found.value))
+            }
+            _ => Err(Error::MissingField { method: "Txn", field: "responses" }),
+        }
+    }
+
+    /// Deletes an etcd key, if it exists.
+    pub async fn etcd_delete(&self, key: Bytes) -> Result<()> {
+        let request = DeleteRangeRequest { key, ..Default::default() };
+        let send = |mut kv: KvClient<_>, request| async move { kv.delete_range(request).await };
+        self.call_etcd("DeleteRange", request, send).await.map(drop)
+    }
+
+    async fn read_etcd_pages(&self) -> Result<(i64, Vec<Pair>)> {
+        let (mut key, mut revision, mut pairs) = (NUL, 0, Vec::new());
+        loop {
+            let request = RangeRequest { key, range_end: NUL, limit: PAGE, revision, ..Default::default() };
+            let page = self.etcd_range(request).await?;
+            if revision == 0 {
+                revision = page.header.ok_or(Error::MissingField { method: "Range", field: "header" })?.revision;
+            }
+            let next = page.kvs.last().filter(|_| page.more).map(|last| [&last.key[..], b"\0"].concat());
+            pairs.extend(page.kvs.into_iter().filter(|found| found.lease == 0).map(|found| (found.key, found.value)));
+            match next {
+                Some(next) => key = next.into(),
+                None => return Ok((revision, pairs)),
+            }
+        }
+    }
+
+    async fn etcd_range(&self, request: RangeRequest) -> Result<RangeResponse> {
+        self.call_etcd("Range", request, |mut kv, request| async move { kv.range(request).await }).await
+    }
+
+    async fn call_etcd<Q: Clone, A, F: Future<Output = Result<Response<A>, Status>>>(
+        &self,
+        method: &'static str,
+        request: Q,
+        send: impl Fn(KvClient<Channel>, Q) -> F,
+    ) -> Result<A> {
+        let send = |_, request| {
+            let sent = send(KvClient::new(self.connection.channel()).max_decoding_message_size(usize::MAX), request);
+            async move { Ok(sent.await?.map(|response| Etcd(response, ResponseHeader::default()))) }
+        };
+        Ok(self.connection.call(method, request, send).await?.0)
+    }
+}
