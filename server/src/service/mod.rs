@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`raw`] | `Raw*` |
 //! | [`txn`] | `Kv*` |
+//! | `pages` | `KvScan` and `RawScan` with a byte limit |
 //! | [`batch`] | `BatchCommands` |
 //! | [`router`], [`wire`], `unsupported` | the commands of TiKV that stores reject |
 //! | `panics` | how a panic fails one command |
@@ -32,6 +33,7 @@ pub mod deadlock;
 mod feedback;
 pub mod health;
 pub mod incoming;
+mod pages;
 mod panics;
 pub mod raft;
 pub mod raw;

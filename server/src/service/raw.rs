@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use client::bulk::PageResponse;
 use futures_util::FutureExt;
 use proto::errorpb;
 use proto::kvrpcpb::*;
@@ -22,7 +23,7 @@ use super::answers::AnswerRoom;
 use super::region_error::Failure;
 use super::txn::TxnCommands;
 use super::walks::Walks;
-use super::{context, panics};
+use super::{context, pages, panics};
 use crate::metrics::{Command, Metrics};
 
 /// Batch gets up to this many keys are answered on the calling thread.
@@ -159,6 +160,24 @@ impl<S: Storage> RawCommands<S> {
         let result = self.run_on_snapshot(Command::RawScan, context, Some(room), command).await;
         let (region_error, kvs) = answer_pairs(result);
         RawScanResponse { region_error, kvs }
+    }
+
+    /// A forward `RawScan` that stops after `max_bytes`, or after the response limit, and returns expiry times.
+    pub(super) async fn scan_page(
+        &self,
+        request: RawScanRequest,
+        max_bytes: usize,
+        room: &Arc<AnswerRoom>,
+    ) -> PageResponse<RawScanResponse> {
+        let max_bytes = if self.max_response_bytes == 0 { max_bytes } else { max_bytes.min(self.max_response_bytes) };
+        let (context, clock, quota) = (request.context.clone(), self.clock.clone(), room.clone());
+        let command = move |store: View<S>, ctx| {
+            let region = store.storage().reader(&ctx).now_or_never()?;
+            Some(region.and_then(|region| pages::raw_page(&region, &request, max_bytes, clock.unix_seconds(), &*quota)))
+        };
+        self.run_on_snapshot(Command::RawScan, context, Some(room), command).await.unwrap_or_else(|failure| {
+            RawScanResponse { region_error: Some(failure.region_error()), kvs: Vec::new() }.into()
+        })
     }
 
     /// `RawBatchScan`: the pairs of all ranges, one range after the other. As in TiKV, a range without an end stops

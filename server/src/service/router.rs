@@ -1,4 +1,5 @@
-//! Routes the RPCs of `tikvpb.Tikv`: the generated server takes all but those that carry unsupported commands.
+//! Routes the RPCs of `tikvpb.Tikv`: the generated server takes all but those that carry unsupported commands or
+//! extra fields.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -52,6 +53,14 @@ impl<S: Storage> Service<http::Request<Body>> for TikvRouter<S> {
         if rpc == "BatchCommands" {
             let (service, call) = (self.service.clone(), Call::with_limit(request, self.max_request_bytes));
             return call.streaming(move |request| ready(Ok(service.batch_stream::<Requests>(request))));
+        }
+        if rpc == "KvScan" {
+            let (service, call) = (self.service.clone(), Call::with_limit(request, self.max_request_bytes));
+            return call.unary(move |request| async move { service.kv_scan_page(request).await });
+        }
+        if rpc == "RawScan" {
+            let (service, call) = (self.service.clone(), Call::with_limit(request, self.max_request_bytes));
+            return call.unary(move |request| async move { service.raw_scan_page(request).await });
         }
         match Unsupported::of_rpc(rpc) {
             // On the wire, a stream of one response is the same as a unary response.
