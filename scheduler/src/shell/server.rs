@@ -1,5 +1,7 @@
 //! The server: its port, the services and pages on it, and an orderly stop.
 
+mod gate;
+
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,7 @@ use tonic::codegen::http;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
 
+use self::gate::{Gate, Started};
 use super::clock::Clock;
 use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, ToLeader};
@@ -110,37 +113,29 @@ pub async fn serve<E: Engine>(
 ) -> Result<()> {
     let (stop, stopped) = watch::channel(false);
     tokio::pin!(shutdown);
+    let mut signal = stopped.clone();
+    let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
+    let (opener, gate) = Gate::closed();
+    let (calls, guard) = (Bounded::new(gate.clone()), Arc::new(gate.clone()));
+    let serving = options.security.serve_guarded(HTTP2, calls, Some(guard), Some(gate.pages()), listener, async move {
+        let _closed = signal.wait_for(|stopped| *stopped).await;
+    });
+    tokio::pin!(serving);
     let (node, ticker) = tokio::select! {
         opened = open(engine.clone(), &options, stopped.clone(), &logger) => opened?,
+        () = &mut serving => return Ok(()),
         // Whoever is to take it in may not answer for long.
         () = &mut shutdown => return Ok(()),
     };
     ready(node.cluster_id)?;
+    opener.send_replace(Some(Arc::new(services(&node, &options, stopped))));
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
 
     tokio::spawn(etcd::end_leases(node.clone()));
-    let mut signal = stopped.clone();
-    let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
-    let pd = PdServer::new(PdService(node.clone()));
-    let features = FeaturesServer::new(FeatureService(node.clone()));
-    let keyspaces = KeyspaceServer::new(KeyspaceService(node.clone()));
-    let services = Routes::new(ToLeader::new(node.clone(), options.security.clone(), pd.clone()).only_if(is_forwarded))
-        .add_service(TinySql(pd))
-        .add_service(OperatorsServer::new(OperatorService(node.clone())))
-        .add_service(ToLeader::new(node.clone(), options.security.clone(), features).only_if(is_forwarded))
-        .add_service(ToLeader::new(node.clone(), options.security.clone(), keyspaces).only_if(is_forwarded))
-        .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
-        .add_service(MembersServer::new(MemberService(node.clone())))
-        .add_service(ResourceManagerServer::new(ResourceGroups(node.clone())))
-        .add_service(HealthServer::new(SchedulerHealth { stop: stopped.clone() }));
-    let services = add_etcd(services, &node, &options.security);
-    let services = Bounded::new(Routes::from(services.into_axum_router().fallback(unknown_service)).prepare());
-    let pages = pages(node.clone(), options.security.clone());
-    let guard = Arc::new(SchedulerGuard(node.clone()));
-    let serving = options.security.serve_guarded(HTTP2, services, Some(guard), Some(pages), listener, async move {
-        let _closed = signal.wait_for(|stopped| *stopped).await;
-    });
-    tokio::pin!(serving);
+    let shutdown = async {
+        shutdown.await;
+        gate.set_stopping();
+    };
     tokio::select! {
         () = &mut serving => return Ok(()),
         result = members::stay_known(node.clone(), options.join, options.security.clone()) => return result,
@@ -155,6 +150,43 @@ pub async fn serve<E: Engine>(
     node.replica.drive(|_, _| ());
     engine.sync().map_err(state::Error::from)?;
     Ok(())
+}
+
+fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: watch::Receiver<bool>) -> Started {
+    let pd = PdServer::new(PdService(node.clone()));
+    let features = FeaturesServer::new(FeatureService(node.clone()));
+    let keyspaces = KeyspaceServer::new(KeyspaceService(node.clone()));
+    let services = Routes::new(ToLeader::new(node.clone(), options.security.clone(), pd.clone()).only_if(is_forwarded))
+        .add_service(TinySql(pd))
+        .add_service(OperatorsServer::new(OperatorService(node.clone())))
+        .add_service(ToLeader::new(node.clone(), options.security.clone(), features).only_if(is_forwarded))
+        .add_service(ToLeader::new(node.clone(), options.security.clone(), keyspaces).only_if(is_forwarded))
+        .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
+        .add_service(MembersServer::new(MemberService(node.clone())))
+        .add_service(ResourceManagerServer::new(ResourceGroups(node.clone())))
+        .add_service(HealthServer::new(SchedulerHealth { stop: stopped }));
+    let services = add_etcd(services, node, &options.security);
+    let probed = node.clone();
+    Started {
+        calls: Routes::from(services.into_axum_router().fallback(unknown_service)).prepare(),
+        pages: pages(node.clone(), options.security.clone()),
+        guard: Arc::new(SchedulerGuard(node.clone())),
+        obstacle: Box::new(move || obstacle(&probed)),
+    }
+}
+
+/// Why `/ready` fails. A member without a vote counts as ready, because it may have to wait for others to get one.
+fn obstacle<E: Engine>(node: &Node<E>) -> Option<String> {
+    let view = node.replica.view().borrow().clone();
+    if let Some(failure) = view.failure {
+        Some(format!("cannot write to the data directory: {failure}"))
+    } else if !view.members.contains_key(&node.own.member_id) {
+        Some("joining: waiting for the state of the scheduler group".to_owned())
+    } else if node.members().1.is_none() {
+        Some("no leader: a majority of the schedulers must be running and reachable".to_owned())
+    } else {
+        None
+    }
 }
 
 fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, security: &Security) -> Routes {

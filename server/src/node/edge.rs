@@ -28,7 +28,7 @@ use crate::service::deadlock::DeadlockService;
 use crate::service::health::StoreHealth;
 use crate::service::requests::RequestMemory;
 use crate::service::router::TikvRouter;
-use crate::status::{self, StatusSource};
+use crate::status::{self, Readiness, StatusSource};
 use crate::stop::{StopSignal, StopTrigger};
 use crate::{Error, Result};
 
@@ -39,8 +39,27 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The ports of a store, taken but not served yet.
 pub struct Ports {
     grpc: TcpListener,
-    status: Option<TcpListener>,
+    status: StatusPort,
     security: Security,
+}
+
+/// The status port, if there is one. Dropping it closes the port.
+struct StatusPort {
+    addr: Option<SocketAddr>,
+    /// Until the port is served.
+    socket: Option<TcpListener>,
+    task: Option<JoinHandle<()>>,
+    readiness: Readiness,
+}
+
+impl Drop for StatusPort {
+    fn drop(&mut self) {
+        self.readiness.close();
+        // A reader of /metrics that keeps its connection open must not hold the stop up.
+        if let Some(task) = &self.task {
+            task.abort();
+        }
+    }
 }
 
 impl Ports {
@@ -50,10 +69,12 @@ impl Ports {
     /// [`Error::Bind`] naming the address that cannot be had.
     pub async fn bind(config: &ServerConfig) -> Result<Self> {
         let grpc = listen("server.addr", &config.addr).await?;
-        let status = match config.status_addr.as_str() {
+        let socket = match config.status_addr.as_str() {
             "" => None,
             addr => Some(listen("server.status-addr", addr).await?),
         };
+        let addr = socket.as_ref().map(|it| it.local_addr().expect("invariant: a listening socket has an address"));
+        let status = StatusPort { addr, socket, task: None, readiness: Readiness::starting() };
         Ok(Self { grpc, status, security: Security::default() })
     }
 
@@ -74,9 +95,21 @@ impl Ports {
 
     /// The status address, if there is one.
     pub fn status_addr(&self) -> Option<SocketAddr> {
-        self.status
-            .as_ref()
-            .map(|listener| listener.local_addr().expect("invariant: a listening socket has an address"))
+        self.status.addr
+    }
+
+    /// What `/ready` reports.
+    pub(super) fn readiness(&self) -> Readiness {
+        self.status.readiness.clone()
+    }
+
+    /// Begins to serve the status port, unless it is served already or switched off.
+    pub(super) fn serve_status(&mut self, config: &ServerConfig, log: &Logger) {
+        let Some(socket) = self.status.socket.take() else { return };
+        let listener = Listener::new(socket, Protocol::HTTP, FileBudget::of_process().onlookers(), log);
+        let (security, stop) = (self.security.clone(), std::future::pending());
+        let serving = status::serve_from_start(listener, security, http2(config), self.readiness(), stop);
+        self.status.task = Some(tokio::spawn(serving));
     }
 }
 
@@ -95,9 +128,9 @@ pub(super) struct MemberServices {
 /// The servers of a store while they run.
 pub(super) struct Edge {
     grpc: JoinHandle<()>,
-    status: Option<JoinHandle<()>>,
+    status: StatusPort,
     health: HealthReporter,
-    /// Stops the two servers and the streams of the service.
+    /// Stops the gRPC server and the streams of the service.
     trigger: StopTrigger,
     stop_timeout: Duration,
     log: Logger,
@@ -106,7 +139,7 @@ pub(super) struct Edge {
 impl Edge {
     /// Serves `service`, what else members of a cluster have, and `source`. `trigger` must be the one whose signal the service listens to.
     pub(super) async fn start<S: Storage>(
-        ports: Ports,
+        mut ports: Ports,
         (service, of_members): (TikvService<S>, Option<MemberServices>),
         source: Arc<dyn StatusSource>,
         metrics: Arc<Metrics>,
@@ -137,17 +170,16 @@ impl Edge {
         let tinysql = AnyService::new(tinysql);
         let services =
             Dispatch { tikv, health: health_service, tinysql, deadlock, changes, forwarder, requests, stores };
+        ports.serve_status(&config.server, log);
         let http2 = http2(&config.server);
         let files = FileBudget::of_process();
         let listener = Listener::new(ports.grpc, Protocol::GRPC, files.connections(), log);
-        let (security, grpc_stop) = (ports.security.clone(), signal.clone());
+        let (security, grpc_stop) = (ports.security, signal);
         let grpc = tokio::spawn(async move {
             security.serve_guarded(http2, services, guard, None, listener, grpc_stop.stopped()).await;
         });
-        let status = ports.status.map(|socket| {
-            let listener = Listener::new(socket, Protocol::HTTP, files.onlookers(), log);
-            tokio::spawn(status::serve(listener, ports.security, http2, source, metrics, signal))
-        });
+        let status = ports.status;
+        status.readiness.set_sources(source, metrics);
         let stop_timeout = config.server.stop_timeout.duration();
         Self { grpc, status, health, trigger, stop_timeout, log: log.clone() }
     }
@@ -158,17 +190,14 @@ impl Edge {
             () = stop.stopped() => Ok(()),
             ended = &mut self.grpc => ended.map_err(|e| super::panicked(&e)),
         };
+        self.status.readiness.set_stopping();
         info!(self.log, "shutting down, rejecting new requests");
         self.health.set_service_status("", ServingStatus::NotServing).await;
         self.health.set_service_status("tikvpb.Tikv", ServingStatus::NotServing).await;
         self.trigger.stop();
         if !self.grpc.is_finished() && tokio::time::timeout(self.stop_timeout, &mut self.grpc).await.is_err() {
-            warn!(self.log, "shutdown timed out, aborting running requests"; "waited" => ?self.stop_timeout);
+            warn!(self.log, "shutdown timed out, aborting running requests"; "waited" => %humantime::format_duration(self.stop_timeout));
             self.grpc.abort();
-        }
-        if let Some(status) = self.status {
-            // A reader of /metrics that keeps its connection open must not hold the stop up.
-            status.abort();
         }
         result
     }

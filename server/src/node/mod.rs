@@ -7,6 +7,7 @@
 mod addresses;
 mod beacon;
 mod bootstrap;
+mod catch_up;
 mod deadlocks;
 mod dispatch;
 mod edge;

@@ -20,13 +20,17 @@ use crate::config::Config;
 use crate::data_dir::{DataDir, Kind, Owner};
 use crate::{Error, Result};
 
+const OPENING: &str = "starting: opening the data directory";
+
 /// Starts a store without replication over RocksDB.
 ///
 /// # Errors
 /// A busy port, a data folder that cannot be used, an engine that does not open.
 pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
     let security = Security::open(&config.security, log)?;
-    let ports = Ports::bind(&config.server).await?.secured(security);
+    let mut ports = Ports::bind(&config.server).await?.secured(security);
+    ports.serve_status(&config.server, log);
+    ports.readiness().set_not_ready(OPENING);
     let mut dir = DataDir::open(&config.storage.data_dir, Kind::Standalone)?;
     let mut options = kv_options(config);
     // Here the engine's own log is synced by every write, as the raft log is in a replicated store, and it takes in no tables.
@@ -54,13 +58,16 @@ pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
 /// A busy port, a data folder that cannot be used or belongs to another cluster, a scheduler that refuses this store.
 pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
     let security = Security::open(&config.security, log)?;
-    let ports = Ports::bind(&config.server).await?.secured(security.clone());
+    let mut ports = Ports::bind(&config.server).await?.secured(security.clone());
+    ports.serve_status(&config.server, log);
     let dir = DataDir::open(&config.storage.data_dir, Kind::Replicated)?;
     let endpoints = Endpoints::new(config.scheduler.endpoints.clone(), security);
+    ports.readiness().set_not_ready(replicated::UNREGISTERED);
     let (scheduler, scheduler_away) = replicated::find_scheduler(&dir, endpoints, log).await?;
     if let Some(Owner { cluster_id, store_id }) = dir.owner().filter(|o| o.cluster_id != scheduler.cluster_id()) {
         return Err(replicated::wrong_cluster(store_id, cluster_id, scheduler.cluster_id()));
     }
+    ports.readiness().set_not_ready(OPENING);
     let mut dir = repaired(dir, kv_options(config), log.clone()).await?;
     let kv = open_engine(dir.kv(), kv_options(config)).await.map_err(|error| match error {
         // A table is another matter: the next start gets rid of it.

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::addresses::{self, StoreAddresses, Upkeep};
 use super::bootstrap::{self, raftstore_error, scheduler_error};
 pub(super) use super::bootstrap::{identity, wrong_cluster};
+use super::catch_up;
 use super::deadlocks::{self, DeadlockTask, Teller};
 use super::edge::MemberServices;
 use super::features::Reporter;
@@ -41,6 +42,7 @@ use crate::service::TikvService;
 use crate::service::answers::AnswerMemory;
 use crate::service::deadlock::DeadlockService;
 use crate::service::raw::RawCommands;
+use crate::status::Readiness;
 use crate::stop::StopSignal;
 use crate::transport::{Dialer, RaftTransport};
 use crate::{Error, Result, stop};
@@ -49,6 +51,9 @@ use crate::{Error, Result, stop};
 const SCHEDULER_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a store that stops waits for others to lead its regions. With a majority there it takes some milliseconds.
 const HAND_OVER: Duration = Duration::from_secs(2);
+
+/// Why a store is not ready until the scheduler has responded.
+pub(super) const UNREGISTERED: &str = "not registered: waiting for the scheduler";
 
 /// What the engines of this process can tell beyond the [`Engine`] trait.
 pub trait EngineExtras: Send + Sync + 'static {
@@ -91,14 +96,18 @@ pub async fn serve<E: Engine>(
     let config = &with_real_ports(config, &ports);
     let registration = Registration::new(&ident, config, &engines, &scheduler, log)?;
     let addresses = StoreAddresses::open(&config.storage.data_dir, &scheduler, log);
+    let readiness = ports.readiness();
+    readiness.set_not_ready(UNREGISTERED);
     if addresses.has_joined() {
         registration.renew(scheduler_away).await.map_err(scheduler_error)?;
     } else {
         registration.register().await.map_err(scheduler_error)?;
+        readiness.set_not_ready("starting: a new cluster waits until it has as many stores as max-replicas");
         bootstrap::first_regions(&engines, &registration.store(), &scheduler, log).await?;
         addresses.refresh().await?;
     }
 
+    readiness.set_not_ready("starting: loading the replicas");
     let metrics = Arc::new(Metrics::new());
     let identity = Identity { cluster_id: ident.cluster_id, store_id: ident.store_id };
     let dialer = Dialer { identity, security: ports.security().clone() };
@@ -154,6 +163,7 @@ pub async fn serve<E: Engine>(
     };
     let (changes, feeds) = change_feed::start(feeds, servers_stop.clone()).map_err(no_thread)?;
     let deadlock = DeadlockService::new(identity, servers_stop.clone());
+    let catching_up = catch_up::run(router.clone(), readiness.clone(), servers_stop.clone(), log.clone());
     let source = ReplicatedStatus {
         store_id: ident.store_id,
         cluster_id: ident.cluster_id,
@@ -177,13 +187,14 @@ pub async fn serve<E: Engine>(
     .await;
     info!(log, "serving"; "mode" => "replicated", "store" => ident.store_id, "addr" => %addr,
         "status_addr" => status_addr.map_or_else(|| "none".to_owned(), |addr| addr.to_string()));
+    tokio::spawn(catching_up);
     let (trigger, signal) = stop::pair();
     let (upkeep, teller) = (addresses.keep(), teller.start());
     let log = log.clone();
     let member =
         Member { edge, running, collector, resolver, feeds, transport, link_task, upkeep, teller, registration, log };
     let task = tokio::spawn(async move {
-        let result = member.run(signal).await;
+        let result = member.run(signal, readiness).await;
         result.and(at_end())
     });
     Ok(Node { addr, status_addr, trigger, task })
@@ -266,7 +277,7 @@ struct Member<E: Engine> {
 }
 
 impl<E: Engine> Member<E> {
-    async fn run(mut self, stop: StopSignal) -> Result<()> {
+    async fn run(mut self, stop: StopSignal, readiness: Readiness) -> Result<()> {
         let (failed, failure) = oneshot::channel();
         let fatal = self.running.fatal().clone();
         // Its only job is to wait; it ends with the threads of the store.
@@ -282,6 +293,7 @@ impl<E: Engine> Member<E> {
         let result = tokio::select! {
             served = &mut serving => served,
             () = stop.stopped() => {
+                readiness.set_stopping();
                 // While this store leads, it needs the streams of the others.
                 hand_over(self.running.router(), &self.log).await;
                 servers.stop();
@@ -330,6 +342,8 @@ async fn hand_over<E: Engine>(router: &Router<E>, log: &Logger) {
     drop(open);
     match tokio::time::timeout(HAND_OVER, all_done.recv()).await {
         Ok(_) => info!(log, "finished transferring leadership"),
-        Err(_) => warn!(log, "leader transfer timed out, shutting down anyway"; "waited" => ?HAND_OVER),
+        Err(_) => {
+            warn!(log, "leader transfer timed out, shutting down anyway"; "waited" => %humantime::format_duration(HAND_OVER))
+        }
     }
 }

@@ -52,7 +52,9 @@ pub async fn serve<E: Engine>(
     let concurrency = config.server.batch_concurrency;
     let service = TikvService::new(raw, answers, NoRaft, concurrency, metrics.clone(), servers_stop.clone());
     let source = Arc::new(StandaloneStatus { addr: addr.to_string() });
+    let readiness = ports.readiness();
     let edge = Edge::start(ports, (service, None), source, metrics, config, (servers, servers_stop), log).await;
+    readiness.set_ready();
     info!(log, "serving"; "mode" => "standalone", "addr" => %addr,
         "status_addr" => status_addr.map_or_else(|| "none".to_owned(), |addr| addr.to_string()));
     let (trigger, signal) = stop::pair();

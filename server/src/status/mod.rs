@@ -2,7 +2,10 @@
 //!
 //! `GET /status` answers JSON ([`StatusReport`]), `GET /metrics` the Prometheus text format, `GET /config` the part of
 //! TiKV's configuration that clients read, and `GET /` a line on them. Nothing here changes anything, and
-//! nothing waits for raft: the numbers are what the peers last published.
+//! nothing waits for raft: the numbers are what the peers last published. `GET /health` and `GET /ready` are the
+//! liveness and readiness probes.
+
+mod probes;
 
 use std::sync::Arc;
 
@@ -17,6 +20,8 @@ use security::expiry::Expiry;
 use serde::{Deserialize, Serialize};
 pub use storage::hex::hex;
 
+pub(crate) use self::probes::Readiness;
+use self::probes::{Sources, Unavailable};
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 
@@ -110,8 +115,7 @@ pub trait StatusSource: Send + Sync + 'static {
 
 #[derive(Clone)]
 struct Shared {
-    source: Arc<dyn StatusSource>,
-    metrics: Arc<Metrics>,
+    readiness: Readiness,
     security: Security,
 }
 
@@ -121,7 +125,7 @@ impl Shared {
     }
 }
 
-/// Serves the status port until `stop`.
+/// Serves the status port of a store that is ready, until `stop`.
 pub async fn serve(
     listener: Listener,
     security: Security,
@@ -130,20 +134,39 @@ pub async fn serve(
     metrics: Arc<Metrics>,
     stop: StopSignal,
 ) {
+    let readiness = Readiness::starting();
+    readiness.set_sources(source, metrics);
+    readiness.set_ready();
+    serve_from_start(listener, security, http2, readiness, stop.stopped()).await;
+}
+
+/// Serves the status port of a store that may still be starting, until `stop`.
+pub(crate) async fn serve_from_start(
+    listener: Listener,
+    security: Security,
+    http2: Http2,
+    readiness: Readiness,
+    stop: impl Future<Output = ()> + Send,
+) {
     let routes = Router::new()
         .route("/", get(|| async { "tinykv store: see /status (JSON) and /metrics (Prometheus)\n" }))
         .route("/status", get(status))
         .route("/metrics", get(print_metrics))
         .route("/config", get(config))
-        .fallback(|| async { (StatusCode::NOT_FOUND, "not found: try /status, /metrics or /config\n") })
-        .with_state(Shared { source, metrics, security: security.clone() });
+        .route("/health", get(probes::health))
+        .route("/ready", get(probes::ready))
+        .fallback(|| async {
+            (StatusCode::NOT_FOUND, "not found: try /status, /metrics, /config, /health or /ready\n")
+        })
+        .with_state(Shared { readiness, security: security.clone() });
     let http2 = Http2 { takes_http1: true, ..http2 };
-    security.serve_pages(http2, routes.into(), listener, stop.stopped()).await;
+    security.serve_pages(http2, routes.into(), listener, stop).await;
 }
 
-async fn status(State(shared): State<Shared>) -> Json<StatusReport> {
+async fn status(State(shared): State<Shared>) -> Result<Json<StatusReport>, Unavailable> {
+    let report = shared.readiness.sources().await?.status.report();
     let certificate_seconds_left = shared.certificate_seconds_left();
-    Json(StatusReport { certificate_seconds_left, ..shared.source.report() })
+    Ok(Json(StatusReport { certificate_seconds_left, ..report }))
 }
 
 /// Clients read `api-version` 2 as "API V1 is rejected". Every store serves API V1 with TTLs, so it is 1 although a
@@ -152,10 +175,11 @@ async fn config() -> Json<serde_json::Value> {
     Json(serde_json::json!({ "storage": { "api-version": 1, "enable-ttl": true } }))
 }
 
-async fn print_metrics(State(shared): State<Shared>) -> Response {
-    shared.source.refresh(&shared.metrics);
+async fn print_metrics(State(shared): State<Shared>) -> Result<Response, Unavailable> {
+    let Sources { status, metrics } = shared.readiness.sources().await?;
+    status.refresh(&metrics);
     if let Some(left) = shared.certificate_seconds_left() {
-        shared.metrics.certificate_seconds_left.with_label_values(&["own"]).set(left);
+        metrics.certificate_seconds_left.with_label_values(&["own"]).set(left);
     }
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], shared.metrics.encode()).into_response()
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], metrics.encode()).into_response())
 }

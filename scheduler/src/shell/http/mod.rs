@@ -6,6 +6,7 @@
 //! | `/status` | what it shows, as JSON ([`status`]) |
 //! | `/why/region/ID`, `/why/store/ID` | why something moves, or does not, in words |
 //! | `/metrics` | for Prometheus ([`metrics`]) |
+//! | `/health`, `/ready` | probes; the server responds to them itself, also during the start |
 //! | `/pd/api/v1/…` | what tools ask TiKV's own scheduler ([`pd_api`]) |
 //! | `/pd/api/v2/keyspaces` | PD's routes for keyspaces ([`keyspaces`]) |
 //!

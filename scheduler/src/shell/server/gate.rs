@@ -1,0 +1,110 @@
+//! Lets the port respond to `/health` and `/ready` before the scheduler has started, which takes long if it has to wait
+//! for the group that it joins. Every other request waits here for the end of the start.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use security::limited::{Admission, Guard};
+use tokio::sync::watch;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Service, http};
+use tonic::service::Routes;
+
+const NOT_STARTED: &str = "the scheduler stopped during its start";
+
+/// What a scheduler serves once it has started.
+pub(super) struct Started {
+    pub(super) calls: Routes,
+    pub(super) pages: Routes,
+    pub(super) guard: Arc<dyn Guard>,
+    /// Why the scheduler is not ready; `None` if it is.
+    pub(super) obstacle: Box<dyn Fn() -> Option<String> + Send + Sync>,
+}
+
+/// See the module. As a [`Service`] it handles the gRPC calls.
+#[derive(Clone)]
+pub(super) struct Gate {
+    started: watch::Receiver<Option<Arc<Started>>>,
+    is_stopping: Arc<AtomicBool>,
+}
+
+impl Gate {
+    /// A closed gate, and the sender that opens it. Dropping the sender first fails the requests that wait.
+    pub(super) fn closed() -> (watch::Sender<Option<Arc<Started>>>, Self) {
+        let (opener, started) = watch::channel(None);
+        (opener, Self { started, is_stopping: Arc::default() })
+    }
+
+    pub(super) fn set_stopping(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// All HTTP routes.
+    pub(super) fn pages(&self) -> Routes {
+        let probes = Router::new().route("/health", get(|| async { "ok\n" })).route("/ready", get(ready));
+        probes.fallback(other_page).with_state(self.clone()).into()
+    }
+
+    async fn wait(mut self) -> Option<Arc<Started>> {
+        self.started.wait_for(Option::is_some).await.ok()?.clone()
+    }
+}
+
+async fn ready(State(gate): State<Gate>) -> Response {
+    let started = gate.started.borrow().clone();
+    let obstacle = match started {
+        _ if gate.is_stopping.load(Ordering::Relaxed) => Some("stopping".to_owned()),
+        None => Some("starting: loading the state, or waiting for the schedulers named by --join".to_owned()),
+        Some(started) => (started.obstacle)(),
+    };
+    obstacle.map_or_else(|| "ready\n".into_response(), |reason| unavailable(&reason))
+}
+
+async fn other_page(State(gate): State<Gate>, request: Request) -> Response {
+    let Some(mut pages) = gate.wait().await.map(|started| started.pages.clone()) else {
+        return unavailable(NOT_STARTED);
+    };
+    pages.call(request).await.into_response()
+}
+
+fn unavailable(reason: &str) -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response()
+}
+
+impl Service<http::Request<Body>> for Gate {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let gate = self.clone();
+        Box::pin(async move {
+            match gate.wait().await.map(|started| started.calls.clone()) {
+                Some(mut calls) => calls.call(request).await,
+                None => Ok(Status::unavailable(NOT_STARTED).into_http()),
+            }
+        })
+    }
+}
+
+impl Guard for Gate {
+    fn admit(&self, keyspaces: Vec<String>, path: &str) -> Admission<'_> {
+        let path = path.to_owned();
+        Box::pin(async move {
+            let started = self.clone().wait().await.ok_or_else(|| Status::unavailable(NOT_STARTED))?;
+            started.guard.admit(keyspaces, &path).await
+        })
+    }
+}
