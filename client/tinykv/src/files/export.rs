@@ -1,0 +1,166 @@
+//! `tinykv export`: writes a key range to a new file or to standard output.
+//!
+//! Transactional pairs all come from one snapshot, also across an interruption. A safe-point hold protects it from GC.
+
+use std::io::Write;
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use client::{CallError, Client, Pair, RawEntry, SafePointHold};
+use futures_util::{StreamExt, TryStreamExt};
+use indicatif::ProgressBar;
+use kv_types::text::unescape;
+
+use super::part::{Job, Part, check_absent};
+use super::progress::Dataset;
+use super::{Entry, Format, at, ignore_closed_pipe, is_standard_stream, pair_count};
+use crate::error::{Error, Result};
+
+/// How long the snapshot of a killed export is kept for resuming.
+const HOLD_TTL: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Args, Debug)]
+pub struct Export {
+    /// A new file whose name ends in .csv, .tsv or .jsonl, or - for standard output.
+    file: PathBuf,
+    /// The start of the range, inclusive.
+    #[arg(long, value_name = "KEY", default_value = "")]
+    from: String,
+    /// The end of the range, exclusive; unbounded if omitted.
+    #[arg(long, value_name = "KEY")]
+    to: Option<String>,
+    /// Read raw instead of transactional data, with each pair's expiry.
+    #[arg(long)]
+    raw: bool,
+    /// The format. By default it follows from the file name, and is jsonl for standard output.
+    #[arg(long, value_enum, ignore_case = true)]
+    format: Option<Format>,
+}
+
+impl Export {
+    /// Writes the file.
+    pub async fn run(&self, client: &Client) -> Result<()> {
+        let is_stream = is_standard_stream(&self.file);
+        let format =
+            self.format.or(Format::of(&self.file)).or(is_stream.then_some(Format::Jsonl)).ok_or_else(|| {
+                let name = self.file.display();
+                Error::Usage(format!("{name}: the file name must end in .csv, .tsv or .jsonl; or pass --format"))
+            })?;
+        let key = |text: &str| {
+            unescape(text).map(Vec::from).ok_or_else(|| {
+                Error::Usage(format!("invalid key `{text}`: a backslash must be followed by xNN or another backslash"))
+            })
+        };
+        let (from, to) = (key(&self.from)?, self.to.as_deref().map(key).transpose()?);
+        let job = Job { dataset: Dataset::of(client, self.raw), format, from, to };
+        if is_stream { ignore_closed_pipe(self.print(client, &job).await) } else { self.save(client, &job).await }
+    }
+
+    async fn print(&self, client: &Client, job: &Job) -> Result<()> {
+        let write = |text: String| {
+            let mut out = std::io::stdout().lock();
+            out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(at(Path::new("standard output")))
+        };
+        let (spelling, mut count) = (job.spelling(), 0);
+        write(spelling.header())?;
+        let hold = if self.raw { None } else { Some(hold_new_snapshot(client).await?) };
+        let scanned = scan(client, job, None, hold.as_ref(), |entries| {
+            count += entries.len() as u64;
+            write(entries.iter().map(|entry| spelling.line(entry)).collect())
+        })
+        .await;
+        release(hold).await;
+        scanned.map(|()| eprintln!("exported {}", pair_count(count)))
+    }
+
+    async fn save(&self, client: &Client, job: &Job) -> Result<()> {
+        check_absent(&self.file)?;
+        let mut part = Part::open(&self.file, job.clone())?;
+        let hold = if self.raw { None } else { Some(hold_snapshot_of(client, &mut part).await?) };
+        if part.content.pairs > 0 {
+            eprintln!("resuming after the {} in {}", pair_count(part.content.pairs), part.path.display());
+        }
+        let bar = ProgressBar::new_spinner();
+        scan(client, job, part.content.last_key.clone(), hold.as_ref(), |entries| {
+            part.append(entries)?;
+            bar.set_message(pair_count(part.content.pairs));
+            Ok(())
+        })
+        .await?;
+        let count = part.content.pairs;
+        part.finish(&self.file)?;
+        release(hold).await;
+        bar.finish_and_clear();
+        println!("exported {} to {}", pair_count(count), self.file.display());
+        Ok(())
+    }
+}
+
+/// Passes the job's pairs after `last_key` to `write`, a page at a time: those of the held snapshot, or else raw ones.
+async fn scan(
+    client: &Client,
+    job: &Job,
+    last_key: Option<Vec<u8>>,
+    hold: Option<&SafePointHold>,
+    mut write: impl FnMut(&[Entry]) -> Result<()>,
+) -> Result<()> {
+    let start = Bytes::from(last_key.map_or_else(|| job.from.clone(), |last| [&last[..], b"\0"].concat()));
+    let range = (Bound::Included(start), job.to.clone().map_or(Bound::Unbounded, |to| Bound::Excluded(to.into())));
+    let mut pages = match hold {
+        Some(hold) => {
+            let entry = |(key, value): Pair| Entry { key, value, expires_at: None };
+            let pages = client.transactions().snapshot_at(hold.ts()).scan_pages(range);
+            pages.map_ok(move |page| page.into_iter().map(entry).collect::<Vec<_>>()).boxed()
+        }
+        None => {
+            let entry = |raw: RawEntry| Entry {
+                key: raw.key,
+                value: raw.value,
+                expires_at: (raw.expires_at > 0).then_some(raw.expires_at),
+            };
+            client.raw().scan_pages(range).map_ok(move |page| page.into_iter().map(entry).collect::<Vec<_>>()).boxed()
+        }
+    };
+    while let Some(page) = pages.try_next().await? {
+        write(&page)?;
+    }
+    if let Some(hold) = hold {
+        hold.confirm().await?;
+    }
+    Ok(())
+}
+
+/// Holds the snapshot that `part` comes from. If there is none, or GC has passed it, starts over with a new one.
+async fn hold_snapshot_of(client: &Client, part: &mut Part) -> Result<SafePointHold> {
+    if let Some(timestamp) = part.content.timestamp {
+        match hold(client, timestamp).await {
+            Err(CallError::Refused(_)) => {
+                eprintln!("note: the snapshot in {} has been garbage-collected; starting over", part.path.display());
+            }
+            held => return Ok(held?),
+        }
+    }
+    part.clear()?;
+    let hold = hold_new_snapshot(client).await?;
+    part.content.timestamp = Some(hold.ts());
+    Ok(hold)
+}
+
+async fn hold_new_snapshot(client: &Client) -> Result<SafePointHold, CallError> {
+    hold(client, client.transactions().snapshot().await?.ts()).await
+}
+
+async fn hold(client: &Client, timestamp: u64) -> Result<SafePointHold, CallError> {
+    client.hold_safe_point(&format!("export-{timestamp}"), timestamp, HOLD_TTL).await
+}
+
+/// A failure does not fail the export, because the hold expires by itself.
+async fn release(hold: Option<SafePointHold>) {
+    let Some(hold) = hold else { return };
+    if let Err(error) = hold.release().await {
+        eprintln!("note: garbage collection is held back for {} more: {error}", humantime::format_duration(HOLD_TTL));
+    }
+}

@@ -1,0 +1,98 @@
+//! Reads a row from a line of JSON. A value that is not a string keeps its exact text.
+
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::layout::is_same_name;
+use super::options::{Nulls, ReadOptions};
+use super::rows::Row;
+use super::{EXPIRES_AT, excerpt};
+
+/// An object's fields in order. Unlike a map, it keeps a repeated name.
+struct Fields<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Fields<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Fields(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'de> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(field) = map.next_entry()? {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
+}
+
+impl<'a> Fields<'a> {
+    /// Removes the field `name`, and returns its JSON text.
+    fn take(&mut self, name: &str) -> Result<Option<&'a str>, String> {
+        let Some(index) = self.0.iter().position(|(field, _)| is_same_name(field, name)) else { return Ok(None) };
+        let (_, value) = self.0.remove(index);
+        if self.0.iter().any(|(field, _)| is_same_name(field, name)) {
+            return Err(format!("the field `{name}` appears twice; remove one"));
+        }
+        Ok(Some(value.get()))
+    }
+}
+
+/// The row on a line, or `None` for a blank line, a comment or a skipped null.
+pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>, String> {
+    let text = text.trim().trim_start_matches('\u{feff}');
+    if text.is_empty() || text.starts_with("//") || text.starts_with('#') {
+        return Ok(None);
+    }
+    if text.starts_with('[') {
+        return Err("expected one object per line, found an array; convert it with `jq -c '.[]'`".to_owned());
+    }
+    let mut fields: Fields = serde_json::from_str(text.strip_suffix(',').unwrap_or(text)).map_err(|error| {
+        let remedy = if error.is_eof() { "; if objects span lines, convert them with `jq -c .`" } else { "" };
+        let example = r#"{"key":"a","value":"1"}"#;
+        format!("{} is not an object such as {example}: {}{remedy}", excerpt(text), describe(&error))
+    })?;
+    let mut required = |flag: &Option<String>, default: &str| {
+        let name = flag.as_deref().unwrap_or(default);
+        fields.take(name)?.ok_or_else(|| format!("the field `{name}` is missing; --{default}-column names another one"))
+    };
+    let (key, value) = (required(&options.key_column, "key")?, required(&options.value_column, "value")?);
+    if key == "null" || key.starts_with(['{', '[']) {
+        return Err(format!("the key {} must be a string or a number", excerpt(key)));
+    }
+    let value = match (value, options.nulls) {
+        ("null", None) => return Err("the value is null; pass --nulls skip, --nulls empty or --nulls text".to_owned()),
+        ("null", Some(Nulls::Skip)) => return Ok(None),
+        ("null", Some(Nulls::Empty)) => "",
+        _ => value,
+    };
+    let expiry = fields.take(EXPIRES_AT)?.filter(|expiry| *expiry != "null").unwrap_or_default();
+    Ok(Some(Row {
+        line,
+        key: unquote(key)?,
+        value: unquote(value)?,
+        is_document: !value.starts_with('"'),
+        expiry: unquote(expiry)?,
+        ignored_field: fields.0.into_iter().next().map(|(name, _)| name),
+    }))
+}
+
+fn unquote(json: &str) -> Result<String, String> {
+    if !json.starts_with('"') {
+        return Ok(json.to_owned());
+    }
+    serde_json::from_str(json).map_err(|error| format!("invalid string {}: {}", excerpt(json), describe(&error)))
+}
+
+/// The error without its line number, which is always 1.
+fn describe(error: &serde_json::Error) -> String {
+    error.to_string().replace(" at line 1 column ", " at column ")
+}

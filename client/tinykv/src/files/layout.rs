@@ -1,0 +1,294 @@
+//! Finds the delimiter, the header and the columns of a table from its first rows.
+
+use super::options::{ReadOptions, parse_delimiter};
+use super::records::{self, Dialect, Record};
+use super::source::Source;
+use super::{EXPIRES_AT, Format, excerpt};
+use crate::error::{Error, Result};
+
+const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
+const SAMPLE_ROWS: usize = 100;
+const SAMPLE_BYTES: usize = 1 << 20;
+/// A first row that consists of these words may be a header.
+const COLUMN_NAMES: [&str; 24] = [
+    "k",
+    "v",
+    "key",
+    "keys",
+    "val",
+    "value",
+    "values",
+    "id",
+    "name",
+    "code",
+    "label",
+    "title",
+    "text",
+    "data",
+    "item",
+    "sku",
+    "user",
+    "username",
+    "email",
+    "price",
+    "count",
+    "amount",
+    "description",
+    "content",
+];
+
+/// How to read a table.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub dialect: Dialect,
+    /// Records that start on this line or before it hold no pairs.
+    pub header_line: u64,
+    pub key: usize,
+    pub value: usize,
+    pub expiry: Option<usize>,
+    /// The number of columns. Text in a later field is an error.
+    pub width: usize,
+}
+
+impl Layout {
+    /// The layout that an export writes.
+    pub fn of_export(delimiter: char, has_expiry: bool) -> Self {
+        let dialect =
+            Dialect { delimiter, has_quotes: true, has_comments: false, trims_start: false, trims_end: false };
+        let width = 2 + usize::from(has_expiry);
+        Self { dialect, header_line: 1, key: 0, value: 1, expiry: has_expiry.then_some(2), width }
+    }
+
+    /// Detects what `options` leave open, and adds to `notes` what the user should know about the result.
+    pub fn detect(source: &Source, format: Format, options: &ReadOptions, notes: &mut Vec<String>) -> Result<Self> {
+        let declared = declared_delimiter(source, options)?;
+        let known = options.delimiter.or(declared).or((format == Format::Tsv).then_some('\t'));
+        let skipped = options.skip_lines + u64::from(declared.is_some());
+        let candidates = known.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref);
+        let mut samples: Vec<_> = candidates.iter().map(|each| Sample::read(source, *each, skipped, options)).collect();
+        let named = samples.iter().enumerate().find_map(|(index, sample)| Some((index, sample.find_header(options)?)));
+        let (sample, header) = match named {
+            Some((index, header)) => (samples.swap_remove(index), Some(header)),
+            None => {
+                let mut sample = samples.swap_remove(choose_delimiter(source, &samples)?);
+                if let Some(error) = sample.error.take() {
+                    return Err(error);
+                }
+                let has_names = [&options.key_column, &options.value_column].into_iter().flatten().any(|c| is_name(c));
+                let header = ((options.header || has_names) && !sample.rows.is_empty()).then_some(0);
+                (sample, header)
+            }
+        };
+        let mut layout =
+            Self { dialect: sample.dialect, header_line: skipped, key: 0, value: 1, expiry: None, width: 2 };
+        match header {
+            Some(header) => {
+                check_title(source, &sample.rows[..header], &sample.rows[header], notes)?;
+                layout.use_header(source, &sample.rows[header], options, notes)?;
+            }
+            None => layout.use_positions(source, &sample.rows, options, notes)?,
+        }
+        if layout.key == layout.value {
+            let column = layout.key + 1;
+            let reason = format!("column {column} is both key and value; pass --key-column and --value-column");
+            return Err(source.error(layout.header_line.max(1), reason));
+        }
+        Ok(layout)
+    }
+
+    fn use_header(
+        &mut self,
+        source: &Source,
+        header: &Record,
+        options: &ReadOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<()> {
+        let names = &header.fields[..header.width()];
+        let find = |name: &str| match columns_named(header, name).collect::<Vec<_>>()[..] {
+            [] => Ok(None),
+            [column] => Ok(Some(column)),
+            _ => Err(source.error(
+                header.line,
+                format!("several columns are named `{name}`; pass their numbers as --key-column and --value-column"),
+            )),
+        };
+        let choose = |flag: &Option<String>, default: &str| match flag {
+            None => find(default),
+            Some(name) => find(name)?.or_else(|| column_number(name)).map(Some).ok_or_else(|| {
+                let reason = format!("no column is named `{name}` among {}", excerpt(&names.join(", ")));
+                source
+                    .error(header.line, reason + "; check the name, or pass --skip-lines if the header is further down")
+            }),
+        };
+        let (key, value) = (choose(&options.key_column, "key")?, choose(&options.value_column, "value")?);
+        if names.len() > 2 && (key.is_none() || value.is_none()) {
+            let reason = format!("the header has {} columns; choose with --key-column and --value-column", names.len());
+            return Err(source.error(header.line, reason));
+        }
+        self.key = key.unwrap_or(usize::from(value == Some(0)));
+        self.value = value.unwrap_or(usize::from(self.key == 0));
+        self.expiry = find(EXPIRES_AT)?.filter(|column| ![self.key, self.value].contains(column));
+        self.header_line = header.line;
+        self.width = names.len().max(self.key.max(self.value) + 1);
+
+        let is_unused = |column| ![Some(self.key), Some(self.value), self.expiry].contains(&Some(column));
+        let unused: Vec<_> = (0..names.len()).filter(|column| is_unused(*column)).map(|c| excerpt(&names[c])).collect();
+        if !unused.is_empty() {
+            notes.push(format!("line {}: ignoring the columns {}", header.line, unused.join(", ")));
+        }
+        // A header such as `key, value` shows that the file's author pads fields.
+        if !options.trim && names.iter().skip(1).any(|name| name.starts_with(' ')) {
+            self.dialect.trims_start = true;
+            self.dialect.trims_end = names[0].ends_with(' ');
+            notes.push(format!("line {}: the header is padded, so padding outside quotes is removed", header.line));
+        }
+        Ok(())
+    }
+
+    fn use_positions(
+        &mut self,
+        source: &Source,
+        rows: &[Record],
+        options: &ReadOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<()> {
+        let number = |flag: &Option<String>| match flag {
+            Some(name) if is_name(name) && options.no_header => {
+                Err(Error::Usage(format!("with --no-header, give the column `{name}` as a number from 1")))
+            }
+            _ => Ok(flag.as_deref().and_then(column_number)),
+        };
+        let (key, value) = (number(&options.key_column)?, number(&options.value_column)?);
+        self.key = key.unwrap_or(usize::from(value == Some(0)));
+        self.value = value.unwrap_or(usize::from(self.key == 0));
+        let Some(first) = rows.first() else { return Ok(()) };
+        if key.or(value).is_some() {
+            self.width = first.fields.len().max(self.key.max(self.value) + 1);
+        }
+        if options.no_header {
+            return Ok(());
+        }
+        let row = excerpt(&first.fields.join(&self.dialect.delimiter.to_string()));
+        let is_column_name = |field: &String| COLUMN_NAMES.iter().any(|name| is_same_name(field, name));
+        // `k,v` is more often sample data than a header.
+        let is_sample = first.fields.iter().all(|field| field.len() == 1);
+        if first.width() >= 2 && !is_sample && first.fields[..first.width()].iter().all(is_column_name) {
+            let reason = format!("{row} may be a header; pass --header if it is, or --no-header if it is a pair");
+            return Err(source.error(first.line, reason));
+        }
+        if first.width() == 1 && rows.get(1).is_some_and(|next| next.line > first.line + 1 || next.width() > 1) {
+            let line = first.line;
+            let reason =
+                format!("{row} may be a title; pass --skip-lines {line} if it is, or --no-header if it is a pair");
+            return Err(source.error(line, reason));
+        }
+        notes.push(format!("line {}: taking {row} as a pair; pass --header if it names the columns", first.line));
+        Ok(())
+    }
+}
+
+/// The first records of a file under one delimiter, without empty rows and comments.
+struct Sample {
+    dialect: Dialect,
+    rows: Vec<Record>,
+    /// What ended the sample early.
+    error: Option<Error>,
+}
+
+impl Sample {
+    fn read(source: &Source, delimiter: char, skipped: u64, options: &ReadOptions) -> Self {
+        let dialect = Dialect {
+            delimiter,
+            has_quotes: !options.no_quotes,
+            has_comments: options.comments,
+            trims_start: options.trim,
+            trims_end: options.trim,
+        };
+        let (mut sample, mut lines, mut bytes) =
+            (Self { dialect, rows: vec![], error: None }, source.lines(skipped), 0);
+        while sample.rows.len() < SAMPLE_ROWS && bytes < SAMPLE_BYTES && sample.error.is_none() {
+            match records::read(&mut lines, dialect) {
+                Ok(None) => break,
+                Ok(Some(record)) if record.is_filler() => {}
+                Ok(Some(record)) => {
+                    bytes += record.fields.iter().map(|field| field.len() + size_of::<String>()).sum::<usize>();
+                    sample.rows.push(record);
+                }
+                Err(error) => sample.error = Some(error),
+            }
+        }
+        sample
+    }
+
+    /// The first row that names the key and value columns.
+    fn find_header(&self, options: &ReadOptions) -> Option<usize> {
+        let names =
+            [options.key_column.as_deref().unwrap_or("key"), options.value_column.as_deref().unwrap_or("value")];
+        let has_column = |row, name| is_name(name) && columns_named(row, name).next().is_some();
+        self.rows.iter().position(|row| !options.no_header && names.iter().all(|name| has_column(row, *name)))
+    }
+
+    fn split_rows(&self) -> usize {
+        self.rows.iter().filter(|row| row.fields.len() > 1).count()
+    }
+}
+
+/// The delimiter of Excel's `sep=;` line.
+fn declared_delimiter(source: &Source, options: &ReadOptions) -> Result<Option<char>> {
+    let mut lines = source.lines(options.skip_lines);
+    let line = lines.read()?.map_or("", |(_, line)| line).trim_end_matches(['\r', '\n']).trim_matches('"');
+    Ok(line.split_once('=').filter(|(name, _)| is_same_name(name, "sep")).and_then(|(_, c)| parse_delimiter(c).ok()))
+}
+
+/// The index of the sample whose delimiter splits the most rows. A tie is an error.
+fn choose_delimiter(source: &Source, samples: &[Sample]) -> Result<usize> {
+    let most = samples.iter().map(Sample::split_rows).max().unwrap_or(0);
+    let mut best = (0..samples.len()).filter(|index| samples[*index].split_rows() == most);
+    match (best.next(), best.next()) {
+        (Some(one), Some(other)) if most > 0 => {
+            let line = samples[one].rows[0].line;
+            let [one, other] = [one, other].map(|index| delimiter_argument(samples[index].dialect.delimiter));
+            let reason = format!("both {one} and {other} could separate the fields");
+            Err(source.error(line, format!("{reason}; pass --delimiter {one} or --delimiter {other}")))
+        }
+        (one, _) => Ok(one.unwrap_or(0)),
+    }
+}
+
+/// Accepts the rows above the header only if none of them could be a pair.
+fn check_title(source: &Source, title: &[Record], header: &Record, notes: &mut Vec<String>) -> Result<()> {
+    let filled = |row: &Record| row.fields.iter().filter(|field| !field.trim().is_empty()).count();
+    if let Some(row) = title.iter().find(|row| filled(row) > 1 && !row.resembles_comment()) {
+        let (line, above) = (header.line, header.line - 1);
+        let reason = format!("this row could be a pair, but line {line} looks like the header");
+        let remedy = format!("pass --skip-lines {above} to start there, or --no-header if every row is a pair");
+        return Err(source.error(row.line, format!("{reason}; {remedy}")));
+    }
+    if let Some(row) = title.first() {
+        notes.push(format!("line {}: skipping the title above the header on line {}", row.line, header.line));
+    }
+    Ok(())
+}
+
+/// A delimiter as the user types it after `--delimiter`.
+pub fn delimiter_argument(delimiter: char) -> String {
+    if delimiter == '\t' { "tab".to_owned() } else { format!("'{delimiter}'") }
+}
+
+/// Compares a column name without regard to letter case and padding, which may hide quotes from the CSV reader.
+pub fn is_same_name(field: &str, name: &str) -> bool {
+    let field = field.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\u{feff}'));
+    field.chars().flat_map(char::to_lowercase).eq(name.chars().flat_map(char::to_lowercase))
+}
+
+fn columns_named<'a>(row: &'a Record, name: &'a str) -> impl Iterator<Item = usize> + 'a {
+    (0..row.fields.len()).filter(move |column| is_same_name(&row.fields[*column], name))
+}
+
+fn column_number(text: &str) -> Option<usize> {
+    text.parse::<usize>().ok()?.checked_sub(1)
+}
+
+fn is_name(column: &str) -> bool {
+    column_number(column).is_none()
+}

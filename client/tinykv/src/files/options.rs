@@ -1,0 +1,88 @@
+//! The flags that tell an import how to read a file. Each one decides a case that the file alone leaves open.
+
+use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
+
+use super::Format;
+
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Reading the file")]
+pub struct ReadOptions {
+    /// The format. By default it follows from the file name, or else from the first line.
+    #[arg(long, value_enum, ignore_case = true)]
+    pub(super) format: Option<Format>,
+    /// The encoding of a file without a byte order mark, such as windows-1252 or shift_jis. The default is UTF-8.
+    #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
+    pub(super) encoding: Option<&'static Encoding>,
+    /// The character between fields, or `tab`. Comma, semicolon, tab and pipe are detected.
+    #[arg(long, value_name = "CHAR", value_parser = parse_delimiter)]
+    pub(super) delimiter: Option<char>,
+    /// Skip the first N lines.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(super) skip_lines: u64,
+    /// The first row names the columns, whatever the names are.
+    #[arg(long, conflicts_with = "no_header")]
+    pub(super) header: bool,
+    /// The first row is a pair.
+    #[arg(long)]
+    pub(super) no_header: bool,
+    /// The column or JSON field with the keys: a name, or a column number from 1.
+    #[arg(long, value_name = "COLUMN")]
+    pub(super) key_column: Option<String>,
+    /// The column or JSON field with the values: a name, or a column number from 1.
+    #[arg(long, value_name = "COLUMN")]
+    pub(super) value_column: Option<String>,
+    /// What a backslash means. By default it follows from the file.
+    #[arg(long, value_enum, value_name = "MEANING")]
+    pub(super) backslashes: Option<Backslashes>,
+    /// Remove the spaces around unquoted fields.
+    #[arg(long)]
+    pub(super) trim: bool,
+    /// Read double quotes as ordinary characters.
+    #[arg(long)]
+    pub(super) no_quotes: bool,
+    /// Skip every line that starts with #.
+    #[arg(long)]
+    pub(super) comments: bool,
+    /// What a JSON value of null means. By default it is refused.
+    #[arg(long, value_enum, value_name = "MEANING")]
+    pub(super) nulls: Option<Nulls>,
+    /// Accept a row with a value and an empty key.
+    #[arg(long)]
+    pub(super) allow_empty_key: bool,
+    /// Ignore expires_at: write every pair, and let none expire.
+    #[arg(long)]
+    pub(super) ignore_expiry: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Backslashes {
+    /// Backslashes are text, as in C:\Users.
+    Literal,
+    /// \xNN is one byte and \\ is one backslash, as in an export.
+    Escapes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Nulls {
+    /// Skip the row.
+    Skip,
+    /// Write an empty value.
+    Empty,
+    /// Write the text `null`.
+    Text,
+}
+
+fn parse_encoding(name: &str) -> Result<&'static Encoding, String> {
+    Encoding::for_label_no_replacement(name.as_bytes()).ok_or_else(|| {
+        "unknown encoding; try windows-1252, windows-1251, macintosh, shift_jis, gbk, big5 or euc-kr".to_owned()
+    })
+}
+
+pub(super) fn parse_delimiter(text: &str) -> Result<char, String> {
+    match (text, text.parse()) {
+        ("tab" | "\\t", _) => Ok('\t'),
+        (_, Ok(delimiter)) if !matches!(delimiter, '"' | '\r' | '\n') => Ok(delimiter),
+        _ => Err("expected `tab`, or one character other than a double quote or a line break".to_owned()),
+    }
+}

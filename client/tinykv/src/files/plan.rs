@@ -1,0 +1,201 @@
+//! Checks a whole input before an import writes any of it, and then yields its pairs.
+
+use super::layout::{Layout, is_same_name};
+use super::options::{Backslashes, ReadOptions};
+use super::rows::{Row, Rows, Syntax};
+use super::source::Source;
+use super::spelling::Spelling;
+use super::{EXPIRES_AT, Entry, Format, backslashes, excerpt};
+use crate::error::Result;
+
+/// The highest values of the stores' `storage.max-key-size` and `raftstore.max-entry-size`.
+const MAX_KEY_BYTES: usize = 64 << 10;
+const MAX_PAIR_BYTES: usize = 32 << 20;
+
+/// An input in which every row is valid.
+pub struct Plan {
+    pub source: Source,
+    syntax: Syntax,
+    backslashes: Backslashes,
+    pub summary: Summary,
+    /// What the user should know about how the file is read.
+    pub notes: Vec<String>,
+}
+
+/// Facts about all pairs of an input.
+#[derive(Default)]
+pub struct Summary {
+    pub pairs: u64,
+    /// A checksum of the pairs in order, so it covers both the file's content and the flags that it is read with.
+    pub checksum: u64,
+    /// The pair with the longest key, and its line.
+    pub longest_key: (u64, Entry),
+    /// The largest pair, and its line.
+    pub largest: (u64, Entry),
+}
+
+impl Plan {
+    /// Reads and checks all of `source`, for an import of raw or transactional data.
+    pub fn new(source: Source, options: &ReadOptions, is_raw: bool) -> Result<Self> {
+        let format = match options.format.or(Format::of(&source.name)) {
+            Some(format) => format,
+            None => guess_format(&source, options)?,
+        };
+        let mut notes = Vec::new();
+        let syntax = match export_syntax(&source, format, options)? {
+            Some(syntax) => syntax,
+            None => {
+                let layout = (format != Format::Jsonl).then(|| Layout::detect(&source, format, options, &mut notes));
+                Syntax { layout: layout.transpose()?, options: options.clone(), is_export: false }
+            }
+        };
+        let backslashes = match options.backslashes {
+            Some(backslashes) => backslashes,
+            None if syntax.is_export => Backslashes::Escapes,
+            None => backslashes::detect(&source, &syntax, &mut notes)?,
+        };
+        let mut plan = Self { source, syntax, backslashes, summary: Summary::default(), notes };
+        let (summary, remarks) = plan.check_rows(is_raw)?;
+        plan.source.check_unchanged()?;
+        plan.summary = summary;
+        plan.notes.extend(remarks.into_iter().flatten());
+        Ok(plan)
+    }
+
+    pub fn entries(&self) -> Entries<'_> {
+        Entries { plan: self, rows: self.syntax.rows(&self.source) }
+    }
+
+    fn check_rows(&self, is_raw: bool) -> Result<(Summary, Remarks)> {
+        let (mut summary, mut remarks) = (Summary::default(), Remarks::default());
+        let (mut rows, mut digest) = (self.syntax.rows(&self.source), crc64fast::Digest::new());
+        while let Some(row) = rows.read()? {
+            let entry = row.to_entry(self.backslashes).and_then(|entry| self.check(entry, is_raw));
+            let entry = entry.map_err(|reason| self.source.error(row.line, reason))?;
+            self.remark(&row, &mut remarks);
+            for number in [entry.key.len() as u64, entry.value.len() as u64, entry.expires_at.unwrap_or(u64::MAX)] {
+                digest.write(&number.to_le_bytes());
+            }
+            digest.write(&entry.key);
+            digest.write(&entry.value);
+            summary.pairs += 1;
+            if entry.key.len() > summary.longest_key.1.key.len() {
+                summary.longest_key = (row.line, entry.clone());
+            }
+            if entry.size() > summary.largest.1.size() {
+                summary.largest = (row.line, entry);
+            }
+        }
+        summary.checksum = digest.sum64();
+        Ok((summary, remarks))
+    }
+
+    fn check(&self, entry: Entry, is_raw: bool) -> Result<Entry, String> {
+        if entry.key.is_empty() && !self.syntax.is_export && !self.syntax.options.allow_empty_key {
+            return Err("the key is empty; fill it in, or pass --allow-empty-key".to_owned());
+        }
+        if entry.expires_at.is_some() && !is_raw {
+            return Err(format!("only raw pairs can have an {EXPIRES_AT}; pass --raw, or --ignore-expiry to drop it"));
+        }
+        for (what, size, limit) in [("key", entry.key.len(), MAX_KEY_BYTES), ("pair", entry.size(), MAX_PAIR_BYTES)] {
+            if size > limit {
+                return Err(format!("the {what} has {size} bytes, and no cluster accepts more than {limit}"));
+            }
+        }
+        Ok(entry)
+    }
+
+    /// Notes the first row of each kind that is valid, but perhaps not what its author meant.
+    fn remark(&self, row: &Row, [escaped, padded, odd, ignored]: &mut Remarks) {
+        let (line, is_table) = (row.line, self.syntax.layout.is_some());
+        if escaped.is_none() && self.syntax.is_export && self.syntax.options.backslashes.is_none() {
+            *escaped = row.texts().find(|text| text.contains('\\')).map(|text| backslashes::note(line, &excerpt(text)));
+        }
+        if padded.is_none() && is_table && !self.syntax.options.trim {
+            let text = row.texts().find(|text| text.starts_with(' ') || text.ends_with(' ')).map(excerpt);
+            *padded = text.map(|text| format!("line {line}: keeping the spaces around {text}; --trim removes them"));
+        }
+        if odd.is_none() && is_table {
+            let is_header = is_same_name(&row.key, "key") && is_same_name(&row.value, "value");
+            if is_header || row.key.is_empty() || row.key.starts_with("# ") {
+                *odd = Some(format!("line {line}: taking the row with the key {} as a pair", excerpt(&row.key)));
+            }
+        }
+        if let (None, Some(name)) = (&ignored, &row.ignored_field) {
+            *ignored = Some(format!("line {line}: ignoring other fields, such as {}", excerpt(name)));
+        }
+    }
+}
+
+type Remarks = [Option<String>; 4];
+
+/// One pass over the pairs.
+pub struct Entries<'a> {
+    plan: &'a Plan,
+    rows: Rows<'a>,
+}
+
+impl Entries<'_> {
+    pub fn read(&mut self) -> Result<Option<Entry>> {
+        let Plan { source, backslashes, .. } = self.plan;
+        let entry = |row: Row| row.to_entry(*backslashes).map_err(|reason| source.error(row.line, reason));
+        self.rows.read()?.map(entry).transpose()
+    }
+}
+
+/// The format of an input whose name does not tell, by its first line that is neither blank nor a comment.
+fn guess_format(source: &Source, options: &ReadOptions) -> Result<Format> {
+    let mut lines = source.lines(options.skip_lines);
+    while let Some((_, line)) = lines.read()? {
+        let line = line.trim();
+        if line.starts_with("key\tvalue") {
+            return Ok(Format::Tsv);
+        }
+        if !line.is_empty() && !line.starts_with("//") && !line.starts_with('#') {
+            // A table's first key may start with a bracket too, as in `{user}:1`.
+            let inner = line.trim_start_matches(['[', '{', ' ']);
+            let is_json = inner.len() < line.len() && (inner.is_empty() || inner.starts_with('"'));
+            return Ok(if is_json { Format::Jsonl } else { Format::Csv });
+        }
+    }
+    Ok(Format::Csv)
+}
+
+/// The syntax of an export, if `source` is exactly what some release writes: its header, its spelling of every pair,
+/// and keys in ascending order. Nothing in such a file is a title, a comment or padding.
+fn export_syntax(source: &Source, format: Format, options: &ReadOptions) -> Result<Option<Syntax>> {
+    let has_columns = options.key_column.is_some() || options.value_column.is_some();
+    let skips = options.skip_lines > 0 || options.comments || options.trim;
+    if has_columns || skips || options.no_header || options.no_quotes {
+        return Ok(None);
+    }
+    let mut lines = source.lines(0);
+    let first = lines.read()?.map_or("", |(_, line)| line);
+    let spellings = [false, true].map(|has_expiry| Spelling { format, has_expiry });
+    let Some(spelling) = spellings.into_iter().find(|spelling| first.starts_with(&spelling.header())) else {
+        return Ok(None);
+    };
+    if options.delimiter.is_some_and(|delimiter| delimiter != spelling.delimiter()) {
+        return Ok(None);
+    }
+    let layout = (format != Format::Jsonl).then(|| Layout::of_export(spelling.delimiter(), spelling.has_expiry));
+    let syntax = Syntax { layout, options: ReadOptions::default(), is_export: true };
+    Ok(is_export(source, &syntax, spelling).then(|| Syntax { options: options.clone(), ..syntax }))
+}
+
+/// Errors count as "no": the next pass reports them, with a layout that fits the file.
+fn is_export(source: &Source, syntax: &Syntax, spelling: Spelling) -> bool {
+    let (mut rows, mut previous) = (syntax.rows(source), None);
+    let header = spelling.header();
+    let (mut lines, mut length) = (source.lines(u64::from(!header.is_empty())), header.len() as u64);
+    while let Ok(Some(row)) = rows.read() {
+        let (Ok(entry), Ok(Some((_, line)))) = (row.to_entry(Backslashes::Escapes), lines.read()) else { return false };
+        let is_ascending = previous.as_ref().is_none_or(|previous| *previous < entry.key);
+        if !is_ascending || (line != spelling.line(&entry) && line != spelling.ascii_line(&entry)) {
+            return false;
+        }
+        length += line.len() as u64;
+        previous = Some(entry.key);
+    }
+    length == source.length()
+}

@@ -1,0 +1,101 @@
+//! Splits lines into the records of RFC 4180.
+//!
+//! The `csv` crate never reports malformed quoting: it drops the quotes of `"a" b`, and an unclosed quote takes the
+//! rest of the file into one field. An import must refuse both. A property test compares the two on valid input.
+
+use super::source::{Lines, MAX_ROW_BYTES};
+use crate::error::Result;
+
+/// More than any spreadsheet has. It bounds the memory for a line of nothing but delimiters.
+const MAX_FIELDS: usize = 1 << 16;
+const QUOTE_REMEDY: &str = "double each quote inside a quoted field, or pass --no-quotes if quotes are ordinary text";
+
+#[derive(Clone, Copy, Debug)]
+pub struct Dialect {
+    pub delimiter: char,
+    /// Whether a field may be enclosed in double quotes.
+    pub has_quotes: bool,
+    /// Whether lines that start with `#` are skipped.
+    pub has_comments: bool,
+    /// Whether spaces before a field are padding.
+    pub trims_start: bool,
+    /// Whether spaces after a field are padding.
+    pub trims_end: bool,
+}
+
+#[derive(Debug)]
+pub struct Record {
+    /// The line on which it starts.
+    pub line: u64,
+    /// At least one.
+    pub fields: Vec<String>,
+    /// Whether it starts with a `#` outside quotes.
+    starts_with_hash: bool,
+}
+
+impl Record {
+    /// The number of fields up to the last one that is not blank.
+    pub fn width(&self) -> usize {
+        self.fields.iter().rposition(|field| !field.trim().is_empty()).map_or(0, |last| last + 1)
+    }
+
+    /// Whether it starts like a comment. A key such as `#fff` does not.
+    pub fn resembles_comment(&self) -> bool {
+        self.starts_with_hash && (self.fields.len() == 1 || self.fields[0].starts_with("# "))
+    }
+
+    /// Whether it is an empty row or certainly a comment.
+    pub fn is_filler(&self) -> bool {
+        self.width() <= usize::from(self.resembles_comment())
+    }
+}
+
+/// Reads the next record, which spans several lines if a quoted field contains line breaks.
+pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
+    let source = lines.source;
+    let (line, mut rest) = loop {
+        match lines.read()? {
+            None => return Ok(None),
+            Some((_, text)) if dialect.has_comments && text.starts_with('#') => {}
+            Some(line) => break line,
+        }
+    };
+    let mut record = Record { line, fields: Vec::new(), starts_with_hash: rest.starts_with('#') };
+    let is_padding = |c| c == ' ' && c != dialect.delimiter;
+    while record.fields.len() < MAX_FIELDS {
+        if dialect.trims_start {
+            rest = rest.trim_start_matches(is_padding);
+        }
+        let mut field = String::new();
+        if dialect.has_quotes && rest.starts_with('"') {
+            rest = &rest[1..];
+            loop {
+                if let Some((text, after)) = rest.split_once('"') {
+                    field.push_str(text);
+                    rest = after;
+                    let Some(after) = rest.strip_prefix('"') else { break };
+                    field.push('"');
+                    rest = after;
+                } else {
+                    field.push_str(rest);
+                    match lines.read()? {
+                        Some((_, next)) if field.len() <= MAX_ROW_BYTES => rest = next,
+                        _ => return Err(source.error(line, format!("a quote is never closed; {QUOTE_REMEDY}"))),
+                    }
+                }
+            }
+            rest = rest.trim_start_matches(is_padding);
+        } else {
+            let (text, after) = rest.split_at(rest.find([dialect.delimiter, '\r', '\n']).unwrap_or(rest.len()));
+            field.push_str(if dialect.trims_end { text.trim_end_matches(is_padding) } else { text });
+            rest = after;
+        }
+        record.fields.push(field);
+        match rest.strip_prefix(dialect.delimiter) {
+            Some(after) => rest = after,
+            None if rest.is_empty() || rest.starts_with(['\r', '\n']) => return Ok(Some(record)),
+            None => return Err(source.error(line, format!("text follows a closing quote; {QUOTE_REMEDY}"))),
+        }
+    }
+    Err(source.error(line, format!("the row has more than {MAX_FIELDS} fields")))
+}

@@ -1,0 +1,208 @@
+//! The input of an import as lines of text, which can be read any number of times.
+//!
+//! Decoding never substitutes a character: a malformed byte is an error with its line.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+
+use super::{at, is_standard_stream};
+use crate::error::{Error, Result};
+
+const CHUNK_BYTES: usize = 64 << 10;
+/// The longest row: a 32 MiB pair, the most that a store can accept, at five characters for each byte.
+pub const MAX_ROW_BYTES: usize = 161 << 20;
+
+const SAVE_AS_CSV: &str = "a spreadsheet workbook or ZIP archive; save the sheet as \"CSV UTF-8\" and import that file";
+const DECOMPRESS: &str = "compressed; decompress it into a pipe to `tinykv import -`";
+const UTF_32: &str = "encoded as UTF-32; save it as UTF-8";
+/// The first bytes of files that users mistake for text, and what to tell them.
+const SIGNATURES: [(&[u8], &str); 7] = [
+    (b"PK\x03\x04", SAVE_AS_CSV),
+    (b"\xd0\xcf\x11\xe0", SAVE_AS_CSV),
+    (b"\x1f\x8b", DECOMPRESS),
+    (b"\x28\xb5\x2f\xfd", DECOMPRESS),
+    (b"\xfd7zXZ", DECOMPRESS),
+    (b"\xff\xfe\0\0", UTF_32),
+    (b"\0\0\xfe\xff", UTF_32),
+];
+
+/// An open input.
+pub struct Source {
+    /// The name in messages.
+    pub name: PathBuf,
+    file: File,
+    encoding: &'static Encoding,
+    /// The length of the byte order mark.
+    start: u64,
+    /// The length and modification time when it was opened.
+    version: (u64, SystemTime),
+}
+
+impl Source {
+    /// Opens `path`. Standard input and other pipes are copied to a temporary file first.
+    pub fn open(path: &Path, encoding: Option<&'static Encoding>) -> Result<Self> {
+        if is_standard_stream(path) {
+            return Self::spool(Path::new("standard input"), io::stdin().lock(), encoding);
+        }
+        let file = File::open(path).map_err(at(path))?;
+        match file.metadata().map_err(at(path))?.file_type() {
+            kind if kind.is_file() => Self::new(path, file, encoding),
+            kind if kind.is_dir() => Err(at(path)(io::ErrorKind::IsADirectory.into())),
+            _ => Self::spool(path, file, encoding),
+        }
+    }
+
+    /// Copies `input` to a temporary file without a name.
+    pub fn spool(name: &Path, mut input: impl Read, encoding: Option<&'static Encoding>) -> Result<Self> {
+        let copy = tempfile::tempfile().and_then(|mut file| io::copy(&mut input, &mut file).map(|_| file));
+        let file = copy.map_err(|error| {
+            let (name, directory) = (name.display(), std::env::temp_dir());
+            Error::Usage(format!("cannot copy {name} to {}: {error}; TMPDIR sets the directory", directory.display()))
+        })?;
+        Self::new(name, file, encoding)
+    }
+
+    fn new(name: &Path, file: File, encoding: Option<&'static Encoding>) -> Result<Self> {
+        let mut head = [0; 8];
+        let length = file.read_at(&mut head, 0).map_err(at(name))?;
+        let head = &head[..length];
+        if let Some((_, what)) = SIGNATURES.iter().find(|(signature, _)| head.starts_with(signature)) {
+            return Err(Error::Usage(format!("{} is {what}", name.display())));
+        }
+        let unmarked = match head {
+            [1..=255, 0, 1..=255, 0, ..] => UTF_16LE,
+            [0, 1..=255, 0, 1..=255, ..] => UTF_16BE,
+            _ => UTF_8,
+        };
+        let (encoding, start) = Encoding::for_bom(head).unwrap_or((encoding.unwrap_or(unmarked), 0));
+        let version = version(&file).map_err(at(name))?;
+        Ok(Self { name: name.to_owned(), file, encoding, start: start as u64, version })
+    }
+
+    /// The length of the content in bytes, without a byte order mark.
+    pub fn length(&self) -> u64 {
+        self.version.0.saturating_sub(self.start)
+    }
+
+    /// Fails if a program has written to the file since it was opened.
+    pub fn check_unchanged(&self) -> Result<()> {
+        if version(&self.file).map_err(at(&self.name))? == self.version {
+            return Ok(());
+        }
+        Err(Error::Usage(format!("{} changed during the import; import it again", self.name.display())))
+    }
+
+    pub fn error(&self, line: u64, reason: impl Into<String>) -> Error {
+        Error::Line { path: self.name.clone(), line, reason: reason.into() }
+    }
+
+    /// The lines after the first `skipped` ones.
+    pub fn lines(&self, skipped: u64) -> Lines<'_> {
+        Lines {
+            source: self,
+            decoder: self.encoding.new_decoder_without_bom_handling(),
+            offset: self.start,
+            text: String::new(),
+            taken: 0,
+            state: State::Reading,
+            skipped,
+            number: 0,
+        }
+    }
+}
+
+fn version(file: &File) -> io::Result<(u64, SystemTime)> {
+    let metadata = file.metadata()?;
+    Ok((metadata.len(), metadata.modified()?))
+}
+
+#[derive(PartialEq)]
+enum State {
+    Reading,
+    Ended,
+    /// A malformed byte follows the decoded text.
+    Malformed,
+}
+
+/// One pass over a [`Source`]. A line ends with LF, CR LF or CR.
+pub struct Lines<'a> {
+    pub source: &'a Source,
+    decoder: Decoder,
+    offset: u64,
+    /// Decoded text, of which the first `taken` bytes have been returned.
+    text: String,
+    taken: usize,
+    state: State,
+    skipped: u64,
+    number: u64,
+}
+
+impl Lines<'_> {
+    /// The next line's number, and its text with its terminator.
+    pub fn read(&mut self) -> Result<Option<(u64, &str)>> {
+        loop {
+            let length = self.next_length()?;
+            if length == 0 {
+                return Ok(None);
+            }
+            self.number += 1;
+            self.taken += length;
+            if self.number > self.skipped {
+                return Ok(Some((self.number, &self.text[self.taken - length..self.taken])));
+            }
+        }
+    }
+
+    fn next_length(&mut self) -> Result<usize> {
+        let mut searched = 0;
+        loop {
+            let rest = &self.text.as_bytes()[self.taken..];
+            match rest[searched..].iter().position(|byte| matches!(byte, b'\n' | b'\r')).map(|end| searched + end) {
+                // The LF of a CR LF may be in the next chunk.
+                Some(end) if &rest[end..] == b"\r" && self.state == State::Reading => searched = end,
+                Some(end) => return Ok(end + if rest[end..].starts_with(b"\r\n") { 2 } else { 1 }),
+                None => searched = rest.len(),
+            }
+            let reason = match self.state {
+                State::Ended => return Ok(rest.len()),
+                State::Malformed => format!(
+                    "the text is not valid {}; name its encoding, such as --encoding windows-1252 (Western European), \
+                     windows-1251 (Cyrillic), shift_jis or gbk, or save the file as UTF-8",
+                    self.source.encoding.name()
+                ),
+                State::Reading if rest.len() > MAX_ROW_BYTES => {
+                    format!("the line is longer than the limit of {} MiB", MAX_ROW_BYTES >> 20)
+                }
+                State::Reading => {
+                    self.decode_chunk()?;
+                    continue;
+                }
+            };
+            return Err(self.source.error(self.number + 1, reason));
+        }
+    }
+
+    fn decode_chunk(&mut self) -> Result<()> {
+        self.text.drain(..std::mem::take(&mut self.taken));
+        let mut chunk = vec![0; CHUNK_BYTES];
+        let length = self.source.file.read_at(&mut chunk, self.offset).map_err(at(&self.source.name))?;
+        self.offset += length as u64;
+        let room = self.decoder.max_utf8_buffer_length_without_replacement(length);
+        let mut decoded = String::with_capacity(room.expect("invariant: a chunk's length does not overflow"));
+        let (result, _) =
+            self.decoder.decode_to_string_without_replacement(&chunk[..length], &mut decoded, length == 0);
+        self.text.push_str(&decoded);
+        self.state = match result {
+            DecoderResult::InputEmpty if length == 0 => State::Ended,
+            DecoderResult::InputEmpty => State::Reading,
+            DecoderResult::Malformed(..) => State::Malformed,
+            DecoderResult::OutputFull => unreachable!("invariant: the buffer has room for any chunk"),
+        };
+        Ok(())
+    }
+}
