@@ -14,6 +14,9 @@ source scripts/programs.sh
 export PATH="$HOME/.cargo/bin:$PATH"
 # An incremental build keeps the compiler from inlining, which makes the programs a few percent slower.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# For --version. Only the programs' own crates read it, so a new commit recompiles no library.
+TINYKV_COMMIT=$(current_commit)
+export TINYKV_COMMIT
 claim_target_folder
 # Only optimised programs are kept, and they are also the soonest that a first look can get.
 programs=$(

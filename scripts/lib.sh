@@ -3,7 +3,7 @@
 
 # Selects the programs for cargo. With --workspace they would get the features that the test crates ask for.
 # shellcheck disable=SC2034 # for the sourcing script
-readonly PROGRAM_PACKAGES=(-p server -p scheduler -p tinykv-ctl -p tinykv)
+readonly PROGRAM_PACKAGES=(-p server -p scheduler -p tinykv-ctl -p tinykv) PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl tinykv)
 
 # Prints one line on stderr and ends the script.
 die() {
@@ -37,6 +37,16 @@ free_ports() {
 # The oldest Rust version that compiles the tree.
 minimum_rust_version() {
   sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml
+}
+
+# The version of the workspace's crates.
+package_version() {
+  sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml
+}
+
+# The abbreviated commit of this tree. Prints nothing if git does not track the tree, as in a handout or a source archive.
+current_commit() {
+  if git cat-file -e HEAD:./Cargo.toml 2>/dev/null; then git rev-parse --short=7 HEAD; fi
 }
 
 # The folder where cargo puts what it builds.

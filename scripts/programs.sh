@@ -2,13 +2,12 @@
 # crates.sh.
 # shellcheck shell=bash
 
-readonly PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl tinykv)
-
 # The folder for what is built from the files as they are now, with this compiler and these settings. Outside of a git tree there is none.
 programs_folder() {
   local key
   key=$({
     basename "$(crates_folder)"
+    current_commit # The programs show it.
     git ls-files --cached --others --exclude-standard -z -- ':!docs' ':!scripts' ':!*.md' | sort -z | xargs -0 sha256sum
   } 2>/dev/null | sha256sum) || return 0
   printf '%s/programs-%s' "$(dirname "$(crates_folder)")" "${key:0:16}"
