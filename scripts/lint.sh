@@ -45,8 +45,13 @@ say "exercise markers"
 cargo x markers
 say "generated code"
 cargo x proto --check
-say "standalone packaging of raft-core and eraftpb"
-cargo package --quiet --offline --no-verify --allow-dirty -p eraftpb -p raft-core
+say "standalone packaging of raft-core, client and their dependencies"
+libraries=(eraftpb raft-core kv-types proto listener security client-core client)
+cargo package --quiet --offline --no-verify --allow-dirty "${libraries[@]/#/--package=}"
+for library in "${libraries[@]}"; do
+  name=$library-$(package_version)
+  tar -xOf "$(target_folder)/package/$name.crate" "$name/LICENSE" | cmp -s - LICENSE || die "the package $name lacks the licence"
+done
 say "dependencies"
 cargo check --quiet --profile quick -p raft-core -p proto
 must_not_depend raft-core librocksdb-sys tonic tokio
@@ -59,6 +64,7 @@ keep_crates quick lint
 say "scripts"
 scripts=(scripts/*.sh)
 if [[ -f .ci/run ]]; then scripts+=(.ci/run); fi # The handout has none.
+if [[ -d deploy ]]; then scripts+=(deploy/debian/{postinst,prerm,postrm}); fi
 for script in "${scripts[@]}"; do bash -n "$script"; done
 if command -v shellcheck >/dev/null; then
   shellcheck -x "${scripts[@]}"
