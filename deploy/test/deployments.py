@@ -1,0 +1,140 @@
+"""Runs the commands and probes of the systemd units, the Compose file and the Kubernetes manifests.
+
+The programs come from PATH. No service manager or container engine takes part: see processes.py.
+
+Usage: deployments.py ROOT, where ROOT is the unpacked Debian package.
+"""
+
+import json
+import re
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import yaml
+from processes import Cluster, Process, wait_until
+
+DEPLOY = Path(__file__).parent.parent
+
+
+def http_probe(port: int, path: str) -> list[str]:
+    return ["curl", "--fail", f"http://localhost:{port}{path}"]
+
+
+def compose_processes() -> list[Process]:
+    services = yaml.safe_load((DEPLOY / "docker/compose.yaml").read_text())["services"]
+    return [Process(name, it["command"], [it["healthcheck"]["test"][1:]]) for name, it in services.items()]
+
+
+def pod(stateful_set: dict[str, Any], ordinal: int) -> Process:
+    name = f"{stateful_set['metadata']['name']}-{ordinal}"
+    fields = {"metadata.name": name, "metadata.namespace": "demo", "spec.nodeName": f"node-{ordinal}.example"}
+    [container] = stateful_set["spec"]["template"]["spec"]["containers"]
+    variables: dict[str, str] = {}
+
+    def expand(text: str) -> str:
+        return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
+
+    for it in container["env"]:
+        variables[it["name"]] = expand(it["value"]) if "value" in it else fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+    requests = [container[kind]["httpGet"] for kind in ("startupProbe", "livenessProbe", "readinessProbe")]
+    probes = [http_probe(ports[request["port"]], request["path"]) for request in requests]
+    host = f"{name}.{stateful_set['spec']['serviceName']}.demo.svc"
+    return Process(host, [expand(word) for word in container["command"]], probes)
+
+
+def kubernetes_processes() -> list[Process]:
+    directory = DEPLOY / "kubernetes"
+    files = yaml.safe_load((directory / "kustomization.yaml").read_text())["resources"]
+    objects = [it for file in files for it in yaml.safe_load_all((directory / file).read_text())]
+    services = {it["metadata"]["name"]: it["spec"] for it in objects if it["kind"] == "Service"}
+    processes = []
+    for stateful_set in (it for it in objects if it["kind"] == "StatefulSet"):
+        # Without these, the pods' names would not resolve.
+        service = services[stateful_set["spec"]["serviceName"]]
+        assert service["clusterIP"] == "None" and service["publishNotReadyAddresses"]
+        assert service["selector"] == stateful_set["spec"]["template"]["metadata"]["labels"]
+        processes += [pod(stateful_set, ordinal) for ordinal in range(stateful_set["spec"]["replicas"])]
+    return processes
+
+
+def write_and_restart(cluster: Cluster) -> None:
+    cluster.start_all()
+    cluster.control("raw put hello world")
+    cluster.stop_all()
+    cluster.start_all()
+    assert cluster.control("raw get hello") == "world\n"
+
+
+def check_json_logs(cluster: Cluster) -> None:
+    for process in cluster.processes:
+        assert [json.loads(line) for line in cluster.log(process).read_text().splitlines()], process.host
+
+
+def test_systemd(root: Path, directory: Path) -> None:
+    """One machine with the package's configuration, and one replica as docs/start/install.md says."""
+    probes = [http_probe(2379, "/ready"), http_probe(20180, "/ready")]
+    services = []
+    for name in ("tinykv-scheduler", "tinykv-server"):
+        unit = (root / f"usr/lib/systemd/system/{name}.service").read_text()
+        [line] = re.findall(r"^ExecStart=(.*)", unit, re.MULTILINE)
+        command = [f"{root}{word}" if word.startswith("/") else word for word in shlex.split(line)]
+        services.append(Process(name, command, probes))
+    with Cluster(services, directory) as cluster:
+        cluster.addresses = dict.fromkeys(cluster.addresses, cluster.addresses[services[0].host])
+        for service in services:
+            settings = cluster.localize(service, Path(service.command[-1]).read_text())
+            service.command[-1] = str(directory / f"{service.host}.toml")
+            Path(service.command[-1]).write_text(settings.replace("max-replicas = 3", "max-replicas = 1"))
+        write_and_restart(cluster)
+        for child in cluster.running.values():
+            child.send_signal(signal.SIGHUP)
+        assert cluster.control("raw get hello") == "world\n"
+        cluster.stop_all()
+
+
+def test_compose(directory: Path) -> None:
+    with Cluster(compose_processes(), directory) as cluster:
+        write_and_restart(cluster)
+        cluster.stop_all()
+        check_json_logs(cluster)
+
+
+def test_kubernetes(directory: Path) -> None:
+    with Cluster(kubernetes_processes(), directory) as cluster:
+        write_and_restart(cluster)
+        # A rolling update.
+        for process in reversed(cluster.processes):
+            cluster.stop(process)
+            cluster.start(process)
+            cluster.wait_for(process)
+
+        # The first scheduler loses its volume. It must rejoin, and not create a second cluster.
+        first = cluster.processes[0]
+        cluster.stop(first)
+        shutil.rmtree(cluster.volume(first))
+        cluster.start(first)
+        cluster.wait_for(first)
+        assert cluster.control("raw get hello") == "world\n"
+        names = [f"tinykv-scheduler-{ordinal}" for ordinal in range(3)]
+        wait_until("three schedulers", lambda: all(it in cluster.control("scheduler member list") for it in names))
+        cluster.stop_all()
+        check_json_logs(cluster)
+
+
+def main() -> None:
+    root = Path(sys.argv[1]).resolve()
+    tests = {"systemd units": lambda it: test_systemd(root, it), "Compose": test_compose, "Kubernetes": test_kubernetes}
+    for name, test in tests.items():
+        with tempfile.TemporaryDirectory(prefix="tinykv-deploy-") as directory:
+            test(Path(directory))
+        print(f"    {name}: passed", flush=True)
+
+
+if __name__ == "__main__":
+    main()
