@@ -63,6 +63,14 @@ clean-data: ## delete the data of a stopped local cluster (DATA=.cluster)
 build: setup-cluster ## compile the four programs into target/debug
 	@bash scripts/build.sh
 
+.PHONY: install
+install: ## build the release programs, and install them with man pages, completions and systemd units (PREFIX=/usr/local DESTDIR=dir)
+	@bash scripts/install.sh install
+
+.PHONY: uninstall
+uninstall: ## remove the installed files, but no configuration or data (PREFIX=/usr/local DESTDIR=dir)
+	@bash scripts/install.sh uninstall
+
 #### The lab
 
 .PHONY: book
@@ -143,6 +151,10 @@ test-playground: setup-rust ## build the playground into target/playground-page/
 .PHONY: test-clients
 test-clients: setup-cluster+etcd-client ## run the official Go and Python clients, and etcd's Go and Rust clients, against a cluster (CHECKS="locks scans")
 	@bash scripts/test-clients.sh $(CHECKS)
+
+.PHONY: test-dist
+test-dist: setup-dist-test dist ## build the packages, and run clusters from them and with the commands of the container files (TINYKV_PROGRAMS=dir)
+	@bash scripts/test-dist.sh
 
 .PHONY: sim
 sim: setup-rust ## simulate clusters under faults, and check invariants and linearizability (SEEDS=0..200)
@@ -262,6 +274,10 @@ bench-client: build ## compare the project's client with the tikv-client crate, 
 bench-changes: build ## measure the throughput of a change feed, and its cost to writers (SECONDS=0.5 REPEATS=50 CLIENTS=64 CHANGES=300000)
 	cargo bench --profile optimized --workspace --bench changes
 
+.PHONY: bench-backup
+bench-backup: build ## compare backup with a checksum scan and restore with batch puts, and measure their memory and their effect on latency (MEGABYTES=1024)
+	cargo bench --profile optimized --workspace --bench backup
+
 .PHONY: bench-sql
 bench-sql: setup-rocksdb ## measure coprocessor queries: filters, aggregation, sorting and index lookups (ROWS=1000000)
 	cargo bench --profile optimized --workspace --bench sql
@@ -302,6 +318,10 @@ fmt: ## format the code
 .PHONY: proto
 proto: setup-rust ## regenerate the protobuf code
 	cargo x proto
+
+.PHONY: dist
+dist: setup-dist ## build the release programs, and write a tarball, a Debian package and checksums into target/dist (TINYKV_PROGRAMS=dir MAINTAINER="name <email>")
+	@bash scripts/dist.sh
 
 .PHONY: loc
 loc: ## count the lines of each crate

@@ -13,6 +13,9 @@
 #   fixtures    xz, which unpacks the data directories of earlier releases
 #   browser     Chromium, for the tests of web pages
 #   api         jq, which prepares the input of the API check
+#   notices     jq, which lists the licences of the dependencies
+#   dist        dpkg-dev, which finds the dependencies of the Debian package
+#   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
 #   grading     bwrap, in which the code of students runs
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -101,11 +104,19 @@ missing_packages() {
         ;;
       fixtures) if ! has xz; then echo xz-utils; fi ;;
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
-      api) if ! has jq; then echo jq; fi ;;
+      api | notices) if ! has jq; then echo jq; fi ;;
+      dist) if ! has dpkg-shlibdeps; then echo dpkg-dev; fi ;;
+      dist-test)
+        if ! has lintian; then echo lintian; fi
+        if ! has systemd-analyze; then echo systemd; fi
+        if ! has zsh; then echo zsh; fi
+        if ! has curl; then echo curl; fi
+        if ! /usr/bin/python3 -c 'import yaml' 2>/dev/null; then echo python3-yaml; fi
+        ;;
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
       book) ;; # is no Debian package, see install_mdbook
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser api grading" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser api notices dist dist-test grading" ;;
     esac
   done | sort -u
 }

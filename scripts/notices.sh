@@ -1,0 +1,52 @@
+#!/usr/bin/env bash
+# Prints the licences and notices of everything that is linked into the programs: the crates, and the C and C++ libraries in them.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
+source scripts/lib.sh
+
+export LC_ALL=C
+
+# Prints "NAME VERSION", the licence, the authors and the directory of each third-party crate, separated by tabs.
+linked_crates() {
+  local linked
+  linked=$(cargo tree --locked "${PROGRAM_PACKAGES[@]}" --edges normal,no-proc-macro --prefix none | cut -d' ' -f1,2)
+  cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)" | jq -r --arg linked "$linked" '
+    .packages[] | select(.source != null and ("\(.name) v\(.version)" | IN($linked | split("\n")[])))
+    | ["\(.name) \(.version)", .license // "see its files", (.authors | join(", ") | sub("^$"; "its contributors")),
+       (.manifest_path | rtrimstr("/Cargo.toml"))] | @tsv' | sort
+}
+
+# Prints the licence files in a directory. The pruned directories hold code that is not compiled.
+licence_files() {
+  find "$1" -mindepth 1 -maxdepth 4 -type d \( -name 'test*' -o -name examples -o -name docs -o -name snappy \) -prune -o \
+    -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'copyright*' -o -iname 'notice*' \) ! -name '*.rs' -printf '%P\n' | sort
+}
+
+crates=$(linked_crates)
+[[ -n $crates ]] || die "cargo lists no dependencies of the programs"
+
+cat <<'TEXT'
+Third-party notices
+
+The programs contain the Rust standard library (MIT OR Apache-2.0, by the Rust Project Developers) and the crates below.
+Some of these crates include C or C++ libraries, such as RocksDB, LZ4, Zstandard and mimalloc. Where a component offers
+a choice of licences, it is used under the permissive one, never under the GPL.
+
+TEXT
+awk -F '\t' '{ printf "%s (%s), by %s\n", $1, $2, $3 }' <<<"$crates"
+
+# Identical texts are printed once.
+declare -A printed
+while IFS=$'\t' read -r crate _ _ directory; do
+  while IFS= read -r file; do
+    printf '\n======== %s: %s\n\n' "$crate" "$file"
+    checksum=$(sha256sum <"$directory/$file")
+    if [[ -n ${printed[$checksum]:-} ]]; then
+      echo "The same text as ${printed[$checksum]}."
+    else
+      printed[$checksum]="$crate: $file"
+      cat "$directory/$file"
+    fi
+  done < <(licence_files "$directory")
+done <<<"$crates"

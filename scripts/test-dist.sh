@@ -1,0 +1,101 @@
+#!/usr/bin/env bash
+# `make test-dist`: checks what `make dist` has written, and uses it as a new user would. Installs nothing on this machine.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/lib.sh
+source scripts/lib.sh
+
+export PATH="$HOME/.cargo/bin:$PATH"
+dist=$(target_folder)/dist
+version=$(package_version)
+scratch=$(mktemp -d)
+up=''
+
+clean_up() {
+  if [[ -n $up ]] && kill "$up" 2>/dev/null; then wait "$up" || echo "tinykv up exited with $?" >&2; fi
+  rm -rf "$scratch"
+}
+trap clean_up EXIT
+
+check_tarball() {
+  local program file
+  tar -C "$scratch" -xzf "$dist"/*.tar.gz
+  mv "$scratch/tinykv-$version-linux-$(uname -m)" "$scratch/tarball"
+  for program in "${PROGRAMS[@]}"; do
+    [[ $("$scratch/tarball/bin/$program" --version) =~ ^$program\ $version\ \([0-9a-f]{7,}\)$ ]] ||
+      die "$program --version lacks the version or the commit"
+    bash -n "$scratch/tarball/share/bash-completion/completions/$program"
+    zsh -n "$scratch/tarball/share/zsh/site-functions/_$program"
+    for file in "man/man1/$program.1" "fish/vendor_completions.d/$program.fish"; do
+      [[ -s $scratch/tarball/share/$file ]] || die "the tarball lacks share/$file"
+    done
+  done
+  [[ -s $scratch/tarball/share/man/man1/tinykv-ctl-store-list.1 ]] || die "the tarball lacks the man pages of subcommands"
+  for file in 'librocksdb-sys .*: rocksdb/LICENSE.leveldb' 'ring .*: LICENSE' 'tokio .*: LICENSE'; do
+    grep -q "^======== $file" "$scratch/tarball/share/doc/tinykv/THIRD-PARTY-NOTICES" || die "the notices lack $file"
+  done
+}
+
+check_tinykv_up() {
+  local port bin=$scratch/tarball/bin deadline=$((SECONDS + 60))
+  port=$(free_ports)
+  (cd "$scratch" && PATH=/usr/bin:/bin exec "$bin/tinykv" up --port "$port" --data-dir up) >"$scratch/up.log" 2>&1 &
+  up=$!
+  until "$bin/tinykv-ctl" --scheduler "127.0.0.1:$port" raw put hello world >/dev/null 2>&1; do
+    if ((SECONDS > deadline)) || ! kill -0 "$up" 2>/dev/null; then die "tinykv up does not serve: $(<"$scratch/up.log")"; fi
+    sleep 0.2
+  done
+  [[ $("$bin/tinykv-ctl" --scheduler "127.0.0.1:$port" raw get hello) == world ]] || die "get does not return what put wrote"
+  kill "$up"
+  wait "$up" || die "tinykv up exited with $? after SIGTERM"
+  up=''
+  if port_is_busy "$port"; then die "tinykv up left its scheduler running"; fi
+}
+
+check_debian_package() {
+  lintian --fail-on error,warning --allow-root "$dist"/*.deb
+  dpkg-deb --raw-extract "$dist"/*.deb "$scratch/deb"
+  (cd "$scratch/deb" && md5sum --check --quiet DEBIAN/md5sums)
+}
+
+check_make_install() {
+  local prefix="$scratch/a prefix" complaints
+  export TINYKV_PROGRAMS=$scratch/tarball/bin
+  make --silent install PREFIX=/usr/local DESTDIR="$scratch/staged"
+  diff -r --exclude=installed-files "$scratch/tarball" "$scratch/staged/usr/local"
+
+  make --silent install PREFIX="$prefix"
+  # It exits with 0 after a mere warning, such as an unknown key.
+  complaints=$(MANPATH=$prefix/share/man systemd-analyze verify "$prefix"/lib/systemd/system/*.service 2>&1) ||
+    die "systemd rejects the units: $complaints"
+  if grep tinykv <<<"$complaints"; then die "systemd warns about the units"; fi
+  touch "$prefix/bin/other"
+  make --silent uninstall PREFIX="$prefix"
+  [[ $(find "$prefix" -type f) == "$prefix/bin/other" ]] || die "make uninstall must remove exactly what make install wrote"
+}
+
+check_reproducibility() {
+  local checksums
+  checksums=$(<"$dist/SHA256SUMS")
+  (umask 077 && TZ=Asia/Tokyo TINYKV_PROGRAMS=$scratch/tarball/bin bash scripts/dist.sh >/dev/null)
+  [[ $(<"$dist/SHA256SUMS") == "$checksums" ]] || die "the same programs gave different packages"
+}
+
+say "checksums and image tags"
+(cd "$dist" && sha256sum --check --quiet SHA256SUMS)
+for file in deploy/docker/{Dockerfile,compose.yaml} deploy/kubernetes/kustomization.yaml; do
+  grep -qE "(tinykv:|newTag: )$version\b" "$file" || die "$file does not name the image of version $version"
+done
+say "the tarball"
+check_tarball
+say "the Debian package"
+check_debian_package
+say "make install and make uninstall"
+check_make_install
+say "reproducibility"
+check_reproducibility
+say "the commands of the systemd units, the Compose file and the Kubernetes manifests"
+PATH=$scratch/tarball/bin:$PATH /usr/bin/python3 -B deploy/test/deployments.py "$scratch/deb"
+say "tinykv up"
+check_tinykv_up
+say "the packages work"
