@@ -320,7 +320,7 @@ proto: setup-rust ## regenerate the protobuf code
 	cargo x proto
 
 .PHONY: dist
-dist: setup-dist ## build the release programs, and write a tarball, a Debian package and checksums into target/dist (TINYKV_PROGRAMS=dir MAINTAINER="name <email>")
+dist: setup-dist ## build the release programs, and write a tarball, a Debian package and checksums into target/dist (TINYKV_PROGRAMS=dir MAINTAINER=name)
 	@bash scripts/dist.sh
 
 .PHONY: loc

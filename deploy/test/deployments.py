@@ -77,7 +77,7 @@ def check_json_logs(cluster: Cluster) -> None:
 
 
 def test_systemd(root: Path, directory: Path) -> None:
-    """One machine with the package's configuration, and one replica as docs/start/install.md says."""
+    """One machine with the package's configuration, and one replica as docs/operate/deploy.md says."""
     probes = [http_probe(2379, "/ready"), http_probe(20180, "/ready")]
     services = []
     for name in ("tinykv-scheduler", "tinykv-server"):
