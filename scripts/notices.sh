@@ -19,7 +19,7 @@ linked_crates() {
 
 # Prints the licence files in a directory. The pruned directories hold code that is not compiled.
 licence_files() {
-  find "$1" -mindepth 1 -maxdepth 4 -type d \( -name 'test*' -o -name examples -o -name docs -o -name snappy \) -prune -o \
+  find "$1" -mindepth 1 -maxdepth 4 -regextype egrep -type d -regex '.*/(contrib|docs|examples|programs|snappy|tests?)' -prune -o \
     -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'copyright*' -o -iname 'notice*' \) ! -name '*.rs' -printf '%P\n' | sort
 }
 
@@ -32,6 +32,9 @@ Third-party notices
 The programs contain the Rust standard library (MIT OR Apache-2.0, by the Rust Project Developers) and the crates below.
 Some of these crates include C or C++ libraries, such as RocksDB, LZ4, Zstandard and mimalloc. Where a component offers
 a choice of licences, it is used under the permissive one, never under the GPL.
+
+The crates are unmodified. The source code of each, including those under the Mozilla Public License, is available from
+https://crates.io under its name and version.
 
 TEXT
 awk -F '\t' '{ printf "%s (%s), by %s\n", $1, $2, $3 }' <<<"$crates"
