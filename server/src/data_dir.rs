@@ -187,8 +187,8 @@ enum State {
 /// Looks at the folder without changing it.
 fn check(path: &Path, kind: Kind) -> Result<State> {
     let refuse = |reason: String| Err(Error::DataDir { path: path.to_path_buf(), reason });
-    let text = match fs::read_to_string(path.join("KIND")) {
-        Ok(text) => text,
+    let text = match fs::read(path.join("KIND")) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return check_new(path),
         Err(e) => return Err(Error::io("read", &path.join("KIND"))(e)),
     };
@@ -197,6 +197,14 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
             "its KIND file is empty; restore the file, or start with an empty directory to join as a new store"
                 .to_owned(),
         );
+    }
+    // Checked first, because a later format may have any other fields.
+    if let Some(found) = format_of(&text).filter(|found| *found > proto::format::CURRENT.into()) {
+        return refuse(format!(
+            "a newer version of tinykv-server wrote it in data format {found}, and this version reads formats up to \
+             {}; run the newer version, or restore a backup from before the upgrade",
+            proto::format::CURRENT
+        ));
     }
     let unknown = || {
         refuse(format!(
@@ -250,6 +258,11 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
         }
     }
     Ok(state)
+}
+
+/// The format number at the start of a `KIND` file.
+fn format_of(text: &str) -> Option<u64> {
+    text.strip_prefix("tinykv-data ")?.split_whitespace().next()?.parse().ok()
 }
 
 /// What is left to do when the end of an engine's log is lost.
@@ -382,10 +395,27 @@ mod tests {
         fs::remove_dir_all(tmp.path().join("raft")).unwrap();
         let error = DataDir::open(tmp.path(), Kind::Replicated).unwrap_err().to_string();
         assert!(error.contains("`raft` is missing"), "{error}");
-        fs::write(tmp.path().join("KIND"), "tinykv-data 9 replicated complete\n").unwrap();
+        fs::write(tmp.path().join("KIND"), "tinykv-data 2 replicated finished\n").unwrap();
         let error = DataDir::open(tmp.path(), Kind::Replicated).unwrap_err().to_string();
         assert!(error.contains("does not recognise"), "{error}");
     }
+
+    #[test]
+    fn a_directory_of_a_future_format_is_refused_as_newer_and_left_unchanged() {
+        for (format, rest) in [(3, &b" replicated complete\n"[..]), (21, b" tiered zone a\nkey \xff"), (4, b"\n")] {
+            let tmp = tempfile::tempdir().unwrap();
+            let kind = [format!("tinykv-data {format}").as_bytes(), rest].concat();
+            fs::write(tmp.path().join("KIND"), &kind).unwrap();
+            let error = DataDir::open(tmp.path(), Kind::Replicated).unwrap_err().to_string();
+            assert!(
+                error.contains(&format!("newer version of tinykv-server wrote it in data format {format},")),
+                "{error}"
+            );
+            assert_eq!(listing(tmp.path()), ["KIND"]);
+            assert_eq!(fs::read(tmp.path().join("KIND")).unwrap(), kind);
+        }
+    }
+
     proptest! {
         #![proptest_config(fuzz::cases(200))]
 
