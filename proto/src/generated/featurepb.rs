@@ -14,6 +14,9 @@ pub struct StoreReport {
     /// Every replica of the store is resolved up to this timestamp; 0 = unknown.
     #[prost(uint64, tag = "5")]
     pub safe_ts: u64,
+    /// Stores that share a region with this one, and from which no Raft messages arrive.
+    #[prost(uint64, repeated, tag = "6")]
+    pub unheard_stores: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportStoreRequest {

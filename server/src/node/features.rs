@@ -75,6 +75,7 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
             format: format::CURRENT,
             has_v1_transactions: !matches!(found, Ok(Ok(false))),
             unsplittable_regions: self.router.unsplittable_regions(),
+            unheard_stores: self.router.unheard_stores(),
             safe_ts: if wants_safe_ts { self.safe_ts().await } else { 0 },
         }
     }

@@ -60,6 +60,7 @@ impl<E: Engine> Cluster<E> {
                 &format!("Start it. If it is permanently lost: tinykv-ctl store remove {id} --force"),
             )
         }));
+        problems.extend(self.problems_of_links(&view));
         problems.extend(self.problems_of_features());
         problems.sort_by_key(|problem| problem.heals);
         Condition { stores, problems }
@@ -148,6 +149,21 @@ impl<E: Engine> Cluster<E> {
             });
         }
         problems
+    }
+
+    fn problems_of_links(&self, view: &View<'_>) -> Vec<Problem> {
+        let mut receivers = BTreeMap::<u64, BTreeSet<u64>>::new();
+        for (receiver, sender) in self.broken_links().filter(|(to, from)| answers(view, *to) && answers(view, *from)) {
+            receivers.entry(sender).or_default().insert(receiver);
+        }
+        let problem = |(sender, receivers)| {
+            wrong(
+                format!("Store {sender} is running, but its Raft messages do not reach {}.", stores_text(&receivers)),
+                "The stores' logs name the cause. Check the network and the certificates, and upgrade any store of \
+                 release 97be2a8.",
+            )
+        };
+        receivers.into_iter().map(problem).collect()
     }
 
     fn problems_of_features(&self) -> Vec<Problem> {
