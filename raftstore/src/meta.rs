@@ -30,6 +30,8 @@ const MAX_EARLY_VOTES: usize = 64;
 pub struct SharedMeta {
     map: Mutex<StoreMeta>,
     features: Features,
+    /// The stores that share a region with this one and are not heard.
+    unheard_stores: Mutex<Vec<u64>>,
 }
 
 impl SharedMeta {
@@ -41,6 +43,10 @@ impl SharedMeta {
     /// The features that the cluster has enabled.
     pub(crate) fn features(&self) -> &Features {
         &self.features
+    }
+
+    pub(crate) fn unheard_stores(&self) -> MutexGuard<'_, Vec<u64>> {
+        self.unheard_stores.lock().expect("invariant: the lock is not poisoned")
     }
 }
 

@@ -211,6 +211,11 @@ impl<E: Engine> Router<E> {
         self.shared.meta.features()
     }
 
+    /// The stores that share a region with this one, and from which no Raft messages have arrived lately.
+    pub fn unheard_stores(&self) -> Vec<u64> {
+        self.shared.meta.unheard_stores().clone()
+    }
+
     /// Has the subscribers told of the data that is written to a region. [`What::Followed`](crate::event::What::Followed) says from where on; if a
     /// snapshot comes first, ask again.
     ///

@@ -121,6 +121,8 @@ impl Neighbours {
             self.living.contacts().remove(&store_id);
             router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
         }
+        let unheard = self.members.iter().filter(|id| **id != self.store_id && !self.heard.contains_key(id));
+        *router.meta().unheard_stores() = unheard.copied().collect();
         // Who is not heard may be away for long.
         let pause = |store_id| if self.heard.contains_key(store_id) { self.pause } else { patience };
         let others: BTreeSet<&u64> = self.members.iter().chain(self.heard.keys()).collect();

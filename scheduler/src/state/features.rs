@@ -3,12 +3,15 @@
 //! Owner: [`Cluster`]. Invariants: the format rises only when every store and scheduler supports it, and never falls;
 //! after that, an older store is not admitted. A store that has never reported is a released one, of the first format.
 
+mod links;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::featurepb::{ExactSplits, FeaturesResponse, StoreReport};
 use proto::{format, pdpb};
 use storage::{Durability, Engine, WriteBatch};
 
+use self::links::Links;
 use super::cluster::Cluster;
 use super::error::{Error, Result};
 use super::records::{self, Records, key_of, put_message};
@@ -26,6 +29,7 @@ pub(super) struct Features {
     exact_splits: ExactSplits,
     /// Each store's latest report. Only the fields of [`durable_part`] survive a restart.
     reports: BTreeMap<u64, StoreReport>,
+    links: Links,
     safe_ts_wanted_until_ms: u64,
 }
 
@@ -38,13 +42,14 @@ impl Features {
             format: number(records::FORMAT)?.unwrap_or(format::FIRST),
             exact_splits: setting.unwrap_or(ExactSplits::Auto),
             reports: reports.into_iter().map(|report| (report.store_id, report)).collect(),
+            links: Links::default(),
             safe_ts_wanted_until_ms: 0,
         })
     }
 }
 
 fn durable_part(report: &StoreReport) -> StoreReport {
-    StoreReport { unsplittable_regions: Vec::new(), safe_ts: 0, ..*report }
+    StoreReport { unsplittable_regions: Vec::new(), unheard_stores: Vec::new(), safe_ts: 0, ..*report }
 }
 
 impl<E: Engine> Cluster<E> {
@@ -115,6 +120,8 @@ impl<E: Engine> Cluster<E> {
             put_message(&mut batch, key_of(records::STORE_REPORTS, report.store_id), &durable);
             self.records.commit(batch, Durability::Sync)?;
         }
+        let unheard = std::mem::take(&mut report.unheard_stores).into_iter().filter_map(|id| self.stores.get(id).ok());
+        self.features.links.record(report.store_id, unheard.map(|store| (store.meta.id, store.last_heartbeat_ms)));
         let may_raise = self.features.format < format::CURRENT && report.format >= format::CURRENT;
         self.features.reports.insert(report.store_id, report);
         if may_raise && self.outdated_members()?.is_empty() {
@@ -179,9 +186,16 @@ impl<E: Engine> Cluster<E> {
         Ok(stores.iter().map(|id| format!("store {id}")).chain(schedulers).collect())
     }
 
-    /// Whether some stores support the current format while the cluster does not have it.
+    /// Whether stores have run in this cluster, and it still lacks this scheduler's format.
     pub(super) fn is_partly_upgraded(&self) -> bool {
-        self.features.format < format::CURRENT && self.live_reports().any(|report| report.format >= format::CURRENT)
+        // A store of an earlier release sends no report, but registers with the time of its start.
+        let has_started = self.stores.iter().any(|store| store.meta.start_timestamp != 0);
+        self.features.format < format::CURRENT && (has_started || self.live_reports().next().is_some())
+    }
+
+    /// The pairs of stores of which the first receives no Raft messages from the second, although that one runs.
+    pub(super) fn broken_links(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.features.links.broken()
     }
 
     fn store_format(&self, store_id: u64) -> u32 {

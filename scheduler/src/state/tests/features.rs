@@ -1,6 +1,7 @@
 //! The cluster format and the setting for exact splits.
 
 use proto::featurepb::{ExactSplits, StoreReport};
+use proto::metapb::Store;
 use proto::{format, pdpb};
 use storage::{Durability, Engine, MemEngine, WriteBatch};
 
@@ -69,4 +70,27 @@ fn transactional_data_of_api_v1_stops_exact_splits_until_the_operator_allows_the
     cluster.report_store(report(1)).unwrap();
     cluster.set_exact_splits(ExactSplits::Off).unwrap();
     assert!(!cluster.exact_splits());
+}
+
+#[test]
+fn released_stores_under_an_upgraded_scheduler_are_a_problem() {
+    let mut cluster = bootstrapped(&MemEngine::new());
+    cluster.start_store(&Store { start_timestamp: 7, ..store(1) }, 0).unwrap();
+    assert!(problems(&cluster).contains("Upgrade or remove store 1, store 2, store 3."), "{}", problems(&cluster));
+}
+
+#[test]
+fn a_store_that_sends_heartbeats_and_is_not_heard_by_the_others_is_a_problem() {
+    let mut cluster = upgraded(&MemEngine::new());
+    for now_ms in [1_000, 2_000, 7_000] {
+        assert!(!problems(&cluster).contains("Raft messages"), "at {now_ms}");
+        for store_id in 1..=3 {
+            cluster.store_heartbeat(pdpb::StoreStats { store_id, ..Default::default() }, now_ms).unwrap();
+        }
+        (1..=2).for_each(|id| cluster.report_store(StoreReport { unheard_stores: vec![3, 99], ..report(id) }).unwrap());
+    }
+    let text = problems(&cluster);
+    assert!(text.contains("Store 3 is running, but its Raft messages do not reach stores 1"), "{text}");
+    (1..=2).for_each(|id| cluster.report_store(report(id)).unwrap());
+    assert!(!problems(&cluster).contains("Raft messages"));
 }
