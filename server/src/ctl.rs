@@ -110,6 +110,16 @@ impl Ctl {
         if let Some(problems) = self.scheduler.explain(0, 0).await.ok().filter(|text| bootstrapped && !text.is_empty())
         {
             page.push(("problems", Output::words(problems)));
+        } else if self
+            .scheduler
+            .get_members()
+            .await?
+            .1
+            .is_some_and(|leader| proto::format::of_version(&leader.binary_version) < proto::format::CURRENT)
+        {
+            let problem = "The scheduler leader runs an earlier release, which does not report problems here. Keyspaces, \
+                           exact splits, shared locks and pipelined transactions are off until all members are upgraded.";
+            page.push(("problems", Output::words(problem.to_owned())));
         }
         if let Some(old) = self.old_certificates().await? {
             page.push(("certificates to replace", old));
