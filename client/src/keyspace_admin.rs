@@ -65,7 +65,14 @@ impl SchedulerClient {
     ) -> Result<KeyspaceMeta> {
         let request = CreateKeyspaceRequest { header: self.connection.header(), name: name.to_owned(), config, id };
         let send = |_, request| async move { self.keyspace_admin().create_keyspace(request).await };
-        required("CreateKeyspace", self.connection.call("CreateKeyspace", request, send).await?.keyspace)
+        match self.connection.call("CreateKeyspace", request, send).await {
+            Err(Error::Status { code: tonic::Code::Unimplemented, .. }) => Err(Error::Refused {
+                method: "CreateKeyspace",
+                kind: proto::pdpb::ErrorType::Unknown,
+                message: "the scheduler leader runs a release without keyspaces; upgrade all members first".to_owned(),
+            }),
+            response => required("CreateKeyspace", response?.keyspace),
+        }
     }
 
     /// Changes a keyspace's state.
