@@ -21,10 +21,14 @@ use clap::Args;
 use client::{Client, Mode};
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
+use tokio::task::JoinSet;
 
 use self::report::{Measured, Report};
 use self::workload::{Records, Step, Workload};
 use crate::error::{Error, Result};
+
+/// Records per request, when they are loaded and deleted.
+const BATCH: u64 = 500;
 
 #[derive(Args, Debug)]
 pub struct Bench {
@@ -49,6 +53,9 @@ pub struct Bench {
     /// Also write an HTML report with the throughput over time and the latency percentiles.
     #[arg(long, value_name = "FILE.html")]
     report: Option<PathBuf>,
+    /// Leave the records in the cluster afterwards.
+    #[arg(long)]
+    keep: bool,
 }
 
 /// What one client has done.
@@ -61,7 +68,7 @@ struct Tally {
 }
 
 impl Bench {
-    /// Loads the records, and lets each workload run.
+    /// Loads the records, runs each workload, and deletes the records.
     pub async fn run(&self, client: &Client) -> Result<()> {
         let workloads = self.workloads.chars().map(|name| {
             Workload::named(name)
@@ -72,10 +79,35 @@ impl Bench {
             return Err(Error::Usage("--records, --clients and --seconds must be at least 1".to_owned()));
         }
         let records = Arc::new(Records::new(self.records));
-        self.load(client, &records).await?;
-        let mut report = Report::default();
+        let outcome = tokio::select! {
+            outcome = self.load_and_measure(client, workloads, &records) => outcome,
+            _ = tokio::signal::ctrl_c() => Err(Error::Usage("interrupted".to_owned())),
+        };
+        if self.keep {
+            return outcome;
+        }
+        let deleted = tokio::select! {
+            deleted = self.delete(client, &records) => deleted,
+            _ = tokio::signal::ctrl_c() => Err(Error::Usage("interrupted; some records remain".to_owned())),
+        };
+        outcome.and(deleted)
+    }
+
+    fn parameters(&self) -> String {
+        let Self { records, value_size, clients, seconds, .. } = self;
+        let api = if self.txn { "transactional" } else { "raw" };
+        format!(
+            "{api} API, {records} records of {value_size} bytes, {clients} clients, {seconds} s per workload, tinykv {}",
+            program::version()
+        )
+    }
+
+    async fn load_and_measure(&self, client: &Client, workloads: Vec<Workload>, records: &Arc<Records>) -> Result<()> {
+        eprintln!("{}", self.parameters());
+        self.load(client, records).await?;
+        let mut report = Report::new(self.parameters());
         for workload in workloads {
-            let measured = self.measure(client, &workload, &records).await;
+            let measured = self.measure(client, &workload, records).await;
             println!("{}", measured.line());
             report.add(measured);
         }
@@ -90,8 +122,8 @@ impl Bench {
         let style = ProgressStyle::with_template("loading {bar:40} {pos} of {len} records")
             .expect("invariant: the template is valid");
         let bar = ProgressBar::new(self.records).with_style(style);
-        for first in (0..self.records).step_by(500) {
-            let pairs = (first..self.records.min(first + 500)).map(|number| (records.key(number), self.value()));
+        for first in (0..self.records).step_by(BATCH as usize) {
+            let pairs = (first..self.records.min(first + BATCH)).map(|number| (records.key(number), self.value()));
             let pairs: Vec<(Bytes, Bytes)> = pairs.collect();
             bar.inc(pairs.len() as u64);
             match self.txn {
@@ -109,22 +141,41 @@ impl Bench {
         Ok(())
     }
 
+    /// Deletes the records key by key: a range could also hold a user's keys.
+    async fn delete(&self, client: &Client, records: &Records) -> Result<()> {
+        let count = records.count();
+        for first in (0..count).step_by(BATCH as usize) {
+            let keys = (first..count.min(first + BATCH)).map(|number| records.key(number));
+            if self.txn {
+                let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
+                for key in keys {
+                    txn.delete(key).await?;
+                }
+                txn.commit().await?;
+            } else {
+                client.raw().batch_delete(keys).await?;
+            }
+        }
+        Ok(())
+    }
+
     fn value(&self) -> Bytes {
         vec![b'v'; self.value_size].into()
     }
 
     async fn measure(&self, client: &Client, workload: &Workload, records: &Arc<Records>) -> Measured {
         let (began, time) = (Instant::now(), Duration::from_secs(self.seconds));
-        let tasks: Vec<_> = (0..self.clients)
+        // Dropping the set, as Ctrl-C does, stops the clients.
+        let mut tasks: JoinSet<Tally> = (0..self.clients)
             .map(|_| {
                 let (client, workload, records) = (client.clone(), workload.clone(), records.clone());
                 let (value, txn) = (self.value(), self.txn);
-                tokio::spawn(work(client, workload, records, (value, txn), began, time))
+                work(client, workload, records, (value, txn), began, time)
             })
             .collect();
         let mut measured = Measured::new(workload.name, self.seconds);
-        for task in tasks {
-            match task.await {
+        while let Some(task) = tasks.join_next().await {
+            match task {
                 Ok(tally) => measured.add(tally),
                 Err(panic) => measured.first_error = Some(panic.to_string()),
             }

@@ -57,17 +57,24 @@ impl Measured {
 }
 
 /// All workloads of a run.
-#[derive(Default)]
-pub struct Report(Vec<Value>);
+pub struct Report {
+    parameters: String,
+    workloads: Vec<Value>,
+}
 
 impl Report {
+    pub fn new(parameters: String) -> Self {
+        Self { parameters, workloads: Vec::new() }
+    }
+
     pub fn add(&mut self, measured: Measured) {
-        self.0.push(measured.to_json());
+        self.workloads.push(measured.to_json());
     }
 
     /// One file that opens without a network.
     pub fn to_html(&self) -> String {
-        let data = Value::from(self.0.clone()).to_string().replace('<', "\\u003c");
-        include_str!("report.html").replace("[/* workloads */]", &data)
+        let data =
+            json!({ "parameters": self.parameters, "workloads": self.workloads }).to_string().replace('<', "\\u003c");
+        include_str!("report.html").replace("{/* run */}", &data)
     }
 }

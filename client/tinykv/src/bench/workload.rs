@@ -25,6 +25,11 @@ impl Records {
         Self { whole: AtomicU64::new(count), next: AtomicU64::new(count) }
     }
 
+    /// The number of records that were loaded or inserted, or whose insert was attempted.
+    pub fn count(&self) -> u64 {
+        self.next.load(Ordering::Relaxed)
+    }
+
     /// The key of a record. Neighbours by number are apart, so that the popular ones lie in all regions.
     pub fn key(&self, number: u64) -> Bytes {
         // FNV-1a, as in the benchmark.
