@@ -1,13 +1,16 @@
-//! `tinykv`: the command-line client. Without a subcommand it is an interactive shell; it also imports and exports
-//! data, prints change feeds, and benchmarks a cluster. The commands for administrators are in `tinykv-ctl`.
+//! `tinykv`: the command-line client. Without a subcommand it is an interactive shell; it also starts a local
+//! cluster, imports, exports and backs up data, prints change feeds, and benchmarks a cluster. The commands for administrators are in `tinykv-ctl`.
 
 mod bench;
 mod error;
 mod files;
+mod output;
+mod pairs;
 mod resume;
-mod session;
 mod shell;
+mod text;
 mod time;
+mod up;
 mod watch;
 
 use std::ffi::OsString;
@@ -17,19 +20,22 @@ use clap::{Parser, Subcommand};
 use client::{Client, Endpoints};
 use security::{CertificateFlags, Security, Settings};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::pairs::{Keys, Operation, Put, Scan, WithApi};
+
+const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
 
 /// The environment variable with the default of `--keyspace`.
 const KEYSPACE_VARIABLE: &str = "TINYKV_KEYSPACE";
 
-/// Reads and writes the data of a tinykv cluster.
+/// Starts a local tinykv cluster, and reads, writes and backs up the data of any cluster.
 ///
-/// Keys and values are plain text. Write an unprintable byte as \xNN.
+/// Keys and values are plain text. Write an unprintable byte as \xNN, and a backslash as \\.
 #[derive(Parser, Debug)]
 #[command(name = "tinykv", version)]
 struct Flags {
     /// Scheduler addresses, separated by commas.
-    #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
+    #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = DEFAULT_SCHEDULER)]
     scheduler: Vec<String>,
     /// The keyspace to work in. The default is $TINYKV_KEYSPACE; without it, or with "", the data outside all keyspaces.
     #[arg(long, global = true, value_name = "NAME")]
@@ -42,6 +48,18 @@ struct Flags {
 
 #[derive(Subcommand, Debug)]
 enum Command {
+    /// Runs a cluster on this machine, until Ctrl-C.
+    Up(up::Up),
+    /// Prints the values of keys. A single value is written to a pipe unescaped; if it is missing, the exit code is 1.
+    Get(WithApi<Keys>),
+    /// Writes a value.
+    #[command(alias = "set")]
+    Put(WithApi<Put>),
+    /// Deletes keys.
+    #[command(alias = "del")]
+    Delete(WithApi<Keys>),
+    /// Prints the pairs of a key range or a prefix.
+    Scan(WithApi<Scan>),
     /// Runs commands from the terminal or a pipe (the default). Piped input stops at the first error.
     Shell,
     /// Writes all key-value pairs of a file to the cluster. Resumes an interrupted import of the same file.
@@ -65,23 +83,61 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(flags: Flags) -> Result<()> {
-    let keyspace = chosen_keyspace(flags.keyspace, std::env::var_os(KEYSPACE_VARIABLE));
-    let mut settings = Settings::default();
-    flags.certificates.override_settings(&mut settings);
-    let log = slog::Logger::root(slog::Discard, slog::o!());
-    let security = Security::open(&settings, &log)?;
-    let client = Client::connect(Endpoints::new(flags.scheduler, security), log).await?;
-    let client = match &keyspace {
-        Some(name) => client.in_keyspace(name).await?,
-        None => client,
-    };
-    match flags.command {
-        None | Some(Command::Shell) => shell::run(client, keyspace).await,
-        Some(Command::Import(import)) => import.run(&client).await,
-        Some(Command::Export(export)) => export.run(&client).await,
-        Some(Command::Watch(watch)) => watch.run(&client).await,
-        Some(Command::Bench(bench)) => bench.run(&client).await,
+async fn run(mut flags: Flags) -> Result<()> {
+    match flags.command.take().unwrap_or(Command::Shell) {
+        Command::Up(up) => {
+            flags.reject_client_flags()?;
+            up.run().await
+        }
+        Command::Get(get) => get.run(&flags.connect().await?, Operation::Get).await,
+        Command::Put(put) => put.run(&flags.connect().await?, Operation::Put).await,
+        Command::Delete(delete) => delete.run(&flags.connect().await?, Operation::Delete).await,
+        Command::Scan(scan) => scan.run(&flags.connect().await?, Operation::Scan).await,
+        Command::Shell => shell::run(flags.connect().await?, flags.keyspace()).await,
+        Command::Import(import) if !import.needs_cluster() => import.dry_run(),
+        Command::Import(import) => import.run(&flags.connect().await?).await,
+        Command::Export(export) => export.run(&flags.connect().await?).await,
+        Command::Watch(watch) => watch.run(&flags.connect().await?).await,
+        Command::Bench(bench) => bench.run(&flags.connect().await?).await,
+    }
+}
+
+impl Flags {
+    fn keyspace(&self) -> Option<String> {
+        chosen_keyspace(self.keyspace.clone(), std::env::var_os(KEYSPACE_VARIABLE))
+    }
+
+    fn security_settings(&self) -> Settings {
+        let mut settings = Settings::default();
+        self.certificates.override_settings(&mut settings);
+        settings
+    }
+
+    /// A client for the data outside all keyspaces.
+    async fn connect_to_cluster(&self) -> Result<Client> {
+        let log = slog::Logger::root(slog::Discard, slog::o!());
+        let security = Security::open(&self.security_settings(), &log)?;
+        Ok(Client::connect(Endpoints::new(self.scheduler.clone(), security), log).await?)
+    }
+
+    /// A client for the chosen keyspace.
+    async fn connect(&self) -> Result<Client> {
+        let client = self.connect_to_cluster().await?;
+        match self.keyspace() {
+            Some(name) => Ok(client.in_keyspace(&name).await?),
+            None => Ok(client),
+        }
+    }
+
+    /// `up` would ignore the global flags, and a user who passes certificates expects TLS.
+    fn reject_client_flags(&self) -> Result<()> {
+        let has_certificates = self.security_settings() != Settings::default();
+        if self.scheduler == [DEFAULT_SCHEDULER] && self.keyspace.is_none() && !has_certificates {
+            return Ok(());
+        }
+        let cause =
+            "`up` starts a cluster on 127.0.0.1 without TLS, and takes no --scheduler, --keyspace or certificates";
+        Err(Error::Usage(format!("{cause}; choose its port with --port")))
     }
 }
 

@@ -11,8 +11,9 @@ use kv_types::timestamp::{physical, timestamp};
 use serde::Serialize;
 
 use crate::error::{Error, Result};
+use crate::pairs::end_of_prefix;
 use crate::resume::check_feed;
-use crate::session::{bytes_of, range};
+use crate::text::{bytes_of, range, readable};
 use crate::time::{Moment, written};
 
 /// A named feed prints a resolved timestamp at least this often.
@@ -76,7 +77,7 @@ impl Watch {
         }
         let keyspace_id = client.keyspace_id();
         let now = client.transactions().snapshot().await?.ts();
-        let (since, range) = (self.from.timestamp(now), range(self.prefix.clone(), behind(&self.prefix)));
+        let (since, range) = (self.from.timestamp(now), range(self.prefix.clone(), end_of_prefix(&self.prefix)));
         // Before the scan, so that the feed's safe point protects the scan too.
         let mut feed = match &self.name {
             Some(name) => client.named_changes(name, range.clone(), since, self.old),
@@ -142,14 +143,14 @@ impl Watch {
     }
 
     fn write(&self, text: &mut Vec<u8>, Change { key, value, old_value, start_ts, commit_ts }: Change) {
-        let escaped = |bytes: Bytes| escape(&bytes);
         if self.json {
+            let escaped = |bytes: Bytes| escape(&bytes);
             let (key, value, old_value) = (escaped(key), value.map(escaped), old_value.map(escaped));
             return line(text, &Line::Change { commit_ts, start_ts, key, value, old_value });
         }
-        let value = value.map_or("(removed)".to_owned(), escaped);
-        let before = old_value.map(|old| format!("\t(was {})", escaped(old))).unwrap_or_default();
-        let _ = writeln!(text, "{}\t{}\t{value}{before}", written(physical(commit_ts)), escaped(key));
+        let value = value.as_deref().map_or("(removed)".to_owned(), readable);
+        let before = old_value.map(|old| format!("\t(was {})", readable(&old))).unwrap_or_default();
+        let _ = writeln!(text, "{}\t{}\t{value}{before}", written(physical(commit_ts)), readable(&key));
     }
 }
 
@@ -168,12 +169,6 @@ fn show(text: &[u8]) -> Result<()> {
 fn line(text: &mut Vec<u8>, line: &Line) {
     serde_json::to_writer(&mut *text, line).expect("invariant: numbers and strings can be serialised as JSON");
     text.push(b'\n');
-}
-
-/// The first key that does not begin with the prefix; `None` if all that come behind it do.
-fn behind(prefix: &[u8]) -> Option<Bytes> {
-    let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
-    Some([&prefix[..last], &[prefix[last] + 1]].concat().into())
 }
 
 impl Moment {
@@ -205,12 +200,5 @@ mod tests {
             line(&mut text, &Line::Resolved { resolved_ts: 5, keyspace_id });
         }
         assert_eq!(text, b"{\"resolved_ts\":5}\n{\"resolved_ts\":5,\"keyspace_id\":0}\n");
-    }
-
-    #[test]
-    fn a_prefix_ends_where_the_next_one_begins() {
-        assert_eq!(behind(b"user/"), Some("user0".into()));
-        assert_eq!(behind(b"a\xff\xff"), Some("b".into()));
-        assert_eq!((behind(b"\xff"), behind(b"")), (None, None));
     }
 }

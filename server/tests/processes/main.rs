@@ -5,6 +5,8 @@
 //! | `official_client` | every operation of the `tikv-client` crate's raw client |
 //! | `own_client` | the same and more with the client of this project, while regions split and stores die |
 //! | `change_feed` | what a subscriber puts together is what a reader finds, meanwhile |
+//! | `command_line` | the shell, single commands and the benchmark of `tinykv` |
+//! | `up` | `tinykv up`: start, restart, signals and mistakes |
 //! | `sql` | what a SQL layer asks of the stores |
 //! | `transactions` | the transactions of that crate's other client |
 //! | `contention` | transactions that are committed at once, wait for each other and block each other, at several stores |
@@ -47,6 +49,7 @@ mod bank;
 mod certificates;
 mod change_feed;
 mod cluster;
+mod command_line;
 mod contention;
 mod crash;
 mod damaged_log;
@@ -79,4 +82,5 @@ mod stopped_folder;
 mod strangers;
 mod transactions;
 mod turnover;
+mod up;
 mod workload;

@@ -180,7 +180,7 @@ async fn the_program_reads_lines_and_files() {
         let output = running.wait_with_output().expect("it ends");
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
-    let (is_ok, said) = tinykv(&[], "put name 'Ada L.'\nbegin\nput b \\\\x00\nget name b none\ncommit\nscan\n");
+    let (is_ok, said) = tinykv(&[], "put name 'Ada L.'\nbegin\nput b \\x00\nget name b none\ncommit\nscan\n");
     assert!(is_ok && said.starts_with("name\tAda L.\nb\t\\x00\nnone\t(nothing)\ncommitted at "), "{said}");
     assert!(said.ends_with("b\t\\x00\nname\tAda L.\n"), "{said}");
     let (is_ok, said) = tinykv(&[], "begin\nput name nobody\nfrobnicate\ncommit\n");

@@ -1,6 +1,9 @@
 //! The shell: reads lines from a terminal, with history and completion, or from a pipe.
 
-use std::io::{BufRead, IsTerminal, Write, stdin, stdout};
+mod session;
+mod words;
+
+use std::io::{BufRead, IsTerminal, stdin};
 use std::path::PathBuf;
 
 use clap::CommandFactory;
@@ -10,8 +13,9 @@ use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{Context, Editor, Helper, Highlighter, Hinter, Validator};
 
+use self::session::{Line, Session};
 use crate::error::{Error, Result};
-use crate::session::{Line, Session};
+use crate::output::print;
 
 /// Completes the names of commands.
 #[derive(Helper, Highlighter, Hinter, Validator)]
@@ -30,16 +34,29 @@ impl Completer for Names {
 /// Carries lines out until there are no more. `keyspace` is the name of the client's keyspace.
 ///
 /// # Errors
-/// From a pipe, those of the first line that fails.
+/// From a pipe, that of the first line that fails, or a transaction that is left open.
 pub async fn run(client: Client, keyspace: Option<String>) -> Result<()> {
     let mut session = Session::new(client, keyspace);
-    if stdin().is_terminal() {
-        return converse(&mut session).await;
+    let is_interactive = stdin().is_terminal();
+    let outcome = if is_interactive { converse(&mut session).await } else { run_script(&mut session).await };
+    if session.close().await {
+        if outcome.is_ok() && !is_interactive {
+            return Err(Error::Usage(
+                "the input ends in a transaction, which was rolled back; add `commit`".to_owned(),
+            ));
+        }
+        eprintln!("the open transaction was rolled back");
     }
-    for line in stdin().lock().lines() {
-        let line = line.map_err(|source| Error::File { path: "standard input".into(), source })?;
-        match session.execute(&line).await? {
-            Some(told) => print!("{told}"),
+    outcome
+}
+
+async fn run_script(session: &mut Session) -> Result<()> {
+    for (number, line) in (1..).zip(stdin().lock().lines()) {
+        let failed = |reason: String| Error::Line { path: "standard input".into(), line: number, reason };
+        let line = line.map_err(|error| failed(format!("{error}; the shell reads UTF-8 text")))?;
+        // Editors on Windows begin a file with a byte order mark.
+        match session.execute(line.trim_start_matches('\u{feff}')).await.map_err(|error| failed(error.to_string()))? {
+            Some(output) => print(output)?,
             None => break,
         }
     }
@@ -65,12 +82,10 @@ async fn converse(session: &mut Session) -> Result<()> {
         };
         editor.add_history_entry(&line)?;
         match session.execute(&line).await {
-            Ok(Some(told)) => print!("{told}"),
+            Ok(Some(output)) => print(output)?,
             Ok(None) => break,
             Err(error) => println!("{error}"),
         }
-        // A terminal that is gone ends the next reading.
-        let _gone = stdout().flush();
     }
     if let Some(path) = &history {
         editor.save_history(path)?;

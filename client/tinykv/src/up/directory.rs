@@ -1,0 +1,182 @@
+//! The directory of a `tinykv up` cluster, and the ports that it remembers.
+//!
+//! Invariants: one process at a time owns the directory, and a store keeps its ports as long as they are free.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::DEFAULT_PORT;
+use crate::error::{Error, Result};
+
+pub const MAX_STORES: u16 = 20;
+const LAYOUT_FILE: &str = "up.json";
+const FIRST_STORE_PORT: u16 = 20160;
+/// Clusters with different scheduler ports prefer different blocks of store ports, so that they can start at once.
+const PORT_BLOCKS: u16 = 20;
+
+/// The contents of [`LAYOUT_FILE`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Layout {
+    /// The scheduler's port.
+    pub port: u16,
+    pub stores: Vec<StorePorts>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StorePorts {
+    pub grpc: u16,
+    pub status: u16,
+}
+
+/// See the module.
+pub struct Directory {
+    path: PathBuf,
+    layout: Layout,
+    _lock: File,
+}
+
+impl Directory {
+    /// Creates or opens the directory. A value that is not given is that of the last start.
+    pub fn open(path: &Path, stores: Option<u16>, port: Option<u16>) -> Result<Self> {
+        let failed = |source| Error::File { path: path.to_owned(), source };
+        if !path.exists() {
+            // A busy port must leave no directory behind.
+            Layout::plan(None, stores, port, is_free).map_err(Error::Usage)?;
+            fs::create_dir_all(path).map_err(failed)?;
+        }
+        let lock = File::open(path).map_err(failed)?;
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(fs::TryLockError::WouldBlock) => {
+                let remedy = "stop it, or pass another --data-dir and --port";
+                return Err(Error::Usage(format!("another `tinykv up` runs in {}; {remedy}", path.display())));
+            }
+            Err(fs::TryLockError::Error(source)) => return Err(failed(source)),
+        }
+        let layout = Layout::plan(read_layout(path)?, stores, port, is_free).map_err(Error::Usage)?;
+        write_layout(path, &layout).and_then(|()| fs::create_dir_all(path.join("logs"))).map_err(failed)?;
+        Ok(Self { path: path.to_owned(), layout, _lock: lock })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn layout(&self) -> &Layout {
+        &self.layout
+    }
+}
+
+impl Layout {
+    /// The layout of this start, given that of the last one.
+    fn plan(
+        last: Option<Self>,
+        stores: Option<u16>,
+        port: Option<u16>,
+        is_free: impl Fn(u16) -> bool,
+    ) -> Result<Self, String> {
+        let last = last.unwrap_or(Self { port: DEFAULT_PORT, stores: Vec::new() });
+        let (port, existing) = (port.unwrap_or(last.port), last.stores.len());
+        let count = stores.map_or(existing.max(1), usize::from);
+        if count < existing {
+            return Err(format!(
+                "this cluster has its data on {existing} stores, and cannot start with {count}; omit --stores, or pass \
+                 another --data-dir"
+            ));
+        }
+        if !is_free(port) {
+            return Err(format!(
+                "port {port} is in use or not permitted; stop what listens there, or pass another --port"
+            ));
+        }
+        // The scheduler rejects a store on the last address of another one.
+        let mut taken: BTreeSet<u16> = last.stores.iter().flat_map(|ports| [ports.grpc, ports.status]).collect();
+        taken.insert(port);
+        let block = FIRST_STORE_PORT + port.abs_diff(DEFAULT_PORT) % PORT_BLOCKS * 2 * MAX_STORES;
+        let mut choose = |last: Option<u16>, first: u16| {
+            let kept = last.filter(|&last| last != port && is_free(last));
+            let chosen = kept.or_else(|| (first..=u16::MAX).find(|&next| is_free(next) && taken.insert(next)));
+            chosen.ok_or_else(|| format!("no port from {first} on is free for a store"))
+        };
+        let stores = (0..count).map(|index| {
+            let last = last.stores.get(index);
+            let grpc = choose(last.map(|ports| ports.grpc), block)?;
+            Ok(StorePorts { grpc, status: choose(last.map(|ports| ports.status), block + MAX_STORES)? })
+        });
+        Ok(Self { port, stores: stores.collect::<Result<_, String>>()? })
+    }
+}
+
+fn is_free(port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).is_ok()
+}
+
+/// The layout of the last start; `None` for an empty directory.
+fn read_layout(directory: &Path) -> Result<Option<Layout>> {
+    let path = directory.join(LAYOUT_FILE);
+    match fs::read(&path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
+            let example = r#"{"port":2379,"stores":[{"grpc":20160,"status":20180}]}"#;
+            Error::Usage(format!(
+                "{}: {error}; write it again, with an entry for each store: {example}",
+                path.display()
+            ))
+        }),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let entries =
+                fs::read_dir(directory).map_err(|source| Error::File { path: directory.to_owned(), source })?;
+            let is_foreign = |name: &str| !name.starts_with('.') && name != "lost+found";
+            if entries.flatten().any(|entry| is_foreign(&entry.file_name().to_string_lossy())) {
+                let cause = "is not empty, and `tinykv up` did not create it";
+                return Err(Error::Usage(format!("{} {cause}; pass a new --data-dir", directory.display())));
+            }
+            Ok(None)
+        }
+        Err(source) if source.kind() == ErrorKind::NotADirectory => {
+            Err(Error::File { path: directory.to_owned(), source })
+        }
+        Err(source) => Err(Error::File { path, source }),
+    }
+}
+
+fn write_layout(directory: &Path, layout: &Layout) -> io::Result<()> {
+    let temporary = directory.join(format!(".{LAYOUT_FILE}"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(&serde_json::to_vec_pretty(layout)?)?;
+    file.sync_all()?;
+    fs::rename(temporary, directory.join(LAYOUT_FILE))?;
+    File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ports(layout: &Layout) -> Vec<(u16, u16)> {
+        layout.stores.iter().map(|ports| (ports.grpc, ports.status)).collect()
+    }
+
+    #[test]
+    fn a_restart_keeps_the_stores_and_their_ports() {
+        let first = Layout::plan(None, None, None, |_| true).unwrap();
+        assert_eq!((first.port, ports(&first)), (2379, vec![(20160, 20180)]));
+        let grown = Layout::plan(Some(first), Some(3), Some(12379), |_| true).unwrap();
+        assert_eq!(ports(&grown), [(20160, 20180), (20161, 20181), (20162, 20182)]);
+        assert_eq!(Layout::plan(Some(grown.clone()), None, None, |_| true).unwrap(), grown);
+        assert!(Layout::plan(Some(grown), Some(2), None, |_| true).unwrap_err().contains("on 3 stores"));
+    }
+
+    #[test]
+    fn a_store_whose_port_is_busy_takes_one_that_no_member_has() {
+        let last = Layout::plan(None, Some(2), None, |_| true).unwrap();
+        let moved = Layout::plan(Some(last), None, Some(20162), |port| port != 20160).unwrap();
+        let all: BTreeSet<u16> = ports(&moved).into_iter().flat_map(<[u16; 2]>::from).chain([20160, 20162]).collect();
+        assert_eq!((all.len(), moved.stores[1].grpc), (6, 20161));
+        assert!(Layout::plan(None, None, None, |port| port != 2379).unwrap_err().contains("--port"));
+    }
+}
