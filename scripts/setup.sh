@@ -109,6 +109,7 @@ missing_packages() {
       dist-test)
         if ! has lintian; then echo lintian; fi
         if ! has systemd-analyze; then echo systemd; fi
+        if [[ ! -x /bin/kill ]]; then echo procps; fi # for the units' ExecReload
         if ! has zsh; then echo zsh; fi
         if ! has curl; then echo curl; fi
         if ! /usr/bin/python3 -c 'import yaml' 2>/dev/null; then echo python3-yaml; fi
