@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use logging::Format;
 use prost::Message;
 use proto::recoverypb::RestoreRequest;
-use scheduler::shell::config::{Config, Flags};
+use scheduler::shell::config::{Flags, Settings};
 use scheduler::shell::{Result, process, restore};
 
 /// The scheduler (placement driver) of a tinykv-rs cluster.
@@ -19,6 +20,9 @@ use scheduler::shell::{Result, process, restore};
 struct Arguments {
     #[command(flatten)]
     flags: Flags,
+    /// Log format: text, or json for one object per line [default: text].
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<Format>,
     /// For `server::ctl::recover_scheduler`, which does not link this crate: read a `RestoreRequest` from standard input,
     /// restore it into this directory, and print a `RestoreResponse`.
     #[arg(long, hide = true, exclusive = true, value_name = "DIR")]
@@ -26,15 +30,23 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    logging::block_sighup();
     let arguments: Arguments = program::parse_flags!();
+    let mut format = arguments.log_format.unwrap_or_default();
     let outcome = match arguments.restore_into {
         Some(directory) => restore_from_stdin(&directory).map_err(|error| format!("--restore-into: {error}")),
-        None => run(&arguments.flags).map_err(|error| error.to_string()),
+        None => Settings::load(&arguments.flags)
+            .and_then(|mut settings| {
+                format = arguments.log_format.unwrap_or(settings.log_format);
+                settings.log_format = format;
+                run(&arguments.flags, settings)
+            })
+            .map_err(|error| error.to_string()),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("tinykv-scheduler: {error}");
+            logging::report("tinykv-scheduler", format, slog::Level::Critical, &error);
             ExitCode::FAILURE
         }
     }
@@ -47,11 +59,10 @@ fn restore_from_stdin(directory: &Path) -> io::Result<()> {
     io::stdout().write_all(&response.encode_to_vec())
 }
 
-fn run(flags: &Flags) -> Result<()> {
-    let config = Config::load(flags)?;
+fn run(flags: &Flags, settings: Settings) -> Result<()> {
     if flags.print_config {
-        print!("{}", config.to_toml()?);
+        print!("{}", settings.to_toml()?);
         return Ok(());
     }
-    process::run(config)
+    process::run_with(settings)
 }

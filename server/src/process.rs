@@ -9,8 +9,8 @@ use std::time::Duration;
 use slog::{Logger, info};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::config::Config;
-use crate::{Error, Result, logging, node};
+use crate::config::{Config, Settings};
+use crate::{Error, Result, node};
 
 /// How long tasks that are still there at the end may take to go.
 const TASKS_END: Duration = Duration::from_secs(2);
@@ -45,10 +45,22 @@ fn tame_allocator() {}
 /// # Errors
 /// Whatever keeps the store from starting, or ends it.
 pub fn run(config: &Config, standalone: bool) -> Result<()> {
+    run_with(&config.clone().into(), standalone)
+}
+
+/// Like [`run`], with the settings that [`Config`] lacks. SIGHUP reopens the log file.
+///
+/// # Errors
+/// Those of [`run`].
+pub fn run_with(settings: &Settings, standalone: bool) -> Result<()> {
+    let config = &settings.config;
+    logging::block_sighup();
     tame_allocator();
     listener::raise_file_limit().map_err(Error::OpenFiles)?;
-    // The guard lives until the very end: dropping it writes the last lines out.
-    let (log, _guard) = logging::build(&config.log.level, &config.log.file)?;
+    // The output lives until the very end: dropping it writes the last lines out.
+    let output = crate::logging::open(&config.log.level, &config.log.file, settings.log_format)?;
+    output.reopen_on_sighup().map_err(|e| Error::Serve { server: "signal", reason: e.to_string() })?;
+    let log = output.logger();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.server.grpc_threads)
         .max_blocking_threads(POOL_THREADS)
@@ -71,7 +83,7 @@ pub fn run(config: &Config, standalone: bool) -> Result<()> {
         && !asked_to_stop.load(Ordering::Relaxed)
     {
         slog::warn!(log, "restarting to repair a corrupted engine");
-        drop((log, _guard));
+        drop(output);
         return Err(begin_anew());
     }
     result

@@ -1,5 +1,8 @@
 //! Configuration: defaults, then a TOML file, then flags. Unknown fields are refused, values checked before anything is opened.
 
+pub(super) mod seconds;
+mod settings;
+
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -7,6 +10,7 @@ use clap::Parser;
 use security::{CertificateFlags, Settings as SecuritySettings};
 use serde::{Deserialize, Serialize};
 
+pub use self::settings::Settings;
 use super::error::{Error, Result};
 use super::schedule_config::ScheduleConfig;
 use crate::state::{MAX_REPLICAS, check_schedule};
@@ -37,7 +41,7 @@ pub struct Config {
 
 /// Settings of the log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[serde(from = "logging::Section")]
 pub struct LogConfig {
     /// critical, error, warning, info, debug or trace.
     pub level: String,
@@ -95,8 +99,8 @@ pub struct Flags {
     /// Turn off automatic repair, balancing and hot region scheduling.
     #[arg(long)]
     pub manual: bool,
-    /// Time without a heartbeat after which a store's replicas are rebuilt elsewhere [default: 1800].
-    #[arg(long, value_name = "SECONDS")]
+    /// Time without a heartbeat after which a store's replicas are rebuilt elsewhere, in seconds or like 30m [default: 1800].
+    #[arg(long, value_name = "SECONDS", value_parser = seconds::parse)]
     pub max_store_down_seconds: Option<u64>,
     /// Log to this file instead of standard error.
     #[arg(long, value_name = "FILE")]
@@ -118,17 +122,7 @@ pub struct Flags {
 impl Config {
     /// The settings that these flags, and the file they name, lead to.
     pub fn load(flags: &Flags) -> Result<Self> {
-        let mut config = match &flags.config {
-            Some(path) => {
-                let text = std::fs::read_to_string(path)
-                    .map_err(|error| Error::Config(format!("cannot read {}: {error}", path.display())))?;
-                Self::parse(&text).map_err(|error| Error::Config(format!("{}: {error}", path.display())))?
-            }
-            None => Self::default(),
-        };
-        config.override_with(flags);
-        config.validate()?;
-        Ok(config)
+        Settings::load(flags).map(|settings| settings.config)
     }
 
     fn parse(text: &str) -> std::result::Result<Self, toml::de::Error> {

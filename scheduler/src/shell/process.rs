@@ -10,9 +10,9 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::clock::SystemClock;
-use super::config::Config;
+use super::config::{Config, Settings};
 use super::data_dir::DataDir;
-use super::{Error, Identity, Result, ServeOptions, bind, logging, serve};
+use super::{Error, Identity, Result, ServeOptions, bind, serve};
 use crate::state::Options;
 
 /// Serves with these settings until SIGTERM or SIGINT, and stops in order.
@@ -20,14 +20,27 @@ use crate::state::Options;
 /// # Errors
 /// A busy port, a data folder that cannot be used, whatever ends the service.
 pub fn run(config: Config) -> Result<()> {
+    run_with(config.into())
+}
+
+/// Like [`run`], with the settings that [`Config`] lacks. SIGHUP reopens the log file.
+///
+/// # Errors
+/// Those of [`run`].
+pub fn run_with(settings: Settings) -> Result<()> {
+    let Settings { config, log_format } = settings;
+    logging::block_sighup();
     listener::raise_file_limit()?;
-    let logger = logging::logger(config.log_level()?, &config.log.file)?;
-    // The runtime is dropped before the logger, so that what its tasks log last is written too.
+    let log = super::logging::open(config.log_level()?, &config.log.file, log_format)?;
+    log.reopen_on_sighup()?;
+    let logger = log.logger();
+    // The runtime is dropped before the log, so that what its tasks log last is written too.
     let runtime = Runtime::new()?;
     let result = runtime.block_on(start(config, logger.clone()));
     drop(runtime);
-    if result.is_ok() {
-        info!(logger, "stopped");
+    match &result {
+        Ok(()) => info!(logger, "stopped"),
+        Err(error) => slog::crit!(logger, "stopped by an error"; "error" => %error),
     }
     result
 }
@@ -35,6 +48,7 @@ pub fn run(config: Config) -> Result<()> {
 async fn start(config: Config, logger: Logger) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    info!(logger, "starting"; "version" => program::version());
     let security = Security::open(&config.security, &logger)?;
     // The port first: a second scheduler on the same port must not touch any data.
     let listener = bind(&config.addr).await?;

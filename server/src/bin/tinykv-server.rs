@@ -4,9 +4,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use logging::Format;
 use security::CertificateFlags;
-use server::config::Config;
+use server::config::Settings;
 use server::{Error, Result, process};
+use slog::Level;
+
+const NAME: &str = "tinykv-server";
 
 /// What large answers and requests have left behind goes back to the system: the standard allocator keeps most of it, as small things lie in between.
 #[global_allocator]
@@ -45,6 +49,9 @@ struct Flags {
     /// Log level: trace, debug, info, warning, error or critical.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
+    /// Log format: text, or json for one object per line.
+    #[arg(long, value_name = "FORMAT")]
+    log_format: Option<Format>,
     #[command(flatten)]
     certificates: CertificateFlags,
     /// Allow non-loopback listen addresses without TLS. Any host that reaches them has full access.
@@ -59,17 +66,16 @@ struct Flags {
 }
 
 impl Flags {
-    fn config(&self) -> Result<Config> {
-        let mut config = match &self.config {
-            Some(file) => {
-                let (config, warnings) = Config::from_file_with_warnings(file)?;
-                for warning in warnings {
-                    eprintln!("tinykv-server: warning: {}: {warning}", file.display());
-                }
-                config
+    /// The settings of the file and the flags, not validated yet.
+    fn settings(&self) -> Result<Settings> {
+        let (mut settings, warnings) = self.config.as_deref().map(Settings::from_file).transpose()?.unwrap_or_default();
+        settings.log_format = self.log_format.unwrap_or(settings.log_format);
+        if let Some(file) = &self.config {
+            for warning in warnings {
+                logging::report(NAME, settings.log_format, Level::Warning, &format!("{}: {warning}", file.display()));
             }
-            None => Config::default(),
-        };
+        }
+        let config = &mut settings.config;
         let put = |flag: &Option<String>, field: &mut String| {
             if let Some(value) = flag {
                 field.clone_from(value);
@@ -91,8 +97,7 @@ impl Flags {
         }
         self.certificates.override_settings(&mut config.security);
         config.security.open_network |= self.open_network;
-        config.validate()?;
-        Ok(config)
+        Ok(settings)
     }
 }
 
@@ -102,25 +107,20 @@ fn label(text: &str) -> std::result::Result<(String, String), String> {
 }
 
 fn main() -> ExitCode {
+    logging::block_sighup();
     let flags: Flags = program::parse_flags!();
-    match start(&flags) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error @ Error::Config(_)) => {
-            eprintln!("tinykv-server: {error}");
-            ExitCode::from(2)
-        }
-        Err(error) => {
-            eprintln!("tinykv-server: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    let settings = flags.settings();
+    let format = settings.as_ref().map_or(flags.log_format.unwrap_or_default(), |settings| settings.log_format);
+    let Err(error) = settings.and_then(|settings| start(&flags, &settings)) else { return ExitCode::SUCCESS };
+    logging::report(NAME, format, Level::Critical, &error.to_string());
+    if matches!(error, Error::Config(_)) { ExitCode::from(2) } else { ExitCode::FAILURE }
 }
 
-fn start(flags: &Flags) -> Result<()> {
-    let config = flags.config()?;
+fn start(flags: &Flags, settings: &Settings) -> Result<()> {
+    settings.config.validate()?;
     if flags.print_config {
-        print!("{}", config.to_toml());
+        print!("{}", settings.to_toml());
         return Ok(());
     }
-    process::run(&config, flags.standalone)
+    process::run_with(settings, flags.standalone)
 }

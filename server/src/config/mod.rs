@@ -5,6 +5,7 @@
 //! top and names the key and the remedy in each message.
 
 mod compat;
+mod settings;
 mod units;
 mod validate;
 
@@ -17,9 +18,10 @@ use std::path::{Path, PathBuf};
 use security::Settings as SecuritySettings;
 use serde::{Deserialize, Serialize};
 
+pub use settings::Settings;
 pub use units::{ByteSize, Millis};
 
-use crate::{Error, Result};
+use crate::Result;
 
 /// The whole configuration of a store process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -49,7 +51,7 @@ pub struct ServerConfig {
     pub addr: String,
     /// `host:port` that others use to reach this store; empty = `addr`.
     pub advertise_addr: String,
-    /// `host:port` of the status port (`/status`, `/metrics`); empty switches it off.
+    /// `host:port` of the status port (`/status`, `/metrics`, `/health`, `/ready`); empty switches it off.
     pub status_addr: String,
     /// Threads of the async runtime that serves gRPC.
     pub grpc_threads: usize,
@@ -106,7 +108,7 @@ impl ServerConfig {
 
 /// Where log lines go, and which.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[serde(from = "logging::Section")]
 pub struct LogConfig {
     /// `trace`, `debug`, `info`, `warning`, `error` or `critical`.
     pub level: String,
@@ -294,12 +296,7 @@ impl Config {
     /// # Errors
     /// Those of [`Config::from_file`].
     pub fn from_file_with_warnings(path: &Path) -> Result<(Self, Vec<String>)> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|e| Error::Config(format!("cannot read the configuration file {}: {e}", path.display())))?;
-        Self::parse(&text).map_err(|error| match error {
-            Error::Config(reason) => Error::Config(format!("{}: {reason}", path.display())),
-            other => other,
-        })
+        Settings::from_file(path).map(|(settings, warnings)| (settings.config, warnings))
     }
 
     /// Reads a configuration from TOML text.
@@ -311,10 +308,7 @@ impl Config {
     }
 
     fn parse(text: &str) -> Result<(Self, Vec<String>)> {
-        let invalid = |e: toml::de::Error| Error::Config(e.to_string().trim_end().to_owned());
-        let mut config = toml::from_str(text).map_err(invalid)?;
-        let warnings = compat::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
-        Ok((config, warnings))
+        Settings::parse(text).map(|(settings, warnings)| (settings.config, warnings))
     }
 
     /// The configuration as TOML, every field included except an unlimited `storage.max-response-size`.

@@ -33,6 +33,22 @@ fn sizes_and_durations_take_units_or_plain_numbers() {
 }
 
 #[test]
+fn sizes_and_durations_take_the_spellings_of_tikv() {
+    let size = |text: &str| text.parse::<ByteSize>().ok().map(|size| size.0);
+    let sizes = ["1GB", "1.5GiB", "512 mb", "4K", "2TB", "1PiB", "0.1KB", ".5M", "0KB"];
+    assert_eq!(sizes.map(size), [1 << 30, 3 << 29, 1 << 29, 4096, 2 << 40, 1 << 50, 102, 1 << 19, 0].map(Some));
+    assert_eq!(["", "GB", ".", "1.2.3GB", "1,5GB", "-1GB", "0.5B", "16384PB", "1GB1"].map(size), [None; 9]);
+
+    let millis = |text: &str| text.parse::<Millis>().ok().map(|millis| millis.0);
+    let durations = ["1d", "1h30m", "1.5h", "0.5s", "1m 5s20ms", "10 s", "2000us", "0s", "18446744073709551615ms"];
+    assert_eq!(
+        durations.map(millis),
+        [86_400_000, 5_400_000, 5_400_000, 500, 65_020, 10_000, 2, 0, u64::MAX].map(Some)
+    );
+    assert_eq!(["", "h", "1h30", "-1s", "500us", "10M", "1GB", "999999999999999d"].map(millis), [None; 8]);
+}
+
+#[test]
 fn unknown_fields_and_wrong_types_are_refused() {
     for (text, word) in [
         ("[server]\nadress = \"a:1\"", "adress"),

@@ -1,4 +1,4 @@
-//! Sizes and durations as people write them: `"8KiB"`, `"50ms"`.
+//! Sizes and durations as people write them: `"8KiB"`, `"1.5GB"`, `"50ms"`, `"1h30m"`. As in TiKV, `GB` means `GiB`.
 //!
 //! Both are read from a string with a unit or from a plain integer (bytes, milliseconds) and printed with the largest unit
 //! that leaves a whole number, so what `--print-config` writes reads back as the same value.
@@ -44,13 +44,33 @@ impl Millis {
     }
 }
 
-fn parse(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+/// A fraction of a byte is dropped, unless that leaves 0, which switches many limits off.
+fn parse_size(text: &str) -> Option<u64> {
     let text = text.trim();
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..digits].parse().ok()?;
-    let unit = text[digits..].trim();
-    let factor = if unit.is_empty() { 1 } else { units.iter().find(|(name, _)| *name == unit)?.1 };
-    number.checked_mul(factor)
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+    let shift = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 0,
+        "k" | "kb" | "kib" => 10,
+        "m" | "mb" | "mib" => 20,
+        "g" | "gb" | "gib" => 30,
+        "t" | "tb" | "tib" => 40,
+        "p" | "pb" | "pib" => 50,
+        _ => return None,
+    };
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = [whole, fraction].concat().parse().ok()?;
+    let bytes = digits.checked_mul(1 << shift)? / 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    u64::try_from(bytes).ok().filter(|bytes| *bytes > 0 || digits == 0)
+}
+
+fn parse_millis(text: &str) -> Option<u64> {
+    let text = text.trim();
+    if let Ok(millis) = text.strip_suffix("ms").unwrap_or(text).trim_end().parse() {
+        return Some(millis);
+    }
+    // `M` would be months, where the user probably means minutes.
+    let duration = humantime::parse_duration(text).ok().filter(|_| !text.contains('M'))?;
+    u64::try_from(duration.as_millis()).ok().filter(|millis| Duration::from_millis(*millis) == duration)
 }
 
 fn print(value: u64, units: &[(&str, u64)], f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -64,7 +84,7 @@ impl FromStr for ByteSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text, &SIZE_UNITS)
+        parse_size(text)
             .map(ByteSize)
             .ok_or_else(|| format!("`{text}` is not a size; write for example \"512KiB\" or \"8MiB\""))
     }
@@ -74,9 +94,9 @@ impl FromStr for Millis {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text, &TIME_UNITS)
-            .map(Millis)
-            .ok_or_else(|| format!("`{text}` is not a duration; write for example \"50ms\" or \"10s\""))
+        parse_millis(text).map(Millis).ok_or_else(|| {
+            format!("`{text}` is not a duration of whole milliseconds; write for example \"50ms\" or \"1h30m\"")
+        })
     }
 }
 
