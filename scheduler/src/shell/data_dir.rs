@@ -44,6 +44,13 @@ struct Label {
     cluster_id: String,
 }
 
+/// The part of a [`Label`] that every format keeps. It is read first, because a newer format may change the rest.
+#[derive(Deserialize)]
+struct Header {
+    kind: String,
+    format: u32,
+}
+
 /// An opened data folder. The engine's lock keeps other processes out until all clones of it are dropped.
 pub struct DataDir {
     path: PathBuf,
@@ -194,18 +201,22 @@ fn read_label(path: &Path) -> Result<Option<Label>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(at(format!("{LABEL}: {error}"))),
     };
-    let label: Label = toml::from_str(&text)
-        .map_err(|error| at(format!("{LABEL} is corrupted ({}); restore it from a backup", error.message())))?;
-    if label.kind != KIND {
-        return Err(at(format!("it belongs to {:?}, not to a scheduler; choose another with --data-dir", label.kind)));
+    let corrupted =
+        |error: toml::de::Error| at(format!("{LABEL} is corrupted ({}); restore it from a backup", error.message()));
+    let Header { kind, format } = toml::from_str(&text).map_err(corrupted)?;
+    if kind != KIND {
+        return Err(at(format!("it belongs to {kind:?}, not to a scheduler; choose another with --data-dir")));
     }
-    if !(proto::format::FIRST..=FORMAT).contains(&label.format) {
-        let found = label.format;
+    if format > FORMAT {
         return Err(at(format!(
-            "its format is {found}, but this release supports only formats up to {FORMAT}; use the release that wrote it"
+            "a newer release wrote it: its format is {format}, but this release supports only formats up to {FORMAT}; \
+             use the release that wrote it"
         )));
     }
-    Ok(Some(label))
+    if format < proto::format::FIRST {
+        return Err(at(format!("{LABEL} is corrupted (there is no format {format}); restore it from a backup")));
+    }
+    toml::from_str(&text).map(Some).map_err(corrupted)
 }
 
 /// Replaces the label in one step: a crash leaves the old one or the new one.
@@ -238,6 +249,20 @@ mod tests {
         let other = tempfile::tempdir().unwrap();
         fs::write(other.path().join("thesis.tex"), "x").unwrap();
         assert!(DataDir::open(other.path()).is_err());
+    }
+
+    #[test]
+    fn a_label_of_a_newer_format_is_refused_as_newer_whatever_else_it_holds() {
+        let tmp = tempfile::tempdir().unwrap();
+        let refusal = |format: u32| {
+            let label = format!("kind = {KIND:?}\nformat = {format}\nstate = 'migrating'\n[encryption]\nkey = 1\n");
+            fs::write(tmp.path().join(LABEL), label).unwrap();
+            DataDir::open(tmp.path()).err().expect("the label is refused").to_string()
+        };
+        let newer = refusal(FORMAT + 1);
+        assert!(newer.contains("a newer release wrote it") && !newer.contains("corrupted"), "{newer}");
+        assert!(refusal(FORMAT).contains("corrupted"));
+        assert!(!tmp.path().join(DATABASE).exists());
     }
 
     #[test]
