@@ -16,6 +16,7 @@ pub struct ScheduleConfig {
     /// Let all stores have about as much data.
     pub balance_regions: bool,
     /// After so many seconds of silence a store's replicas are rebuilt on others.
+    #[serde(deserialize_with = "super::config::seconds::deserialize")]
     pub max_store_down_seconds: u64,
     /// Most replicas on their way to a store, and most on their way from it.
     #[serde(rename = "max-concurrent-replica-moves", alias = "replicas-at-a-time")]
