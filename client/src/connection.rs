@@ -56,6 +56,7 @@ answers!(
     BootstrapResponse,
     GetAllStoresResponse,
     GetClusterConfigResponse,
+    PutClusterConfigResponse,
     GetGcSafePointResponse,
     GetGcStateResponse,
     GetMembersResponse,

@@ -183,6 +183,16 @@ impl SchedulerClient {
         response.cluster.ok_or(Error::MissingField { method: "GetClusterConfig", field: "cluster" })
     }
 
+    /// Stores the cluster's settings, which override the schedulers' configuration from then on.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] for a replica count that is out of range.
+    pub async fn put_cluster_config(&self, config: metapb::Cluster) -> Result<()> {
+        let request = pdpb::PutClusterConfigRequest { header: self.connection.header(), cluster: Some(config) };
+        let send = |mut client: Client, request| async move { client.put_cluster_config(request).await };
+        self.connection.call("PutClusterConfig", request, send).await.map(drop)
+    }
+
     /// The regions that overlap `[start_key, end_key)` (`end_key` empty: to the end) in key order, `limit` of them at most (0: all).
     pub async fn scan_regions(&self, start_key: &[u8], end_key: &[u8], limit: u32) -> Result<Vec<pdpb::Region>> {
         let request = pdpb::ScanRegionsRequest {
