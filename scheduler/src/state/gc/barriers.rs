@@ -45,13 +45,14 @@ impl ServiceSafePoint {
         Self { service_id: Bytes::from_static(service_id), safe_point, expires_at: u64::MAX }
     }
 
-    pub(super) fn to_wire(&self, now_seconds: u64) -> GcBarrierInfo {
+    /// As in PD, the remaining time is rounded down, so it never exceeds the TTL that was requested.
+    pub(super) fn to_wire(&self, now_ms: u64) -> GcBarrierInfo {
         let barrier_id = String::from_utf8_lossy(&self.service_id).into_owned();
-        GcBarrierInfo { barrier_id, barrier_ts: self.safe_point, ttl_seconds: self.ttl(now_seconds) }
+        GcBarrierInfo { barrier_id, barrier_ts: self.safe_point, ttl_seconds: self.ttl(now_ms.div_ceil(1000)) }
     }
 
-    pub(super) fn to_global_wire(&self, now_seconds: u64) -> GlobalGcBarrierInfo {
-        let GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds } = self.to_wire(now_seconds);
+    pub(super) fn to_global_wire(&self, now_ms: u64) -> GlobalGcBarrierInfo {
+        let GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds } = self.to_wire(now_ms);
         GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds }
     }
 }

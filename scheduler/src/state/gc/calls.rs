@@ -97,7 +97,7 @@ impl<E: Engine> Cluster<E> {
             let reason = format!("the txn safe point is {old} and cannot go back to {target}; use a later timestamp");
             return Err(rejection("ErrDecreasingTxnSafePoint", &reason));
         }
-        Ok(TxnSafePointAdvance { old, new, blocker: blocker.map(|barrier| barrier.to_wire(limits.now_seconds)) })
+        Ok(TxnSafePointAdvance { old, new, blocker: blocker.map(|barrier| barrier.to_wire(now_ms)) })
     }
 
     /// `AdvanceGCSafePoint`. Returns the old and the new GC safe point.
@@ -187,7 +187,7 @@ impl<E: Engine> Cluster<E> {
         check_not_reserved(barrier_id)?;
         check_name(barrier_id.as_bytes())?;
         let removed = self.safe_points.scope_mut(keyspace).barriers.remove(&self.records, barrier_id.as_bytes())?;
-        Ok(removed.map(|barrier| barrier.to_wire(now_ms / 1000)))
+        Ok(removed.map(|barrier| barrier.to_wire(now_ms)))
     }
 
     /// `SetGlobalGCBarrier`: a barrier for the cluster and all keyspaces, including future ones.
@@ -216,7 +216,7 @@ impl<E: Engine> Cluster<E> {
     pub fn delete_global_gc_barrier(&mut self, barrier_id: &str, now_ms: u64) -> Result<Option<GlobalGcBarrierInfo>> {
         check_name(barrier_id.as_bytes())?;
         let removed = self.safe_points.global.remove(&self.records, barrier_id.as_bytes())?;
-        Ok(removed.map(|barrier| barrier.to_global_wire(now_ms / 1000)))
+        Ok(removed.map(|barrier| barrier.to_global_wire(now_ms)))
     }
 
     /// The metadata of a scope's keyspace.

@@ -124,6 +124,16 @@ fn a_barrier_lasts_for_its_whole_ttl() {
 }
 
 #[test]
+fn a_barrier_reports_no_more_than_its_ttl() {
+    let (mut cluster, now_ms) = (with_keyspaces(&MemEngine::new()), NOW_MS + 100);
+    cluster.set_gc_barrier(V1, Application, barrier("backup", 50), now_ms).unwrap();
+    let global = GlobalGcBarrierInfo { barrier_id: "all".to_owned(), barrier_ts: 50, ttl_seconds: 60 };
+    cluster.set_global_gc_barrier(global.clone(), now_ms).unwrap();
+    assert!(cluster.gc_state_in(V1, Application, now_ms).unwrap().gc_barriers.contains(&barrier("backup", 50)));
+    assert_eq!(cluster.global_gc_barriers(now_ms), [global]);
+}
+
+#[test]
 fn invalid_barriers_are_rejected() {
     let mut cluster = bootstrapped(&MemEngine::new());
     let mut set = |keyspace, barrier| cluster.set_gc_barrier(keyspace, Application, barrier, NOW_MS);

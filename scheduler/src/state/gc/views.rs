@@ -50,8 +50,7 @@ impl<E: Engine> Cluster<E> {
 
     /// The global barriers that have not expired.
     pub fn global_gc_barriers(&self, now_ms: u64) -> Vec<GlobalGcBarrierInfo> {
-        let now_seconds = now_ms / 1000;
-        self.safe_points.global.alive(now_seconds).map(|barrier| barrier.to_global_wire(now_seconds)).collect()
+        self.safe_points.global.alive(now_ms / 1000).map(|barrier| barrier.to_global_wire(now_ms)).collect()
     }
 
     /// The oldest timestamp at which a transaction may still read, and a barrier can still be set.
@@ -90,6 +89,6 @@ impl<E: Engine> Cluster<E> {
         let Limits { now_seconds, ceiling } = self.gc_limits(keyspace, now_ms)?;
         let ceiling = ceiling.filter(|_| caller == GcCaller::Maintenance);
         let barriers = self.safe_points.scope(keyspace).barriers.alive(now_seconds).chain(&ceiling);
-        Ok(barriers.map(|barrier| barrier.to_wire(now_seconds)).collect())
+        Ok(barriers.map(|barrier| barrier.to_wire(now_ms)).collect())
     }
 }
