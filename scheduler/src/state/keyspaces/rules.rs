@@ -59,7 +59,22 @@ pub(super) fn check_config(config: &BTreeMap<String, String>) -> KeyspaceResult<
         Some(kind) => {
             Err(KeyspaceError::invalid(format!("{GC_TYPE} is {}, but must be {UNIFIED_GC} or {OWN_GC}", quoted(kind))))
         }
-        None => Ok(()),
+        None => check_gc_key(config),
+    }
+}
+
+/// Rejects what looks like a mistyped [`GC_TYPE`]. It would be stored like any other key, and the keyspace would have
+/// unified GC permanently.
+fn check_gc_key(config: &BTreeMap<String, String>) -> KeyspaceResult<()> {
+    let letters = |text: &str| text.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphabetic(), "");
+    let is_suspect = |key: &str, value: &str| letters(key).starts_with("gcman") || letters(value) == letters(OWN_GC);
+    match config.iter().find(|(key, value)| is_suspect(key, value)) {
+        Some((key, _)) if !config.contains_key(GC_TYPE) => Err(KeyspaceError::invalid(format!(
+            "the config key {} looks like a mistyped {GC_TYPE}; correct it, or keep it and also set {GC_TYPE} to \
+             {UNIFIED_GC} or {OWN_GC}",
+            quoted(key)
+        ))),
+        _ => Ok(()),
     }
 }
 

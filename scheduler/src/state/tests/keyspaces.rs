@@ -292,6 +292,22 @@ fn names_ids_and_configs_are_validated() {
 }
 
 #[test]
+fn a_mistyped_gc_management_type_is_rejected() {
+    let mut world = World::empty();
+    let with = |pairs: &[(&str, &str)]| NewKeyspace::named("a").with_config(config(pairs));
+    for entry in [
+        ("gc_managment_type", "keyspace_level"),
+        ("gc-management-type", "keyspace"),
+        ("GC_MANAGEMENT_TYPE", "unified"),
+        ("gc_type", "Keyspace-Level"),
+    ] {
+        assert_fails(world.create(with(&[entry])), "mistyped gc_management_type");
+    }
+    world.create(with(&[("isolation", "keyspace_level"), ("gc_management_type", "unified")])).unwrap();
+    world.create(NewKeyspace::named("b").with_config(config(&[("gc_life_time", "600")]))).unwrap();
+}
+
+#[test]
 fn states_follow_pds_transitions_and_an_id_is_never_reused() {
     use KeyspaceState::*;
     let mut world = World::empty();
