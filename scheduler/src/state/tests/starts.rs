@@ -15,6 +15,20 @@ fn alive(store_id: u64, incarnation: u64) -> StoreStats {
 }
 
 #[test]
+fn a_store_has_the_version_of_its_latest_start() {
+    let engine = MemEngine::new();
+    let mut cluster = bootstrapped(&engine);
+    // An upgrade, another one, and a rollback to a release that reports no version.
+    for (incarnation, version) in (1..).zip(["0.1.2 (2ce9afa)", "0.1.3", ""]) {
+        cluster.start_store(&Store { git_hash: version.into(), ..start(1, incarnation, "a:1") }, 0).unwrap();
+        cluster.change_store(1, &[], None).unwrap();
+        for cluster in [&cluster, &open(&engine.crash_image(0))] {
+            assert_eq!(cluster.stores().get(1).unwrap().to_wire().git_hash, version);
+        }
+    }
+}
+
+#[test]
 fn a_copy_of_a_store_is_refused_as_long_as_the_store_is_heard() {
     let engine = MemEngine::new();
     let mut cluster = bootstrapped(&engine);
