@@ -25,7 +25,9 @@ mod schedulers;
 mod status_port;
 #[cfg(feature = "rocksdb")]
 mod stopped;
+mod stores;
 mod transactions;
+mod versions;
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -69,6 +71,8 @@ pub struct Ctl {
     scheduler: SchedulerClient,
     security: Security,
     client: Client,
+    /// The id and name of the keyspace that was opened by name.
+    opened_keyspace: Option<(u32, String)>,
 }
 
 impl Ctl {
@@ -87,10 +91,10 @@ impl Ctl {
     /// The same for who has a connection to the scheduler.
     pub(crate) fn new(scheduler: SchedulerClient, security: Security) -> Self {
         let client = Client::with_scheduler(scheduler.clone(), security.clone(), PATIENCE);
-        Self { scheduler, security, client }
+        Self { scheduler, security, client, opened_keyspace: None }
     }
 
-    /// Cluster, stores and regions on one page, and the certificates that run out soon.
+    /// Cluster, stores and regions on one page, with the certificates that expire soon and versions that differ.
     ///
     /// # Errors
     /// The scheduler.
@@ -123,6 +127,9 @@ impl Ctl {
         }
         if let Some(old) = self.old_certificates().await? {
             page.push(("certificates to replace", old));
+        }
+        if let Some(versions) = self.mixed_versions().await? {
+            page.push(("versions", versions));
         }
         Ok(Output::Page(page))
     }

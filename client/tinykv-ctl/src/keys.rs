@@ -39,6 +39,8 @@ pub enum Txn {
     Get { key: String },
     /// Writes a value in its own transaction, and prints the commit timestamp.
     Put { key: String, value: String },
+    /// Deletes a key in its own transaction, and prints the commit timestamp.
+    Delete { key: String },
     /// Lists the key-value pairs of a range from one snapshot, in key order.
     Scan(Pairs),
     /// Inspects the locks of running and abandoned transactions.
@@ -152,13 +154,14 @@ impl Raw {
 
 impl Txn {
     pub fn only_looks(&self) -> bool {
-        !matches!(self, Self::Put { .. } | Self::Flashback { .. })
+        !matches!(self, Self::Put { .. } | Self::Delete { .. } | Self::Flashback { .. })
     }
 
     pub async fn run(self, ctl: &Ctl) -> Result<Option<Output>> {
         Ok(match self {
             Self::Get { key } => ctl.txn_get(unescape(&key)?).await?.map(|value| shown(&key, &value)),
             Self::Put { key, value } => Some(committed(ctl.txn_put(unescape(&key)?, unescape(&value)?).await?)),
+            Self::Delete { key } => Some(committed(ctl.txn_delete(unescape(&key)?).await?)),
             Self::Flashback { to, start, end } => {
                 let version = match (to.parse::<u64>(), to.parse::<Millis>()) {
                     (Ok(..OLDEST_TIMESTAMP), _) => {

@@ -29,7 +29,7 @@ struct Flags {
     /// Scheduler addresses, separated by commas.
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
     scheduler: Vec<String>,
-    /// Work in this keyspace (API V2): for raw, txn, gc, region list, region split and certificates. The default is
+    /// Work in this keyspace (API V2): for raw, txn, gc, region list, find and split, and certificates. The default is
     /// $TINYKV_KEYSPACE, except for certificates; "" means the data outside all keyspaces.
     #[arg(long, global = true, value_name = "NAME")]
     keyspace: Option<String>,
@@ -48,12 +48,12 @@ struct Flags {
 
 #[derive(Subcommand, Clone, Debug)]
 enum Command {
-    /// Shows the stores, the regions, and certificates that expire soon.
+    /// Shows the stores, the regions, problems, certificates that expire soon, and versions that differ.
     Status,
-    /// Lists, labels and removes stores.
+    /// Lists, shows, labels and removes stores.
     #[command(subcommand)]
     Store(stores::Command),
-    /// Lists and splits regions, and moves their replicas and leaders.
+    /// Lists, finds and splits regions, and moves their replicas and leaders.
     #[command(subcommand)]
     Region(regions::Command),
     /// Lists, creates and disables keyspaces, which separate the data of applications.
@@ -117,9 +117,11 @@ impl Command {
 
     /// Whether `--keyspace` changes what it does.
     fn takes_keyspace(&self) -> bool {
-        use regions::Command::{List, Split};
-        matches!(self, Self::Raw(_) | Self::Txn(_) | Self::Gc(_) | Self::Region(List | Split { key: Some(_), .. }))
-            || matches!(self, Self::Certificates { hosts, .. } if hosts.is_empty())
+        use regions::Command::{Find, List, Split};
+        matches!(
+            self,
+            Self::Raw(_) | Self::Txn(_) | Self::Gc(_) | Self::Region(List | Find { .. } | Split { key: Some(_), .. })
+        ) || matches!(self, Self::Certificates { hosts, .. } if hosts.is_empty())
     }
 }
 
@@ -143,7 +145,7 @@ fn main() -> ExitCode {
         flags.keyspace.take_if(|name| name.is_empty());
     }
     if flags.keyspace.is_some() && !flags.command.takes_keyspace() {
-        let commands = "raw, txn, gc, region list, region split KEY, and certificates without --host";
+        let commands = "raw, txn, gc, region list, region find, region split KEY, and certificates without --host";
         eprintln!("tinykv-ctl: --keyspace works only with {commands}");
         return ExitCode::from(2);
     }

@@ -9,6 +9,13 @@ pub enum Command {
     List,
     /// Shows everything that the scheduler knows about a region.
     Show { id: u64 },
+    /// Shows the region that holds KEY, whether or not the key exists.
+    Find {
+        key: String,
+        /// Treat KEY as a transactional key instead of a raw key.
+        #[arg(long)]
+        txn: bool,
+    },
     /// Splits a region at KEY, which becomes the start of the right-hand region, or into halves.
     #[command(group = ArgGroup::new("where").required(true))]
     Split {
@@ -42,13 +49,15 @@ pub enum Command {
 
 impl Command {
     pub fn only_looks(&self) -> bool {
-        matches!(self, Self::List | Self::Show { .. } | Self::Operator { .. })
+        matches!(self, Self::List | Self::Show { .. } | Self::Find { .. } | Self::Operator { .. })
     }
 
     pub async fn run(self, ctl: &Ctl) -> Result<Output> {
         match self {
             Self::List => ctl.regions().await,
             Self::Show { id } => ctl.region(id).await,
+            Self::Find { key, txn: false } => ctl.region_of_raw_key(&unescape(&key)?).await,
+            Self::Find { key, txn: true } => ctl.region_of_txn_key(&unescape(&key)?).await,
             Self::Split { key, txn, middle_of } => {
                 let at = match (key, middle_of) {
                     (Some(key), _) if txn => SplitAt::Transactional(unescape(&key)?),

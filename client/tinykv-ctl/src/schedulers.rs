@@ -34,7 +34,7 @@ pub enum Why {
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Member {
-    /// Lists the schedulers and marks the leader.
+    /// Lists the schedulers with their versions, and marks the leader.
     List,
     /// Removes a scheduler permanently. To add one, start tinykv-scheduler with --join on an empty directory.
     Remove {

@@ -6,8 +6,10 @@ use server::ctl::{Ctl, Output, Result};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// Lists the stores with their state, addresses and corrupted replicas.
+    /// Lists the stores with their state, addresses, corrupted replicas, load, labels and version.
     List,
+    /// Shows everything that the scheduler knows about a store.
+    Show { id: u64 },
     /// Moves a store's replicas to other stores, then removes it permanently.
     ///
     /// The store's id is never reused. Its address becomes free.
@@ -58,7 +60,7 @@ impl From<Leaders> for Leadership {
 impl Command {
     pub fn only_looks(&self) -> bool {
         match self {
-            Self::List => true,
+            Self::List | Self::Show { .. } => true,
             Self::Label { labels, .. } => labels.is_empty(),
             _ => false,
         }
@@ -67,6 +69,7 @@ impl Command {
     pub async fn run(self, ctl: &Ctl) -> Result<Output> {
         match self {
             Self::List => ctl.stores().await,
+            Self::Show { id } => ctl.store(id).await,
             Self::Remove { id, force, accept_loss } => ctl.remove_store(id, force, accept_loss).await,
             Self::CancelRemoval { id } => ctl.keep_store(id).await,
             Self::Label { id, labels } => ctl.label_store(id, &labels).await,

@@ -247,6 +247,7 @@ impl<E: Engine> Pd for PdService<E> {
         let PutClusterConfigRequest { header, cluster: config } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
             cluster.put_config(config.ok_or_else(|| missing("cluster"))?)?;
+            info!(self.0.logger, "setting changed"; "max-replicas" => cluster.config().max_peer_count);
             Ok(PutClusterConfigResponse::default())
         })
     }

@@ -96,6 +96,14 @@ fn remedy(error: &client::Error) -> &'static str {
              address, or, if it was the only one, run `tinykv-ctl scheduler recover`"
         }
         client::Error::StoreNotFound { .. } => "; `tinykv-ctl store list` lists the stores",
+        client::Error::Status { code: tonic::Code::Unimplemented, .. } => {
+            "; the scheduler runs an earlier version, which lacks this command: upgrade the cluster"
+        }
         _ => "",
     }
+}
+
+/// Whether the caller's certificate does not allow the call.
+pub(super) fn is_denied(error: &client::Error) -> bool {
+    matches!(error, client::Error::Status { code: tonic::Code::PermissionDenied, .. })
 }

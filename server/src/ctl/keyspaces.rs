@@ -8,6 +8,7 @@ use proto::keyspacepb::{KeyspaceMeta, KeyspaceState};
 use proto::metapb::Region;
 use serde_json::json;
 
+use super::error::is_denied;
 use super::{Cell, Ctl, Error, Output, Result, SplitAt};
 
 impl Ctl {
@@ -16,7 +17,9 @@ impl Ctl {
     /// # Errors
     /// The keyspace does not exist, or is not enabled.
     pub async fn in_keyspace(&self, name: &str) -> Result<Self> {
-        Ok(Self { client: self.client().await?.in_keyspace(name).await?, ..self.clone() })
+        let client = self.client().await?.in_keyspace(name).await?;
+        let opened_keyspace = client.keyspace_id().map(|id| (id, name.to_owned()));
+        Ok(Self { client, opened_keyspace, ..self.clone() })
     }
 
     /// One line for each keyspace.
@@ -37,7 +40,7 @@ impl Ctl {
         let mut rows = Vec::new();
         for (mode, kind) in [(Mode::Raw, "raw"), (Mode::Txn, "txn")] {
             let (start, end) = mode.bounds(keyspace.id);
-            let regions = self.scheduler.scan_regions(&start, &end, 0).await?;
+            let regions = self.scan_regions(&start, &end).await?;
             let mib: u64 = regions.iter().map(|region| region.approximate_size).sum();
             let keys: u64 = regions.iter().map(|region| region.approximate_keys).sum();
             rows.push([
@@ -91,9 +94,12 @@ impl Ctl {
         Ok(described(&self.scheduler.restore_keyspace(id, name, config).await?))
     }
 
-    /// Unlike a load, this does not create `DEFAULT`.
+    /// Prefers the list, because a load creates `DEFAULT`. A certificate that is limited to keyspaces may only load.
     async fn find_keyspace(&self, name: &str) -> Result<KeyspaceMeta> {
-        let found = self.scheduler.keyspaces().await?.into_iter().find(|keyspace| keyspace.name == name);
+        let found = match self.scheduler.keyspaces().await {
+            Err(error) if is_denied(&error) => return Ok(self.scheduler.load_keyspace(name).await?),
+            listed => listed?.into_iter().find(|keyspace| keyspace.name == name),
+        };
         found.ok_or_else(|| {
             Error::Setting(format!("keyspace `{name}` not found; `tinykv-ctl keyspace list` lists them"))
         })
@@ -104,8 +110,10 @@ impl Ctl {
         if regions.iter().all(|region| keyspace::of_region(region).is_none()) {
             return Ok(None);
         }
-        let names: BTreeMap<u32, String> =
-            self.scheduler.keyspaces().await?.into_iter().map(|keyspace| (keyspace.id, keyspace.name)).collect();
+        let names: BTreeMap<u32, String> = match self.scheduler.keyspaces().await {
+            Err(error) if is_denied(&error) => self.opened_keyspace.iter().cloned().collect(),
+            listed => listed?.into_iter().map(|keyspace| (keyspace.id, keyspace.name)).collect(),
+        };
         let cell = |id: u32| {
             let name = names.get(&id);
             Cell::new(name.cloned().unwrap_or_else(|| format!("(id {id})")), json!({ "id": id, "name": name }))

@@ -1,11 +1,11 @@
-//! Stores and regions: lists, details, and splits.
-
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+//! Regions: lists, details, lookups by key, and splits.
 
 use bytes::Bytes;
+use proto::keyspace::Mode;
 use proto::kvrpcpb::SplitRegionRequest;
-use proto::metapb::{PeerRole, Region, Store, StoreState};
+use proto::metapb::{PeerRole, Region};
 use proto::pdpb;
+use storage::codec::encode_bytes;
 
 use super::keyspaces::split_in;
 use super::status_port::read_status;
@@ -23,46 +23,23 @@ pub enum SplitAt {
     Middle(u64),
 }
 
-/// What the scheduler takes a store for. One that runs reports every few seconds, or as often as it says, and at once to a new scheduler
-/// leader. So a store without any heartbeat is disconnected too.
-fn state_of(store: &Store) -> &'static str {
-    let silence = Duration::from_secs(30).max(3 * Duration::from_millis(store.report_every_ms));
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let last = Duration::from_nanos(u64::try_from(store.last_heartbeat).unwrap_or(0));
-    match StoreState::try_from(store.state) {
-        Ok(StoreState::Up) if now > last + silence => "Disconnected",
-        Ok(state) => state.as_str_name(),
-        Err(_) => "?",
-    }
-}
+/// Regions per request, so that a response stays within gRPC's size limit.
+const PAGE: u32 = 1024;
 
 impl Ctl {
-    /// One line for each store, with the regions whose replica there is damaged and waits to be replaced.
-    ///
-    /// # Errors
-    /// The scheduler.
-    pub async fn stores(&self) -> Result<Output> {
-        let mut rows = Vec::new();
-        for store in self.scheduler.get_all_stores().await? {
-            let state = state_of(&store);
-            let Store { id, address, status_address, .. } = store;
-            let stats = self.scheduler.get_store_stats(id).await?.unwrap_or_default();
-            rows.push([
-                id.into(),
-                state.into(),
-                address.into(),
-                status_address.into(),
-                Cell::ids(stats.damaged_regions_id),
-            ]);
+    /// The regions that overlap `[start, end)`, where an empty end is unbounded.
+    pub(super) async fn scan_regions(&self, start: &[u8], end: &[u8]) -> Result<Vec<pdpb::Region>> {
+        let (mut all, mut start) = (Vec::new(), Bytes::copy_from_slice(start));
+        loop {
+            let page = self.scheduler.scan_regions(&start, end, PAGE).await?;
+            let last = page.last().and_then(|known| known.region.as_ref());
+            start = last.map(|region| region.end_key.clone()).unwrap_or_default();
+            let is_last = page.len() < PAGE as usize || start.is_empty() || (!end.is_empty() && &start[..] >= end);
+            all.extend(page);
+            if is_last {
+                return Ok(all);
+            }
         }
-        let columns = [
-            ("store", "store"),
-            ("state", "state"),
-            ("address", "address"),
-            ("status port", "status address"),
-            ("damaged regions", "corrupted regions"),
-        ];
-        Ok(Output::list_with_headings(columns, rows))
     }
 
     /// One line for each region, or for each region of this connection's keyspace.
@@ -70,9 +47,16 @@ impl Ctl {
     /// # Errors
     /// The scheduler.
     pub async fn regions(&self) -> Result<Output> {
-        let mut all = self.scheduler.scan_regions(b"", b"", 0).await?;
-        if let Some(id) = self.client.keyspace_id() {
-            all.retain(|known| known.region.as_ref().and_then(proto::keyspace::of_region) == Some(id));
+        let mut all = Vec::new();
+        match self.client.keyspace_id() {
+            // A certificate that is limited to the keyspace may not look beyond it.
+            Some(id) => {
+                for (start, end) in Mode::ALL.map(|mode| mode.bounds(id)) {
+                    all.extend(self.scan_regions(&start, &end).await?);
+                }
+                all.retain(|known| known.region.as_ref().and_then(proto::keyspace::of_region) == Some(id));
+            }
+            None => all = self.scan_regions(b"", b"").await?,
         }
         all.retain(|known| known.region.is_some());
         let keyspaces = self.keyspace_cells(&all.iter().flat_map(|known| &known.region).collect::<Vec<_>>()).await?;
@@ -100,10 +84,44 @@ impl Ctl {
     /// # Errors
     /// The scheduler, or it does not know the region.
     pub async fn region(&self, id: u64) -> Result<Output> {
-        let all = self.scheduler.scan_regions(b"", b"", 0).await?;
+        let found = self.scheduler.get_region_by_id(id).await?.and_then(|known| known.region);
+        let Region { start_key, end_key, .. } = found.ok_or(Error::UnknownRegion(id))?;
+        // Only a scan reports sizes.
+        let all = self.scan_regions(&start_key, &end_key).await?;
         let is_wanted = |known: &pdpb::Region| known.region.as_ref().is_some_and(|region| region.id == id);
-        let known = all.into_iter().find(is_wanted).ok_or(Error::UnknownRegion(id))?;
+        self.describe_region(all.into_iter().find(is_wanted).ok_or(Error::UnknownRegion(id))?).await
+    }
+
+    /// Like [`Ctl::region`], for the region that holds a key of the raw API.
+    ///
+    /// # Errors
+    /// The scheduler, or it knows no region for the key.
+    pub async fn region_of_raw_key(&self, key: &[u8]) -> Result<Output> {
+        self.region_of(Mode::Raw, key).await
+    }
+
+    /// Like [`Ctl::region`], for the region that holds a key of the transactional API.
+    ///
+    /// # Errors
+    /// The scheduler, or it knows no region for the key.
+    pub async fn region_of_txn_key(&self, key: &[u8]) -> Result<Output> {
+        self.region_of(Mode::Txn, key).await
+    }
+
+    async fn region_of(&self, mode: Mode, key: &[u8]) -> Result<Output> {
+        let start = match (self.client.keyspace_id(), mode) {
+            (Some(id), _) => encode_bytes(&[&mode.prefix(id)[..], key].concat()),
+            (None, Mode::Txn) => encode_bytes(key),
+            (None, Mode::Raw) => key.to_vec(),
+        };
+        let found = self.scan_regions(&start, &[&start[..], &[0]].concat()).await?.pop();
+        let reason = "the scheduler knows no region for this key yet; try again, or check `tinykv-ctl status`";
+        self.describe_region(found.ok_or_else(|| Error::Setting(reason.to_owned()))?).await
+    }
+
+    async fn describe_region(&self, known: pdpb::Region) -> Result<Output> {
         let region = known.region.clone().unwrap_or_default();
+        let id = region.id;
         let mut facts = vec![
             ("region", id.into()),
             ("epoch", Cell::epoch(&region)),
@@ -154,7 +172,7 @@ impl Ctl {
         let (key, split_keys, is_raw_kv) = match split_in(self.client.keyspace_id(), at) {
             // An encoding with the same effect adds one region instead of three, and every client can decode it.
             SplitAt::Raw(key) => (key.clone(), vec![storage::boundary::encoding_for_raw(&key).unwrap_or(key)], true),
-            SplitAt::Transactional(key) => (storage::codec::encode_bytes(&key).into(), vec![key], false),
+            SplitAt::Transactional(key) => (encode_bytes(&key).into(), vec![key], false),
             SplitAt::Middle(id) => {
                 let known = self.scheduler.get_region_by_id(id).await?.and_then(|known| known.region);
                 (known.ok_or(Error::UnknownRegion(id))?.start_key, Vec::new(), true)
@@ -181,18 +199,4 @@ fn flashback(region: &Region) -> Cell {
 fn leader(known: &pdpb::Region) -> Cell {
     let leader = known.leader.as_ref().filter(|leader| leader.id != 0);
     leader.map_or_else(Cell::none, |leader| leader.store_id.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_store_with_a_recent_heartbeat_is_up() {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-        let state = |at: Duration| state_of(&Store { last_heartbeat: at.as_nanos() as i64, ..Store::default() });
-        assert_eq!(state(now), "Up");
-        assert_eq!(state(now - Duration::from_secs(31)), "Disconnected");
-        assert_eq!(state(Duration::ZERO), "Disconnected", "this scheduler leader has never heard from it");
-    }
 }

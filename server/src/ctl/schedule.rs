@@ -1,6 +1,9 @@
 //! What the scheduler does by itself: its settings, what is under way, and why.
 
+use std::ops::RangeInclusive;
+
 use proto::featurepb::ExactSplits;
+use proto::metapb::StoreState;
 use proto::operatorpb::{OperatorInfo, Schedule};
 
 use super::operators::state;
@@ -10,7 +13,11 @@ use super::{Cell, Ctl, Error, Output, Result};
 const RENAMED: [(&str, &str); 2] =
     [("max-concurrent-replica-moves", "replicas-at-a-time"), ("max-concurrent-leader-transfers", "leaders-at-a-time")];
 
-/// The setting that is not part of [`Schedule`], and its values.
+/// The replica count, which is part of PD's cluster configuration, and the range that every scheduler accepts.
+const MAX_REPLICAS: &str = "max-replicas";
+const MAX_REPLICAS_RANGE: RangeInclusive<u32> = 1..=9;
+
+/// The other setting that is not part of [`Schedule`], and its values.
 const EXACT_SPLITS: &str = "exact-raw-splits";
 const EXACT_SPLITS_VALUES: [ExactSplits; 3] = [ExactSplits::Auto, ExactSplits::On, ExactSplits::Off];
 
@@ -75,7 +82,11 @@ impl Ctl {
         });
         let exact_splits = self.scheduler.get_features().await?.exact_splits_setting().as_str_name().to_lowercase();
         let what = "split between raw keys that share eight bytes; auto: only without transactional data of API V1";
-        let rows = rows.into_iter().chain([[EXACT_SPLITS.into(), exact_splits.into(), what.into()]]);
+        let replicas = u64::from(self.scheduler.get_cluster_config().await?.max_peer_count);
+        let rows = rows.into_iter().chain([
+            [EXACT_SPLITS.into(), exact_splits.into(), what.into()],
+            [MAX_REPLICAS.into(), replicas.into(), "replicas per region; regions follow while repair is on".into()],
+        ]);
         Ok(Output::list_with_headings([("setting", "setting"), ("value", "value"), ("what", "description")], rows))
     }
 
@@ -84,6 +95,10 @@ impl Ctl {
     /// # Errors
     /// [`Error::Setting`] for a name or a value that is none; the scheduler, for one out of range.
     pub async fn set_schedule(&self, name: &str, value: &str) -> Result<Output> {
+        if name == MAX_REPLICAS {
+            self.set_max_replicas(value).await?;
+            return self.schedule().await;
+        }
         if name == EXACT_SPLITS {
             let setting = EXACT_SPLITS_VALUES.into_iter().find(|known| known.as_str_name().to_lowercase() == value);
             let wrong = || Error::Setting(format!("{name} must be auto, on or off, not `{value}`"));
@@ -94,6 +109,27 @@ impl Ctl {
         set(&mut schedule, name, value)?;
         self.scheduler.put_schedule(schedule).await?;
         self.schedule().await
+    }
+
+    async fn set_max_replicas(&self, value: &str) -> Result<()> {
+        let count = value.parse().ok().filter(|count| MAX_REPLICAS_RANGE.contains(count)).ok_or_else(|| {
+            let (least, most) = MAX_REPLICAS_RANGE.into_inner();
+            Error::Setting(format!("{MAX_REPLICAS} must be a number from {least} to {most}, not `{value}`"))
+        })?;
+        let mut config = self.scheduler.get_cluster_config().await?;
+        // Regions that cannot reach their replica count are not balanced, and no store can be removed.
+        if count > config.max_peer_count && self.scheduler.is_bootstrapped().await? {
+            let stores = self.scheduler.get_all_stores().await?;
+            let stores = stores.iter().filter(|store| store.state() == StoreState::Up).count();
+            if stores < count as usize {
+                return Err(Error::Setting(format!(
+                    "{count} replicas need {count} stores that are not being removed, but the cluster has {stores}; \
+                     add stores first"
+                )));
+            }
+        }
+        config.max_peer_count = count;
+        Ok(self.scheduler.put_cluster_config(config).await?)
     }
 
     /// What is done with regions now, and what was done last.
@@ -150,7 +186,8 @@ fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<()> {
     let mut all = settings(schedule);
     let names = all.each_ref().map(|(name, ..)| *name).join(", ");
     let Some((_, setting, _)) = all.iter_mut().find(|(known, ..)| *known == name) else {
-        return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}, {EXACT_SPLITS}")));
+        let names = format!("{names}, {EXACT_SPLITS}, {MAX_REPLICAS}");
+        return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}")));
     };
     let wrong = |wanted: &str| Error::Setting(format!("{name} must be {wanted}, not `{value}`"));
     match setting {

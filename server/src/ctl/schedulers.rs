@@ -2,7 +2,7 @@
 
 use proto::pdpb::Member;
 
-use super::{Cell, Ctl, Error, Output, Result};
+use super::{Cell, Ctl, Error, Output, Result, versions};
 
 impl Ctl {
     /// One line for each scheduler.
@@ -15,10 +15,16 @@ impl Ctl {
         let rows = members.iter().map(|member| {
             let leads = member.member_id == leader_id;
             let leads = Cell::new(if leads { "yes" } else { "" }, leads);
-            [member.member_id.into(), member.name.clone().into(), address(member).into(), leads]
+            [
+                member.member_id.into(),
+                member.name.clone().into(),
+                address(member).into(),
+                leads,
+                versions::cell(&member.git_hash),
+            ]
         });
         Ok(Output::list_with_headings(
-            [("id", "id"), ("name", "name"), ("address", "address"), ("leads", "leader")],
+            [("id", "id"), ("name", "name"), ("address", "address"), ("leads", "leader"), ("version", "version")],
             rows,
         ))
     }

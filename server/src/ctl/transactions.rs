@@ -8,6 +8,9 @@ use storage::mvcc::physical;
 
 use super::{Cell, Ctl, Output, Result, escape, first_pairs, range};
 
+/// Two phases give a commit timestamp that the scheduler has issued, which `txn flashback` accepts at once.
+const TWO_PHASES: Mode = Mode { may_promise: false, ..Mode::PESSIMISTIC };
+
 impl Ctl {
     /// The newest committed value of a key of the transactional API.
     ///
@@ -22,10 +25,18 @@ impl Ctl {
     /// # Errors
     /// As [`Ctl::txn_get`].
     pub async fn txn_put(&self, key: Bytes, value: Bytes) -> Result<u64> {
-        // Two phases give a commit timestamp that the scheduler has issued, which `txn flashback` accepts at once.
-        let mut txn =
-            self.client().await?.transactions().begin(Mode { may_promise: false, ..Mode::PESSIMISTIC }).await?;
+        let mut txn = self.client().await?.transactions().begin(TWO_PHASES).await?;
         txn.put(key, value).await?;
+        Ok(txn.commit().await?)
+    }
+
+    /// Deletes a key, whether or not it exists, in a transaction of its own. Returns the commit timestamp.
+    ///
+    /// # Errors
+    /// As [`Ctl::txn_get`].
+    pub async fn txn_delete(&self, key: Bytes) -> Result<u64> {
+        let mut txn = self.client().await?.transactions().begin(TWO_PHASES).await?;
+        txn.delete(key).await?;
         Ok(txn.commit().await?)
     }
 
