@@ -82,7 +82,7 @@ impl Secured {
         std::fs::read_to_string(self.folder.path().join(format!("{}.log", process.name()))).expect("read a log")
     }
 
-    fn ctl(&self, args: &[&str], folder: &Path, role: &str) -> Output {
+    pub(crate) fn ctl(&self, args: &[&str], folder: &Path, role: &str) -> Output {
         ctl(&[&["--scheduler", &self.scheduler], args].concat(), &flags(&certificate(folder, role)))
     }
 

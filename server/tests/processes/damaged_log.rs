@@ -8,7 +8,7 @@ use tikv_client::RawClient;
 
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, engine};
-use crate::splits::run;
+use crate::splits::{look, run};
 
 const BOUND: Duration = Duration::from_secs(60);
 const SETTINGS: &str = "[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n";
@@ -85,9 +85,9 @@ async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
             let is_whole = |region: &proto::metapb::Region| {
                 region.peers.len() == 3 && region.peers.iter().all(|peer| peer.role == 0)
             };
-            let listed = run(&cluster, &["store", "list"]);
-            // The last column has the regions whose replica on the store is damaged.
-            let healthy = listed.lines().skip(1).all(|line| line.trim_end().ends_with(" -"));
+            let listed = look(&cluster, &["store", "list"]);
+            let stores = listed.as_array().expect("a list");
+            let healthy = stores.iter().all(|store| store["damaged_regions"] == serde_json::json!([]));
             match given_up && healthy && regions.iter().all(|(region, _)| is_whole(region)) {
                 true => Ok(()),
                 false => Err(format!("given up: {given_up}\n{listed}{regions:?}")),

@@ -28,6 +28,7 @@
 //! | `splits` | regions are split under an official client that goes on |
 //! | `strangers` | requests of all kinds with some fields changed, and noise on the status port |
 //! | `dead_clients` | locks that are left in odd states, and who comes upon them |
+//! | `ctl` | `tinykv-ctl` on stores, versions, keys and the replica count, also with a limited certificate |
 //! | `stopped_folder` | what `tinykv-ctl raft` shows of a store that is stopped |
 //! | `scheduler_state` | a scheduler whose folder was put back from a backup, or is gone |
 //! | `schedulers` | three of them, of which the leading one is killed under load |
@@ -52,6 +53,7 @@ mod cluster;
 mod command_line;
 mod contention;
 mod crash;
+mod ctl;
 mod damaged_log;
 mod damaged_tables;
 mod dead_clients;

@@ -54,6 +54,18 @@ fn a_member_that_has_lost_its_disk_comes_back_in_its_own_place() {
 }
 
 #[test]
+fn every_member_learns_the_version_that_one_registers_again_with() {
+    let mut world = World::with_members(1, 3);
+    let upgraded = proto::pdpb::Member { git_hash: "0.1.3".into(), ..record(2) };
+    world.run_until("the new version", 20_000, |world| {
+        let Some((leader, _)) = world.answering() else { return false };
+        world.drive(leader, |member| member.register(&upgraded, false));
+        let mut members = world.nodes.values().map(|node| node.member.as_ref());
+        members.all(|member| member.is_some_and(|member| member.view().members.get(&2) == Some(&upgraded)))
+    });
+}
+
+#[test]
 fn nobody_goes_without_whom_there_would_be_no_majority() {
     let mut world = World::with_members(2, 3);
     let leader = leader(&mut world);
