@@ -1,6 +1,6 @@
 //! Balance goes by what it has been told, not by what it has not heard yet.
 
-use scheduler::state::OperatorKind;
+use scheduler::state::{Decision, OperatorKind};
 
 use crate::obedient::Park;
 
@@ -70,6 +70,17 @@ fn what_can_go_to_the_emptiest_store_is_moved() {
     let moves: Vec<(u64, OperatorKind)> =
         decisions.iter().map(|decision| (decision.region_id, decision.kind)).collect();
     assert_eq!(moves, [(3, OperatorKind::MovePeer { from: 3, to: 4 })]);
+}
+
+/// Store 4 takes one replica at a time. Store 3 is much lighter than stores 1 and 2, but has more than its share.
+#[test]
+fn a_store_above_the_mean_gets_no_replica_while_a_lighter_store_is_busy() {
+    let regions = [vec![vec![1]; 15], vec![vec![2]; 15], vec![vec![3]; 11]].concat();
+    let mut park = Park::new(1, 4, &regions).with(|schedule| schedule.balance_regions = true);
+    park.settle();
+    let is_to_store_4 = |decision: &Decision| matches!(decision.kind, OperatorKind::MovePeer { to: 4, .. });
+    assert!(park.decisions.iter().all(is_to_store_4), "{:?}", park.decisions);
+    assert!(park.loads().values().all(|(regions, _)| (9..=11).contains(regions)), "{:?}", park.loads());
 }
 
 #[test]

@@ -118,6 +118,7 @@ impl<E: Engine> Cluster<E> {
         let (may_balance, schedule) = (view.is_measured, &self.schedule);
         let next = |view: &View<'_>| {
             let regions = (may_balance && schedule.balance_regions).then(|| balance_regions::next(view)).flatten();
+            let regions = regions.filter(|decision| !is_premature(view, decision));
             let load = || may_balance.then(|| balance_load::next(view)).flatten();
             let leaders = || (may_balance && schedule.balance_leaders).then(|| balance_leaders::next(view)).flatten();
             regions.or_else(|| assign_leaders::next(view)).or_else(load).or_else(leaders)
@@ -155,5 +156,14 @@ impl<E: Engine> Cluster<E> {
         for region_id in hopeless {
             self.end_operator(region_id, OperatorStatus::Cancel, now_ms);
         }
+    }
+}
+
+/// Whether a decision of region balancing has to wait; see [`View::awaits_lighter_store`].
+fn is_premature(view: &View<'_>, decision: &Decision) -> bool {
+    let OperatorKind::MovePeer { from, to } = decision.kind else { return false };
+    match (view.regions.get(decision.region_id), view.store(from), view.store(to)) {
+        (Some(region), Some(from), Some(to)) => view.awaits_lighter_store(region, from, to),
+        _ => false,
     }
 }

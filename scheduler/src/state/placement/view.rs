@@ -312,6 +312,22 @@ impl<'a> View<'a> {
         others.find_map(|peer| store.location.shared(self.store(peer.store_id)?.location))
     }
 
+    /// Whether a balancing move should wait, because it would take its target above the mean while a lighter store is
+    /// only busy. The target would have to give a replica away again, and might be getting back one that it gave away.
+    pub(super) fn awaits_lighter_store(&self, region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> bool {
+        let up = || self.stores().filter(|store| store.health == Health::Up);
+        let (count, sum) = up().fold((0, 0), |(count, sum), store| (count + 1, sum + store.weight));
+        let could_relieve_source = |store: &Store<'_>| {
+            self.regions.all_on_store(from.id).take(CANDIDATES).any(|other| {
+                let near = |store| self.nearness(other, store, Some(from.id));
+                self.obstacle(other, store).is_none() && near(store) <= near(from)
+            })
+        };
+        (to.weight + weight(region)) * count > sum
+            && up()
+                .any(|store| store.weight < to.weight && self.is_full_of_work(store.id) && could_relieve_source(store))
+    }
+
     /// Does the region make so much work that it counts where it is led from?
     pub(super) fn is_hot(&self, region: &RegionInfo) -> bool {
         let limit = self.schedule.hot_region_keys;
