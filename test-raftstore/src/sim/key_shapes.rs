@@ -23,6 +23,9 @@ use crate::rng::SeededRng;
 /// The seeds with this remainder and this divisor are affected.
 const SEEDS: (u64, u64) = (3, 8);
 
+/// With `--auto-schedule`, only this seed is affected: its additional regions make it a regression test for P-BACK.
+const AUTO_SCHEDULE_SEED: u64 = 11;
+
 /// The ranges that clients write to. The scheduler tries the same ids first.
 const RANGES: [(Mode, u32); 2] = [(Mode::Raw, 1), (Mode::Txn, keyspace::MAX_ID)];
 
@@ -47,7 +50,8 @@ impl KeyShapes {
         scheduler: &SimScheduler,
         groups: &mut Vec<Vec<Bytes>>,
     ) -> Option<Self> {
-        if seed % SEEDS.1 != SEEDS.0 || options.scripted || options.transactions || options.self_running {
+        let is_placement_only = options.self_running && seed != AUTO_SCHEDULE_SEED;
+        if seed % SEEDS.1 != SEEDS.0 || options.scripted || options.transactions || is_placement_only {
             return None;
         }
         let mut rng = SeededRng::stream(seed, "key shapes");
