@@ -1,0 +1,136 @@
+//! Backup format 1: the names and contents of the files. `docs/reference/backup-format.md` is its specification.
+//!
+//! Invariant: a change that an existing reader would misread raises [`FORMAT`], and older formats stay readable.
+
+pub(crate) mod data_file;
+pub(crate) mod names;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::error::{Error, Result};
+use crate::model::{Contents, Dataset, KeyRange, Keyspace, Scope};
+
+pub(crate) const FORMAT: u64 = 1;
+
+/// What a backup is of. It is fixed when the backup starts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Header {
+    /// The position in the chain. Backup 1 is the full one.
+    pub(crate) number: u32,
+    /// The id of the previous backup's manifest.
+    pub(crate) parent: Option<String>,
+    pub(crate) cluster_id: u64,
+    pub(crate) timestamp: u64,
+    pub(crate) scope: Scope,
+    pub(crate) keyspaces: Vec<Keyspace>,
+}
+
+/// The file that makes a backup complete.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub(crate) id: String,
+    pub(crate) header: Header,
+    /// What the cluster held, including the keys that had not changed.
+    pub(crate) contents: Contents,
+    /// Ordered by dataset and key. No two overlap.
+    pub(crate) files: Vec<DataFile>,
+}
+
+/// The description of a data file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DataFile {
+    /// Relative to the destination.
+    pub(crate) path: String,
+    pub(crate) dataset: Dataset,
+    #[serde(with = "hex")]
+    pub(crate) first: Bytes,
+    #[serde(with = "hex")]
+    pub(crate) last: Bytes,
+    pub(crate) puts: u64,
+    pub(crate) deletions: u64,
+    pub(crate) size: u64,
+    pub(crate) uncompressed_size: u64,
+    pub(crate) checksum: String,
+}
+
+/// The work of an unfinished backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub(crate) header: Header,
+    pub(crate) ranges: Vec<(Dataset, KeyRange)>,
+}
+
+/// A part of a planned range whose data files are all written.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    pub(crate) dataset: Dataset,
+    pub(crate) range: KeyRange,
+    pub(crate) contents: Contents,
+    pub(crate) files: Vec<DataFile>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<'a> {
+    format: u64,
+    checksum: String,
+    #[serde(borrow)]
+    body: &'a RawValue,
+}
+
+pub(crate) fn checksum(bytes: &[u8]) -> String {
+    let mut digest = crc64fast::Digest::new();
+    digest.write(bytes);
+    format!("{:016x}", digest.sum64())
+}
+
+/// Serialises a manifest, plan or checkpoint with the format version and a checksum.
+pub(crate) fn encode(document: &impl Serialize) -> Bytes {
+    let body = serde_json::value::to_raw_value(document).expect("invariant: all maps have string keys");
+    let envelope = Envelope { format: FORMAT, checksum: checksum(body.get().as_bytes()), body: &body };
+    serde_json::to_vec(&envelope).expect("invariant: the body is JSON").into()
+}
+
+/// The inverse of [`encode`]. `file` is for the error.
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], file: &str) -> Result<T> {
+    /// The only field that every later format promises.
+    #[derive(Deserialize)]
+    struct Version {
+        format: u64,
+    }
+    let damaged = |problem: String| Error::Damaged { file: file.to_owned(), problem };
+    let unreadable = |error: serde_json::Error| {
+        damaged(if error.is_eof() { "is truncated".to_owned() } else { format!("is corrupted ({error})") })
+    };
+    match serde_json::from_slice::<Version>(bytes).map_err(unreadable)?.format {
+        0 => return Err(damaged("is corrupted (there is no format 0)".to_owned())),
+        1..=FORMAT => {}
+        format => return Err(Error::NewerFormat { file: file.to_owned(), format }),
+    }
+    let envelope: Envelope = serde_json::from_slice(bytes).map_err(unreadable)?;
+    if checksum(envelope.body.get().as_bytes()) != envelope.checksum {
+        return Err(damaged("is corrupted (its checksum does not match)".to_owned()));
+    }
+    serde_json::from_str(envelope.body.get()).map_err(unreadable)
+}
+
+/// Keys in JSON, as hexadecimal strings.
+pub(crate) mod hex {
+    use bytes::Bytes;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(key: &Bytes, out: S) -> Result<S::Ok, S::Error> {
+        let digit = |nibble: u8| char::from(b"0123456789abcdef"[usize::from(nibble)]);
+        out.serialize_str(&key.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect::<String>())
+    }
+
+    pub(crate) fn deserialize<'a, D: Deserializer<'a>>(input: D) -> Result<Bytes, D::Error> {
+        let digit = |byte: &u8| char::from(*byte).to_digit(16);
+        let byte = |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
+        let key: Option<Bytes> = String::deserialize(input)?.as_bytes().chunks(2).map(byte).collect();
+        key.ok_or_else(|| D::Error::custom("a key is not hexadecimal"))
+    }
+}

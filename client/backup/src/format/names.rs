@@ -1,0 +1,60 @@
+//! The paths of a backup's files, relative to the destination.
+//!
+//! Invariant: only a path that [`parse`] accepts is ever deleted, or read as a data file.
+
+/// A random id for an attempt, or for one run of the program.
+pub(crate) fn new_id() -> String {
+    format!("{:016x}", rand::random::<u64>())
+}
+
+pub(crate) fn is_id(text: &str) -> bool {
+    text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// The directory of a backup.
+pub(crate) fn directory(number: u32) -> String {
+    format!("{number:06}")
+}
+
+/// The inverse of [`directory`].
+pub(crate) fn number_of(name: &str) -> Option<u32> {
+    name.parse().ok().filter(|number| *number != 0 && directory(*number) == name)
+}
+
+pub(crate) fn manifest(number: u32) -> String {
+    format!("{}/manifest.json", directory(number))
+}
+
+pub(crate) fn plan(number: u32, attempt: &str) -> String {
+    format!("{}/{attempt}/plan", directory(number))
+}
+
+/// A file whose name no other run uses.
+pub(crate) fn of_run(number: u32, attempt: &str, run: &str, sequence: u64, extension: &str) -> String {
+    format!("{}/{attempt}/{run}-{sequence:06}.{extension}", directory(number))
+}
+
+/// What a file in an attempt's directory is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Plan,
+    Checkpoint,
+    Data,
+    Probe,
+}
+
+/// The attempt and role of a file of backup `number`; `None` for the manifest and for foreign files.
+pub(crate) fn parse(number: u32, path: &str) -> Option<(&str, Role)> {
+    let (attempt, name) = path.strip_prefix(&directory(number))?.strip_prefix('/')?.split_once('/')?;
+    if name == "plan" {
+        return is_id(attempt).then_some((attempt, Role::Plan));
+    }
+    let (run, rest) = name.split_once('-')?;
+    let (sequence, role) = match rest.split_once('.')? {
+        (sequence, "done") => (sequence, Role::Checkpoint),
+        (sequence, "data") => (sequence, Role::Data),
+        (sequence, "probe") => (sequence, Role::Probe),
+        _ => return None,
+    };
+    (is_id(attempt) && is_id(run) && sequence.parse::<u64>().is_ok()).then_some((attempt, role))
+}

@@ -1,0 +1,178 @@
+//! Restoring a backup.
+//!
+//! Invariants:
+//! - Nothing is written until all selected files are verified, and the target is known to hold no other data.
+//! - A marker in the target names the backup and the selection from before the first write until after the last one.
+//! - The marker only permits a resume. The progress comes from comparing the target with the backup, so a stale marker
+//!   can neither skip keys nor overwrite foreign ones.
+
+mod keyspaces;
+mod selection;
+mod unit;
+
+use std::sync::Arc;
+
+use self::keyspaces::Keyspaces;
+use self::selection::Selection;
+use self::unit::{Loader, Tally, Unit};
+use crate::chain::{BackupInfo, Chain};
+use crate::cluster::Target;
+use crate::destination::Destination;
+use crate::error::{Error, Result};
+use crate::model::{Contents, Dataset, KeyRange, Scope};
+use crate::verify::{Depth, verify_files};
+use crate::work::{Work, parallel};
+
+/// What [`restore`] writes, and how.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// The number of the backup; by default the newest.
+    pub backup: Option<u32>,
+    /// The part of the backup; by default all that it covers.
+    pub scope: Option<Scope>,
+    /// Limits raw and transactional keys. In a backup of everything, a range without a scope selects API V1 data.
+    pub range: KeyRange,
+    /// Parallelism, rate limit and progress.
+    pub work: Work,
+}
+
+/// The result of a restore.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The backup.
+    pub backup: BackupInfo,
+    /// The part of it that was restored.
+    pub scope: Scope,
+    /// The names of the restored keyspaces.
+    pub keyspaces: Vec<String>,
+    /// The restored data, including what an interrupted restore wrote.
+    pub contents: Contents,
+    /// The raw keys that were skipped because they have expired.
+    pub expired: u64,
+}
+
+/// Writes a backup to an empty part of a cluster, or resumes an interrupted restore. It only reads `destination`.
+///
+/// # Errors
+/// [`Error::Interrupted`] if the same call can resume the restore. After any other error, nothing was written.
+pub async fn restore<T: Target>(target: &T, destination: &Destination, options: &RestoreOptions) -> Result<Restored> {
+    let (chain, work) = (Arc::new(Chain::up_to(destination, options.backup).await?), &options.work);
+    let manifest = chain.manifests.last().expect("invariant: the chain is not empty");
+    let (backup, selection) = (manifest.info(), Selection::new(manifest, options)?);
+    let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
+    let marker = selection.marker(manifest);
+    let is_resumed = target.has_marker(&marker).await?;
+    if !is_resumed {
+        // Verification may take long, so the likeliest mistake is reported before it.
+        check_empty(target, &selection, &keyspaces, work).await?;
+    }
+    let files = selection.datasets.iter().flat_map(|dataset| chain.files_in(*dataset, &selection.range));
+    let files = files.cloned().collect();
+    verify_files(destination, files, Depth::Checksum, work).await?;
+
+    let loader = Arc::new(Loader::new(target, &chain, work));
+    let mut units = selection.units(&chain, work.sizes.region);
+    let mut tally = Tally::default();
+    if is_resumed {
+        work.observer.note(&format!("Resuming the restore of backup {}: {}", backup.number, selection.scope));
+        units = unfinished(&loader, units, &keyspaces, &mut tally).await?;
+    } else {
+        check_empty(target, &selection, &keyspaces, work).await?;
+        target.set_marker(&marker, Some(&format!("backup {} in {destination}", backup.number))).await?;
+        work.observer.note(&format!("Restoring backup {}: {}", backup.number, selection.scope));
+    }
+    let is_whole = selection.scope == backup.scope && selection.range == KeyRange::default();
+    let expected = (is_whole && !is_resumed).then(|| backup.contents.bytes());
+    let written = async {
+        tally += write(&loader, units, keyspaces, expected).await?;
+        target.set_marker(&marker, None).await
+    };
+    written.await.map_err(|error| Error::Interrupted(Box::new(error)))?;
+    let keyspaces = selection.keyspaces.iter().map(keyspaces::name_in_target).collect();
+    Ok(Restored { backup, scope: selection.scope, keyspaces, contents: tally.contents, expired: tally.expired })
+}
+
+async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &Keyspaces, work: &Work) -> Result<()> {
+    let existing: Vec<Dataset> =
+        selection.datasets.iter().filter_map(|dataset| keyspaces.in_target(*dataset)).collect();
+    let probe = |dataset: Dataset| {
+        let (target, range, place) = (target.clone(), selection.range.clone(), keyspaces.describe(dataset));
+        async move {
+            let Some(key) = target.any_key(dataset, range).await? else { return Ok(()) };
+            Err(Error::Refused(format!(
+                "the target is not empty: {place} include \"{}\". Nothing was written. Restore into a new cluster, or \
+                 select an empty part with --keyspace, --from and --to",
+                key.escape_ascii()
+            )))
+        }
+    };
+    parallel(work.jobs.get(), existing, probe).await.map(drop)
+}
+
+/// Compares the target with the backup. Returns the units that lack keys, and adds the others to `tally`.
+async fn unfinished<T: Target>(
+    loader: &Arc<Loader<T>>,
+    units: Vec<Unit>,
+    keyspaces: &Keyspaces,
+    tally: &mut Tally,
+) -> Result<Vec<Unit>> {
+    loader.work.observer.phase("Comparing", units.len() as u64, None);
+    let compare = |unit: Unit| {
+        let place = keyspaces.in_target(unit.dataset).map(|dataset| (dataset, keyspaces.describe(dataset)));
+        let loader = loader.clone();
+        async move {
+            let complete = match place {
+                Some((dataset, description)) => loader.compare(&unit, dataset, &description).await?,
+                None => None,
+            };
+            loader.work.observer.advance(1, 0);
+            Ok((unit, complete))
+        }
+    };
+    let mut remaining = Vec::new();
+    for (unit, complete) in parallel(loader.jobs(), units, compare).await? {
+        match complete {
+            Some(found) => *tally += found,
+            None => remaining.push(unit),
+        }
+    }
+    Ok(remaining)
+}
+
+/// Creates the keyspaces and regions, and writes the units.
+async fn write<T: Target>(
+    loader: &Arc<Loader<T>>,
+    units: Vec<Unit>,
+    mut keyspaces: Keyspaces,
+    expected_bytes: Option<u64>,
+) -> Result<Tally> {
+    let (target, observer) = (&loader.target, &loader.work.observer);
+    keyspaces.create_missing(target, observer.as_ref()).await?;
+    let place = |unit: &Unit| keyspaces.in_target(unit.dataset).expect("invariant: all keyspaces exist by now");
+    observer.phase("Restoring", units.len() as u64, expected_bytes);
+
+    let mut splits = Vec::new();
+    for group in units.chunk_by(|one, next| one.dataset == next.dataset).filter(|group| group.len() > 1) {
+        splits.push((place(&group[0]), group[1..].iter().map(|unit| unit.range.start.clone()).collect::<Vec<_>>()));
+    }
+    for (dataset, keys) in splits {
+        if let Err(error) = target.split(dataset, &keys).await {
+            observer
+                .note(&format!("Regions will split as they fill, because splitting them in advance failed: {error}"));
+            break;
+        }
+    }
+
+    let load = |unit: Unit| {
+        let dataset = place(&unit);
+        loader.clone().load(unit, dataset)
+    };
+    let mut tally = Tally::default();
+    for loaded in parallel(loader.jobs(), units, load).await? {
+        tally += loaded;
+    }
+    keyspaces.restore_states(target).await?;
+    Ok(tally)
+}

@@ -1,0 +1,216 @@
+//! Planning a backup, and resuming the plan of an interrupted one.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{BackupOptions, not_empty};
+use crate::chain::Chain;
+use crate::cluster::{Hold, Source};
+use crate::destination::Destination;
+use crate::error::{Error, Result};
+use crate::format::names::{self, Role};
+use crate::format::{self, Checkpoint, Header, Plan};
+use crate::model::{Dataset, KeyRange, Scope};
+use crate::work::parallel;
+
+/// The most ranges of one dataset. With more regions, a range spans several.
+const MAX_RANGES: usize = 1024;
+
+/// A backup at one timestamp, and how far it is.
+pub(super) struct Attempt {
+    pub(super) id: String,
+    pub(super) header: Header,
+    /// Together with `finished`, these cover every key exactly once.
+    pub(super) remaining: Vec<(Dataset, KeyRange)>,
+    pub(super) finished: Vec<Checkpoint>,
+}
+
+fn hold_name(attempt: &str) -> String {
+    format!("tinykv_backup_{attempt}")
+}
+
+impl Attempt {
+    /// Chooses a timestamp, holds it, and writes the plan.
+    pub(super) async fn start<S: Source>(
+        source: &S,
+        chain: &Chain,
+        options: &BackupOptions,
+    ) -> Result<(Self, S::Hold)> {
+        let (id, timestamp) = (names::new_id(), source.timestamp().await?);
+        let hold = source.hold(&hold_name(&id), timestamp).await?;
+        match Self::write_plan(source, chain, options, &id, timestamp).await {
+            Ok(Plan { header, ranges }) => {
+                options.work.observer.note(&format!("Backing up at timestamp {timestamp}: {}", header.scope));
+                Ok((Self { id, header, remaining: ranges, finished: Vec::new() }, hold))
+            }
+            Err(error) => {
+                let _expires_otherwise = hold.release().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn write_plan<S: Source>(
+        source: &S,
+        chain: &Chain,
+        options: &BackupOptions,
+        id: &str,
+        timestamp: u64,
+    ) -> Result<Plan> {
+        // Listed after the timestamp was taken, so the list has every keyspace with data at that timestamp.
+        let mut keyspaces = source.keyspaces().await?;
+        keyspaces.retain(|keyspace| options.scope.includes(keyspace));
+        if let (Scope::Keyspace(name), []) = (&options.scope, &keyspaces[..]) {
+            return Err(Error::Refused(format!(
+                "the cluster has no keyspace {name:?}; see `tinykv-ctl keyspace list`"
+            )));
+        }
+        let ranges_of = |dataset: Dataset| {
+            let source = source.clone();
+            async move {
+                let boundaries = source.boundaries(dataset).await?;
+                let stride = boundaries.len().div_ceil(MAX_RANGES).max(1);
+                let ranges = KeyRange::default().cut(boundaries.into_iter().step_by(stride));
+                Ok(ranges.into_iter().map(|range| (dataset, range)).collect::<Vec<_>>())
+            }
+        };
+        let ranges = parallel(options.work.jobs.get(), options.scope.datasets(&keyspaces), ranges_of).await?.concat();
+        let header = Header {
+            number: chain.length() + 1,
+            parent: chain.manifests.last().map(|parent| parent.id.clone()),
+            cluster_id: source.cluster_id(),
+            timestamp,
+            scope: options.scope.clone(),
+            keyspaces,
+        };
+        let plan = Plan { header, ranges };
+        chain.destination.put(&names::plan(plan.header.number, id), format::encode(&plan)).await?;
+        Ok(plan)
+    }
+}
+
+/// What earlier runs left in the directory of the next backup.
+pub(super) struct Unfinished {
+    /// The size of every file.
+    files: BTreeMap<String, u64>,
+    /// The attempts with a readable plan, newest first.
+    attempts: Vec<(String, Header)>,
+}
+
+impl Unfinished {
+    pub(super) async fn find(destination: &Destination, number: u32) -> Result<Self> {
+        let files: BTreeMap<_, _> = destination.list(&names::directory(number)).await?.into_iter().collect();
+        let mut attempts = Vec::new();
+        for path in files.keys() {
+            match names::parse(number, path) {
+                None if *path == names::manifest(number) => return Err(super::commit::overtaken(destination, number)),
+                None => return Err(not_empty(destination, path)),
+                Some((id, Role::Plan)) => {
+                    attempts.extend(read::<Plan>(destination, path).await?.map(|plan| (id.to_owned(), plan.header)));
+                }
+                Some(_) => {}
+            }
+        }
+        attempts.sort_by_key(|(_, header)| std::cmp::Reverse(header.timestamp));
+        Ok(Self { files, attempts })
+    }
+
+    /// Continues the newest attempt at the same backup, if its timestamp can still be read. Otherwise says why not.
+    pub(super) async fn resume<S: Source>(
+        &self,
+        source: &S,
+        chain: &Chain,
+        options: &BackupOptions,
+    ) -> Result<Option<(Attempt, S::Hold)>> {
+        let (destination, observer) = (&chain.destination, &options.work.observer);
+        let afresh = |reason: &str| {
+            observer
+                .note(&format!("The unfinished backup in {destination} cannot be resumed: {reason}. Starting afresh"));
+        };
+        let parent = chain.manifests.last().map(|parent| &parent.id);
+        let is_same = |header: &Header| {
+            header.cluster_id == source.cluster_id()
+                && header.scope == options.scope
+                && header.parent.as_ref() == parent
+        };
+        let Some((id, header)) = self.attempts.iter().find(|(_, header)| is_same(header)) else {
+            match self.attempts.first() {
+                Some((_, other)) if other.cluster_id != source.cluster_id() => afresh("it is of another cluster"),
+                Some((_, other)) if other.scope != options.scope => afresh(&format!("it covers {}", other.scope)),
+                Some(_) => afresh("it belongs to another chain"),
+                None if !self.files.is_empty() => afresh("its plan is missing or damaged"),
+                None => {}
+            }
+            return Ok(None);
+        };
+        let Some(plan) = read::<Plan>(destination, &names::plan(header.number, id)).await? else { return Ok(None) };
+        let hold = match source.hold(&hold_name(id), header.timestamp).await {
+            Err(Error::HoldRefused(reason)) => {
+                afresh(&format!("garbage collection has passed its timestamp ({reason})"));
+                return Ok(None);
+            }
+            hold => hold?,
+        };
+        let attempt = self.progress(destination, id, plan, options.work.jobs.get()).await?;
+        let saved: u64 = attempt.finished.iter().map(|checkpoint| checkpoint.contents.bytes()).sum();
+        observer.note(&format!(
+            "Resuming the backup at timestamp {}: {}; {saved} bytes are already saved",
+            header.timestamp, header.scope
+        ));
+        Ok(Some((attempt, hold)))
+    }
+
+    /// Follows the checkpoints from the start of each planned range.
+    async fn progress(&self, destination: &Destination, id: &str, plan: Plan, jobs: usize) -> Result<Attempt> {
+        let mut paths: Vec<String> = self.files.keys().cloned().collect();
+        paths.retain(|path| names::parse(plan.header.number, path) == Some((id, Role::Checkpoint)));
+        let load = |path: String| {
+            let destination = destination.clone();
+            async move { read::<Checkpoint>(&destination, &path).await }
+        };
+        // Concurrent runs may have saved the same part. Any of their checkpoints will do.
+        let mut by_start: BTreeMap<(Dataset, Bytes), Checkpoint> = BTreeMap::new();
+        for checkpoint in parallel(jobs, paths, load).await?.into_iter().flatten() {
+            if checkpoint.files.iter().all(|file| self.files.get(&file.path) == Some(&file.size)) {
+                by_start.insert((checkpoint.dataset, checkpoint.range.start.clone()), checkpoint);
+            }
+        }
+        let mut attempt =
+            Attempt { id: id.to_owned(), header: plan.header, remaining: Vec::new(), finished: Vec::new() };
+        for (dataset, mut rest) in plan.ranges {
+            loop {
+                let Some(checkpoint) = by_start.remove(&(dataset, rest.start.clone())) else {
+                    attempt.remaining.push((dataset, rest));
+                    break;
+                };
+                rest.start = checkpoint.range.end.clone();
+                attempt.finished.push(checkpoint);
+                if rest.start == rest.end {
+                    break;
+                }
+            }
+        }
+        Ok(attempt)
+    }
+
+    /// Removes the holds of the attempts that `finished` has made obsolete. Those that remain expire.
+    pub(super) async fn release_holds<S: Source>(&self, source: &S, finished: &str) {
+        for (id, header) in &self.attempts {
+            if id != finished
+                && header.cluster_id == source.cluster_id()
+                && let Ok(hold) = source.hold(&hold_name(id), header.timestamp).await
+            {
+                let _expires_otherwise = hold.release().await;
+            }
+        }
+    }
+}
+
+/// Reads a plan or checkpoint. A damaged one counts as missing, which only repeats its work.
+async fn read<T: serde::de::DeserializeOwned>(destination: &Destination, path: &str) -> Result<Option<T>> {
+    match destination.get(path).await?.map(|bytes| format::decode(&bytes, &destination.locate(path))) {
+        Some(Err(Error::Damaged { .. })) => Ok(None),
+        other => other.transpose(),
+    }
+}

@@ -1,0 +1,57 @@
+//! Local directories, and the locations and settings that are refused. No test here sends a request.
+
+use super::*;
+
+pub(super) fn open_directory(path: &std::path::Path) -> Destination {
+    Destination::open_with(path.to_str().unwrap(), &S3Options::default(), Vec::new()).unwrap()
+}
+
+#[tokio::test]
+async fn a_directory_is_created_on_demand_and_keeps_no_temporary_files() {
+    let (source, root) = (sample(), tempfile::tempdir().unwrap());
+    let path = root.path().join("my backups/100% #1 [ü]");
+    let destination = open_directory(&path);
+    assert_fails(verify(&destination, None, &small()).await, "holds no backup");
+    assert!(!path.exists());
+
+    source.state().requests_left = Some(8);
+    assert_fails(back_up(&source, &destination, &full()).await, "again to resume");
+    source.state().requests_left = None;
+    let attempt = std::fs::read_dir(path.join("000001")).unwrap().next().unwrap().unwrap().path();
+    let half_written = attempt.join("0123456789abcdef-000009.data#1");
+    std::fs::write(&half_written, "half").unwrap();
+    back_up(&source, &destination, &full()).await.unwrap();
+    assert!(!half_written.exists());
+
+    let url = reqwest::Url::from_directory_path(&path).unwrap();
+    let by_url = Destination::open_with(url.as_str(), &S3Options::default(), Vec::new()).unwrap();
+    assert_eq!(restored(&by_url).await.data(), source.data());
+    assert_fails(back_up(&source, &open_directory(root.path()), &full()).await, "is not empty");
+}
+
+#[test]
+fn invalid_locations_and_s3_settings_are_refused_without_quoting_secrets() {
+    let keys = [("AWS_ACCESS_KEY_ID", "dummy"), ("AWS_SECRET_ACCESS_KEY", "hunter2")];
+    let endpoint = "http://127.0.0.1:1";
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (location, endpoint, variables, words) in [
+        ("s3://bucket/prefix", endpoint, vec![], "no S3 credentials"),
+        ("s3://bucket/prefix", endpoint, vec![keys[0], ("AWS_SECRET_ACCESS_KEY", "")], "no S3 credentials"),
+        ("s3://bucket/prefix", endpoint, vec![("AWS_ACCESS_KEY_ID", "dummy\r"), keys[1]], "control character"),
+        ("s3://bucket/prefix", "127.0.0.1:1", keys.to_vec(), "invalid S3 endpoint"),
+        ("s3://bucket/prefix", "http://me:hunter2@127.0.0.1:1", keys.to_vec(), "invalid S3 endpoint"),
+        ("s3://me:hunter2@bucket/prefix", endpoint, keys.to_vec(), "invalid bucket name"),
+        ("s3://bucket/prefix?secret-access-key=hunter2", endpoint, keys.to_vec(), "no parameters"),
+        ("s3://", endpoint, keys.to_vec(), "invalid bucket name"),
+        ("gs://bucket", endpoint, keys.to_vec(), "not supported"),
+        ("file://relative/path", endpoint, keys.to_vec(), "invalid file URL"),
+        ("", endpoint, keys.to_vec(), "cannot hold backups"),
+        (file.path().to_str().unwrap(), endpoint, keys.to_vec(), "is not a directory"),
+    ] {
+        let options = S3Options { endpoint: Some(endpoint.to_owned()), ..Default::default() };
+        let variables =
+            variables.into_iter().map(|(name, value): (&str, &str)| (name.to_owned(), value.to_owned())).collect();
+        let text = Destination::open_with(location, &options, variables).err().expect(location).to_string();
+        assert!(text.contains(words) && !text.contains("hunter2"), "{location}: {text}");
+    }
+}

@@ -1,0 +1,220 @@
+//! A cluster in memory, with snapshots of transactional data, a safe point, and injected failures.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
+
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+
+use super::*;
+
+/// The time of a new cluster, in Unix seconds.
+pub(super) const START: u64 = 1_800_000_000;
+const PAGE: usize = 3;
+
+pub(super) type Data = BTreeMap<(Dataset, Bytes), Entry>;
+
+#[derive(Default)]
+pub(super) struct Inner {
+    pub(super) data: Data,
+    pub(super) keyspaces: Vec<Keyspace>,
+    pub(super) boundaries: Vec<Bytes>,
+    pub(super) holds: BTreeSet<String>,
+    pub(super) markers: BTreeSet<String>,
+    pub(super) now: u64,
+    pub(super) safe_point: u64,
+    pub(super) keys_scanned: u64,
+    pub(super) keys_written: u64,
+    /// After this many pages and writes, all further ones fail.
+    pub(super) requests_left: Option<u64>,
+    /// Whether every third page or write times out.
+    pub(super) is_flaky: bool,
+    /// Whether garbage collection passes every timestamp during the next scan, as if a hold had expired.
+    pub(super) collects_during_scan: bool,
+    requests: u64,
+    snapshots: BTreeMap<u64, Data>,
+}
+
+impl Inner {
+    fn admit(&mut self) -> Result<()> {
+        self.requests += 1;
+        if self.requests_left == Some(0) {
+            return Err(Error::Cluster { reason: "killed".to_owned(), is_retryable: false });
+        }
+        self.requests_left = self.requests_left.map(|left| left - 1);
+        if self.is_flaky && self.requests.is_multiple_of(3) {
+            return Err(Error::Cluster { reason: "timed out".to_owned(), is_retryable: true });
+        }
+        Ok(())
+    }
+
+    fn page(&self, dataset: Dataset, range: &KeyRange, timestamp: u64) -> Vec<Entry> {
+        let data = if dataset.kind == Kind::Transactional { &self.snapshots[&timestamp] } else { &self.data };
+        let inside = data.iter().filter(|((of, key), _)| *of == dataset && range.contains(key));
+        inside.map(|(_, entry)| entry.clone()).filter(|entry| !entry.has_expired(self.now)).take(PAGE).collect()
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct MemoryCluster {
+    id: u64,
+    inner: Arc<Mutex<Inner>>,
+}
+
+impl MemoryCluster {
+    pub(super) fn new(id: u64) -> Self {
+        Self { id, inner: Arc::new(Mutex::new(Inner { now: START, ..Default::default() })) }
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap()
+    }
+
+    pub(super) fn data(&self) -> Data {
+        self.state().data.clone()
+    }
+
+    pub(super) fn put(&self, dataset: Dataset, key: impl Into<Bytes>, value: impl Into<Bytes>, expires_at: u64) {
+        let entry = Entry { key: key.into(), value: value.into(), expires_at };
+        self.state().data.insert((dataset, entry.key.clone()), entry);
+    }
+
+    pub(super) fn delete(&self, dataset: Dataset, key: impl Into<Bytes>) {
+        self.state().data.remove(&(dataset, key.into()));
+    }
+
+    pub(super) fn add_keyspace(&self, id: u32, name: &str, state: State) {
+        let config = [("owner".to_owned(), name.to_owned())].into();
+        self.state().keyspaces.push(Keyspace { id, name: name.to_owned(), state, config });
+    }
+
+    #[track_caller]
+    pub(super) fn assert_untouched(&self) {
+        let state = self.state();
+        assert_eq!((state.keys_written, state.keyspaces.len(), state.markers.len()), (0, 0, 0));
+    }
+
+    fn check_safe_point(&self, timestamp: u64) -> Result<()> {
+        if timestamp < self.state().safe_point { Err(Error::HoldRefused("too old".to_owned())) } else { Ok(()) }
+    }
+}
+
+pub(super) struct MemoryHold {
+    cluster: MemoryCluster,
+    name: String,
+    timestamp: u64,
+}
+
+impl Hold for MemoryHold {
+    async fn confirm(&self) -> Result<()> {
+        self.cluster.check_safe_point(self.timestamp)
+    }
+
+    async fn release(self) -> Result<()> {
+        self.cluster.state().holds.remove(&self.name);
+        Ok(())
+    }
+}
+
+impl Source for MemoryCluster {
+    type Hold = MemoryHold;
+
+    fn cluster_id(&self) -> u64 {
+        self.id
+    }
+
+    async fn timestamp(&self) -> Result<u64> {
+        let mut state = self.state();
+        let (timestamp, data) = (((state.now * 1000) << 18) + state.snapshots.len() as u64, state.data.clone());
+        state.snapshots.insert(timestamp, data);
+        Ok(timestamp)
+    }
+
+    async fn hold(&self, name: &str, timestamp: u64) -> Result<MemoryHold> {
+        self.check_safe_point(timestamp)?;
+        self.state().holds.insert(name.to_owned());
+        Ok(MemoryHold { cluster: self.clone(), name: name.to_owned(), timestamp })
+    }
+
+    async fn keyspaces(&self) -> Result<Vec<Keyspace>> {
+        Ok(self.state().keyspaces.clone())
+    }
+
+    async fn boundaries(&self, _: Dataset) -> Result<Vec<Bytes>> {
+        Ok(self.state().boundaries.clone())
+    }
+
+    fn scan(&self, dataset: Dataset, range: KeyRange, timestamp: u64) -> BoxStream<'static, Result<Vec<Entry>>> {
+        let pages = stream::try_unfold((self.clone(), range), move |(cluster, range)| async move {
+            let page = {
+                let mut state = cluster.state();
+                state.admit()?;
+                if state.collects_during_scan {
+                    state.safe_point = u64::MAX;
+                }
+                let page = state.page(dataset, &range, timestamp);
+                state.keys_scanned += page.len() as u64;
+                page
+            };
+            let Some(last) = page.last() else { return Ok(None) };
+            let start = [&last.key[..], b"\0"].concat().into();
+            Ok(Some((page, (cluster, KeyRange { start, ..range }))))
+        });
+        pages.boxed()
+    }
+}
+
+impl Target for MemoryCluster {
+    async fn any_key(&self, dataset: Dataset, range: KeyRange) -> Result<Option<Bytes>> {
+        let timestamp = self.timestamp().await?;
+        Ok(self.state().page(dataset, &range, timestamp).first().map(|entry| entry.key.clone()))
+    }
+
+    async fn write(&self, dataset: Dataset, entries: &[Entry], now: u64) -> Result<()> {
+        let mut state = self.state();
+        state.admit()?;
+        assert!(dataset.keyspace.is_none_or(|id| state.keyspaces.iter().any(|keyspace| keyspace.id == id)));
+        for entry in entries {
+            assert!(entry.expires_at == 0 || (now == state.now && entry.expires_at > now));
+            state.data.insert((dataset, entry.key.clone()), entry.clone());
+            state.keys_written += 1;
+        }
+        Ok(())
+    }
+
+    async fn split(&self, _: Dataset, keys: &[Bytes]) -> Result<()> {
+        self.state().boundaries.extend_from_slice(keys);
+        Ok(())
+    }
+
+    async fn create_keyspace(&self, like: &Keyspace, id: Option<u32>) -> Result<u32> {
+        let mut state = self.state();
+        state.admit()?;
+        let id = id.unwrap_or_else(|| state.keyspaces.iter().map(|keyspace| keyspace.id).max().unwrap_or(0) + 1);
+        assert!(state.keyspaces.iter().all(|other| other.id != id && other.name != like.name));
+        state.keyspaces.push(Keyspace { id, state: State::Enabled, ..like.clone() });
+        Ok(id)
+    }
+
+    async fn set_keyspace_state(&self, id: u32, next: State) -> Result<()> {
+        let mut state = self.state();
+        state.admit()?;
+        let keyspace = state.keyspaces.iter_mut().find(|keyspace| keyspace.id == id).unwrap();
+        assert_eq!(keyspace.state as u8 + 1, next as u8);
+        keyspace.state = next;
+        Ok(())
+    }
+
+    async fn has_marker(&self, name: &str) -> Result<bool> {
+        Ok(self.state().markers.contains(name))
+    }
+
+    async fn set_marker(&self, name: &str, description: Option<&str>) -> Result<()> {
+        let markers = &mut self.state().markers;
+        match description {
+            Some(_) => markers.insert(name.to_owned()),
+            None => markers.remove(name),
+        };
+        Ok(())
+    }
+}

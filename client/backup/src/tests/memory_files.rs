@@ -1,0 +1,91 @@
+//! A destination in memory, with injected failures and delays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::destination::{Created, Files};
+
+#[derive(Default)]
+pub(super) struct Inner {
+    pub(super) files: BTreeMap<String, Bytes>,
+    /// After this many writes and deletions, all further ones fail.
+    pub(super) writes_left: Option<u64>,
+    pub(super) ignores_conditions: bool,
+    /// Stops the next write of a manifest: it reports that it has arrived, and waits for permission.
+    pub(super) manifest_gate: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct MemoryFiles(Arc<Mutex<Inner>>);
+
+impl MemoryFiles {
+    pub(super) fn new() -> (Self, Destination) {
+        let files = Self::default();
+        (files.clone(), Destination::new("dest", Arc::new(files)))
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().unwrap()
+    }
+
+    pub(super) fn contents(&self) -> BTreeMap<String, Bytes> {
+        self.state().files.clone()
+    }
+
+    fn modify<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> Result<T, String> {
+        let mut state = self.state();
+        state.writes_left = state.writes_left.map(|left| left.checked_sub(1).ok_or("the disk is full")).transpose()?;
+        Ok(change(&mut state))
+    }
+}
+
+impl Files for MemoryFiles {
+    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+        Box::pin(async move { Ok(self.state().files.get(path).cloned()) })
+    }
+
+    fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.modify(|state| {
+                assert!(state.files.insert(path.to_owned(), contents).is_none(), "{path} is overwritten")
+            })
+        })
+    }
+
+    fn create<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<Created, String>> {
+        Box::pin(async move {
+            let gate = self.state().manifest_gate.take_if(|_| path.ends_with("manifest.json"));
+            if let Some((arrived, proceed)) = gate {
+                arrived.send(()).unwrap();
+                proceed.await.unwrap();
+            }
+            self.modify(|state| {
+                if state.files.contains_key(path) && !state.ignores_conditions {
+                    return Created::AlreadyExists;
+                }
+                state.files.insert(path.to_owned(), contents);
+                Created::Written
+            })
+        })
+    }
+
+    fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move { self.modify(|state| drop(state.files.remove(path))) })
+    }
+
+    fn top(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+        let names: BTreeSet<_> =
+            self.contents().keys().map(|path| path.split('/').next().unwrap().to_owned()).collect();
+        Box::pin(async move { Ok(names.into_iter().collect()) })
+    }
+
+    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        let inside = self.contents().into_iter().filter(|(path, _)| path.starts_with(&format!("{directory}/")));
+        let sizes = inside.map(|(path, contents)| (path, contents.len() as u64)).collect();
+        Box::pin(async move { Ok(sizes) })
+    }
+}

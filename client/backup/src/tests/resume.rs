@@ -1,0 +1,139 @@
+//! Interrupted backups and restores.
+
+use super::*;
+
+#[tokio::test]
+async fn a_backup_that_fails_at_any_write_resumes_at_its_timestamp() {
+    let (mut least_scanned, mut interruptions) = (u64::MAX, 0);
+    for writes in 1.. {
+        let (source, (files, destination)) = (sample(), MemoryFiles::new());
+        let expected = source.data();
+        files.state().writes_left = Some(writes);
+        let Err(error) = back_up(&source, &destination, &full()).await else { break };
+        assert!(matches!(error, Error::Interrupted(_)), "{error}");
+        assert_eq!(source.state().holds.len(), 1);
+        assert_fails(verify(&destination, None, &small()).await, "incomplete");
+
+        files.state().writes_left = None;
+        source.state().keys_scanned = 0;
+        source.put(TXN, "key29", "too late", 0);
+        source.state().boundaries = vec!["key15".into()];
+        let saved = back_up(&source, &destination, &full()).await.unwrap();
+        assert_eq!(restored(&destination).await.data(), expected);
+        assert_eq!(saved.contents.transactional.keys, 31);
+        assert_eq!(files.contents().len() as u64, saved.files + 1, "only the manifest and its files remain");
+        assert!(source.state().holds.is_empty());
+        least_scanned = least_scanned.min(source.state().keys_scanned);
+        interruptions += 1;
+    }
+    assert!(interruptions > 10);
+    assert_eq!(least_scanned, 0, "finished ranges are not scanned again");
+}
+
+/// A destination with a backup of `source` that failed halfway through its only range of transactional keys.
+async fn interrupted(source: &MemoryCluster) -> (MemoryFiles, Destination) {
+    let (files, destination) = MemoryFiles::new();
+    let mut options = full();
+    options.work.jobs = std::num::NonZeroUsize::MIN;
+    source.state().boundaries.clear();
+    source.state().requests_left = Some(12);
+    assert_fails(back_up(source, &destination, &options).await, "again to resume");
+    source.state().requests_left = None;
+    (files, destination)
+}
+
+#[tokio::test]
+async fn a_backup_resumes_inside_a_range_and_repeats_the_parts_that_lost_a_file() {
+    for lost in [None, Some(".data"), Some(".done"), Some("plan")] {
+        let source = sample();
+        let (files, destination) = interrupted(&source).await;
+        files.state().files.retain(|path, _| !lost.is_some_and(|suffix| path.ends_with(suffix)));
+        source.state().keys_scanned = 0;
+        back_up(&source, &destination, &full()).await.unwrap();
+        assert_eq!(source.state().keys_scanned < 30, lost.is_none());
+        assert_eq!(restored(&destination).await.data(), source.data());
+    }
+}
+
+#[tokio::test]
+async fn a_backup_starts_afresh_after_garbage_collection_or_on_another_cluster() {
+    let first = sample();
+    for (source, reason) in
+        [(first.clone(), "garbage collection has passed"), (MemoryCluster::new(5), "another cluster")]
+    {
+        let (files, destination) = interrupted(&first).await;
+        source.put(TXN, "key00", reason, 0);
+        let now = source.timestamp().await.unwrap();
+        source.state().safe_point = now;
+        let mut options = full();
+        let notes = Notes::of(&mut options.work);
+        let saved = back_up(&source, &destination, &options).await.unwrap();
+        notes.assert_has(reason);
+        assert_eq!(restored(&destination).await.data(), source.data());
+        assert_eq!(files.contents().len() as u64, saved.files + 1);
+    }
+}
+
+#[tokio::test]
+async fn a_backup_with_another_scope_replaces_the_attempt_and_its_hold() {
+    let source = sample();
+    let (_, destination) = interrupted(&source).await;
+    let options = BackupOptions { scope: Scope::Keyspace("shop".to_owned()), ..full() };
+    assert_eq!(back_up(&source, &destination, &options).await.unwrap().puts, 1);
+    assert!(source.state().holds.is_empty());
+}
+
+#[tokio::test]
+async fn a_backup_whose_hold_has_lapsed_is_not_completed() {
+    let (source, (_, destination)) = (sample(), MemoryFiles::new());
+    source.state().collects_during_scan = true;
+    assert_fails(back_up(&source, &destination, &full()).await, "garbage collection");
+    assert_fails(verify(&destination, None, &small()).await, "incomplete");
+    assert!(source.state().holds.is_empty());
+}
+
+#[tokio::test]
+async fn a_restore_that_fails_at_any_write_resumes_from_a_read_only_destination() {
+    let (source, (files, destination)) = (sample(), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    change(&source);
+    back_up(&source, &destination, &incremental()).await.unwrap();
+    files.state().writes_left = Some(0);
+    let mut least_written = u64::MAX;
+    for requests in 0.. {
+        let target = MemoryCluster::new(2);
+        target.state().requests_left = Some(requests);
+        let Err(error) = restore(&target, &destination, &everything()).await else { break };
+        assert!(matches!(error, Error::Interrupted(_)), "{error}");
+        target.state().requests_left = None;
+        target.state().keys_written = 0;
+        let restored = restore(&target, &destination, &everything()).await.unwrap();
+        assert_eq!((target.data(), restored.contents), (source.data(), restored.backup.contents));
+        assert_eq!(target.state().keyspaces, source.state().keyspaces);
+        least_written = least_written.min(target.state().keys_written);
+        assert_fails(restore(&target, &destination, &everything()).await, "is not empty");
+    }
+    assert_eq!(least_written, 0, "finished ranges are not written again");
+}
+
+#[tokio::test]
+async fn a_marker_permits_neither_foreign_keys_nor_missing_ones() {
+    let (source, target, (_, destination)) = (sample(), MemoryCluster::new(2), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    target.state().requests_left = Some(10);
+    assert_fails(restore(&target, &destination, &everything()).await, "again to resume");
+    target.state().requests_left = None;
+
+    let other_selection = RestoreOptions { scope: Some(Scope::ApiV1), ..everything() };
+    assert_fails(restore(&target, &destination, &other_selection).await, "is not empty");
+    for key in ["key29", "foreign"] {
+        target.put(TXN, key, "an application's", 0);
+        let before = target.data();
+        assert_fails(restore(&target, &destination, &everything()).await, key);
+        assert_eq!(target.data(), before);
+        target.delete(TXN, key);
+    }
+    target.state().data.clear();
+    restore(&target, &destination, &everything()).await.unwrap();
+    assert_eq!(target.data(), source.data());
+}
