@@ -17,6 +17,9 @@ pub enum Error {
     /// A command has failed.
     #[error(transparent)]
     Call(#[from] client::CallError),
+    /// A backup or restore has failed.
+    #[error(transparent)]
+    Backup(#[from] backup::Error),
     /// What was written makes no sense here.
     #[error("{0}")]
     Usage(String),

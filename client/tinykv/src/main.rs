@@ -1,6 +1,7 @@
 //! `tinykv`: the command-line client. Without a subcommand it is an interactive shell; it also starts a local
 //! cluster, imports, exports and backs up data, prints change feeds, and benchmarks a cluster. The commands for administrators are in `tinykv-ctl`.
 
+mod backup;
 mod bench;
 mod error;
 mod files;
@@ -66,6 +67,10 @@ enum Command {
     Import(files::Import),
     /// Writes a key range to a new file. Resumes an interrupted export.
     Export(files::Export),
+    /// Backs up the running cluster, or only --keyspace, to a directory or S3. Resumes an interrupted backup.
+    Backup(backup::Backup),
+    /// Restores a backup, or only --keyspace, into an empty cluster. Resumes an interrupted restore.
+    Restore(backup::Restore),
     /// Prints the changes under a key prefix as they are committed.
     Watch(watch::Watch),
     /// Runs YCSB workloads, and prints their throughput and latency.
@@ -97,6 +102,8 @@ async fn run(mut flags: Flags) -> Result<()> {
         Command::Import(import) if !import.needs_cluster() => import.dry_run(),
         Command::Import(import) => import.run(&flags.connect().await?).await,
         Command::Export(export) => export.run(&flags.connect().await?).await,
+        Command::Backup(backup) => backup.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
+        Command::Restore(restore) => restore.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
         Command::Watch(watch) => watch.run(&flags.connect().await?).await,
         Command::Bench(bench) => bench.run(&flags.connect().await?).await,
     }
