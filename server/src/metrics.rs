@@ -202,6 +202,8 @@ pub struct Metrics {
     pub gc_removed: IntCounter,
     /// Free space of the disk with the data folder, in bytes.
     pub disk_free: IntGauge,
+    /// The free space below which the store rejects new data, in bytes; 0 if the disk is not watched.
+    pub disk_reserve: IntGauge,
     /// How long the certificates of this process are good for; there is no such metric without certificates.
     pub certificate_seconds_left: prometheus::IntGaugeVec,
     /// Regions that this store leads.
@@ -210,6 +212,8 @@ pub struct Metrics {
     pub engine_memory: prometheus::IntGaugeVec,
     /// Counters of the raftstore, which counts by itself; copied before they are printed.
     raftstore: Mutex<BTreeMap<&'static str, IntCounter>>,
+    /// The raftstore's `sets_aside` as a gauge: it counts what is on disk, so it does not restart from zero.
+    quarantined_sets: IntGauge,
 }
 
 impl Metrics {
@@ -313,6 +317,8 @@ impl Metrics {
             ),
             gc_removed: counter("tinykv_gc_removed_total", "Old versions and other transaction records deleted by GC"),
             disk_free: gauge("tinykv_disk_free_bytes", "Free space on the data directory's file system"),
+            disk_reserve: gauge("tinykv_disk_reserve_bytes", "Free space below which the store rejects new data"),
+            quarantined_sets: gauge("tinykv_quarantined_sets", "Sets of quarantined data on this store"),
             regions: gauge("tinykv_regions", "Regions with a replica on this store"),
             damaged_regions: gauge("tinykv_damaged_regions", "Regions whose replica on this store is corrupted"),
             certificate_seconds_left: registered(
@@ -333,6 +339,9 @@ impl Metrics {
             raftstore: Mutex::default(),
             registry,
         };
+        let build = Opts::new("tinykv_build_info", "Always 1; the label is the program's version")
+            .const_label("version", program::version());
+        registered(&metrics.registry, IntGauge::with_opts(build)).set(1);
         let process = prometheus::process_collector::ProcessCollector::for_self();
         metrics.registry.register(Box::new(process)).expect("invariant: the process collector is registered once");
         metrics
@@ -372,6 +381,9 @@ impl Metrics {
                 registered(&self.registry, IntCounter::new(format!("tinykv_raftstore_{name}_total"), help.trim()))
             });
             counter.inc_by(count.saturating_sub(counter.get()));
+            if name == "sets_aside" {
+                self.quarantined_sets.set(i64::try_from(count).unwrap_or(i64::MAX));
+            }
         }
     }
 
@@ -430,5 +442,19 @@ mod tests {
         }
         assert_eq!(value("tinykv_response_bytes"), Some("7"));
         assert_eq!(value("tinykv_raftstore_conf_changes_applied_total"), Some("3"));
+    }
+
+    #[test]
+    fn quarantined_sets_and_the_version_are_gauges() {
+        let metrics = Metrics::new();
+        let counters = raftstore::metrics::Metrics::default();
+        counters.sets_aside.add(2);
+        metrics.copy_raftstore(&counters.all());
+        let text = metrics.encode();
+        assert!(text.contains("# TYPE tinykv_quarantined_sets gauge\ntinykv_quarantined_sets 2\n"), "{text}");
+        assert!(
+            text.contains(&format!("gauge\ntinykv_build_info{{version=\"{}\"}} 1\n", program::version())),
+            "{text}"
+        );
     }
 }

@@ -1,17 +1,22 @@
 //! `/metrics`, in the text format of Prometheus. What happens is counted while it does; how the cluster is, is looked up for each answer.
 
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use prometheus::core::Collector;
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
-use proto::pdpb::OperatorStatus;
+use proto::metapb::{Peer, PeerRole};
+use proto::pdpb::{OperatorStatus, StoreStats};
 use security::expiry::Expiry;
 use storage::Engine;
+use storage::mvcc::physical;
 
 use super::{REGIONS, Shared};
 use crate::shell::node::Cluster;
+use crate::state::{Condition, GcCaller};
 
 /// What this process has done.
 pub(crate) struct Counters {
@@ -70,11 +75,20 @@ impl Moment {
 
 pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
     let (node, moment) = (&site.node, Moment::default());
+    let now_ms = node.now_ms();
+    let unreachable = node.members().0.iter().filter(|member| !node.hears(member.member_id)).count();
     let looked = node.with_cluster(|cluster| {
-        look(cluster, &moment);
+        let mut condition = cluster.condition(REGIONS);
+        condition.problems.extend(cluster.silence(node.started_ms(), now_ms));
+        look(cluster, &condition, &moment);
+        add_problems(&condition, unreachable, &moment);
+        add_region_health(cluster, &condition, &moment);
+        add_safe_points(cluster, now_ms, &moment);
         Ok(())
     });
     let leads = looked.is_ok();
+    let build = [(program::version(), 1)];
+    moment.add("tinykv_build_info", "Always 1; the label is the program's version", "version", build);
     moment.add_one("tinykv_scheduler_leads", "1 if this scheduler is the leader", u64::from(leads));
     if let Some(left) = site.security.expiry().map(Expiry::seconds_left) {
         let left = u64::try_from(left).unwrap_or_default();
@@ -95,8 +109,7 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
 }
 
 /// The cluster in numbers.
-fn look<E: Engine>(cluster: &Cluster<E>, moment: &Moment) {
-    let condition = cluster.condition(REGIONS);
+fn look<E: Engine>(cluster: &Cluster<E>, condition: &Condition, moment: &Moment) {
     let stores = || cluster.stores().iter().filter(|store| !store.is_tombstone());
     let of_stores = |name: &str, help: &str, number: &dyn Fn(u64) -> u64| {
         moment.add(name, help, "store", stores().map(|store| (store.meta.id, number(store.meta.id))));
@@ -113,16 +126,63 @@ fn look<E: Engine>(cluster: &Cluster<E>, moment: &Moment) {
         load(id).region_size << 20
     });
     moment.add_one("tinykv_scheduler_regions", "Regions in the cluster", cluster.regions().len() as u64);
-    let heals = |heals: bool| condition.problems.iter().filter(|problem| problem.heals == heals).count() as u64;
-    let problems = [("people", heals(false)), ("scheduler", heals(true))];
+    let of_disks = |name: &str, help: &str, number: fn(&StoreStats) -> u64| {
+        let reported = stores().filter_map(|store| Some((store.meta.id, store.stats.as_ref()?)));
+        let known = reported.filter(|(_, stats)| stats.capacity > 0);
+        moment.add(name, help, "store", known.map(|(id, stats)| (id, number(stats))));
+    };
+    of_disks("tinykv_scheduler_store_capacity_bytes", "Size of the store's file system", |stats| stats.capacity);
+    of_disks("tinykv_scheduler_store_available_bytes", "Free space on the store's file system", |stats| {
+        stats.available
+    });
+    let running = cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Running);
+    let mut by = BTreeMap::new();
+    running.for_each(|(_, operator)| *by.entry(operator.author.name()).or_default() += 1);
+    moment.add("tinykv_scheduler_operators", "Running operators, by origin", "by", by);
+}
+
+/// The problems that the dashboard lists, which include each unreachable scheduler.
+fn add_problems(condition: &Condition, unreachable_schedulers: usize, moment: &Moment) {
+    let heals = |heals: bool| condition.problems.iter().filter(|problem| problem.heals == heals).count();
     moment.add(
         "tinykv_scheduler_problems",
         "Problems that need an administrator (people) or that the scheduler is repairing (scheduler)",
         "for",
-        problems,
+        [("people", (heals(false) + unreachable_schedulers) as u64), ("scheduler", heals(true) as u64)],
     );
-    let running = cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Running);
-    let mut by = std::collections::BTreeMap::new();
-    running.for_each(|(_, operator)| *by.entry(operator.author.name()).or_default() += 1);
-    moment.add("tinykv_scheduler_operators", "Running operators, by origin", "by", by);
+}
+
+/// Visits every region, not only the first [`REGIONS`]: an alert must not miss the others.
+fn add_region_health<E: Engine>(cluster: &Cluster<E>, condition: &Condition, moment: &Moment) {
+    let is_live = |peer: &Peer| matches!(condition.stores.get(&peer.store_id), Some(&("Up" | "Offline")));
+    let wanted = cluster.config().max_peer_count as usize;
+    let (mut leaderless, mut under_replicated) = (0, 0);
+    for region in cluster.regions().iter() {
+        let voters = || region.meta.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
+        let live = voters().filter(|peer| is_live(peer)).count();
+        // A leader that has lost its quorum steps down without a heartbeat that would say so.
+        let is_led = region.leader.as_ref().is_some_and(is_live) && 2 * live > voters().count();
+        leaderless += u64::from(!is_led);
+        under_replicated += u64::from(live < wanted);
+    }
+    moment.add_one("tinykv_scheduler_regions_leaderless", "Regions without a live leader or a quorum", leaderless);
+    moment.add_one(
+        "tinykv_scheduler_regions_under_replicated",
+        "Regions with fewer voters on live stores than max-replicas",
+        under_replicated,
+    );
+}
+
+/// One series stands for all keyspaces, because there can be 65,536 of them.
+fn add_safe_points<E: Engine>(cluster: &Cluster<E>, now_ms: u64, moment: &Moment) {
+    let states = cluster.all_gc_states(GcCaller::Application, false, now_ms).unwrap_or_default();
+    let mut seconds = states.iter().map(|state| physical(state.gc_safe_point) / 1000);
+    let own = seconds.next().map(|seconds| ("cluster", seconds));
+    let oldest = seconds.filter(|seconds| *seconds > 0).min().map(|seconds| ("keyspaces", seconds));
+    moment.add(
+        "tinykv_scheduler_gc_safe_point_seconds",
+        "The cluster's GC safe point and the oldest of any keyspace, in seconds since the Unix epoch",
+        "scope",
+        own.into_iter().chain(oldest),
+    );
 }
