@@ -3,6 +3,7 @@
 # with TINYKV_NEED_BROWSER set, as in `make test-all`, it fails instead.
 #
 #   scripts/browse.sh URL [MILLISECONDS]
+#   scripts/browse.sh --pipe    speaks the DevTools protocol on standard input and output, until the input ends
 set -euo pipefail
 browser=$(command -v chromium || command -v chromium-browser || command -v google-chrome) || {
   echo "cannot test the page: Chromium is not installed (apt-get install chromium)" >&2
@@ -11,7 +12,14 @@ browser=$(command -v chromium || command -v chromium-browser || command -v googl
 }
 profile=$(mktemp -d)
 trap 'rm -rf "$profile"' EXIT
-options=(--headless=new --disable-gpu "--window-size=1600,900" "--virtual-time-budget=${2:-5000}" "--user-data-dir=$profile")
+options=(--headless=new --disable-gpu "--window-size=1600,900" "--user-data-dir=$profile")
+# The pages under test are local, and the browser has no business elsewhere.
+options+=(--no-first-run --disable-background-networking --disable-component-update --no-proxy-server
+  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost")
 # With its sandbox it does not run as root.
 if ((EUID == 0)); then options+=(--no-sandbox); fi
-"$browser" "${options[@]}" --dump-dom "$1" 2>/dev/null
+if [[ $1 == --pipe ]]; then
+  "$browser" "${options[@]}" --remote-debugging-pipe about:blank 3<&0 4>&1 </dev/null >/dev/null 2>&1
+else
+  "$browser" "${options[@]}" "--virtual-time-budget=${2:-5000}" --dump-dom "$1" 2>/dev/null
+fi

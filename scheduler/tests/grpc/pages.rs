@@ -1,6 +1,7 @@
 //! What the scheduler's port answers to browsers and to tools that speak plain HTTP.
 
-use std::process::{Command, Stdio};
+mod browser;
+mod dashboard;
 
 use proto::metapb::Region;
 use proto::pdpb::{QueryStats, RegionHeartbeatRequest, StoreHeartbeatRequest, StoreStats, TimeInterval};
@@ -53,7 +54,8 @@ async fn the_status_tells_all_that_the_page_shows() {
     let status = get(&scheduler, "/status").await;
     assert_eq!((&status["leads"], &status["cluster_id"]), (&json!(true), &json!(CLUSTER_ID)));
     let url = format!("http://{}", scheduler.address);
-    assert_eq!(status["schedulers"], json!([{ "name": "test", "url": url, "leads": true, "answers": true }]));
+    let own = json!({ "name": "test", "url": url, "leads": true, "answers": true, "version": program::version() });
+    assert_eq!(status["schedulers"], json!([own]));
     let cluster = &status["cluster"];
     let first = json!({ "id": 1, "start_key": "", "end_key": "6d", "conf_ver": 1, "version": 1, "mib": 64, "keys": 7,
         "leader": 2, "stores": [1, 2, 3], "unready": [] });
@@ -128,8 +130,15 @@ async fn ticdc_scans_regions_by_binary_keys() {
 #[tokio::test]
 async fn prometheus_gets_numbers() {
     let scheduler = with_reports().await;
+    scheduler.scheduler_client().await.update_gc_safe_point(storage::mvcc::timestamp(900_000, 0)).await.unwrap();
     let (_, text) = ask(&scheduler, "GET /metrics", "").await;
     for line in [
+        format!("tinykv_build_info{{version=\"{}\"}} 1", program::version()).as_str(),
+        "tinykv_scheduler_gc_safe_point_seconds{scope=\"cluster\"} 900",
+        "tinykv_scheduler_regions_leaderless 1",
+        "tinykv_scheduler_regions_under_replicated 0",
+        "tinykv_scheduler_store_capacity_bytes{store=\"2\"} 10737418240",
+        "tinykv_scheduler_store_available_bytes{store=\"2\"} 1610612736",
         "tinykv_scheduler_leads 1",
         "tinykv_scheduler_regions 2",
         "tinykv_scheduler_store_up{store=\"2\"} 1",
@@ -140,6 +149,29 @@ async fn prometheus_gets_numbers() {
     ] {
         assert!(text.lines().any(|told| told == line), "{line} is not in\n{text}");
     }
+}
+
+#[tokio::test]
+async fn metrics_count_the_regions_that_stopped_stores_affect() {
+    let scheduler = with_reports().await;
+    scheduler.report(heartbeat(region(2, ("m", ""), 1), 2)).await;
+    // Both leaders are on store 2, which keeps running: they lose only their quorum.
+    for (store_id, leaderless) in [(1, 0), (3, 2)] {
+        let stats = Some(StoreStats { store_id, is_stopping: true, ..Default::default() });
+        scheduler.client().await.store_heartbeat(StoreHeartbeatRequest { header: header(), stats }).await.unwrap();
+        let (_, text) = ask(&scheduler, "GET /metrics", "").await;
+        assert!(text.contains("\ntinykv_scheduler_regions_under_replicated 2\n"), "{text}");
+        assert!(text.contains(&format!("\ntinykv_scheduler_regions_leaderless {leaderless}\n")), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn the_silence_of_all_stores_counts_as_a_problem() {
+    let scheduler = with_reports().await;
+    scheduler.clock.set(1_100_000);
+    assert_eq!(get(&scheduler, "/status").await["cluster"]["problems"].as_array().unwrap().len(), 1);
+    let (_, text) = ask(&scheduler, "GET /metrics", "").await;
+    assert!(text.contains("\ntinykv_scheduler_problems{for=\"people\"} 1\n"), "{text}");
 }
 
 /// Web sites can have a browser send requests to this port, if it runs on the same machine. They must neither change nor read anything.
@@ -160,31 +192,5 @@ async fn a_web_site_can_do_nothing_here() {
         let (head, _) = ask(&scheduler, "GET /status", &format!("origin: {origin}\r\n")).await;
         let allowed = format!("access-control-allow-origin: {origin}");
         assert_eq!(head.lines().any(|line| line == allowed), may_read, "{origin}: {head}");
-    }
-}
-
-/// The page as a browser has it after a moment, or `None` with a message where there is no browser.
-fn browse(page: &str) -> Option<String> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/browse.sh");
-    let output = Command::new("bash").args([script, page]).stderr(Stdio::inherit()).output().expect("run bash");
-    let there_is_none = output.status.code() == Some(69);
-    assert!(there_is_none || output.status.success(), "the browser: {}", output.status);
-    (!there_is_none).then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_browser_shows_stores_and_regions() {
-    let scheduler = with_reports().await;
-    let url = format!("http://{}/#region=1", scheduler.address);
-    let Some(page) = tokio::task::spawn_blocking(move || browse(&url)).await.unwrap() else { return };
-    for told in [
-        "2 regions on 3 stores, all healthy",
-        "leads 1 of 2 regions",
-        "data-cells=\"6\"", // two regions on three stores
-        "from \"\" to \"m\"",
-        "about 7 keys",
-        "It has its 3 replicas", // the scheduler's own words about the region
-    ] {
-        assert!(page.contains(told), "{told:?} is not in\n{page}");
     }
 }

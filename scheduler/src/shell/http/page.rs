@@ -12,6 +12,7 @@ const PAGE: &str = concat!(
     include_str!("page/layout.js"),
     include_str!("page/map.js"),
     include_str!("page/chart.js"),
+    include_str!("page/keys.js"),
     include_str!("page/main.js"),
     "</script>",
 );

@@ -44,6 +44,8 @@ struct Scheduler {
     leads: bool,
     /// This scheduler has heard of it a moment ago. Those that do not lead hear of the leader alone.
     answers: bool,
+    /// Empty for programs before 0.1.2.
+    version: String,
 }
 
 #[derive(Serialize)]
@@ -74,6 +76,9 @@ struct StoreStatus {
     address: String,
     status_address: String,
     state: &'static str,
+    /// Empty for programs before 0.1.2.
+    version: String,
+    labels: BTreeMap<String, String>,
     /// Bytes of its disk, as it has last said.
     capacity: u64,
     available: u64,
@@ -126,6 +131,7 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Json<Status> {
         leads: member.member_id == leader_id,
         answers: node.hears(member.member_id),
         name: member.name,
+        version: member.git_hash,
     };
     let schedulers: Vec<Scheduler> = members.into_iter().map(scheduler).collect();
     if let Some(cluster) = &mut cluster {
@@ -180,6 +186,8 @@ fn store_status(store: &StoreInfo, states: &BTreeMap<u64, &'static str>, load: V
         address: store.meta.address.clone(),
         status_address: store.meta.status_address.clone(),
         state: states.get(&store.meta.id).copied().unwrap_or_default(),
+        version: store.meta.git_hash.clone(),
+        labels: store.meta.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
         capacity: stats.map_or(0, |stats| stats.capacity),
         available: stats.map_or(0, |stats| stats.available),
         load: load.into_iter().map(|load| (load.until_ms, load.reads, load.writes)).collect(),

@@ -12,16 +12,16 @@ function el(name, properties = {}, ...children) {
   return element;
 }
 
+/** Replaces an element's children only if they differ, so that an update keeps the focus and selected text. */
+function fill(id, ...children) {
+  const next = el('div', {}, ...children).childNodes, shown = $(id).childNodes;
+  if (next.length !== shown.length || [...next].some((child, at) => !child.isEqualNode(shown[at]))) $(id).replaceChildren(...next);
+}
+
 const number = value => value.toLocaleString('en');
 const many = (count, thing) => `${number(count)} ${thing}${count === 1 ? '' : 's'}`;
 const size = mib => mib < 1024 ? `${number(Math.round(mib))} MiB` : mib < 1024 ** 2 ? `${(mib / 1024).toFixed(1)} GiB` : `${(mib / 1024 ** 2).toFixed(1)} TiB`;
 const span = ms => ms < 60_000 ? `${Math.max(0, Math.round(ms / 1000))} s` : ms < 3_600_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
-/** Bytes in hexadecimal as people read them: as in tinykv-ctl. */
-const text = hex => (hex.match(/../g) ?? []).map(pair => {
-  const byte = parseInt(pair, 16);
-  return byte === 92 ? '\\\\' : byte >= 32 && byte < 127 ? String.fromCharCode(byte) : `\\x${pair}`;
-}).join('');
-const hex = key => [...new TextEncoder().encode(key)].map(byte => byte.toString(16).padStart(2, '0')).join('');
 
 // ---- who knows the cluster ----
 
@@ -55,11 +55,13 @@ async function ask() {
 }
 
 async function look() {
-  const status = still || document.hidden ? null : await ask();
-  if (status) {
+  const isLive = () => !still && !document.hidden;
+  const status = isLive() ? await ask() : undefined;
+  // A click is lost if its element is replaced while the button is down.
+  if (status && isLive() && !document.querySelector('#stores :active, #work li:active')) {
     cluster = status.cluster;
     show(status);
-  } else if (!still && !document.hidden) {
+  } else if (status === null && isLive()) {
     verdict('wrong', cluster ? 'No scheduler leader is reachable. Showing the last known state.' : 'No scheduler leader is reachable: a majority of the schedulers must be running.');
     document.body.classList.add('stale');
   }
@@ -80,17 +82,37 @@ function show(status) {
   if (wrong) verdict('wrong', `${many(wrong, 'problem')} ${wrong === 1 ? 'needs' : 'need'} attention`);
   else if (cluster.problems.length) verdict('heals', 'The scheduler is repairing the cluster');
   else verdict('well', `${regions} on ${many(cluster.stores.length, 'store')}, all healthy`);
-  $('schedulers').replaceChildren(...status.schedulers.map(({ name, leads, answers, url }) =>
-    el('li', { className: leads ? 'leads' : answers ? '' : 'away', title: leads ? `leader, at ${url}` : answers ? url : `${url} is unreachable: restart it` }, name)));
-  $('problems').replaceChildren(...cluster.problems.map(({ what, remedy, heals }) =>
+  fill('schedulers', ...status.schedulers.map(({ name, leads, answers, url, version }) =>
+    el('li', { className: leads ? 'leads' : answers ? '' : 'away', title: leads ? `leader, at ${url}` : answers ? url : `${url} is unreachable: restart it` }, name, el('small', {}, versionText(version)))));
+  showVersions(status.schedulers);
+  showKeyspaces();
+  fill('problems', ...cluster.problems.map(({ what, remedy, heals }) =>
     el('li', { className: heals ? 'heals' : '' }, el('b', {}, what), el('span', {}, ...remedy.split(/(tinykv-ctl .*)/).map((part, at) => at % 2 ? el('code', {}, part) : part)))));
   cluster.stores.forEach(store => colourOf(store.id));
-  $('stores').replaceChildren(...cluster.stores.map(head));
+  fill('stores', ...cluster.stores.map(head));
   place(cluster);
   canvas.setAttribute('aria-label', cluster.stores.map(store => `store ${store.id}: ${many(held(store).length, 'replica')}`).join(', '));
   showWork();
   drawLoad(cluster);
   showPicked();
+}
+
+/** Programs before 0.1.2 report no version. */
+const versionText = version => version || 'unknown version';
+
+function showVersions(schedulers) {
+  const members = [...schedulers.map(({ name, version }) => [name, version]), ...cluster.stores.map(({ id, version }) => [`store ${id}`, version])];
+  const versions = [...new Set(members.map(([, version]) => versionText(version)))];
+  const names = wanted => members.filter(([, version]) => versionText(version) === wanted).map(([name]) => name).join(', ');
+  $('versions').hidden = versions.length < 2;
+  fill('versions', el('b', {}, 'Mixed versions: '), `${versions.map(version => `${version} on ${names(version)}`).join('; ')}.`);
+}
+
+function showKeyspaces() {
+  const names = [...new Set(cluster.regions.map(region => region.keyspace).filter(Boolean))].sort(), chosen = $('keyspace').value;
+  $('keyspace').hidden = !names.length;
+  fill('keyspace', new Option('No keyspace', ''), ...names.map(name => new Option(name, name)));
+  if (names.includes(chosen) && $('keyspace').value !== chosen) $('keyspace').value = chosen;
 }
 
 const held = store => cluster.regions.filter(region => region.stores.includes(store.id));
@@ -102,7 +124,8 @@ function head(store) {
     el('h3', {}, `Store ${store.id}`),
     el('p', { className: 'state' }, states[store.state] ?? `leads ${number(leads)} of ${many(regions.length, 'region')}`),
     el('p', {}, size(regions.reduce((sum, region) => sum + region.mib, 0)), store.capacity ? ` · ${size(store.available / 1024 ** 2)} free` : ''),
-    el('p', { title: store.address }, store.address));
+    el('p', { title: store.address }, store.address),
+    el('p', { className: 'version', title: versionText(store.version) }, versionText(store.version)));
   article.style.setProperty('--colour', colourOf(store.id));
   return article;
 }
@@ -120,21 +143,22 @@ function showWork() {
   const [running, ended] = [true, false].map(runs => cluster.operators.filter(operator => (operator.state === 'running') === runs));
   const more = running.length > 6 ? [el('li', {}, `and ${number(running.length - 6)} more`)] : [];
   $('count').value = running.length || '';
-  $('running').replaceChildren(...(running.length ? running.slice(0, 6).map(line).concat(more) : ['None.']));
-  $('ended').replaceChildren(...(ended.length ? ended.slice(0, 30).map(line) : ['None.']));
+  fill('running', ...(running.length ? running.slice(0, 6).map(line).concat(more) : ['None.']));
+  fill('ended', ...(ended.length ? ended.slice(0, 30).map(line) : ['None.']));
 }
 
 // ---- what somebody has picked ----
 
 let picked = {};
 
-function pick(what) {
+function pick(what, keepsSearch = false) {
+  if (!keepsSearch) $('found').hidden = true;
   picked = { ...what };
   marked.picked = picked.region ?? 0;
   // So that the address can be handed on.
   history.replaceState(null, '', `#${new URLSearchParams(what)}`);
   showPicked();
-  if (cluster) $('stores').replaceChildren(...cluster.stores.map(head));
+  if (cluster) fill('stores', ...cluster.stores.map(head));
   redraw();
 }
 
@@ -144,22 +168,35 @@ async function showPicked() {
   $('picked').hidden = !region && !store;
   if (!region && !store) return;
   const facts = region
-    ? [['range', `from "${text(region.start_key)}" to ${region.end_key ? `"${text(region.end_key)}"` : 'the end'}`], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
-      ['leader', region.leader ? `store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`],
-      ...(region.keyspace ? [['keyspace', region.keyspace]] : [])]
-    : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`]];
-  const why = el('p', {}, picked.why ?? ' ');
-  $('picked').replaceChildren(el('h2', {}, region ? `Region ${region.id}` : `Store ${store.id}`),
-    el('dl', {}, ...facts.flatMap(([name, fact]) => [el('dt', {}, name), el('dd', {}, fact)])), why);
-  const asked = picked;
+    ? [...(region.keyspace ? [['keyspace', `${region.keyspace}, ${kindOf(region)} keys`]] : []),
+      ['range', rangeText(region)], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
+      ['leader', region.leader ? `store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
+    : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`],
+      ['version', versionText(store.version)], ['labels', Object.entries(store.labels ?? {}).map(label => label.join('=')).join(', ') || '–']];
+  const asked = picked, list = facts.flatMap(([name, fact]) => [el('dt', {}, name), el('dd', {}, fact)]);
+  fill('picked-title', region ? `Region ${region.id}` : `Store ${store.id}`);
+  fill('facts', ...list);
+  fill('why', picked.why ?? '');
   const told = await get(`${leading}/why/${region ? 'region' : 'store'}/${(region ?? store).id}`);
-  if (asked === picked && told) picked.why = why.textContent = told.replace(/^region \d+: /, '').replace(/^./, first => first.toUpperCase());
+  if (asked === picked && told) fill('why', picked.why = told.replace(/^region \d+: /, '').replace(/^./, first => first.toUpperCase()));
 }
 
-/** The region with this id, or else the one that holds this key. */
-function find(wanted) {
-  const key = hex(wanted), holds = region => region.start_key <= key && (!region.end_key || key < region.end_key);
-  return cluster.regions.find(region => String(region.id) === wanted) ?? cluster.regions.find(holds);
+/** Selects the first region that the search finds, and lists all of them. */
+function find() {
+  const typed = $('wanted').value, keyspace = $('keyspace').value;
+  if (!cluster || !typed) return;
+  const found = search(cluster.regions, typed, keyspace);
+  const choice = ([region, reasons]) => el('button', { onclick: () => pick({ region }, true) }, `Region ${region}: ${reasons.join(', ')}`);
+  const none = cluster.regions.length < cluster.region_count
+    ? `Not in the first ${number(cluster.regions.length)} regions, which are all that this page shows.` : 'No known region holds this key.';
+  pick(found.length ? { region: found[0][0] } : {});
+  $('found').replaceChildren(el('h2', {}, `Search for "${typed}"${keyspace && ` in ${keyspace}`}`), ...(found.length ? found.map(choice) : [none]));
+  $('found').hidden = false;
+}
+
+function pickFromAddress() {
+  const [[kind, id] = []] = new URLSearchParams(location.hash.slice(1));
+  pick(kind === 'region' || kind === 'store' ? { [kind]: Number(id) } : {});
 }
 
 // ---- hands ----
@@ -171,14 +208,14 @@ canvas.onmousemove = event => {
   marked.hovered = region;
 };
 canvas.onmouseleave = () => { marked.hovered = 0; redraw(); };
-canvas.onclick = event => pick({ region: regionAt(event) });
+canvas.onclick = event => pick(regionAt(event) ? { region: regionAt(event) } : {});
 $('help').onclick = () => $('keys').showModal();
 $('find').onsubmit = event => {
   event.preventDefault();
-  const region = cluster && find($('wanted').value);
-  if (region) pick({ region: region.id });
+  find();
   $('wanted').blur();
 };
+$('keyspace').onchange = find;
 
 function step(by) {
   const at = cluster.regions.findIndex(region => region.id === picked.region), count = cluster.regions.length;
@@ -188,7 +225,7 @@ function step(by) {
 const hands = {
   ArrowLeft: () => step(-1),
   ArrowRight: () => step(1),
-  '/': () => $('wanted').select(),
+  '/': () => { $('wanted').focus(); $('wanted').select(); },
   '?': () => $('keys').showModal(),
   Escape: () => pick({}),
   ' ': () => {
@@ -201,19 +238,23 @@ const hands = {
     redraw();
   },
 };
-document.onkeydown = event => {
+// A listener, because an `onkeydown` handler that returns false swallows the key.
+document.addEventListener('keydown', event => {
   if (event.ctrlKey || event.metaKey || event.altKey || $('keys').open || !cluster) return;
-  if (event.target === $('wanted')) return event.key === 'Escape' && $('wanted').blur();
+  if ($('find').contains(event.target)) {
+    if (event.key === 'Escape') event.target.blur();
+    return;
+  }
   const store = cluster.stores[event.key - 1], hand = hands[event.key] ?? hands[event.key.toLowerCase()] ?? (store && (() => pick({ store: store.id })));
   if (!hand || (event.key === ' ' && event.target.matches('button'))) return;
   event.preventDefault();
   hand();
-};
+});
 
 onerror = message => verdict('wrong', `The dashboard failed (${message}). Reload the page.`);
 document.documentElement.dataset.theme = localStorage.theme ?? '';
-const [[kind, id] = []] = new URLSearchParams(location.hash.slice(1));
-pick(kind === 'region' || kind === 'store' ? { [kind]: Number(id) } : {});
+onhashchange = pickFromAddress;
+pickFromAddress();
 new ResizeObserver(() => cluster && place(cluster)).observe($('map'));
 matchMedia('(prefers-color-scheme: dark)').onchange = redraw;
 look();
