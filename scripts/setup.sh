@@ -12,6 +12,7 @@
 #   book        mdbook, which makes a book of docs/
 #   fixtures    xz, which unpacks the data directories of earlier releases
 #   browser     Chromium, for the tests of web pages
+#   monitoring  Prometheus and promtool, for the tests of the alert rules
 #   api         jq, which prepares the input of the API check
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
@@ -104,6 +105,7 @@ missing_packages() {
         ;;
       fixtures) if ! has xz; then echo xz-utils; fi ;;
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
+      monitoring) if ! has prometheus || ! has promtool; then echo prometheus; fi ;;
       api | notices) if ! has jq; then echo jq; fi ;;
       dist) if ! has dpkg-shlibdeps; then echo dpkg-dev; fi ;;
       dist-test)
@@ -117,7 +119,7 @@ missing_packages() {
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
       book) ;; # is no Debian package, see install_mdbook
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser api notices dist dist-test grading" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring api notices dist dist-test grading" ;;
     esac
   done | sort -u
 }

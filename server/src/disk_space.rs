@@ -54,6 +54,7 @@ impl DiskSpace {
     /// Watches the disk that `folder` is on until `stop`. It has to keep `reserve` bytes free; 0 = it is not watched.
     pub fn watch(folder: &Path, reserve: u64, metrics: Arc<Metrics>, stop: StopSignal, log: &Logger) -> Self {
         let space = Self { room: Arc::new(AtomicU8::new(Room::Enough as u8)), reserve };
+        metrics.disk_reserve.set(i64::try_from(reserve).unwrap_or(i64::MAX));
         if reserve > 0 {
             space.look(folder, &metrics, log);
             tokio::spawn(space.clone().keep_looking(folder.to_path_buf(), metrics, stop, log.clone()));

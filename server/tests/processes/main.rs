@@ -37,6 +37,7 @@
 //! | `large_data` | answers and entries of many mebibytes |
 //! | `certificates` | a cluster with TLS under the official client: who may do what, and new certificates |
 //! | `released` | the data, flags, settings, routes and metrics of earlier releases still work |
+//! | `monitoring` | the alert rules and the Grafana dashboard, with a real Prometheus |
 //! | `bad_input` | wrong requests and garbage on the ports |
 //! | `bad_start` | starts that must be refused |
 //!
@@ -69,6 +70,7 @@ mod large_data;
 mod lost_majority;
 mod manual;
 mod members;
+mod monitoring;
 mod official_client;
 mod own_client;
 mod partitions;
