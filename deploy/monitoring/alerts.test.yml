@@ -293,6 +293,8 @@ tests:
     input_series:
       - series: 'tinykv_command_errors_total{cluster="bad",job="tinykv-store",instance="s1",command="RawGet"}'
         values: 0+300x70
+      - series: 'tinykv_command_errors_total{cluster="good",job="tinykv-store",instance="s1",command="KvScanLock"}'
+        values: 0+300x70
       - series: 'tinykv_command_errors_total{cluster="good",job="tinykv-store",instance="s1",command="RawGet"}'
         values: 0+60x70
       - series: 'tinykv_command_duration_seconds_count{cluster="bad",job="tinykv-store",instance="s1",command="RawGet"}'

@@ -140,9 +140,10 @@ groups:
           manual: docs/operate/monitoring.md#slow-or-rejected-requests
 
       # Clients retry a few errors after every split or election, so an almost idle store is ignored.
+      # KvScanLock is left out because the stores' own GC retries it while a region has no leader.
       - alert: TinyKVRequestsFailing
         expr: |
-          sum by (cluster, instance) (rate(tinykv_command_errors_total[5m]))
+          sum by (cluster, instance) (rate(tinykv_command_errors_total{command!="KvScanLock"}[5m]))
           / (sum by (cluster, instance) (rate(tinykv_command_duration_seconds_count[5m])) > 1) > 0.2
         for: 10m
         labels: { severity: warning }
