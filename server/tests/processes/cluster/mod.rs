@@ -16,6 +16,7 @@ pub mod process;
 pub mod proxy;
 pub mod rpc;
 pub mod status;
+pub mod versions;
 pub mod wait;
 
 use std::path::{Path, PathBuf};
@@ -69,6 +70,8 @@ struct Store {
     status_addr: String,
     data_dir: PathBuf,
     log: PathBuf,
+    /// The program to start instead of today's.
+    program: Option<PathBuf>,
     process: Option<Process>,
 }
 
@@ -78,6 +81,8 @@ struct Scheduler {
     addr: String,
     /// The proxy at that address, if there is one, and the address behind it.
     proxy: Option<(Proxy, String)>,
+    /// The program to start instead of today's.
+    program: Option<PathBuf>,
     process: Option<Process>,
 }
 
@@ -145,6 +150,13 @@ impl Cluster {
         proxy.cut(Vec::from_iter(is_cut.then(std::process::id)).as_slice());
     }
 
+    /// From now on exactly these stores cannot reach store `number`.
+    pub fn cut_stores_from_store(&self, number: usize, stores: &[usize]) {
+        let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
+        let pids: Vec<u32> = stores.iter().map(|store| self.store_pid(*store).expect("a running store")).collect();
+        proxy.cut(&pids);
+    }
+
     /// Chooses folders and ports, starts nothing.
     pub fn prepare(options: Options) -> Self {
         let parent = options.parent.unwrap_or_else(default_parent);
@@ -163,10 +175,11 @@ impl Cluster {
                 status_addr: ports::free_address(),
                 data_dir: folder.path().join(format!("store-{number}")),
                 log: folder.path().join(format!("store-{number}.log")),
+                program: None,
                 process: None,
             })
             .collect();
-        let scheduler = |_| Scheduler { addr: ports::free_address(), proxy: None, process: None };
+        let scheduler = |_| Scheduler { addr: ports::free_address(), proxy: None, program: None, process: None };
         let schedulers = (0..options.schedulers).map(scheduler).collect();
         let (scheduler_args, open_files) = (options.scheduler_args, options.open_files);
         Cluster { folder, schedulers, scheduler_args, stores, config_file, open_files }
@@ -199,9 +212,22 @@ impl Cluster {
     /// The same for any of them. All but the first join the others.
     pub async fn start_scheduler_number(&mut self, number: usize) {
         assert!(self.schedulers[number].process.is_none(), "the scheduler is running already");
-        let name = if number == 0 { "scheduler".to_owned() } else { format!("scheduler-{}", number + 1) };
+        let (name, addr) = (scheduler_name(number), self.schedulers[number].addr.clone());
+        let log = self.folder.path().join(format!("{name}.log"));
+        let program = self.schedulers[number].program.clone().unwrap_or_else(process::scheduler_binary);
+        self.schedulers[number].process = Some(self.spawn(&name, &program, &self.scheduler_args(number), &log));
+        wait_until("the scheduler to answer GetMembers", START_BOUND, || rpc::cluster_id(&addr)).await;
+    }
+
+    /// A scheduler's data directory.
+    pub fn scheduler_dir(&self, number: usize) -> PathBuf {
+        self.folder.path().join(scheduler_name(number))
+    }
+
+    /// The command line of scheduler `number`.
+    pub fn scheduler_args(&self, number: usize) -> Vec<String> {
         let addr = self.schedulers[number].addr.clone();
-        let data_dir = self.folder.path().join(&name).display().to_string();
+        let data_dir = self.scheduler_dir(number).display().to_string();
         let mut args = vec!["--data-dir".to_owned(), data_dir, "--addr".to_owned()];
         match &self.schedulers[number].proxy {
             Some((_, behind)) => args.extend([behind.clone(), "--advertise-addr".to_owned(), addr.clone()]),
@@ -211,10 +237,7 @@ impl Cluster {
         if number > 0 {
             args.extend(["--join".to_owned(), self.schedulers[0].addr.clone()]);
         }
-        let log = self.folder.path().join(format!("{name}.log"));
-        let process = self.spawn(&name, &process::scheduler_binary(), &args, &log);
-        self.schedulers[number].process = Some(process);
-        wait_until("the scheduler to answer GetMembers", START_BOUND, || rpc::cluster_id(&addr)).await;
+        args
     }
 
     /// Starts store `number` (again) on its own ports and data folder. Does not wait.
@@ -222,7 +245,8 @@ impl Cluster {
         let args = self.store_args(number);
         let store = &self.stores[number];
         assert!(store.process.is_none(), "store {number} is running already");
-        let process = self.spawn(&format!("store-{number}"), &process::server_binary(), &args, &store.log);
+        let program = store.program.clone().unwrap_or_else(process::server_binary);
+        let process = self.spawn(&format!("store-{number}"), &program, &args, &store.log);
         self.stores[number].process = Some(process);
     }
 
@@ -285,7 +309,12 @@ impl Cluster {
 
     /// Stops the scheduler with SIGTERM and returns how it ended.
     pub async fn stop_scheduler(&mut self) -> ExitStatus {
-        let mut process = self.schedulers[0].process.take().expect("a scheduler to stop must be running");
+        self.stop_scheduler_number(0).await
+    }
+
+    /// The same for any of them.
+    pub async fn stop_scheduler_number(&mut self, number: usize) -> ExitStatus {
+        let mut process = self.schedulers[number].process.take().expect("a scheduler to stop must be running");
         process.terminate(STOP_BOUND).await
     }
 
@@ -445,6 +474,10 @@ impl Drop for Cluster {
             eprintln!("kept {}", self.folder.path().display());
         }
     }
+}
+
+fn scheduler_name(number: usize) -> String {
+    if number == 0 { "scheduler".to_owned() } else { format!("scheduler-{}", number + 1) }
 }
 
 /// Where clusters are put by default: in the target folder.

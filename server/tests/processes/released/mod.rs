@@ -4,6 +4,7 @@
 mod data;
 mod grpc;
 mod interfaces;
+mod rolling;
 
 use std::path::{Path, PathBuf};
 

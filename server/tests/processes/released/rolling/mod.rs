@@ -1,0 +1,189 @@
+//! A rolling upgrade from the real programs of a417eff, as `docs/operate/upgrade.md` describes it.
+//!
+//! `TINYKV_RELEASED_PROGRAMS` names the directory with those programs; `scripts/released.sh` builds them.
+
+mod bank;
+mod exchanges;
+mod features;
+mod load;
+mod way_back;
+mod workers;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use client::Client;
+use slog::{Discard, Logger, o};
+
+use crate::cluster::process::program;
+use crate::cluster::status::http_get;
+use crate::cluster::versions::Member;
+use crate::cluster::wait::wait_until;
+use crate::cluster::{Cluster, Options};
+use load::Load;
+
+/// The limit of every wait. It only has to end a test that is stuck.
+const BOUND: Duration = Duration::from_secs(120);
+
+/// Short intervals, so that each mixed state also sees log compaction, hibernation and GC.
+const STORE_CONFIG: &str = "[raftstore]\nstore-heartbeat = \"1s\"\nlog-gc-interval = \"1s\"\nhibernate-after = \"1s\"\n\
+                            [gc]\ninterval = \"300ms\"\n";
+
+#[derive(Clone, Copy, Debug)]
+enum Version {
+    Released,
+    Current,
+}
+
+impl Version {
+    fn program(self, name: &str) -> PathBuf {
+        match self {
+            Self::Released => released_programs().join(name),
+            Self::Current => program(name),
+        }
+    }
+
+    /// The output of this version's `tinykv-ctl`, or its error.
+    async fn try_ctl(self, cluster: &Cluster, arguments: &[&str]) -> Result<String, String> {
+        let mut command = Command::new(self.program("tinykv-ctl"));
+        command.args(["--scheduler", &cluster.scheduler_addrs().join(",")]).args(arguments);
+        let output =
+            tokio::task::spawn_blocking(move || command.output()).await.expect("join").expect("run tinykv-ctl");
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
+    /// Repeats a command until it succeeds: the scheduler rejects an operator while a region elects or catches up.
+    async fn ctl(self, cluster: &Cluster, arguments: &[&str]) -> String {
+        wait_until(&format!("{self:?} tinykv-ctl {arguments:?}"), BOUND, || self.try_ctl(cluster, arguments)).await
+    }
+}
+
+fn released_programs() -> PathBuf {
+    let directory = std::env::var_os("TINYKV_RELEASED_PROGRAMS");
+    let directory = directory.expect("TINYKV_RELEASED_PROGRAMS is not set; run `make test-all PARTS=upgrade`");
+    // A relative path starts at the root of the repository.
+    let directory = super::root().join(directory);
+    assert!(
+        directory.join("tinykv-server").exists(),
+        "{} has no programs; run scripts/released.sh",
+        directory.display()
+    );
+    directory
+}
+
+fn options(schedulers: usize) -> Options {
+    Options { schedulers, store_config: Some(STORE_CONFIG.to_owned()), ..Options::default() }
+}
+
+async fn connect(cluster: &Cluster) -> Client {
+    let client = Client::connect_with(cluster.scheduler_addrs(), BOUND, Logger::root(Discard, o!())).await;
+    client.expect("connect to the schedulers")
+}
+
+async fn store_id(cluster: &Cluster, number: usize) -> u64 {
+    let status = wait_until("a store's status", BOUND, || http_get(cluster.status_addr(number), "/status")).await;
+    serde_json::from_str::<serde_json::Value>(&status).expect("JSON")["store_id"].as_u64().expect("a store id")
+}
+
+async fn stop(cluster: &mut Cluster, member: Member) {
+    let status = match member {
+        Member::Scheduler(number) => cluster.stop_scheduler_number(number).await,
+        Member::Store(number) => cluster.stop_store(number).await,
+    };
+    assert!(status.success(), "{member:?} ended with {status}");
+}
+
+/// Starts a member, and waits for `/ready` if its program has that route.
+async fn start(cluster: &mut Cluster, member: Member) {
+    let address = match member {
+        Member::Scheduler(number) => {
+            cluster.start_scheduler_number(number).await;
+            cluster.scheduler_addrs().swap_remove(number)
+        }
+        Member::Store(number) => {
+            cluster.start_store(number);
+            cluster.status_addr(number).to_owned()
+        }
+    };
+    if cluster.is_current(member) {
+        wait_until(&format!("{member:?} to be ready"), BOUND, || http_get(&address, "/ready")).await;
+    }
+}
+
+async fn upgrade(cluster: &mut Cluster, member: Member) {
+    stop(cluster, member).await;
+    cluster.set_programs(member, None);
+    start(cluster, member).await;
+}
+
+/// While the schedulers are mixed, has one of the majority's version lead. Both versions get their turn that way.
+async fn let_the_majority_lead(cluster: &mut Cluster) {
+    let count = cluster.scheduler_addrs().len();
+    let upgraded = (0..count).filter(|number| cluster.is_current(Member::Scheduler(*number))).count();
+    loop {
+        let leader = Member::Scheduler(cluster.leading_scheduler().await);
+        if cluster.is_current(leader) == (2 * upgraded > count) {
+            return;
+        }
+        stop(cluster, leader).await;
+        start(cluster, leader).await;
+    }
+}
+
+/// Upgrades the members under load, in the order that `arrange` gives them. Returns the upgraded cluster.
+async fn roll(schedulers: usize, arrange: fn(&mut [Member])) -> Cluster {
+    let mut cluster = Cluster::start_from(&released_programs(), options(schedulers)).await;
+    let client = connect(&cluster).await;
+    exchanges::prepare(&cluster).await;
+    let load = Load::start(&cluster).await;
+    load.wait_for_progress().await;
+
+    let mut members = cluster.members();
+    arrange(&mut members);
+    for (step, member) in members.iter().enumerate() {
+        eprintln!("upgrading {member:?}");
+        let garbage = exchanges::Garbage::write(&client).await;
+        upgrade(&mut cluster, *member).await;
+        let_the_majority_lead(&mut cluster).await;
+        load.wait_for_progress().await;
+        exchanges::run_all(&cluster, &client, &load, step).await;
+        garbage.collect(&cluster, &client, step).await;
+        match step + 1 < members.len() {
+            true => features::assert_off(&cluster, &client).await,
+            false => features::assert_on(&cluster, &client).await,
+        }
+        cluster.assert_running();
+    }
+    load.wait_for_progress().await;
+    load.finish().await;
+    cluster
+}
+
+/// Stops the cluster, and compares the stores' engines key by key.
+async fn assert_equal_replicas(mut cluster: Cluster) {
+    cluster.wait_equal_applied(BOUND).await;
+    // Without a scheduler, GC writes nothing between the stops of two stores.
+    (0..cluster.scheduler_addrs().len()).for_each(|number| cluster.kill_scheduler_number(number));
+    cluster.wait_equal_applied(BOUND).await;
+    for number in 0..cluster.len() {
+        stop(&mut cluster, Member::Store(number)).await;
+    }
+    assert!(crate::cluster::engine::assert_equal_data(&cluster) > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn schedulers_first() {
+    assert_equal_replicas(roll(3, |_| {}).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stores_first() {
+    assert_equal_replicas(roll(3, |members| members.rotate_left(3)).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_scheduler_between_the_stores() {
+    assert_equal_replicas(roll(1, |members| members.swap(0, 1)).await).await;
+}

@@ -1,0 +1,122 @@
+//! What the released programs do after an upgrade, and how an operator undoes the upgrade of one member.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::features::{wait_for_current_format, wait_for_no_problem};
+use super::{BOUND, Version, connect, exchanges, options, released_programs, start, stop, store_id, upgrade};
+use crate::cluster::process::Process;
+use crate::cluster::versions::Member;
+use crate::cluster::wait::wait_until;
+use crate::cluster::{Cluster, Options};
+
+const STORE: Member = Member::Store(2);
+const SCHEDULER: Member = Member::Scheduler(2);
+
+fn directory_of(cluster: &Cluster, member: Member) -> std::path::PathBuf {
+    match member {
+        Member::Scheduler(number) => cluster.scheduler_dir(number),
+        Member::Store(number) => cluster.data_dir(number).to_owned(),
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("run cp").success());
+}
+
+/// Runs the released program in the place of a stopped member, and checks that it fails with these words.
+async fn assert_refused(cluster: &Cluster, member: Member, directory: &Path, words: &str) {
+    let (name, mut arguments) = match member {
+        Member::Scheduler(number) => ("tinykv-scheduler", cluster.scheduler_args(number)),
+        Member::Store(number) => ("tinykv-server", cluster.store_args(number)),
+    };
+    let mut set = |flag: &str, value: String| {
+        let position = arguments.iter().position(|argument| argument == flag).expect("the flag");
+        arguments[position + 1] = value;
+    };
+    set("--data-dir", directory.display().to_string());
+    if directory.ends_with("empty") {
+        // A new member may not take the address of an existing one.
+        set("--addr", crate::cluster::ports::free_address());
+    }
+    let log = tempfile::NamedTempFile::new_in(cluster.folder()).expect("a log file");
+    let mut process = Process::spawn(name, &Version::Released.program(name), &arguments, log.path());
+    let output = wait_until(&format!("the released {name} to refuse {}", directory.display()), BOUND, || {
+        let (status, output) = (process.exit_status(), std::fs::read_to_string(log.path()).expect("read the log"));
+        async move { if status.is_some_and(|status| !status.success()) { Ok(output) } else { Err(output) } }
+    })
+    .await;
+    assert!(output.contains(words), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_released_program_cannot_return_after_the_upgrade() {
+    let mut cluster = Cluster::start_from(&released_programs(), options(3)).await;
+    let (client, folder) = (connect(&cluster).await, cluster.folder().to_owned());
+    let old_copy = |member| folder.join(format!("copy of {member:?}"));
+    client.raw().put("key", "value").await.expect("put");
+    for member in [STORE, SCHEDULER] {
+        stop(&mut cluster, member).await;
+        copy(&directory_of(&cluster, member), &old_copy(member));
+        start(&mut cluster, member).await;
+    }
+    cluster.wait_serving(BOUND).await;
+    for member in cluster.members() {
+        upgrade(&mut cluster, member).await;
+    }
+    wait_for_current_format(&client).await;
+
+    let empty = cluster.folder().join("empty");
+    let too_old = "supports data format 1, but the cluster has format 2";
+    for (member, about_upgraded, about_copy) in [
+        (STORE, "this version does not know; use the version that wrote it", "was copied"),
+        (SCHEDULER, "its format is 2, this program writes 1", too_old),
+    ] {
+        stop(&mut cluster, member).await;
+        assert_refused(&cluster, member, &directory_of(&cluster, member), about_upgraded).await;
+        assert_refused(&cluster, member, &empty, too_old).await;
+        std::fs::remove_dir_all(&empty).expect("remove the directory");
+        assert_refused(&cluster, member, &old_copy(member), about_copy).await;
+        start(&mut cluster, member).await;
+    }
+    exchanges::lead(&cluster, Version::Current, "key", 2).await;
+    assert_eq!(client.raw().get("key").await.expect("get"), Some("value".into()));
+    wait_for_no_problem(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn before_the_format_rises_a_member_goes_back_as_a_new_one() {
+    // The scheduler has to rebuild replicas.
+    let options = Options { scheduler_args: Vec::new(), ..options(3) };
+    let mut cluster = Cluster::start_from(&released_programs(), options).await;
+    let client = connect(&cluster).await;
+    client.raw().put("key", "value").await.expect("put");
+    // An upgraded scheduler leads, and sends its state to the released one.
+    for member in [Member::Scheduler(0), Member::Scheduler(1), SCHEDULER, STORE] {
+        upgrade(&mut cluster, member).await;
+    }
+    let (members, _) = client.scheduler().get_members().await.expect("the schedulers");
+    let address = cluster.scheduler_addrs().swap_remove(2);
+    let scheduler = members.iter().find(|member| member.address() == Some(&address)).expect("the third scheduler");
+    let (scheduler, store) = (scheduler.member_id.to_string(), store_id(&cluster, 2).await.to_string());
+
+    for (member, removal) in
+        [(SCHEDULER, ["scheduler", "member", "remove", &scheduler]), (STORE, ["store", "remove", &store, "--force"])]
+    {
+        stop(&mut cluster, member).await;
+        Version::Current.ctl(&cluster, &removal).await;
+        std::fs::remove_dir_all(directory_of(&cluster, member)).expect("remove the directory");
+        cluster.set_programs(member, Some(&released_programs()));
+        start(&mut cluster, member).await;
+    }
+    exchanges::lead(&cluster, Version::Released, "key", 2).await;
+    assert_eq!(client.raw().get("key").await.expect("get"), Some("value".into()));
+
+    // The released scheduler counts for the quorum.
+    cluster.kill_scheduler_number(0);
+    wait_until("a timestamp from two schedulers", BOUND, || async {
+        client.scheduler().tso(1).await.map_err(|error| error.to_string())
+    })
+    .await;
+    cluster.assert_running();
+}
