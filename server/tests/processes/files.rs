@@ -8,7 +8,8 @@ use crate::cluster::{Cluster, Options, process};
 
 async fn one_store(max_entry_size: &str) -> Cluster {
     let store_config = Some(format!("[raftstore]\nmax-entry-size = \"{max_entry_size}\"\n"));
-    Cluster::start_with(Options { stores: 1, store_config, ..Options::default() }).await
+    let scheduler_args = vec!["--max-replicas".to_owned(), "1".to_owned()];
+    Cluster::start_with(Options { stores: 1, store_config, scheduler_args, ..Options::default() }).await
 }
 
 /// Runs `tinykv` in the directory of `home`, which also holds its progress records. Returns standard output, or
@@ -39,7 +40,8 @@ async fn a_file_with_one_bad_row_writes_nothing() {
     ];
     for kind in ["-", "- --raw"] {
         for (row, cause) in &bad_rows {
-            let message = tinykv(&cluster, &format!("import {kind}"), &format!("key,value\n{rows}{row}\n")).unwrap_err();
+            let message =
+                tinykv(&cluster, &format!("import {kind}"), &format!("key,value\n{rows}{row}\n")).unwrap_err();
             assert!(message.contains("line 1502") && message.contains(cause), "{message}");
         }
         assert_eq!(tinykv(&cluster, &format!("export {kind}"), "").unwrap(), "");
@@ -60,10 +62,10 @@ async fn a_raw_export_keeps_each_expiry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_resumes_only_with_the_same_pairs_cluster_and_kind() {
-    let (small, other) = tokio::join!(one_store("32KiB"), one_store("1MiB"));
+    let (small, other) = tokio::join!(one_store("60KiB"), one_store("1MiB"));
     // The first batch succeeds. The second one fails, with a pair that is too small to be tried beforehand.
     let rows: String = (0..1000).map(|number| format!("k{number},v\n")).collect();
-    let table = format!("key,value\n{rows}large,{}\n", "v".repeat(40 << 10));
+    let table = format!("key,value\n{rows}large,{}\n", "v".repeat(62 << 10));
     let interrupt = |arguments: &str, input: &str| tinykv(&small, arguments, input).unwrap_err();
     assert!(interrupt("import - --raw", &table).contains("stopped after 1000 of 1001 pairs"));
 

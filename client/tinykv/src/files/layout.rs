@@ -75,7 +75,8 @@ impl Layout {
                     return Err(error);
                 }
                 let has_names = [&options.key_column, &options.value_column].into_iter().flatten().any(|c| is_name(c));
-                let header = ((options.header || has_names) && !sample.rows.is_empty()).then_some(0);
+                let below_title = sample.rows.iter().position(|row| row.width() > 1 && !row.resembles_comment());
+                let header = below_title.filter(|_| options.header || has_names);
                 (sample, header)
             }
         };
@@ -153,8 +154,8 @@ impl Layout {
         notes: &mut Vec<String>,
     ) -> Result<()> {
         let number = |flag: &Option<String>| match flag {
-            Some(name) if is_name(name) && options.no_header => {
-                Err(Error::Usage(format!("with --no-header, give the column `{name}` as a number from 1")))
+            Some(name) if is_name(name) && !rows.is_empty() => {
+                Err(Error::Usage(format!("without a header, give the column `{name}` as a number from 1")))
             }
             _ => Ok(flag.as_deref().and_then(column_number)),
         };
@@ -243,7 +244,11 @@ fn declared_delimiter(source: &Source, options: &ReadOptions) -> Result<Option<c
 /// The index of the sample whose delimiter splits the most rows. A tie is an error.
 fn choose_delimiter(source: &Source, samples: &[Sample]) -> Result<usize> {
     let most = samples.iter().map(Sample::split_rows).max().unwrap_or(0);
-    let mut best = (0..samples.len()).filter(|index| samples[*index].split_rows() == most);
+    // With decimal commas, a comma in the title is enough to put the comma ahead of the real delimiter.
+    let is_comma_ahead = most > 2 && samples[0].split_rows() == most;
+    let splits_all_but_title = |sample: &Sample| sample.split_rows() == most - 1 && sample.rows[0].fields.len() == 1;
+    let is_best = |sample: &Sample| sample.split_rows() == most || (is_comma_ahead && splits_all_but_title(sample));
+    let mut best = (0..samples.len()).filter(|index| is_best(&samples[*index]));
     match (best.next(), best.next()) {
         (Some(one), Some(other)) if most > 0 => {
             let line = samples[one].rows[0].line;

@@ -101,8 +101,10 @@ fn json_values_keep_their_exact_text() {
 
 #[test]
 fn an_ambiguous_file_is_refused_with_its_line_and_the_flag_that_decides_it() {
-    let cases: [(&[u8], u64, &str, Entry); 16] = [
+    let cases: [(&[u8], u64, &str, Entry); 18] = [
         (b"apple;1,5\nbread;2,25\n", 1, "--delimiter ;", entry("apple", "1,5")),
+        (b"Prices, May\na;1,5\nb;2,5\n", 1, "--delimiter ,", entry("Prices", " May")),
+        (b"Staff,\nid,name\n1,Alice\n", 1, "--no-header", entry("Staff", "")),
         (b"id,name\n1,Alice\n", 1, "--header", entry("1", "Alice")),
         (b"id,name\n1,Alice\n", 1, "--no-header", entry("id", "name")),
         (b"key,value\ndir,D:\\x64\\x86\nhost,\\\\server\n", 2, "--backslashes literal", entry("dir", r"D:\x64\x86")),
@@ -132,6 +134,7 @@ fn flags_choose_the_columns() {
     for flags in ["--key-column email --value-column Age", "--header --key-column 3 --value-column 2"] {
         assert_eq!(read(&format!("a.csv {flags}"), "name;age;EMAIL\nAda;36;a@b\n"), [entry("a@b", "36")]);
     }
+    assert_eq!(read("a.csv --header", "Staff,\nid,name\n1,Ada\n"), [entry("1", "Ada")]);
     assert_eq!(read("a.csv --key-column 2", "1,a\n"), [entry("a", "1")]);
     assert_eq!(read("a.jsonl --key-column id --value-column n", r#"{"id":1,"n":"Ada"}"#), [entry("1", "Ada")]);
 }
