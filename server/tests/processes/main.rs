@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `official_client` | every operation of the `tikv-client` crate's raw client |
 //! | `own_client` | the same and more with the client of this project, while regions split and stores die |
+//! | `files` | `tinykv import` and `export`: limits, resuming, expiry and pipes |
 //! | `change_feed` | what a subscriber puts together is what a reader finds, meanwhile |
 //! | `command_line` | the shell, single commands and the benchmark of `tinykv` |
 //! | `up` | `tinykv up`: start, restart, signals and mistakes |
@@ -58,6 +59,7 @@ mod ctl;
 mod damaged_log;
 mod damaged_tables;
 mod dead_clients;
+mod files;
 mod flashback;
 mod forgotten_store;
 mod full_disk;

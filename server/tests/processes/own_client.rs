@@ -195,7 +195,7 @@ async fn the_program_reads_lines_and_files() {
     assert!(is_ok && said.contains("2500 pairs"), "{said}");
     let lines = std::fs::read_to_string(copy).expect("the copy is there");
     assert_eq!(lines.lines().nth(7), Some("{\"key\":\"0007\",\"value\":\"7, \\\\x00\"}"));
-    // A file that is wrong in the middle is written up to there, and goes on from there once it is mended.
+    // A file that is wrong in the middle is refused with the line.
     std::fs::write(file, format!("key,value\n{rows}{rows}only a key\n")).expect("write the file");
     let (is_ok, said) = tinykv(&["import", file], "");
     assert!(!is_ok && said.contains("line 5002"), "{said}");
