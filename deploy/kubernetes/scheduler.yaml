@@ -79,12 +79,13 @@ spec:
             - sh
             - -ec
             # Pod 0 creates the cluster, unless the others already have one: then it has only lost its volume.
+            # Unlike /health, /status does not respond while a scheduler still waits to join.
             - |
               join=--join=$(SCHEDULERS)
               if [ $(POD) = tinykv-scheduler-0 ] && [ ! -d /var/lib/tinykv/scheduler ]; then
                 join=
                 for scheduler in `echo $(SCHEDULERS) | tr , " "`; do
-                  if curl --fail --silent --max-time 3 --output /dev/null "http://$scheduler/health"; then
+                  if curl --silent --max-time 3 --output /dev/null "http://$scheduler/status"; then
                     join=--join=$(SCHEDULERS)
                   fi
                 done
