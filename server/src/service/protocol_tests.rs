@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use client::bulk::{PageLimit, PageRequest, PageResponse};
 use prost::Message;
 use proto::codec::{Codec, Incoming, Outgoing};
 use proto::kvrpcpb::*;
@@ -260,4 +261,60 @@ async fn a_node_serves_through_the_router() {
     assert!(error.starts_with(b"KvImport is not supported"), "{error:?}");
     drop(channel);
     node.stop().await.unwrap();
+}
+
+/// Sends a scan with a byte limit.
+async fn scan_page<Q: Message, A: Message + Default>(
+    channel: &Channel,
+    rpc: &str,
+    base: Q,
+    max_bytes: usize,
+) -> PageResponse<A> {
+    let request = PageRequest { base, extra: PageLimit::new(max_bytes) };
+    PageResponse::decode(call(channel, rpc, request.encode_to_vec()).await).unwrap()
+}
+
+/// Four pairs of 100 bytes. The last one is outside the region.
+fn hundreds() -> Vec<KvPair> {
+    let pair = |key: &'static str| KvPair { key: key.into(), value: vec![b'v'; 99].into(), ..Default::default() };
+    ["a", "b", "c", "x"].map(pair).into()
+}
+
+#[tokio::test]
+async fn a_raw_page_ends_at_its_byte_limit_and_has_the_expiry_times() {
+    let (channel, _, _trigger) = serve().await;
+    let put = RawBatchPutRequest { pairs: hundreds(), ttls: vec![0, 5000, 0, 0], ..Default::default() };
+    assert_eq!(TikvClient::new(channel.clone()).raw_batch_put(put).await.unwrap().into_inner().error, "");
+    let scan = RawScanRequest { limit: 10, ..Default::default() };
+    for (max_bytes, count, is_truncated) in [(1, 1, true), (101, 2, true), (301, 3, false)] {
+        let page: PageResponse<RawScanResponse> = scan_page(&channel, "RawScan", scan.clone(), max_bytes).await;
+        assert_eq!((&page.base.kvs[..], page.extra.is_truncated), (&hundreds()[..count], is_truncated));
+        let hours = page.extra.expires_at.iter().map(|time| time.checked_sub(page.extra.now).map(|ttl| ttl / 3600));
+        assert_eq!(Vec::from_iter(hours), [None, Some(1), None][..count]);
+    }
+    let official = RawScanResponse { kvs: hundreds()[..3].to_vec(), region_error: None };
+    assert_eq!(call(&channel, "RawScan", scan.encode_to_vec()).await, official.encode_to_vec());
+}
+
+#[tokio::test]
+async fn a_transactional_page_ends_at_its_byte_limit_and_reports_locks() {
+    let (channel, _, _trigger) = serve().await;
+    let (mut client, pairs) = (TikvClient::new(channel.clone()), &hundreds()[..3]);
+    let mutations =
+        pairs.iter().cloned().map(|KvPair { key, value, .. }| Mutation { key, value, ..Default::default() });
+    let (mutations, primary_lock) = (mutations.collect(), "a".into());
+    let prewrite = PrewriteRequest { mutations, primary_lock, start_version: 1, ..Default::default() };
+    assert_eq!(client.kv_prewrite(prewrite).await.unwrap().into_inner(), PrewriteResponse::default());
+    let keys = vec!["a".into(), "b".into()];
+    let commit = CommitRequest { keys, start_version: 1, commit_version: 2, ..Default::default() };
+    assert_eq!(client.kv_commit(commit).await.unwrap().into_inner().error, None);
+
+    let scan = ScanRequest { limit: 10, version: 3, ..Default::default() };
+    for (max_bytes, count) in [(1, 1), (101, 2)] {
+        let page: PageResponse<ScanResponse> = scan_page(&channel, "KvScan", scan.clone(), max_bytes).await;
+        assert_eq!((&page.base.pairs[..], page.extra.is_truncated), (&pairs[..count], true));
+    }
+    let whole: PageResponse<ScanResponse> = scan_page(&channel, "KvScan", scan.clone(), 1000).await;
+    assert!(!whole.extra.is_truncated && whole.base.pairs[2].error.is_some(), "{whole:?}");
+    assert_eq!(call(&channel, "KvScan", scan.encode_to_vec()).await, whole.base.encode_to_vec());
 }

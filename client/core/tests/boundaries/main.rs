@@ -3,6 +3,7 @@
 //! In each case API V1 and two keyspaces hold the same user keys. Boundaries are cut from the encodings of those keys
 //! and continued at random, so many regions hold no key. Half of the splits happen during the call.
 
+mod bulk;
 mod model;
 
 use std::collections::BTreeSet;

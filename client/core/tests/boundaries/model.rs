@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use client_core::bulk::{PageRequest, PageResponse};
 use client_core::call::{Incoming, Outgoing};
 use client_core::maintenance::SafePoints;
 use client_core::{Answer, Call, Cluster, Located, Unreachable};
@@ -28,6 +29,14 @@ const LOCK_TS: u64 = 5;
 /// Keys as requests carry them, by their place among the boundaries.
 pub type Keys = BTreeMap<Bytes, Bytes>;
 
+/// The stores' clock in Unix seconds. The scheduler's timestamps lie in the same second.
+pub const NOW: u64 = 0;
+
+/// The TTL of a raw key with its prefix: half of them never expire.
+pub fn ttl_of(wire: &[u8]) -> u64 {
+    if wire.len().is_multiple_of(2) { 0 } else { 100 + wire.len() as u64 }
+}
+
 pub struct Model(Mutex<State>);
 
 #[derive(Default)]
@@ -45,6 +54,14 @@ pub struct State {
     pub closed: BTreeSet<u64>,
     /// The keyspace that the client's certificate is limited to.
     pub limited_to: Option<u32>,
+    /// Scans stop after this many pairs and return expiry times. `None` is a released store.
+    pub page_len: Option<usize>,
+    /// The pair limit of each raw scan.
+    pub scan_limits: Vec<u32>,
+    /// This raw key, with its prefix, is rewritten without a TTL just before the first request for a TTL.
+    pub rewritten_later: Option<Bytes>,
+    /// The raw keys that were rewritten, and their values.
+    pub new_values: Keys,
     now: Duration,
     timestamps: u64,
     requests: u64,
@@ -98,6 +115,12 @@ impl State {
         }
     }
 
+    /// Applies the byte limit of a page. Returns whether it was reached.
+    fn truncate(&self, pairs: &mut Vec<KvPair>) -> bool {
+        pairs.truncate(self.page_len.unwrap_or(usize::MAX));
+        self.page_len == Some(pairs.len())
+    }
+
     fn count_request(&mut self) {
         self.requests += 1;
         assert!(self.requests < 10_000, "the client makes no progress");
@@ -139,7 +162,10 @@ impl State {
             Request::Scan(scan) => {
                 respond!(Scan, pairs: at.scan(&self.versions, scan.start_key, scan.end_key, scan.reverse, scan.limit))
             }
-            Request::RawBatchGet(get) => respond!(RawBatchGet, pairs: pairs(at.find(&self.raw, &get.keys))),
+            Request::RawBatchGet(get) => respond!(RawBatchGet, pairs: {
+                let found = pairs(at.find(&self.raw, &get.keys)).into_iter();
+                found.map(|pair| KvPair { value: self.new_values.get(&pair.key).cloned().unwrap_or(pair.value), ..pair }).collect()
+            }),
             Request::BatchGet(get) => respond!(BatchGet, pairs: pairs(at.find(&self.versions, &get.keys))),
             Request::RawDeleteRange(delete) => respond!(RawDeleteRange: {
                 let inside = at.range(&self.raw, &delete.start_key, &delete.end_key);
@@ -270,6 +296,45 @@ impl Cluster for Model {
         let target = Target { region, mode: if is_raw { Mode::Raw } else { Mode::Txn }, keyspace };
         let response = Incoming::Batched(state.serve(&target, request, error));
         Ok(C::Answer::from_incoming(response).expect("a request has one kind of response"))
+    }
+
+    async fn scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<ScanRequest>,
+    ) -> Result<PageResponse<ScanResponse>, Unreachable> {
+        let mut page = PageResponse::from(self.send(store, request.base).await?);
+        page.extra.is_truncated = self.state().truncate(&mut page.base.pairs);
+        Ok(page)
+    }
+
+    async fn raw_scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<RawScanRequest>,
+    ) -> Result<PageResponse<RawScanResponse>, Unreachable> {
+        self.state().scan_limits.push(request.base.limit);
+        let mut page = PageResponse::from(self.send(store, request.base).await?);
+        let state = self.state();
+        page.extra.is_truncated = state.truncate(&mut page.base.kvs);
+        if state.page_len.is_some() {
+            let expiry = |pair: &KvPair| Some(ttl_of(&pair.key)).filter(|ttl| *ttl > 0).map_or(0, |ttl| NOW + ttl);
+            (page.extra.expires_at, page.extra.now) = (page.base.kvs.iter().map(expiry).collect(), NOW);
+        }
+        Ok(page)
+    }
+
+    async fn raw_key_ttl(&self, store: u64, request: RawGetKeyTtlRequest) -> Result<RawGetKeyTtlResponse, Unreachable> {
+        let RawGetKeyTtlRequest { context, key, cf } = request;
+        let found = self.send(store, RawBatchGetRequest { context, keys: vec![key.clone()], cf }).await?;
+        let mut state = self.state();
+        assert!(state.page_len.is_none(), "the scan has returned the expiry times");
+        if let Some(key) = state.rewritten_later.take() {
+            state.new_values.insert(key, "rewritten".into());
+        }
+        let ttl = if state.new_values.contains_key(&key) { 0 } else { ttl_of(&key) };
+        let (region_error, not_found) = (found.region_error, found.pairs.is_empty());
+        Ok(RawGetKeyTtlResponse { region_error, ttl, not_found, error: String::new() })
     }
 
     fn is_elsewhere(&self, _: u64) {}
