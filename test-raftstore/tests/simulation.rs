@@ -234,6 +234,36 @@ fn transactions_are_isolated_in_keyspaces_beside_exactly_split_raw_keys() {
     }
 }
 
+/// Runs transactions beside a bulk reader and a bulk loader, and counts the calls.
+fn run_bulk_transfers(test: &str, seeds: Range<u64>) -> CallCounts {
+    let replay = Some(format!("cargo test -p test-raftstore --test simulation {test}"));
+    let mut calls = CallCounts::new();
+    for seed in seeds {
+        // The loaded keys can take many split checks to spread, and the change feed waits for those splits (seed 67).
+        let options = Options { replay: replay.clone(), heal_limit: 60_000_000, ..Options::transactions() };
+        let mut simulation = Simulation::new(seed, options).with_bulk_transfers();
+        simulation.run().unwrap_or_else(|failure| panic!("{failure}"));
+        simulation.client_calls().into_iter().for_each(|(call, count)| *calls.entry(call).or_default() += count);
+    }
+    calls
+}
+
+#[test]
+fn bulk_copies_and_loads_are_exact() {
+    let calls = run_bulk_transfers("bulk_copies_and_loads_are_exact", 0..4);
+    assert!(calls.contains_key(&("bulk copy", "ok")) && calls.contains_key(&("bulk load", "ok")), "{calls:#?}");
+}
+
+#[test]
+fn transactions_are_isolated_beside_bulk_copies_and_loads() {
+    let calls = run_bulk_transfers("transactions_are_isolated_beside_bulk_copies_and_loads", 4..104);
+    println!("{calls:#?}");
+    let outcomes = [("bulk copy", "ok"), ("bulk scan", "timed out"), ("bulk load", "ok"), ("bulk load", "timed out")];
+    for wanted in outcomes {
+        assert!(calls.get(&wanted).is_some_and(|count| *count > 50), "too few of {wanted:?}: {calls:#?}");
+    }
+}
+
 #[test]
 fn a_seed_is_its_own_replay() {
     for (seed, options) in (0..5).map(|seed| (seed, Options::campaign())).chain([(1, Options::transactions())]) {

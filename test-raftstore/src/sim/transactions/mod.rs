@@ -52,11 +52,12 @@ pub use self::events::TransactionEvent;
 
 use self::desk::{Desk, Reply, Service};
 pub(super) use self::own_client::is_own_raw_key;
-use self::own_client::{Process, World};
+use self::own_client::{Process, World, bulk};
 use self::port::Port;
 use self::subscriber::Subscriber;
 use self::tasks::{Owner, Tasks};
 use self::workload::{Workload, live};
+use super::driver::Simulation;
 use super::world::SimScheduler;
 use crate::rng::SeededRng;
 
@@ -80,6 +81,8 @@ pub struct Transactions {
     last_call: u64,
     /// The commands of each store, with the store's incarnation.
     services: BTreeMap<u64, (u64, Service)>,
+    /// Region boundaries among the keys of programs that a test has added.
+    extra_split_keys: Vec<Bytes>,
 }
 
 impl Transactions {
@@ -97,6 +100,7 @@ impl Transactions {
             calls: BTreeMap::new(),
             last_call: 0,
             services: BTreeMap::new(),
+            extra_split_keys: Vec::new(),
             rng,
         };
         let clients = if are_wanted { transactions.rng.within(2..=8) } else { 0 };
@@ -152,6 +156,7 @@ impl Transactions {
         let transactional = keys.map(bound_for_transactional);
         let raw = own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2);
         let mut all: Vec<Bytes> = transactional.chain(raw).chain(self.desk.tenants.split_keys()).collect();
+        all.extend(self.extra_split_keys.iter().cloned());
         all.sort();
         all
     }
@@ -187,6 +192,20 @@ impl Transactions {
     fn port(&self, client: u64, death_permille: u32, seed: u64) -> Port {
         let rng = SeededRng::stream(seed, &format!("transactions of {client}"));
         Port::new(client, rng, self.desk.clone(), self.scheduler.clone(), death_permille)
+    }
+}
+
+impl Simulation {
+    /// Adds a bulk reader and a bulk loader to a run with transactions. No campaign has them by default, so that its
+    /// seeds keep their traces.
+    pub fn with_bulk_transfers(mut self) -> Self {
+        let transactions = &mut self.transactions;
+        let [reader, loader] = bulk::CLIENTS.map(|client| transactions.process(client, 0, self.seed, &self.truth));
+        let [reading, loading] = bulk::CLIENTS.map(Owner::Client);
+        transactions.tasks.spawn(reading, bulk::copy(reader, transactions.workload.clone()));
+        transactions.tasks.spawn(loading, bulk::load(loader));
+        transactions.extra_split_keys = bulk::loaded_keys().map(|key| bound_for_transactional(&key)).collect();
+        self
     }
 }
 

@@ -82,6 +82,11 @@ impl Workload {
         &self.others
     }
 
+    /// All keys, in order.
+    pub fn keys(&self) -> &[Bytes] {
+        &self.all
+    }
+
     /// Two accounts.
     pub fn two_accounts(&self, rng: &mut SeededRng) -> Vec<Bytes> {
         let mut accounts = self.accounts.clone();

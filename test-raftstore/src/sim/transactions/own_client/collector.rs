@@ -15,7 +15,7 @@ use std::time::Duration;
 use client_core::{Cluster, Maintenance};
 use proto::featurepb::StoreReport;
 use proto::keyspace::{Mode, marked_version};
-use proto::kvrpcpb::{Context, GcRequest, Op};
+use proto::kvrpcpb::{Context, GcRequest, LockInfo, Op};
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::RegionHeartbeatRequest;
 use scheduler::state::{GcCaller, MANUAL, Options};
@@ -25,7 +25,7 @@ use storage::txn::gc::SafePoint;
 use super::super::desk::Letter;
 use super::super::finish::in_doubt;
 use super::super::port::Port;
-use super::{Process, World};
+use super::{Process, World, bulk};
 use crate::show::quoted;
 use crate::snapshot_isolation::Fate;
 
@@ -156,7 +156,8 @@ async fn collect(process: &mut Process, maintenance: &Maintenance<World>, wanted
     }
     let locks = maintenance.locks(.., usize::MAX).await;
     process.count("locks", &locks);
-    for lock in locks.unwrap_or_default().iter().filter(|lock| lock.lock_type() != Op::PessimisticLock) {
+    let is_in_history = |lock: &&LockInfo| bulk::loaded_keys().all(|key| key != lock.key);
+    for lock in locks.iter().flatten().filter(is_in_history).filter(|lock| lock.lock_type() != Op::PessimisticLock) {
         let told = process.desk.history().of(lock.lock_version).told.first().copied();
         let is_lost = matches!(told, Some(Fate::Committed(commit_ts)) if commit_ts <= safe_point);
         require!(

@@ -10,6 +10,7 @@
 //! | `raw.rs`, `raw_store.rs` | calls the raw API in any order; serves it | C-RAW |
 //! | `collector.rs` | resolves locks and collects garbage | G-LOCKS, G-SAFE-POINT |
 //! | `archive.rs` | flashes back and destroys keys of its own | M-FLASHBACK, M-DESTROY |
+//! | `bulk.rs` | copies all data and loads keys of its own, as backup and restore do | B-COPY, B-LOAD |
 //! | `tenants.rs` | adds two keyspaces and raw keys with long prefixes to some seeds | |
 //! | `ledger.rs` | runs transactions and GC in a keyspace | K-APART, K-KEPT, K-HOLD |
 //! | `outsider.rs` | uses the keyspaces' keys through API V1 | K-APART |
@@ -23,6 +24,7 @@ macro_rules! require {
 
 mod archive;
 mod bank;
+pub(super) mod bulk;
 mod collector;
 mod ledger;
 mod outsider;

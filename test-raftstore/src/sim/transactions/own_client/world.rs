@@ -12,11 +12,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client_core::bulk::{PageRequest, PageResponse};
 use client_core::call::{Incoming, Outgoing};
 use client_core::maintenance::SafePoints;
 use client_core::{Answer, Call, Cluster, Located, Unreachable};
 use futures_channel::oneshot;
-use proto::kvrpcpb::Context;
+use proto::kvrpcpb::{Context, ScanRequest, ScanResponse};
 use proto::pdpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
@@ -189,6 +190,19 @@ impl Cluster for World {
             return Err(lost());
         };
         Ok(C::Answer::from_incoming(answer).expect("invariant: a command has one kind of answer"))
+    }
+
+    /// The workload's pairs never fill a page, so the store's byte limit ends it after a random one.
+    async fn scan_page(
+        &self,
+        store: u64,
+        request: PageRequest<ScanRequest>,
+    ) -> Result<PageResponse<ScanResponse>, Unreachable> {
+        let mut page = PageResponse::from(self.send(store, request.base).await?);
+        let kept = 1 + self.random() as usize % 8;
+        page.extra.is_truncated = page.base.pairs.len() >= kept;
+        page.base.pairs.truncate(kept);
+        Ok(page)
     }
 
     fn now(&self) -> Duration {
