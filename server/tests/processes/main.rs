@@ -8,6 +8,7 @@
 //! | `change_feed` | what a subscriber puts together is what a reader finds, meanwhile |
 //! | `command_line` | the shell, single commands and the benchmark of `tinykv` |
 //! | `up` | `tinykv up`: start, restart, signals and mistakes |
+//! | `backup` | online backup and restore, also under faults, and the client's bulk calls |
 //! | `sql` | what a SQL layer asks of the stores |
 //! | `transactions` | the transactions of that crate's other client |
 //! | `contention` | transactions that are committed at once, wait for each other and block each other, at several stores |
@@ -46,6 +47,7 @@
 //! part with `make test TEST=processes::crash::`.
 
 mod availability;
+mod backup;
 mod bad_input;
 mod bad_start;
 mod bank;
