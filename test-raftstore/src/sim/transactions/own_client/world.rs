@@ -141,6 +141,18 @@ fn chore<C: Chore + Clone>(ctx: Context, chore: C) -> Letter {
     })
 }
 
+/// Makes the store decline one-phase commit for some bulk loads, the only prewrites that try it without async commit.
+fn decline_some_loads(mut request: Outgoing) -> Outgoing {
+    if let Outgoing::Batched(Request::Prewrite(prewrite)) = &mut request
+        && prewrite.try_one_pc
+        && !prewrite.use_async_commit
+        && prewrite.start_version.is_multiple_of(5)
+    {
+        prewrite.max_commit_ts = prewrite.start_version;
+    }
+    request
+}
+
 macro_rules! ask {
     ($world:ident, $store:ident, $ctx:ident, $command:expr; $($letter:path: $($name:ident),+);+) => {
         match $command {
@@ -181,7 +193,7 @@ impl Cluster for World {
 
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
         let ctx = call.take_context();
-        let answer = waits(ask!(self, store, ctx, call.into_outgoing();
+        let answer = waits(ask!(self, store, ctx, decline_some_loads(call.into_outgoing());
             command: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
                 TxnHeartBeat, CheckTxnStatus, CheckSecondaryLocks, ResolveLock, ScanLock, DeleteRange;
             chore: PrepareFlashbackToVersion, FlashbackToVersion));
