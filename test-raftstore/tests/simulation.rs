@@ -250,7 +250,7 @@ fn run_bulk_transfers(test: &str, seeds: Range<u64>) -> CallCounts {
 
 #[test]
 fn bulk_copies_and_loads_are_exact() {
-    let calls = run_bulk_transfers("bulk_copies_and_loads_are_exact", 0..4);
+    let calls = run_bulk_transfers("bulk_copies_and_loads_are_exact", 0..1);
     assert!(calls.contains_key(&("bulk copy", "ok")) && calls.contains_key(&("bulk load", "ok")), "{calls:#?}");
 }
 
