@@ -5,6 +5,7 @@
 
 mod etcd;
 mod group;
+mod operations;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

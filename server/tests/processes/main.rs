@@ -40,6 +40,7 @@
 //! | `certificates` | a cluster with TLS under the official client: who may do what, and new certificates |
 //! | `released` | the data, flags, settings, routes and metrics of earlier releases still work |
 //! | `monitoring` | the alert rules and the Grafana dashboard, with a real Prometheus |
+//! | `operations` | probes, JSON logs and log rotation |
 //! | `bad_input` | wrong requests and garbage on the ports |
 //! | `bad_start` | starts that must be refused |
 //!
@@ -76,6 +77,7 @@ mod manual;
 mod members;
 mod monitoring;
 mod official_client;
+mod operations;
 mod own_client;
 mod partitions;
 mod reads;
