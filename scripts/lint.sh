@@ -58,6 +58,8 @@ must_not_depend raft-core librocksdb-sys tonic tokio
 must_not_depend proto librocksdb-sys tonic tokio
 for package in client client-core tinykv; do must_not_depend "$package" storage; done
 must_not_depend server scheduler
+users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut -d' ' -f1 | xargs)
+[[ $users == "rustflags librocksdb-sys" ]] || die "only librocksdb-sys may use the patched crate rustflags, but cargo lists: $users"
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
 if grep -E ',(test|test-util),' <<<"$features"; then die "the programs must not be built with the test features listed above"; fi
 keep_crates quick lint

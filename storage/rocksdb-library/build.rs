@@ -64,11 +64,12 @@ fn main() {
 }
 
 /// True if `librocksdb-sys` was told by `.cargo/config.toml` that the library is there; by that of another copy of the tree, if a program
-/// of that copy has started this build.
+/// of that copy has started this build. Where cargo does not read that file, the crate in `rustflags/` tells it.
 fn is_asked_for() -> bool {
     let compiles_itself = env::var("ROCKSDB_COMPILE").is_ok_and(|value| value == "1" || value.to_lowercase() == "true");
     let folder = env::var_os("ROCKSDB_LIB_DIR").unwrap_or_default();
-    !compiles_itself && Path::new(&folder).ends_with("storage/rocksdb-library")
+    let is_redirected = env::var_os("DEP_ROCKSDB_USE_CACHE").is_some();
+    !compiles_itself && (is_redirected || Path::new(&folder).ends_with("storage/rocksdb-library"))
 }
 
 fn variable(name: &str) -> String {
