@@ -15,7 +15,7 @@ pub(super) struct Selection {
     pub(super) scope: Scope,
     pub(super) range: KeyRange,
     pub(super) keyspaces: Vec<Keyspace>,
-    /// With the keyspace ids of the backup.
+    /// In the order of writing, with the keyspace ids of the backup.
     pub(super) datasets: Vec<Dataset>,
 }
 
@@ -37,7 +37,11 @@ impl Selection {
             let remedy = "`tinykv backup --verify` lists those that it has";
             return Err(Error::Refused(format!("backup {} has no keyspace {name:?}; {remedy}", header.number)));
         }
-        Ok(Self { datasets: scope.datasets(&keyspaces), scope, range, keyspaces })
+        // Raw data goes last. While a cluster has no API V1 transactional data, it splits raw data at exact keys, and
+        // official transactional clients cannot scan across such a boundary.
+        let mut datasets = scope.datasets(&keyspaces);
+        datasets.sort_by_key(|dataset| dataset.kind == Kind::Raw);
+        Ok(Self { datasets, scope, range, keyspaces })
     }
 
     /// The name of the marker. It does not depend on where the backup is stored.

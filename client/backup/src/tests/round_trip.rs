@@ -130,3 +130,20 @@ async fn many_regions_are_grouped_into_few_ranges() {
     let options = BackupOptions { scope: Scope::ApiV1, ..full() };
     assert_eq!(back_up(&source, &destination, &options).await.unwrap().puts, 33);
 }
+
+#[tokio::test]
+async fn transactional_data_is_restored_before_raw_data() {
+    let (_, destination) = MemoryFiles::new();
+    back_up(&sample(), &destination, &full()).await.unwrap();
+    let has = |target: &MemoryCluster, wanted| target.data().keys().any(|(dataset, _)| *dataset == wanted);
+    for requests in 0.. {
+        let (target, mut options) = (MemoryCluster::new(2), everything());
+        options.work.jobs = std::num::NonZeroUsize::MIN;
+        target.state().requests_left = Some(requests);
+        let result = restore(&target, &destination, &options).await;
+        assert!(has(&target, TXN) || !has(&target, RAW), "after {requests} requests");
+        if result.is_ok() {
+            return assert!(has(&target, RAW));
+        }
+    }
+}
