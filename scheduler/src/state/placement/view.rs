@@ -312,20 +312,21 @@ impl<'a> View<'a> {
         others.find_map(|peer| store.location.shared(self.store(peer.store_id)?.location))
     }
 
-    /// Whether a balancing move should wait, because it would take its target above the mean while a lighter store is
-    /// only busy. The target would have to give a replica away again, and might be getting back one that it gave away.
+    /// Whether a balancing move should wait, because it would take its target above the mean while a move to a lighter
+    /// store is only delayed: that store is busy, or the region for it is not at rest. The target would have to give a
+    /// replica away again, and might be getting back one that it gave away.
     pub(super) fn awaits_lighter_store(&self, region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> bool {
         let up = || self.stores().filter(|store| store.health == Health::Up);
         let (count, sum) = up().fold((0, 0), |(count, sum), store| (count + 1, sum + store.weight));
-        let could_relieve_source = |store: &Store<'_>| {
+        let could_relieve_source_later = |store: &Store<'_>| {
             self.regions.all_on_store(from.id).take(CANDIDATES).any(|other| {
                 let near = |store| self.nearness(other, store, Some(from.id));
-                self.obstacle(other, store).is_none() && near(store) <= near(from)
+                let is_delayed = self.is_full_of_work(store.id) || !self.is_at_rest(other, from.id);
+                is_delayed && self.obstacle(other, store).is_none() && near(store) <= near(from)
             })
         };
         (to.weight + weight(region)) * count > sum
-            && up()
-                .any(|store| store.weight < to.weight && self.is_full_of_work(store.id) && could_relieve_source(store))
+            && up().any(|store| store.weight < to.weight && could_relieve_source_later(store))
     }
 
     /// Does the region make so much work that it counts where it is led from?

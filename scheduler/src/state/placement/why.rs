@@ -181,7 +181,7 @@ fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
     if let Some(to) = balance_regions::better_place(view, region, fullest) {
         return match view.has_surplus(fullest) {
             true if view.awaits_lighter_store(region, fullest, to) => {
-                format!(". Its replicas stay: store {} waits for a lighter store that is busy", fullest.id)
+                format!(". Its replicas stay: store {} waits until a lighter store can take one", fullest.id)
             }
             true => format!(". Its replica on store {} should move to store {}{off}", fullest.id, to.id),
             false => {
