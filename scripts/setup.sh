@@ -13,6 +13,7 @@
 #   fixtures    xz, which unpacks the data directories of earlier releases
 #   browser     Chromium, for the tests of web pages
 #   monitoring  Prometheus and promtool, for the tests of the alert rules
+#   s3          rclone 1.65 or later, whose S3 server the backup tests use
 #   api         jq, which prepares the input of the API check
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
@@ -117,9 +118,9 @@ missing_packages() {
         if ! /usr/bin/python3 -c 'import yaml' 2>/dev/null; then echo python3-yaml; fi
         ;;
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
-      book) ;; # is no Debian package, see install_mdbook
+      book | s3) ;; # see install_mdbook and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring api notices dist dist-test grading" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test grading" ;;
     esac
   done | sort -u
 }
@@ -153,20 +154,44 @@ install_rust() {
   has_rust || die "Rust $RUST_NEEDED or newer is still not found; install it yourself, for example: $remedy"
 }
 
-# conda-forge has the program itself; without a client for it cargo compiles it, which takes some minutes, once.
-install_mdbook() {
-  local folder=$HOME/.cache/tinykv/mdbook client
+# Prints the name of an installed conda client, if there is one.
+conda_client() {
+  local client
   for client in micromamba mamba conda; do
     if has "$client"; then
-      say "installing mdbook with $client into $folder"
-      "$client" create -q -y -p "$folder" -c conda-forge --override-channels mdbook
-      mkdir -p "$HOME/.cargo/bin"
-      ln -sf "$folder/bin/mdbook" "$HOME/.cargo/bin/mdbook"
+      echo "$client"
       return
     fi
   done
-  say "installing mdbook with cargo; this takes a few minutes"
-  cargo install --locked mdbook
+}
+
+# Installs a program from conda-forge, and links it into a directory that make puts first in PATH.
+install_from_conda() {
+  local directory=$HOME/.cache/tinykv/$1
+  say "installing $1 with $(conda_client) into $directory"
+  "$(conda_client)" create -q -y -p "$directory" -c conda-forge --override-channels "$1"
+  mkdir -p "$HOME/.cargo/bin"
+  ln -sf "$directory/bin/$1" "$HOME/.cargo/bin/$1"
+}
+
+install_mdbook() {
+  if [[ -n $(conda_client) ]]; then
+    install_from_conda mdbook
+  else
+    say "installing mdbook with cargo; this takes a few minutes"
+    cargo install --locked mdbook
+  fi
+}
+
+has_s3_server() {
+  has rclone && [[ $(rclone serve --help) == *" s3 "* ]]
+}
+
+# Debian 12's rclone has no S3 server.
+install_rclone() {
+  if [[ -n $(conda_client) ]]; then install_from_conda rclone; else install_packages rclone; fi
+  hash -r
+  has_s3_server || die "the installed rclone has no S3 server; install rclone 1.65 or later from https://rclone.org"
 }
 
 wanted=$(missing_packages "$@")
@@ -175,3 +200,4 @@ if [[ -n $wanted ]]; then install_packages $wanted; fi
 check_cargo_runs
 if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
+if [[ " $* " == *" s3 "* ]] && ! has_s3_server; then install_rclone; fi
