@@ -87,7 +87,9 @@ async fn it_serves_official_clients_keeps_its_data_and_stops_what_it_started() {
     // The port is remembered, and stores can be added.
     let mut up = Up::start(&data, &["--stores", "2"]).await;
     assert_eq!(tinykv(&scheduler, &["get", "hello"], "").output(), "world\n");
-    assert!(up.output().contains("set max-replicas 2"), "{}", up.output());
+    let client =
+        client::Client::connect(vec![scheduler.clone()], slog::Logger::root(slog::Discard, slog::o!())).await.unwrap();
+    assert_eq!(client.scheduler().get_cluster_config().await.unwrap().max_peer_count, 2);
     up.process.kill();
     wait_true("the members to stop without their parent", BOUND, || !up.members().into_iter().any(is_running)).await;
     Up::spawn(&program("tinykv"), &data, &["--stores", "1"]).assert_fails_with("on 2 stores").await;
