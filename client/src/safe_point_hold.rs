@@ -1,7 +1,7 @@
-//! Holding the GC safe point of the whole cluster at one timestamp, as a backup does.
+//! Holding the GC safe point at one timestamp, as a backup or an export does.
 //!
-//! The hold is a global GC barrier, which covers API V1 data and every keyspace. A cluster in which a released program
-//! still runs has neither global barriers nor keyspaces; there the hold is a service safe point.
+//! A hold on the whole cluster is a global GC barrier, which covers API V1 data and every keyspace. Any other hold is a
+//! service safe point, also in a cluster with members of a417eff, which has neither global barriers nor keyspaces.
 //!
 //! A background task renews the hold until its owner releases or drops it. Invariant: the scheduler accepts a renewal
 //! only if GC has not passed the timestamp, so a successful renewal shows that all earlier reads were protected.
@@ -25,7 +25,7 @@ const TOO_OLD: &str = "ErrGlobalGCBarrierTSBehindTxnSafePoint";
 /// The scheduler names this feature when the cluster's format does not allow it yet.
 const FEATURE: &str = "global GC barriers";
 
-/// Keeps the data of all keyspaces and of API V1 readable at one timestamp. See [`Client::hold_safe_point`].
+/// Keeps data readable at one timestamp. See [`Client::hold_safe_point`] and [`Client::hold_own_safe_point`].
 ///
 /// Dropping it ends the renewals, and the hold expires after its TTL, as it does when the process is killed.
 pub struct SafePointHold {
@@ -38,6 +38,8 @@ pub struct SafePointHold {
 #[derive(Clone)]
 struct Barrier {
     client: Client,
+    /// Whether it covers the whole cluster, and not only the client's keyspace.
+    is_global: bool,
     name: String,
     ts: u64,
     ttl: Duration,
@@ -50,10 +52,19 @@ impl Client {
     /// # Errors
     /// [`CallError::Refused`] if GC has passed `ts`, or the name is invalid. [`CallError::TimedOut`].
     pub async fn hold_safe_point(&self, name: &str, ts: u64, ttl: Duration) -> Result<SafePointHold> {
-        let barrier = Barrier { client: self.in_keyspace_id(None), name: name.into(), ts, ttl: ttl.max(SHORTEST_TTL) };
-        barrier.set().await?;
-        let (stop, stopped) = oneshot::channel();
-        Ok(SafePointHold { renewals: tokio::spawn(barrier.clone().renew(stopped)), barrier, stop })
+        let client = self.in_keyspace_id(None);
+        Barrier { client, is_global: true, name: name.into(), ts, ttl: ttl.max(SHORTEST_TTL) }.hold().await
+    }
+
+    /// Like [`Client::hold_safe_point`], but only for this client's keyspace, or for API V1 data if it has none. A
+    /// certificate that is limited to the keyspace permits it.
+    ///
+    /// # Errors
+    /// Those of [`Client::hold_safe_point`].
+    pub async fn hold_own_safe_point(&self, name: &str, ts: u64, ttl: Duration) -> Result<SafePointHold> {
+        Barrier { client: self.clone(), is_global: false, name: name.into(), ts, ttl: ttl.max(SHORTEST_TTL) }
+            .hold()
+            .await
     }
 }
 
@@ -87,6 +98,12 @@ impl SafePointHold {
 }
 
 impl Barrier {
+    async fn hold(self) -> Result<SafePointHold> {
+        self.set().await?;
+        let (stop, stopped) = oneshot::channel();
+        Ok(SafePointHold { renewals: tokio::spawn(self.clone().renew(stopped)), barrier: self, stop })
+    }
+
     async fn set(&self) -> Result<()> {
         match self.call(|| self.client.scheduler().set_global_gc_barrier(&self.name, self.ts, self.ttl)).await? {
             true => Ok(()),
@@ -104,8 +121,11 @@ impl Barrier {
         }
     }
 
-    /// Sends a request on the global barrier until the scheduler responds. Returns whether the cluster supports it.
+    /// Sends a request on the global barrier until the scheduler responds. Returns false if the hold has none.
     async fn call<F: Future<Output = crate::Result<()>>>(&self, request: impl Fn() -> F) -> Result<bool> {
+        if !self.is_global {
+            return Ok(false);
+        }
         let (sender, mut budget) = (self.client.sender(), self.client.sender().budget());
         loop {
             match request().await {

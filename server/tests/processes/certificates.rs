@@ -86,6 +86,13 @@ impl Secured {
         ctl(&[&["--scheduler", &self.scheduler], args].concat(), &flags(&certificate(folder, role)))
     }
 
+    /// Runs `tinykv` with the certificate of a role.
+    pub(crate) fn tinykv(&self, role: &str, args: &[&str]) -> crate::command_line::Run {
+        let flags = flags(&certificate(&self.certificates, role));
+        let args: Vec<&str> = flags.iter().map(String::as_str).chain(args.iter().copied()).collect();
+        crate::command_line::tinykv(&self.scheduler, &args, "")
+    }
+
     /// The official client with a client's certificate.
     pub(crate) async fn client(&self, folder: &Path) -> Result<RawClient, String> {
         let Settings { ca_path, cert_path, key_path, .. } = certificate(folder, "client");

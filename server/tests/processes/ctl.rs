@@ -144,7 +144,7 @@ async fn max_replicas_is_validated_applied_and_kept_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limited_certificate_inspects_its_own_keyspace_only() {
+async fn a_limited_certificate_inspects_and_exports_its_own_keyspace_only() {
     let cluster = Secured::start();
     let call = |certificate, line: &str| {
         let arguments: Vec<_> = ["--json"].into_iter().chain(line.split(' ')).collect();
@@ -169,6 +169,9 @@ async fn a_limited_certificate_inspects_its_own_keyspace_only() {
         let error = limited(line).unwrap_err();
         assert!(error.contains("limited to"), "{error}");
     }
+    cluster.tinykv("keyspace-shop", &["--keyspace", "shop", "put", "cart", "apples"]).output();
+    let export = cluster.tinykv("keyspace-shop", &["--keyspace", "shop", "export", "--format", "csv", "-"]);
+    assert_eq!(export.output(), "key,value\ncart,apples\n");
 }
 
 #[test]

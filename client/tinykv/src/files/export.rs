@@ -154,7 +154,7 @@ async fn hold_new_snapshot(client: &Client) -> Result<SafePointHold, CallError> 
 }
 
 async fn hold(client: &Client, timestamp: u64) -> Result<SafePointHold, CallError> {
-    client.hold_safe_point(&format!("export-{timestamp}"), timestamp, HOLD_TTL).await
+    client.hold_own_safe_point(&format!("export-{timestamp}"), timestamp, HOLD_TTL).await
 }
 
 /// A failure does not fail the export, because the hold expires by itself.
