@@ -96,7 +96,7 @@ pub enum Error {
         message: String,
     },
     /// The call ended with a gRPC status.
-    #[error("{method} failed ({code:?}): {message}")]
+    #[error("{method} failed ({code:?}){}{message}", if message.is_empty() { "" } else { ": " })]
     Status {
         /// The RPC.
         method: &'static str,

@@ -101,6 +101,7 @@ async fn three_stores_outlive_one_of_them_but_not_the_scheduler() {
     let (data, scheduler) = (directory.path().join("data"), format!("127.0.0.1:{port}"));
     let up = Up::start(&data, &["--port", &port, "--stores", "3"]).await;
     let members = up.members();
+    assert_eq!(up.output().matches("store id ").count(), 3, "{}", up.output());
     tinykv(&scheduler, &["put", "a", "1"], "").output();
     send(members[1], Signal::KILL);
     up.wait_for("store-1 has exited").await;

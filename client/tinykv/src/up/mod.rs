@@ -6,6 +6,7 @@
 mod directory;
 mod member;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -90,7 +91,9 @@ async fn supervise(directory: &Directory, programs: &(PathBuf, PathBuf), members
         }
     })
     .await?;
-    print(summary(directory, members, client.scheduler().get_cluster_config().await?.max_peer_count))?;
+    let replicas = client.scheduler().get_cluster_config().await?.max_peer_count;
+    let ids = client.scheduler().get_all_stores().await?.into_iter().map(|store| (store.address, store.id)).collect();
+    print(summary(directory, members, &ids, replicas))?;
     drop(client);
 
     loop {
@@ -151,13 +154,15 @@ async fn is_serving(client: &Client, directory: &Directory) -> bool {
         && client.raw().get("tinykv up").await.is_ok()
 }
 
-fn summary(directory: &Directory, members: &[Member], replicas: u32) -> String {
+fn summary(directory: &Directory, members: &[Member], store_ids: &BTreeMap<String, u64>, replicas: u32) -> String {
     let (layout, scheduler) = (directory.layout(), address(directory.layout().port));
     let flag = if layout.port == DEFAULT_PORT { String::new() } else { format!(" --scheduler {scheduler}") };
     let mut lines = vec![format!("  scheduler  {scheduler}  pid {}", members[0].pid())];
     for (member, ports) in members[1..].iter().zip(&layout.stores) {
         let (grpc, status) = (address(ports.grpc), address(ports.status));
-        lines.push(format!("  {:<9}  {grpc}  pid {}  status http://{status}/", member.name(), member.pid()));
+        // The scheduler numbers the stores in the order in which they register.
+        let id = store_ids.get(&grpc).map(|id| format!("  store id {id}")).unwrap_or_default();
+        lines.push(format!("  {:<9}  {grpc}  pid {}{id}  status http://{status}/", member.name(), member.pid()));
     }
     lines.push(format!("  dashboard  http://{scheduler}/"));
     lines.push(format!("  data       {}", directory.path().display()));
