@@ -48,7 +48,7 @@ pub fn split(line: &str) -> Result<Words, String> {
     while !rest.is_empty() && !begins_comment(rest, &result.words) {
         let length = match json_length(rest).filter(|&length| ends_word(&rest[length..])) {
             Some(length) => {
-                result.words.push(protected(rest[..length].as_bytes()));
+                result.words.push(protected(&rest.as_bytes()[..length]));
                 length
             }
             None => {

@@ -95,6 +95,7 @@ impl Browser {
 
     /// Waits until the expression is truthy.
     #[track_caller]
+    #[allow(clippy::disallowed_methods)] // A real browser runs in real time.
     pub fn expect(&mut self, expression: &str) {
         let started = Instant::now();
         while self.evaluate(&format!("Boolean({expression})")) != true {

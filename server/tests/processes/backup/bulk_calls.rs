@@ -33,7 +33,7 @@ async fn loads_and_pages_cross_regions_and_keep_ttls() {
     assert_eq!(txn.first_key(key(400)..).await.expect("look"), Some(key(500)));
 
     assert_eq!(client.raw().first_key(..).await.expect("look"), None);
-    let ttl = |number: usize| (number % 3 > 0).then_some(number as u64);
+    let ttl = |number: usize| (!number.is_multiple_of(3)).then_some(number as u64);
     let seconds = |number| ttl(number).map_or(0, |hours| hours * 3600 + 1800);
     let entries = all.iter().cloned().enumerate().map(|(number, (key, value))| (key, value, seconds(number)));
     client.raw().batch_put_with_ttl(entries).await.expect("put");
