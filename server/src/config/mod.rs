@@ -285,7 +285,7 @@ impl Config {
     /// Reads a configuration file.
     ///
     /// # Errors
-    /// [`Error::Config`] naming the file and what is wrong with it (missing, not TOML, unknown field, wrong type).
+    /// [`Error::Config`](crate::Error::Config) naming the file and what is wrong with it (missing, not TOML, unknown field, wrong type).
     pub fn from_file(path: &Path) -> Result<Self> {
         Self::from_file_with_warnings(path).map(|(config, _)| config)
     }
@@ -302,7 +302,7 @@ impl Config {
     /// Reads a configuration from TOML text.
     ///
     /// # Errors
-    /// [`Error::Config`] with the position of the first problem.
+    /// [`Error::Config`](crate::Error::Config) with the position of the first problem.
     pub fn from_toml(text: &str) -> Result<Self> {
         Self::parse(text).map(|(config, _)| config)
     }
