@@ -283,7 +283,7 @@ bench-sql: setup-rocksdb ## measure coprocessor queries: filters, aggregation, s
 	cargo bench --profile optimized --workspace --bench sql
 
 .PHONY: bench-raftstore
-bench-raftstore: build ## measure the simulator's speed, the cost of many regions, splits and snapshot transfer (PARTS=simulated,regions,splits,snapshot REGIONS=1000; OUT=dir for raftstore.json)
+bench-raftstore: build ## measure the simulator's speed, the cost of many regions, splits and snapshot transfer (PARTS=simulated,regions,awake,splits,snapshot REGIONS=1000 AWAKE=1000; OUT=dir for raftstore.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench raftstore
 
 .PHONY: bench-scheduler

@@ -78,6 +78,7 @@ answers!(
     AddOperatorResponse,
     ChangeStoreResponse,
     ExplainResponse,
+    GetMergeSettingsResponse,
     GetScheduleResponse,
     KeepStoreResponse,
     ListOperatorsResponse,

@@ -2,7 +2,8 @@
 
 use proto::featurepb::features_client::FeaturesClient;
 use proto::featurepb::{
-    ExactSplits, FeaturesResponse, GetFeaturesRequest, ReportStoreRequest, SetExactSplitsRequest, StoreReport,
+    ExactSplits, FeaturesResponse, GetFeaturesRequest, ReportSplitLimitsRequest, ReportStoreRequest,
+    SetExactSplitsRequest, SplitLimits, StoreReport,
 };
 use proto::{format, pdpb};
 
@@ -26,6 +27,18 @@ impl SchedulerClient {
         let send =
             |_, request| async move { FeaturesClient::new(self.connection.channel()).report_store(request).await };
         or_first_format(self.connection.call("ReportStore", request, send).await)
+    }
+
+    /// Reports the sizes above which a store splits regions.
+    ///
+    /// # Errors
+    /// The scheduler is unreachable, does not know the store, or runs a version without merges.
+    pub async fn report_split_limits(&self, store_id: u64, limits: SplitLimits) -> Result<()> {
+        let request = ReportSplitLimitsRequest { header: self.connection.header(), store_id, limits: Some(limits) };
+        let send = |_, request| async move {
+            FeaturesClient::new(self.connection.channel()).report_split_limits(request).await
+        };
+        self.connection.call("ReportSplitLimits", request, send).await.map(drop)
     }
 
     /// The features that the cluster has enabled.

@@ -97,6 +97,36 @@ impl SchedulerClient {
         self.order("PutSchedule", request, send).await.map(drop)
     }
 
+    /// Starts to merge a region into its neighbour. Returns the description under which
+    /// [`list_operators`](Self::list_operators) shows the merge.
+    ///
+    /// # Errors
+    /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
+    pub async fn merge_regions(&self, source_id: u64, target_id: u64) -> Result<String> {
+        let request = MergeRegionsRequest { header: self.connection.header(), source_id, target_id };
+        let send = |mut operators: OperatorsClient<_>, request| async move { operators.merge_regions(request).await };
+        Ok(self.order("MergeRegions", request, send).await?.description)
+    }
+
+    /// Which regions the scheduler merges automatically.
+    pub async fn get_merge_settings(&self) -> Result<MergeSettings> {
+        let request = GetScheduleRequest { header: self.connection.header() };
+        let send =
+            |mut operators: OperatorsClient<_>, request| async move { operators.get_merge_settings(request).await };
+        Ok(self.order("GetMergeSettings", request, send).await?.settings.unwrap_or_default())
+    }
+
+    /// Changes that.
+    ///
+    /// # Errors
+    /// [`Error::Refused`](crate::Error::Refused) names the value that is out of range.
+    pub async fn put_merge_settings(&self, settings: MergeSettings) -> Result<()> {
+        let request = PutMergeSettingsRequest { header: self.connection.header(), settings: Some(settings) };
+        let send =
+            |mut operators: OperatorsClient<_>, request| async move { operators.put_merge_settings(request).await };
+        self.order("PutMergeSettings", request, send).await.map(drop)
+    }
+
     /// Why something moves or does not, in words: about a store, or if that is 0 about a region.
     ///
     /// # Errors

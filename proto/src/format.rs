@@ -7,9 +7,12 @@
 /// The format of the releases `97be2a8` and `a417eff`.
 pub const FIRST: u32 = 1;
 
-/// The format of this version. It adds region boundaries that are not encodings, keyspaces, shared locks and the locks
-/// of pipelined transactions.
-pub const CURRENT: u32 = 2;
+/// The format that adds region boundaries that are not encodings, keyspaces, shared locks and the locks of pipelined
+/// transactions.
+pub const SECOND: u32 = 2;
+
+/// The format of this version. It adds region merges.
+pub const CURRENT: u32 = 3;
 
 const MARKER: &str = "+format.";
 

@@ -18,6 +18,7 @@ mod extended;
 pub mod format;
 pub mod keyspace;
 mod member;
+pub mod merge;
 #[cfg(feature = "grpc")]
 pub mod server;
 

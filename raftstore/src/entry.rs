@@ -16,7 +16,7 @@ use proto::{
 };
 use storage::{Cf, CompareAndSwap, Modify};
 
-use crate::{assignment, command::Write, epoch::EpochRule, membership, region::INITIAL_INDEX};
+use crate::{assignment, command::Write, epoch::EpochRule, membership, merge, region::INITIAL_INDEX};
 
 /// A command as it travels through the log.
 pub struct Command {
@@ -69,7 +69,7 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
         }
     };
     let rule = command.admin_request.as_ref().map_or(Ok(EpochRule::DATA), rule_of)?;
-    if rule.moves_conf_ver != raft.is_some() {
+    if (rule.moves_conf_ver && !rule.moves_version) != raft.is_some() {
         return Err("the entry type does not match the command: conf changes need a conf change entry".to_owned());
     }
     let epoch = command.header.and_then(|header| header.region_epoch).unwrap_or_default();
@@ -125,7 +125,7 @@ fn rule_of(admin: &AdminRequest) -> Result<EpochRule, String> {
         AdminCmdType::ChangePeer | AdminCmdType::ChangePeerV2 => true,
         AdminCmdType::PrepareFlashback => admin.prepare_flashback.is_some(),
         AdminCmdType::FinishFlashback => admin.finish_flashback.is_some(),
-        _ => assignment::is_command(admin),
+        _ => assignment::is_command(admin) || merge::Step::of(admin).is_some(),
     };
     let rule = EpochRule::of_admin(admin).filter(|_| is_whole);
     rule.ok_or_else(|| format!("admin command {} cannot be applied", admin.cmd_type))

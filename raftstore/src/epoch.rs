@@ -6,6 +6,8 @@
 //! | log compaction, leader transfer | no | no | nothing |
 //! | conf change | no | yes | conf_ver |
 //! | split, assignment to a keyspace | yes | yes | version |
+//! | `PrepareMerge` | yes | yes | both |
+//! | `CommitMerge`, `RollbackMerge` | yes | yes | version |
 //! | start and end of a flashback | yes | no | version |
 //!
 //! Counters are compared for equality, so a request that is newer than the store is rejected too. A command is checked
@@ -50,6 +52,8 @@ impl EpochRule {
                 Some(EpochRule { checks_conf_ver: true, moves_conf_ver: true, ..nothing })
             }
             AdminCmdType::Split | AdminCmdType::BatchSplit => Some(split),
+            AdminCmdType::PrepareMerge => Some(EpochRule { moves_conf_ver: true, ..split }),
+            AdminCmdType::CommitMerge | AdminCmdType::RollbackMerge => Some(split),
             AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback => {
                 Some(EpochRule { checks_version: true, moves_version: true, ..nothing })
             }

@@ -79,10 +79,37 @@ pub struct Change {
     pub after: Arc<Region>,
 }
 
+impl Change {
+    /// Whether it is a `PrepareMerge`, the only command that raises both parts of the epoch.
+    pub fn freezes(&self) -> bool {
+        let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
+        matches!(self.cause, Cause::Split(_)) && conf_ver(&self.after) > conf_ver(&self.before)
+    }
+
+    /// Whether it is a `CommitMerge`, the only command that adds keys to a region.
+    pub fn absorbs(&self) -> bool {
+        let (before, after) = (&self.before, &self.after);
+        let ends_later = !before.end_key.is_empty() && (after.end_key.is_empty() || after.end_key > before.end_key);
+        matches!(self.cause, Cause::Split(_)) && (after.start_key < before.start_key || ends_later)
+    }
+
+    /// In a few words, for logs.
+    pub fn name(&self) -> &'static str {
+        let is_marked = proto::keyspace::of_region(&self.before) != proto::keyspace::of_region(&self.after);
+        match &self.cause {
+            _ if self.freezes() => "prepare merge",
+            _ if self.absorbs() => "merge",
+            Cause::Split(split) if split.parts.len() == 1 && !is_marked => "cancelled merge or assignment",
+            cause => cause.name(),
+        }
+    }
+}
+
 /// The cause of a [`Change`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cause {
-    /// It was split. An [assignment](crate::assignment) to a keyspace is a split into one part.
+    /// It was split. An [assignment](crate::assignment) to a keyspace is a split into one part, and so is each step
+    /// of a [merge](crate::merge): see [`Change::freezes`] and [`Change::absorbs`].
     Split(Split),
     /// A conf change after which this peer is still a member, in the form that Raft needs.
     Members(ConfChangeV2),

@@ -34,16 +34,16 @@
 //! | [`membership`] | The effect of a conf change on a region, and its encoding in the log |
 //! | [`entry`] | The encoding of commands as log entries, and the check that an entry can be applied |
 //! | [`event`] | The ordered stream of a region's events, through which all components learn of changes |
+//! | [`expiry`] | Deletes expired raw keys through the log |
 //! | [`lease`] | Leader leases, under which reads need no quorum |
 //! | [`epoch`] | Which part of the region epoch each command is checked against |
 //! | [`flashback`] | Which requests a region rejects during a flashback |
 //! | [`assignment`] | The command that assigns a region to a keyspace |
 //! | [`split`] | When and where a region is split |
+//! | [`merge`] | The commands that merge two regions |
 //! | [`raft_storage`] | The replicated storage that client commands run on; each command becomes a future |
 //! | [`store`] | The store's identity, bootstrap, and the loading of peers at startup |
 //! | [`build()`] | Constructs the stages and the queues between them |
-//!
-//! Limitation: regions are split but never merged.
 
 pub mod apply;
 pub mod assignment;
@@ -59,6 +59,7 @@ mod envelope;
 pub mod epoch;
 pub mod error;
 pub mod event;
+pub mod expiry;
 #[cfg(test)]
 mod fixture;
 pub mod flashback;
@@ -66,6 +67,7 @@ pub mod keys;
 pub mod lease;
 pub mod log_writer;
 pub mod membership;
+pub mod merge;
 pub mod message;
 pub mod meta;
 pub mod metrics;

@@ -6,6 +6,8 @@
 //! Invariants: the ranges of a store's regions never overlap (S-DISJOINT), and both maps hold the same regions
 //! (S-META-AGREE). Regions are immutable values: a change replaces the old one.
 
+mod merges;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
@@ -32,6 +34,7 @@ pub struct SharedMeta {
     features: Features,
     /// The stores that share a region with this one and are not heard.
     unheard_stores: Mutex<Vec<u64>>,
+    pub(crate) new_expiries: crate::expiry::NewExpiries,
 }
 
 impl SharedMeta {
@@ -66,6 +69,10 @@ pub struct StoreMeta {
     /// Oversized regions without a split key that this store leads.
     unsplittable: BTreeSet<u64>,
     early_votes: VecDeque<RaftMessage>,
+    /// The target of each frozen region.
+    merge_targets: BTreeMap<u64, u64>,
+    /// The frozen regions that a snapshot absorbs, with the id of its region. They are no longer in `regions`.
+    absorbed: BTreeMap<u64, (Arc<Region>, u64)>,
 }
 
 /// Whether the ranges of two regions overlap.
@@ -88,6 +95,10 @@ impl StoreMeta {
     /// Updates the map for an event. For a split, returns the new regions that have an uninitialised peer here.
     pub fn take(&mut self, event: &Event) -> BTreeSet<u64> {
         match &event.what {
+            What::Changed(change) if change.absorbs() => {
+                self.remove_absorbed_by(&change.after);
+                self.put(change.after.clone());
+            }
             What::Changed(Change { cause: Cause::Split(split), .. }) => return self.split(split.taken()),
             What::Changed(Change { cause: Cause::Members(_) | Cause::Flashback, after, .. }) => self.put(after.clone()),
             What::Changed(Change { cause: Cause::Snapshot(_), after, .. }) => self.restored(after.clone()),
@@ -158,6 +169,8 @@ impl StoreMeta {
         self.remove(region_id);
         self.release(region_id);
         self.damaged.remove(&region_id);
+        self.merge_targets.remove(&region_id);
+        self.absorbed.remove(&region_id);
         let peer = self.uninitialized.remove(&region_id);
         self.note_id(region_id.max(peer.unwrap_or_default()));
     }
@@ -235,6 +248,7 @@ impl StoreMeta {
     /// The parts of `[start, end)` that no region of this store owns or has reserved. An empty `end` is unbounded.
     pub fn free_parts(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
         let mut taken: Vec<&Arc<Region>> = self.regions.values().chain(self.reserved.values()).collect();
+        taken.extend(self.absorbed.values().map(|(source, _)| source));
         taken.sort_by(|a, b| a.start_key.cmp(&b.start_key));
         let is_before = |key: &Bytes, end: &Bytes| end.is_empty() || key < end;
         let (mut free, mut from) = (Vec::new(), start.clone());

@@ -12,7 +12,7 @@ use proto::{
     },
 };
 
-use crate::{assignment, command::RequestHeader};
+use crate::{assignment, command::RequestHeader, merge};
 
 /// The command that an answer orders; `None` if it orders nothing.
 pub fn command_of(answer: RegionHeartbeatResponse) -> Option<(RequestHeader, AdminRequest)> {
@@ -25,6 +25,8 @@ pub fn command_of(answer: RegionHeartbeatResponse) -> Option<(RequestHeader, Adm
     let request = if let Some(transfer) = answer.transfer_leader {
         let transfer_leader = Some(TransferLeaderRequest { peer: transfer.peer, peers: transfer.peers });
         AdminRequest { cmd_type: AdminCmdType::TransferLeader as i32, transfer_leader, ..Default::default() }
+    } else if let Some(order) = answer.merge {
+        merge::prepare(order.target?)
     } else if let Some(change) = answer.change_peer {
         let change_peer = Some(change_of(change));
         AdminRequest { cmd_type: AdminCmdType::ChangePeer as i32, change_peer, ..Default::default() }

@@ -122,6 +122,17 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         Ok(Round::Handled(handled))
     }
 
+    /// Handles claimed mailboxes that did not go through the ready queue, in as few rounds as possible.
+    pub(crate) fn rounds_of(&mut self, mailboxes: Vec<ReadyMailbox<E>>) -> Result<()> {
+        for ready in mailboxes {
+            if self.taken.len() >= self.context.config.regions_per_round {
+                self.finish_round()?;
+            }
+            self.handle(ready)?;
+        }
+        self.finish_round()
+    }
+
     /// Handles one mailbox of a round; [`RaftPoller::finish_round`] has to follow. Returns false if the poller was asked to stop.
     ///
     /// # Errors
@@ -186,6 +197,9 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         taken.mailbox.set_crowded(taken.machine.is_crowded());
         self.router.set_asleep(taken.machine.region_id(), &taken.mailbox, taken.machine.is_asleep());
         self.carry_out(effects);
+        if let Some(command) = taken.machine.take_command_for_target() {
+            self.router.admin(*command);
+        }
         Ok(())
     }
 

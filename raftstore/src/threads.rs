@@ -151,6 +151,9 @@ impl<E: Engine, T: Transport> PollerSlot<E, T> {
     }
 }
 
+/// What the ready queue of an idle store holds during a tick.
+const STORE_MAILBOX: usize = 1;
+
 /// The shortcut: lends out a poller that has nothing to do.
 struct IdlePollers<E: Engine, T: Transport> {
     slots: Vec<Arc<PollerSlot<E, T>>>,
@@ -174,6 +177,16 @@ impl<E: Engine, T: Transport> Shortcut<E> for IdlePollers<E, T> {
             return None;
         }
         Some(ready)
+    }
+
+    fn handle_all(&self, ready: Vec<ReadyMailbox<E>>) -> Vec<ReadyMailbox<E>> {
+        for slot in &self.slots {
+            let Ok(mut idle) = slot.poller.try_lock() else { continue };
+            let Some(mut poller) = idle.take_if(|_| slot.ready.len() <= STORE_MAILBOX) else { continue };
+            *idle = self.watch.watch("raft", || poller.rounds_of(ready).map(|()| poller));
+            return Vec::new();
+        }
+        ready
     }
 }
 

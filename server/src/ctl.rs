@@ -12,6 +12,7 @@ mod flashback;
 mod gc;
 mod keyspaces;
 mod locks;
+mod merges;
 mod operators;
 mod output;
 mod raw;
@@ -119,7 +120,7 @@ impl Ctl {
             .get_members()
             .await?
             .1
-            .is_some_and(|leader| proto::format::of_version(&leader.binary_version) < proto::format::CURRENT)
+            .is_some_and(|leader| proto::format::of_version(&leader.binary_version) < proto::format::SECOND)
         {
             let problem = "The scheduler leader runs an earlier release, which does not report problems here. Keyspaces, \
                            exact splits, shared locks and pipelined transactions are off until all members are upgraded.";

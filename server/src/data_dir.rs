@@ -27,9 +27,9 @@ use storage::engine::folder::has_log;
 use crate::{Error, Result};
 
 /// How `KIND` starts; the number is [`proto::format::CURRENT`].
-const FORMAT: &str = "tinykv-data 2";
-/// The records of format 1 need no conversion, so only the number changes, in [`DataDir::mark_complete`].
-const FIRST_FORMAT: &str = "tinykv-data 1";
+const FORMAT: &str = "tinykv-data 3";
+/// The records of earlier formats need no conversion, so only the number changes, in [`DataDir::mark_complete`].
+const EARLIER_FORMATS: [&str; 2] = ["tinykv-data 1", "tinykv-data 2"];
 
 /// The file that names what is damaged: a table of the kv engine, or [`RAFT_LOG`].
 pub(crate) const NOTE: &str = "DAMAGED";
@@ -215,7 +215,7 @@ fn check(path: &Path, kind: Kind) -> Result<State> {
     };
     // Without its final newline the record was cut short, and what is left of it may mean something else.
     let line = text.strip_suffix('\n').unwrap_or("");
-    let record = line.strip_prefix(FORMAT).or(line.strip_prefix(FIRST_FORMAT)).unwrap_or("");
+    let record = EARLIER_FORMATS.iter().chain([&FORMAT]).find_map(|format| line.strip_prefix(format)).unwrap_or("");
     let words: Vec<&str> = record.split_whitespace().collect();
     let (found, state) = match words[..] {
         [found, "creating"] => (found, State::Creating),
@@ -402,7 +402,7 @@ mod tests {
 
     #[test]
     fn a_directory_of_a_future_format_is_refused_as_newer_and_left_unchanged() {
-        for (format, rest) in [(3, &b" replicated complete\n"[..]), (21, b" tiered zone a\nkey \xff"), (4, b"\n")] {
+        for (format, rest) in [(4, &b" replicated complete\n"[..]), (31, b" tiered zone a\nkey \xff"), (5, b"\n")] {
             let tmp = tempfile::tempdir().unwrap();
             let kind = [format!("tinykv-data {format}").as_bytes(), rest].concat();
             fs::write(tmp.path().join("KIND"), &kind).unwrap();
@@ -427,7 +427,7 @@ mod tests {
             complete(tmp.path(), Kind::Replicated);
             fs::write(tmp.path().join("KIND"), &kind).unwrap();
             match DataDir::open(tmp.path(), Kind::Replicated) {
-                Ok(_) => prop_assert!([FORMAT, FIRST_FORMAT].iter().any(|known| kind.starts_with(known.as_bytes()))),
+                Ok(_) => prop_assert!(EARLIER_FORMATS.iter().chain([&FORMAT]).any(|known| kind.starts_with(known.as_bytes()))),
                 Err(error) => prop_assert!(error.to_string().contains(&tmp.path().display().to_string()), "{}", error),
             }
         }

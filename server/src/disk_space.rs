@@ -6,7 +6,7 @@
 //! | free | what this store does |
 //! |---|---|
 //! | more than the reserve | everything |
-//! | less | reads and deletes; what adds data is refused with `DiskFull` |
+//! | less | all but writes of new values ([`storage::space`]), which are rejected with `DiskFull` |
 //! | less than a quarter of it | reads; as a follower it takes no entries and no snapshots, and catches up later |
 //!
 //! The reserve is for what goes on meanwhile: deletes are written before they free anything, and so are compactions. Nobody has to start
@@ -84,7 +84,7 @@ impl DiskSpace {
         }
         match now {
             Room::Enough => info!(log, "disk space has recovered, accepting writes"; "free_bytes" => free),
-            Room::Low => error!(log, "the disk is almost full, accepting only reads and deletes"; "free_bytes" => free,
+            Room::Low => error!(log, "the disk is almost full, rejecting new values"; "free_bytes" => free,
                 "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
             Room::Gone => error!(log, "the disk is full, accepting only reads"; "free_bytes" => free,
                 "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
@@ -109,15 +109,12 @@ impl DiskSpace {
     /// # Errors
     /// [`Error::DiskFull`] with the remedy.
     fn check(&self, adds_data: bool) -> Result<()> {
-        let refused = match self.room() {
-            Room::Enough => false,
-            Room::Low => adds_data,
-            Room::Gone => true,
+        let (limit, remedy) = match self.room() {
+            Room::Low if adds_data => (self.reserve, "delete data or free disk space"),
+            Room::Gone => (self.reserve / 4, "free disk space, or restart it with a lower storage.reserve-space"),
+            Room::Enough | Room::Low => return Ok(()),
         };
-        let why = || {
-            format!("less than {} bytes are free on this store's disk; delete data or free disk space", self.reserve)
-        };
-        if refused { Err(Error::DiskFull { message: why() }) } else { Ok(()) }
+        Err(Error::DiskFull { message: format!("less than {limit} bytes are free on this store's disk; {remedy}") })
     }
 }
 
@@ -176,7 +173,7 @@ impl<S: Storage> Storage for Roomy<S> {
     }
 
     async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
-        self.space.check(modifies.iter().any(|modify| matches!(modify, Modify::Put { .. })))?;
+        self.space.check(storage::space::adds_data(ctx, &modifies))?;
         self.inner.write_holding(ctx, modifies, held).await
     }
 

@@ -200,6 +200,8 @@ pub struct Metrics {
     pub damaged_regions: IntGauge,
     /// Old versions, and other records of old transactions, that were removed from the regions led here.
     pub gc_removed: IntCounter,
+    /// Expired raw keys whose deletion was requested in the regions led here.
+    pub raw_expired: IntCounter,
     /// Free space of the disk with the data folder, in bytes.
     pub disk_free: IntGauge,
     /// The free space below which the store rejects new data, in bytes; 0 if the disk is not watched.
@@ -316,6 +318,7 @@ impl Metrics {
                 ),
             ),
             gc_removed: counter("tinykv_gc_removed_total", "Old versions and other transaction records deleted by GC"),
+            raw_expired: counter("tinykv_raw_expired_total", "Expired raw keys submitted for deletion"),
             disk_free: gauge("tinykv_disk_free_bytes", "Free space on the data directory's file system"),
             disk_reserve: gauge("tinykv_disk_reserve_bytes", "Free space below which the store rejects new data"),
             quarantined_sets: gauge("tinykv_quarantined_sets", "Sets of quarantined data on this store"),

@@ -48,20 +48,28 @@ impl Features {
         self.0.exact_splits.load(Ordering::Relaxed)
     }
 
-    /// Checks that every member of the cluster can read the data of `feature`, such as "shared locks".
+    /// [`require_format`](Self::require_format) for a feature of the newest format, such as "merges".
+    ///
+    /// # Errors
+    /// Those of `require_format`.
+    pub fn require_current_format(&self, feature: &str) -> Result<()> {
+        self.require_format(format::CURRENT, feature)
+    }
+
+    /// Checks that every member of the cluster can read the data of `feature`, such as "shared locks", which came with
+    /// the format `needed`.
     ///
     /// # Errors
     /// `ServerIsBusy` until the scheduler has responded; an aborting [`Error::Key`] while a member is outdated.
-    pub fn require_current_format(&self, feature: &str) -> Result<()> {
+    pub fn require_format(&self, needed: u32, feature: &str) -> Result<()> {
         match self.0.format.load(Ordering::Relaxed) {
             UNKNOWN => {
                 Err(Error::server_is_busy(format!("the store has not yet learned whether {feature} are enabled")))
             }
-            found if found < format::CURRENT => {
+            found if found < needed => {
                 let abort = format!(
-                    "{feature} need data format {}, but the cluster has format {found}; upgrade the members that \
-                     `tinykv-ctl status` names",
-                    format::CURRENT
+                    "{feature} need data format {needed}, but the cluster has format {found}; upgrade the members that \
+                     `tinykv-ctl status` names"
                 );
                 Err(Error::Key(Box::new(KeyError { abort, ..Default::default() })))
             }
@@ -77,13 +85,15 @@ mod tests {
     #[test]
     fn a_feature_waits_for_the_scheduler_and_fails_in_a_mixed_cluster() {
         let features = Features::default();
-        let check = || features.require_current_format("shared locks");
+        let check = || features.require_format(format::SECOND, "shared locks");
         features.forget();
         assert!(check().unwrap_err().is_retryable());
         features.set(format::FIRST, false);
         let error = check().unwrap_err();
         assert!(!error.is_retryable() && error.to_string().contains("shared locks need data format 2"), "{error}");
-        features.clone().set(format::CURRENT, true);
+        features.clone().set(format::SECOND, true);
         assert_eq!((check(), features.exact_splits()), (Ok(()), true));
+        let error = features.require_current_format("merges").unwrap_err();
+        assert!(error.to_string().contains("merges need data format 3"), "{error}");
     }
 }

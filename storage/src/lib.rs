@@ -27,6 +27,7 @@ pub mod keyspace;
 pub mod modify;
 pub mod mvcc;
 pub mod raw;
+pub mod space;
 pub mod standalone;
 pub mod storage;
 pub mod text;

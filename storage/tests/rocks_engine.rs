@@ -2,6 +2,9 @@
 
 #![cfg(feature = "rocksdb")]
 
+#[path = "support/reclaim.rs"]
+mod reclaim;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,6 +3,9 @@
 #[path = "support/txn_fixture.rs"]
 mod txn_fixture;
 
+#[path = "support/full_disk.rs"]
+mod full_disk;
+
 use proto::kvrpcpb::{
     BatchRollbackRequest, CheckSecondaryLocksRequest, CleanupRequest, CommitRequest, GetRequest, KeyError, Mutation,
     Op, PessimisticLockRequest, PessimisticRollbackRequest, PrewriteRequest, ScanRequest, TxnHeartBeatRequest,

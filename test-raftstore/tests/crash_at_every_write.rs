@@ -88,6 +88,15 @@ fn a_write_that_is_not_synced_is_noticed() {
     assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
 }
 
+/// Without crashes they are quick enough for `make test`.
+#[test]
+fn the_scenarios_of_merges_succeed() {
+    for scenario in SCENARIOS.iter().filter(|scenario| scenario.name.starts_with("merge")) {
+        let point = Point { scenario: scenario.name.into(), store: scenario.victims[0], strikes: vec![] };
+        assert_ne!(replay(&point).unwrap_or_else(fail), "", "{} writes nothing", scenario.name);
+    }
+}
+
 /// It is the split that finds more than an empty place: the peer has voted before.
 #[test]
 fn an_adopted_split_comes_to_a_peer_that_has_a_term() {

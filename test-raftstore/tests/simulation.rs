@@ -9,7 +9,7 @@ use proto::keyspace;
 use raftstore::{Config, store::Layout};
 use storage::codec::is_encoded;
 use test_raftstore::faults::FaultMix;
-use test_raftstore::sim::campaign::{Totals, run_seed, run_seeds};
+use test_raftstore::sim::campaign::{Totals, inspect_seeds, run_seed, run_seeds};
 use test_raftstore::sim::disk::DiskLie;
 use test_raftstore::sim::shrink::shrink;
 use test_raftstore::sim::transactions::CallCounts;
@@ -57,6 +57,41 @@ fn a_slice_of_every_campaign_is_clean() {
     for options in campaigns {
         let totals = run_clean(0..5, &options);
         assert!(totals.seeds == 5 && totals.outcomes.0 > 0, "clients must make progress: {totals:?}");
+    }
+}
+
+/// Returns how many merges were committed, and how many were not.
+fn run_merges(seeds: Range<u64>, options: Options) -> (u64, u64) {
+    let (mut committed, mut failed) = (0, 0);
+    let count = |_: &_, simulation: &Simulation| {
+        let merges = simulation.merge_counters();
+        committed += merges.committed;
+        failed += merges.prepared - merges.committed;
+    };
+    inspect_seeds(seeds, 1, &options.with_merges(), &default_folder(), count).unwrap_or_else(|it| panic!("{it}"));
+    (committed, failed)
+}
+
+#[test]
+fn a_slice_of_the_merge_campaigns_is_clean() {
+    for options in [Options::campaign(), Options::transactions()] {
+        assert!(run_merges(4..8, options).0 > 0, "some merges must be committed");
+    }
+}
+
+#[test]
+fn merge_seeds_that_found_bugs_are_clean() {
+    // A frozen source waited for ever for a target replica that had no data, and was removed or could not be created.
+    for seed in [199, 487, 952] {
+        run_merges(seed..seed + 1, Options::campaign());
+    }
+}
+
+#[test]
+fn regions_merge_and_roll_back_under_faults() {
+    for options in [Options::campaign(), Options::transactions()] {
+        let (committed, failed) = run_merges(0..200, options);
+        assert!(committed > 100 && failed > 20, "{committed} merges were committed, and {failed} rolled back");
     }
 }
 

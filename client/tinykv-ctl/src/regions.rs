@@ -29,6 +29,8 @@ pub enum Command {
         #[arg(long, group = "where", value_name = "ID")]
         middle_of: Option<u64>,
     },
+    /// Merges region SOURCE into its neighbour TARGET, after moving its replicas to the neighbour's stores.
+    Merge { source: u64, target: u64 },
     /// Transfers the region's leadership to its replica on STORE.
     TransferLeader { region: u64, store: u64 },
     /// Adds a replica on STORE, which becomes a voter once it has caught up.
@@ -66,6 +68,7 @@ impl Command {
                 };
                 ctl.split(at).await
             }
+            Self::Merge { source, target } => ctl.merge(source, target).await,
             Self::TransferLeader { region, store } => ctl.order(region, Order::TransferLeader { store }).await,
             Self::AddPeer { region, store, learner } => ctl.order(region, Order::AddPeer { store, learner }).await,
             Self::RemovePeer { region, store } => ctl.order(region, Order::RemovePeer { store }).await,

@@ -50,7 +50,7 @@ function show() {
   const { list, at, broken, picture } = run;
   [$('moment').max, $('moment').value] = [list.length, at];
   $('back').disabled = $('first').disabled = at === 0;
-  for (const id of ['step', 'news', 'play', 'put', 'get', 'split']) $(id).disabled = !!broken;
+  for (const id of ['step', 'news', 'play', 'put', 'get', 'split', 'merge']) $(id).disabled = !!broken;
   $('clock').value = `${(picture.now / 1000).toFixed(1)} ms`;
   $('play').textContent = playing ? '❚❚ Pause' : '▶ Play';
 }
@@ -155,6 +155,7 @@ $('client').onsubmit = sent => {
 };
 $('get').onclick = () => $('key').reportValidity() && does(`get ${$('key').value}`);
 $('split').onclick = () => $('key').reportValidity() && does(`split ${$('key').value}`);
+$('merge').onclick = () => $('key').reportValidity() && does(`merge ${$('key').value}`);
 $('share').onclick = async () => {
   history.replaceState(null, '', address());
   await navigator.clipboard?.writeText(location.href);

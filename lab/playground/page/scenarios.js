@@ -37,6 +37,10 @@ const SCENARIOS = {
     title: 'region split', stores: 3, list: ['wait 2000', 'put apple red', 'wait 300', 'put plum blue', 'wait 300', 'split m'],
     story: ['The region is about to be split at the key <b>m</b>. The split is replicated as a log entry, like any write.', 'Press <b>Next change</b> until there are two regions, and select one under <b>Region</b> above. Each is a Raft group with its own leader and log.'],
   },
+  'a-merge': {
+    title: 'region merge', stores: 3, list: ['wait 2000', 'put apple red', 'wait 300', 'split m', 'wait 1500', 'put plum blue', 'wait 300', 'merge apple'],
+    story: ['The region of <b>apple</b> is about to merge into its neighbour. A PrepareMerge entry in its log freezes it.', 'Step: once all three replicas have told each other that they are frozen, a CommitMerge entry in the neighbour’s log takes over the keys. Go back and crash a store first: the merge is then rolled back.'],
+  },
   'a-lost-write': {
     title: 'bug: write acknowledged too early', stores: 3, list: ['wait 2000', 'bug acknowledge-early', 'isolate leader', 'put colour blue', 'wait 200'],
     story: ['These stores have a bug: the leader acknowledges a write as soon as it receives it, before the write is committed.', 'The leader is isolated, but it has acknowledged the write. Let the other stores elect a leader, then <b>Read</b> the key <b>colour</b>: the page names the invariant that is violated.'],

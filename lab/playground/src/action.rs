@@ -158,6 +158,29 @@ impl Action {
     }
 }
 
+/// Any line. [`Action`] is a released enum, and so cannot get further variants.
+pub(crate) enum Command {
+    Action(Action),
+    /// `merge a`: the region of this key merges into its neighbour.
+    Merge(String),
+}
+
+impl Command {
+    pub(crate) fn parse(line: &str) -> Result<Self, NotUnderstood> {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["merge", key] => Ok(Self::Merge(key.to_owned())),
+            _ => Action::parse(line).map(Self::Action),
+        }
+    }
+
+    pub(crate) fn take_place(&self, simulation: &mut Simulation) -> Step {
+        match self {
+            Self::Action(action) => action.take_place(simulation),
+            Self::Merge(key) => simulation.merge(key),
+        }
+    }
+}
+
 impl Who {
     fn parse(word: &str) -> Option<Self> {
         match word {

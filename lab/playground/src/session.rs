@@ -5,7 +5,7 @@ use test_raftstore::page::meaning;
 use test_raftstore::sim::Simulation;
 use test_raftstore::verdict::Failure;
 
-use crate::action::{Action, NotUnderstood};
+use crate::action::{Command, NotUnderstood};
 
 /// The most stores that fit on the page.
 const MOST_STORES: u64 = 5;
@@ -36,7 +36,7 @@ impl Session {
         let mut lines = list.lines();
         let cluster = lines.next().unwrap_or_default();
         let lines: Vec<&str> = lines.collect();
-        let actions = lines.iter().map(|line| Action::parse(line)).collect::<Result<Vec<_>, _>>()?;
+        let actions = lines.iter().map(|line| Command::parse(line)).collect::<Result<Vec<_>, _>>()?;
         // What goes on from where the last list has ended is not done again.
         let goes_on = |run: &Run| {
             run.cluster == cluster && lines.len() >= run.done.len() && run.done.iter().eq(&lines[..run.done.len()])
@@ -110,6 +110,18 @@ mod tests {
         let again = show(&mut session, &["wait 3000"]);
         assert_eq!(again["picture"], before["picture"]);
         assert_eq!(again["events"], before["events"]);
+    }
+
+    #[test]
+    fn two_regions_merge_unless_a_store_is_down() {
+        let begin = ["wait 2000", "put apple red", "wait 300", "split m", "wait 1500"];
+        let regions = |rest: &[&str]| {
+            let answer = show(&mut Session::default(), &[&begin[..], rest].concat());
+            assert!(answer["broken"].is_null(), "{answer}");
+            answer["picture"]["regions"].as_array().expect("a picture has regions").len()
+        };
+        assert_eq!(regions(&["merge apple", "wait 1000"]), 1);
+        assert_eq!(regions(&["crash follower", "merge apple", "wait 5000"]), 2);
     }
 
     /// A link to a moment has all time that passed in pieces in one.

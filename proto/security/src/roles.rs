@@ -168,7 +168,7 @@ const TABLE: &[(&str, Role, &[&str])] = &[
         &["AddResourceGroup", "ModifyResourceGroup", "DeleteResourceGroup"],
     ),
     ("operatorpb.Operators", Role::Operator, &[]),
-    ("featurepb.Features", Role::Store, &["ReportStore"]),
+    ("featurepb.Features", Role::Store, &["ReportStore", "ReportSplitLimits"]),
     ("featurepb.Features", Role::Operator, &["GetFeatures", "SetExactSplits"]),
     ("memberpb.Members", Role::Scheduler, &["Raft", "Join"]),
     ("memberpb.Members", Role::Operator, &["Remove"]),

@@ -25,6 +25,23 @@ pub struct ReportStoreRequest {
     #[prost(message, optional, tag = "2")]
     pub report: ::core::option::Option<StoreReport>,
 }
+/// A store splits a region that exceeds either limit. Automatic merges stay below them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SplitLimits {
+    #[prost(uint64, tag = "1")]
+    pub max_bytes: u64,
+    #[prost(uint64, tag = "2")]
+    pub max_keys: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportSplitLimitsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    #[prost(uint64, tag = "2")]
+    pub store_id: u64,
+    #[prost(message, optional, tag = "3")]
+    pub limits: ::core::option::Option<SplitLimits>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetFeaturesRequest {
     #[prost(message, optional, tag = "1")]
@@ -88,7 +105,13 @@ impl ExactSplits {
     }
 }
 #[cfg(feature = "grpc")]
-crate::codec::travels!(ReportStoreRequest, GetFeaturesRequest, SetExactSplitsRequest, FeaturesResponse);
+crate::codec::travels!(
+    ReportStoreRequest,
+    GetFeaturesRequest,
+    SetExactSplitsRequest,
+    ReportSplitLimitsRequest,
+    FeaturesResponse
+);
 /// The client of `featurepb.Features`.
 #[cfg(feature = "grpc")]
 pub mod features_client {
@@ -163,6 +186,13 @@ pub mod features_client {
         ) -> Result<tonic::Response<super::FeaturesResponse>, tonic::Status> {
             crate::client::unary(&mut self.0, "/featurepb.Features/SetExactSplits", request.into_request()).await
         }
+        /// Calls `ReportSplitLimits`.
+        pub async fn report_split_limits(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportSplitLimitsRequest>,
+        ) -> Result<tonic::Response<super::FeaturesResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/featurepb.Features/ReportSplitLimits", request.into_request()).await
+        }
     }
 }
 /// The server of `featurepb.Features`.
@@ -195,6 +225,14 @@ pub mod features_server {
             &self,
             request: tonic::Request<super::SetExactSplitsRequest>,
         ) -> Result<tonic::Response<super::FeaturesResponse>, tonic::Status>;
+        /// Answers `ReportSplitLimits`.
+        async fn report_split_limits(
+            &self,
+            request: tonic::Request<super::ReportSplitLimitsRequest>,
+        ) -> Result<tonic::Response<super::FeaturesResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/featurepb.Features/ReportSplitLimits"))
+        }
     }
     /// Serves the service with a `T`. Clones share it.
     #[derive(Debug)]
@@ -259,6 +297,9 @@ pub mod features_server {
                 }
                 "/featurepb.Features/SetExactSplits" => {
                     call.unary(|request| async move { service.set_exact_splits(request).await })
+                }
+                "/featurepb.Features/ReportSplitLimits" => {
+                    call.unary(|request| async move { service.report_split_limits(request).await })
                 }
                 _ => call.unknown(),
             }

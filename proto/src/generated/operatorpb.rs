@@ -209,6 +209,44 @@ pub struct ExplainResponse {
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
 }
+/// Merges the source into the adjacent target. ListOperators shows the merge as an operator of the source.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MergeRegionsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    #[prost(uint64, tag = "2")]
+    pub source_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub target_id: u64,
+}
+/// Which regions the scheduler merges automatically.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MergeSettings {
+    #[prost(bool, tag = "1")]
+    pub enabled: bool,
+    /// A region within both limits merges into a neighbour.
+    #[prost(uint64, tag = "2")]
+    pub max_region_mib: u64,
+    #[prost(uint64, tag = "3")]
+    pub max_region_keys: u64,
+    /// A region does not merge for this long after a split.
+    #[prost(uint64, tag = "4")]
+    pub split_merge_interval_seconds: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetMergeSettingsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<MergeSettings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutMergeSettingsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub settings: ::core::option::Option<MergeSettings>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum OperatorKind {
@@ -267,6 +305,8 @@ crate::codec::travels!(
     GetScheduleRequest,
     PutScheduleRequest,
     ExplainRequest,
+    MergeRegionsRequest,
+    PutMergeSettingsRequest,
     AddOperatorResponse,
     RemoveStoreResponse,
     KeepStoreResponse,
@@ -274,7 +314,8 @@ crate::codec::travels!(
     ListOperatorsResponse,
     GetScheduleResponse,
     PutScheduleResponse,
-    ExplainResponse
+    ExplainResponse,
+    GetMergeSettingsResponse
 );
 /// The client of `operatorpb.Operators`.
 #[cfg(feature = "grpc")]
@@ -385,6 +426,27 @@ pub mod operators_client {
         ) -> Result<tonic::Response<super::ExplainResponse>, tonic::Status> {
             crate::client::unary(&mut self.0, "/operatorpb.Operators/Explain", request.into_request()).await
         }
+        /// Calls `MergeRegions`.
+        pub async fn merge_regions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MergeRegionsRequest>,
+        ) -> Result<tonic::Response<super::AddOperatorResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/operatorpb.Operators/MergeRegions", request.into_request()).await
+        }
+        /// Calls `GetMergeSettings`.
+        pub async fn get_merge_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetScheduleRequest>,
+        ) -> Result<tonic::Response<super::GetMergeSettingsResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/operatorpb.Operators/GetMergeSettings", request.into_request()).await
+        }
+        /// Calls `PutMergeSettings`.
+        pub async fn put_merge_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutMergeSettingsRequest>,
+        ) -> Result<tonic::Response<super::PutScheduleResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/operatorpb.Operators/PutMergeSettings", request.into_request()).await
+        }
     }
 }
 /// The server of `operatorpb.Operators`.
@@ -442,6 +504,30 @@ pub mod operators_server {
             &self,
             request: tonic::Request<super::ExplainRequest>,
         ) -> Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
+        /// Answers `MergeRegions`.
+        async fn merge_regions(
+            &self,
+            request: tonic::Request<super::MergeRegionsRequest>,
+        ) -> Result<tonic::Response<super::AddOperatorResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/operatorpb.Operators/MergeRegions"))
+        }
+        /// Answers `GetMergeSettings`.
+        async fn get_merge_settings(
+            &self,
+            request: tonic::Request<super::GetScheduleRequest>,
+        ) -> Result<tonic::Response<super::GetMergeSettingsResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/operatorpb.Operators/GetMergeSettings"))
+        }
+        /// Answers `PutMergeSettings`.
+        async fn put_merge_settings(
+            &self,
+            request: tonic::Request<super::PutMergeSettingsRequest>,
+        ) -> Result<tonic::Response<super::PutScheduleResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/operatorpb.Operators/PutMergeSettings"))
+        }
     }
     /// Serves the service with a `T`. Clones share it.
     #[derive(Debug)]
@@ -520,6 +606,15 @@ pub mod operators_server {
                     call.unary(|request| async move { service.put_schedule(request).await })
                 }
                 "/operatorpb.Operators/Explain" => call.unary(|request| async move { service.explain(request).await }),
+                "/operatorpb.Operators/MergeRegions" => {
+                    call.unary(|request| async move { service.merge_regions(request).await })
+                }
+                "/operatorpb.Operators/GetMergeSettings" => {
+                    call.unary(|request| async move { service.get_merge_settings(request).await })
+                }
+                "/operatorpb.Operators/PutMergeSettings" => {
+                    call.unary(|request| async move { service.put_merge_settings(request).await })
+                }
                 _ => call.unknown(),
             }
         }

@@ -19,6 +19,7 @@ use crate::{
     event::{Cause, Change, What},
     flashback,
     membership::changes_of,
+    merge,
     records::put_region,
     refusal::Refusal,
 };
@@ -37,10 +38,16 @@ impl<E: Engine> ApplyWorker<E> {
         request: AdminRequest,
         raft: Option<ConfChangeV2>,
     ) -> Result<Result<AdminResponse, Refusal>> {
+        if !merge::allows(region.prepared_at, &request) {
+            return Ok(Err(merge::frozen(region.region.id)));
+        }
         if assignment::is_command(&request) {
             return self.assign(region, entry);
         }
         let mut response = AdminResponse { cmd_type: request.cmd_type, ..Default::default() };
+        if let Some(step) = merge::Step::of(&request) {
+            return Ok(self.merge(region, entry, step)?.map(|()| response));
+        }
         if let (Some(changes), Some(raft)) = (changes_of(&request), raft) {
             let after = match self.change_members(region, entry, changes, raft) {
                 Ok(after) => Some((*after).clone()),

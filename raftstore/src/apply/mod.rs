@@ -13,6 +13,7 @@ mod assignment;
 mod conf_change;
 mod execute;
 mod follow;
+mod merge;
 mod snapshot;
 mod split;
 #[cfg(test)]
@@ -71,6 +72,8 @@ struct ApplyRegion {
     damaged: bool,
     /// Index and term of the entry that has removed this peer. Nothing is applied after it.
     removed_by: Option<(u64, u64)>,
+    /// The index of the entry that has frozen the region for a merge.
+    prepared_at: Option<u64>,
 }
 
 impl ApplyRegion {
@@ -196,7 +199,7 @@ impl<E: Engine> ApplyWorker<E> {
             ApplyWork::Destroy(task) => {
                 // The batch may hold a split that has just given this peer its range and data.
                 self.flush()?;
-                self.destroy(task)
+                if self.destroy_source(task.region.id)? { Ok(()) } else { self.destroy(task) }
             }
         }
     }
@@ -255,6 +258,7 @@ impl<E: Engine> ApplyWorker<E> {
             changed: false,
             damaged: false,
             removed_by: None,
+            prepared_at: local.merge_state.map(|merge| merge.commit),
         }))
     }
 

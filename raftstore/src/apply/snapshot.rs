@@ -17,6 +17,10 @@ impl<E: Engine> ApplyWorker<E> {
             self.metrics.snapshots_cancelled.inc();
             return Ok(());
         }
+        if self.is_frozen(region_id)? {
+            let _ = self.router.deliver(region_id, PeerMessage::SnapshotGenerated { ticket, snapshot: None });
+            return Ok(());
+        }
         // lab:begin 2C apply::start_snapshot  hint="a GenerateTask gets an engine snapshot, a region, an index and a term that all describe the last applied entry; if the term is unknown, the peer is told that there is no snapshot"
         self.flush()?;
         let Some(region) = self.take(region_id)? else { return Ok(()) };

@@ -34,6 +34,9 @@ use crate::{
     snapshot::ReceivedSnapshot,
 };
 
+/// The most mailboxes that a caller handles on its own thread, which takes a few milliseconds.
+const MOST_TOGETHER: usize = 2048;
+
 /// Mailbox of a peer.
 pub type PeerMailbox<E> = Mailbox<Peer<E>, PeerMessage<<E as Engine>::Snapshot>>;
 /// Mailbox of the store.
@@ -73,6 +76,11 @@ pub enum ReadyMailbox<E: Engine> {
 pub trait Shortcut<E: Engine>: Send + Sync {
     /// Handles a claimed mailbox, or gives it back to be queued: a poller is at work, or the caller is one.
     fn handle(&self, ready: ReadyMailbox<E>) -> Option<ReadyMailbox<E>>;
+
+    /// Handles claimed mailboxes together, so that their messages share frames. Returns those that have to be queued.
+    fn handle_all(&self, ready: Vec<ReadyMailbox<E>>) -> Vec<ReadyMailbox<E>> {
+        ready
+    }
 }
 
 struct Shared<E: Engine> {
@@ -280,6 +288,24 @@ impl<E: Engine> Router<E> {
         }
     }
 
+    /// Has mailboxes handled that became ready at the same time: in one round if a poller is idle, and otherwise through
+    /// the queue. One by one, each would wake a thread and send a frame of its own.
+    fn notify_together(&self, mailboxes: Vec<Arc<PeerMailbox<E>>>) {
+        let Some(shortcut) = self.shared.shortcut.get() else {
+            return mailboxes.iter().for_each(|mailbox| self.notify_by_queue(mailbox));
+        };
+        let mut together = Vec::with_capacity(mailboxes.len().min(MOST_TOGETHER));
+        for mailbox in mailboxes.into_iter().filter(|mailbox| mailbox.claim()) {
+            match mailbox.is_crowded() || together.len() == MOST_TOGETHER {
+                true => self.requeue(ReadyMailbox::Peer(mailbox)),
+                false => together.push(ReadyMailbox::Peer(mailbox)),
+            }
+        }
+        if !together.is_empty() {
+            shortcut.handle_all(together).into_iter().for_each(|ready| self.requeue(ready));
+        }
+    }
+
     fn notify_store(&self) {
         if self.shared.store.claim() {
             self.requeue(self.store_mailbox());
@@ -343,6 +369,24 @@ impl<E: Engine> Router<E> {
             Some(mailbox) => self.push_raft(message.region_id, &mailbox, PeerMessage::Raft(Box::new(message))),
             None => self.without_peer(message),
         }
+    }
+
+    /// The same for all messages of a frame.
+    pub fn raft_messages(&self, messages: impl IntoIterator<Item = RaftMessage>) {
+        let mut mailboxes = Vec::new();
+        for message in messages {
+            let region_id = message.region_id;
+            let Some(mailbox) = self.mailbox(region_id) else {
+                self.without_peer(message);
+                continue;
+            };
+            match mailbox.try_push(PeerMessage::Raft(Box::new(message))) {
+                Ok(()) if mailbox.is_closed() => self.empty(region_id, &mailbox),
+                Ok(()) => mailboxes.push(mailbox),
+                Err(Full(_)) => self.shared.metrics.messages_dropped.inc(),
+            }
+        }
+        self.notify_together(mailboxes);
     }
 
     /// The same for a message with a snapshot, which has arrived with all that belongs to it.
@@ -431,11 +475,14 @@ impl<E: Engine> Router<E> {
     pub fn tick(&self) {
         self.shared.store.set_tick_due();
         self.notify_store();
-        let tick = |mailbox: &Arc<PeerMailbox<E>>| {
-            mailbox.set_tick_due();
-            self.notify_by_queue(mailbox);
-        };
-        self.awake().values().for_each(tick);
+        let mut due: Vec<_> = self.awake().values().cloned().collect();
+        self.add_hibernating_turns(&mut due);
+        due.iter().for_each(|mailbox| mailbox.set_tick_due());
+        self.notify_together(due);
+    }
+
+    /// Adds the hibernating peers whose turn it is in this tick.
+    fn add_hibernating_turns(&self, due: &mut Vec<Arc<PeerMailbox<E>>>) {
         let (peers, mut round) = (self.peers(), self.shared.round.lock());
         let round = round.as_mut().expect("invariant: the lock is not poisoned");
         let count = round.next(peers.len() as u64) as usize;
@@ -443,7 +490,7 @@ impl<E: Engine> Router<E> {
         for (region_id, mailbox) in peers.range(turn).take(count) {
             round.last = *region_id;
             if mailbox.is_asleep() {
-                tick(mailbox);
+                due.push(mailbox.clone());
             }
         }
     }

@@ -16,6 +16,7 @@ use crate::{
     epoch::EpochRule,
     error::Result,
     membership::{self, changes_of},
+    merge,
     message::{Proposal, Waiting},
     refusal::Refusal,
 };
@@ -46,6 +47,11 @@ impl<E: Engine> Peer<E> {
         if assignment::is_command(&request) {
             return self.check_assignment();
         }
+        match merge::Step::of(&request) {
+            Some(merge::Step::Prepare(target)) => return self.check_merge(target).map(|()| request),
+            Some(_) => return Ok(request), // from the source on this store
+            None => {}
+        }
         if changes_of(&request).is_some() {
             return Ok(request); // check_conf_change validates the changes
         }
@@ -74,7 +80,7 @@ impl<E: Engine> Peer<E> {
     /// Returns the command if the region can be assigned, and if every member of the cluster can apply it.
     fn check_assignment(&self) -> Result<AdminRequest, Refusal> {
         assignment::keyspace_for(&self.region)?;
-        match self.context.meta.features().require_current_format("keyspaces") {
+        match self.context.meta.features().require_format(proto::format::SECOND, "keyspaces") {
             Ok(()) => Ok(assignment::command()),
             // The scheduler's order shows that the format is raised, and this store will learn it soon.
             Err(error) => Err(Refusal::ServerIsBusy { reason: error.to_string() }),
@@ -92,6 +98,11 @@ impl<E: Engine> Peer<E> {
             let reason = format!("region {} has a pending epoch change at index {index}", self.region.id);
             return waiting.refuse(Refusal::ServerIsBusy { reason });
         }
+        if !merge::allows(self.prepared_at(), &request) {
+            return waiting.refuse(merge::frozen(self.region.id));
+        }
+        let compact_index = request.compact_log.map_or(0, |compact| compact.compact_index);
+        self.merges.compacting_to = self.merges.compacting_to.max(compact_index);
         if rule.moves_version {
             self.log_locks();
         }

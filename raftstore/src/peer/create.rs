@@ -20,8 +20,8 @@ use slog::{info, o};
 use storage::Engine;
 
 use super::{
-    HandOver, Leadership, LeaseHolder, LogGc, Losses, Membership, Peer, PeerContext, Proposals, ReadQueue, Readies,
-    Redirects, ShortGrants, Sleep, Snapshots, Splits, Ticks, Traffic,
+    HandOver, Leadership, LeaseHolder, LogGc, Losses, Membership, Merges, Peer, PeerContext, Proposals, ReadQueue,
+    Readies, Redirects, ShortGrants, Sleep, Snapshots, Splits, Ticks, Traffic,
 };
 use crate::{
     config::Config,
@@ -88,6 +88,7 @@ impl<E: Engine> Peer<E> {
             sleep: Sleep::default(),
             log_gc: LogGc::default(),
             splits: Splits::default(),
+            merges: Merges::default(),
             snapshots: Snapshots::default(),
             membership: Membership::default(),
             losses: Losses::default(),

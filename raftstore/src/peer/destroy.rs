@@ -102,6 +102,7 @@ impl<E: Engine> Peer<E> {
                 self.context.metrics.messages_dropped.inc();
             }
             Verdict::Leave(_) if self.has_missed_a_split(&message) => self.ask_first(&message, effects),
+            Verdict::Leave(_) if self.must_stay_for_merge() => {}
             Verdict::Leave(reason) => self.leave(reason, effects),
             Verdict::AskAround => self.ask_first(&message, effects),
             Verdict::TellSender => effects.messages.push(self.tombstone_for(&message)),
@@ -282,6 +283,19 @@ impl<E: Engine> Peer<E> {
         }
     }
 
+    /// An uninitialised peer has no range from which the scheduler could tell that its region was merged away. The
+    /// tombstones of the peers that once wrote to it can.
+    fn ask_senders_if_unknown(&self, known: &KnownRegion, effects: &mut Effects<E>) {
+        if self.is_initialized() || known.region.region_epoch.is_some() {
+            return;
+        }
+        let region_epoch = Some(metapb::RegionEpoch { conf_ver: self.known_conf_ver(), version: 0 });
+        for sender in self.membership.strangers.values() {
+            let question = self.extra_message(*sender, ExtraMessageType::MsgCheckStalePeer, 0);
+            effects.messages.push(RaftMessage { region_epoch, ..question });
+        }
+    }
+
     /// Handles the scheduler's record of the region, which reflects only applied changes.
     pub(super) fn on_region_known(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
         let region = &known.region;
@@ -290,11 +304,13 @@ impl<E: Engine> Peer<E> {
         // records it without learning of the removal, so for that peer an equal `conf_ver` is evidence too.
         let own = self.known_conf_ver();
         let says_more = known_conf_ver.is_some_and(|theirs| theirs > own || theirs == own && !self.is_initialized());
-        if says_more && region.peers.iter().all(|peer| peer.id != self.peer.id) {
+        let is_removed = says_more && region.peers.iter().all(|peer| peer.id != self.peer.id);
+        if !is_removed && !self.is_left_behind(known) {
+            self.ask_senders_if_unknown(known, effects);
+            self.ask_for_newer_replicas(known, effects);
+        } else if !self.must_stay_for_merge() {
             self.keep_last_copies(&known.heirs, effects);
             self.leave("the scheduler reported its removal", effects);
-        } else {
-            self.ask_for_newer_replicas(known, effects);
         }
     }
 }

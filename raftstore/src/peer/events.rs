@@ -10,6 +10,7 @@
 //! | new peers | the other parts of a split | `Peer::start_parts`, in `split.rs` |
 //! | new peers | which members are lost | `Peer::pass_losses_on`, in `lost_majority.rs` |
 //! | splits | the region's size, pending splits | `Splits::take` |
+//! | merges | whether the region is frozen | `Peer::tell_merge`, in `merge.rs` |
 //! | proposals | pending writes and epoch changes | `Proposals::take` |
 //! | reads | pending reads | `ReadQueue::take` |
 //! | lease | whether reads may skip ReadIndex | `LeaseHolder::take` |
@@ -41,6 +42,7 @@ impl<E: Engine> Peer<E> {
         self.traffic.write(applied.growth.keys_written());
         self.node.show_applied(applied.index);
         let has_events = !applied.events.is_empty();
+        self.context.meta.new_expiries.note(self.region.id, applied.growth.earliest_expiry);
         for event in applied.events {
             self.take(event, effects)?;
         }
@@ -82,6 +84,7 @@ impl<E: Engine> Peer<E> {
         self.pass_losses_on(&mut effects.created[made..]);
         let not_leader = self.not_leader();
         self.splits.take(&event, &not_leader);
+        self.tell_merge(&event)?;
         self.proposals.take(&event, &not_leader, &self.context.metrics);
         self.reads.take(&event, &not_leader);
         self.lease.take(&event, &self.context.leases);

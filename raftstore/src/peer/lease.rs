@@ -76,7 +76,7 @@ impl<E: Engine> Peer<E> {
     /// A quorum has answered what was asked at this time, and what was committed by then is applied.
     pub(super) fn extend_lease(&mut self, asked: u64) {
         let Some(until) = self.lease_end(asked) else { return };
-        if self.lease.given_away || !self.is_leader() || !self.proposals.changes.is_empty() {
+        if self.lease.given_away || !self.is_leader() || !self.proposals.changes.is_empty() || self.is_frozen() {
             return;
         }
         if let Some(lease) = &self.lease.lease {

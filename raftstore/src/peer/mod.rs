@@ -14,6 +14,7 @@
 //! | `conf_change.rs` | Conf changes |
 //! | `damage.rs` | Stepping back when the replica's data is corrupted |
 //! | `events.rs` | Distributing the region's events |
+//! | `expiry.rs` | Proposing the deletion of expired keys |
 //! | `destroy.rs` | Detecting the peer's removal, and destroying it |
 //! | `lost_majority.rs` | Continuing after most replicas are permanently lost |
 //! | `log_gc.rs` | Log compaction |
@@ -26,6 +27,7 @@
 //! | `snapshot.rs` | Requesting, accepting and restoring snapshots |
 //! | `ready.rs` | Turning each `Ready` into effects |
 //! | `split.rs` | Splits |
+//! | `merge.rs`, `merge_target.rs` | Merges, as the source and as the target |
 //! | `unsplittable.rs` | Oversized regions without a split key |
 //! | `transfer.rs` | Leader transfer |
 //! | `hand_over.rs` | Transferring leadership before the store shuts down |
@@ -42,6 +44,7 @@ mod cut_off;
 mod damage;
 mod destroy;
 mod events;
+mod expiry;
 mod grants;
 mod hand_over;
 mod last_copies;
@@ -49,6 +52,8 @@ mod lease;
 mod locks;
 mod log_gc;
 mod lost_majority;
+mod merge;
+mod merge_target;
 mod proposals;
 mod propose;
 mod read;
@@ -90,6 +95,7 @@ use self::{
     lease::LeaseHolder,
     log_gc::LogGc,
     lost_majority::Losses,
+    merge::Merges,
     proposals::Proposals,
     read::ReadQueue,
     ready::{Leadership, Readies},
@@ -127,6 +133,7 @@ pub struct Peer<E: Engine> {
     sleep: Sleep,
     log_gc: LogGc,
     splits: Splits,
+    merges: Merges,
     snapshots: Snapshots,
     membership: Membership,
     losses: Losses,
@@ -240,7 +247,10 @@ impl<E: Engine> Peer<E> {
     fn on_raft_message(&mut self, message: RaftMessage, tables: Option<ReceivedTables>, effects: &mut Effects<E>) {
         let Some(message) = self.judge_message(message, effects) else { return };
         if let (Some(extra), Some(from)) = (&message.extra_msg, message.from_peer) {
-            return self.on_extra_message(from, extra, effects);
+            if !self.on_merge_message(&message, extra) {
+                self.on_extra_message(from, extra, effects);
+            }
+            return;
         }
         let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);
         let Some(inner) = inner.filter(|_| !self.is_out_of_order()) else {
@@ -330,6 +340,7 @@ impl<E: Engine> Peer<E> {
                     self.keep_locks_again();
                     self.leave_joint();
                     self.remove_gone();
+                    self.tick_merge();
                     self.continue_hand_over();
                     self.leave_if_cut_off();
                     self.ask_if_wanted(effects);
@@ -353,6 +364,9 @@ impl<E: Engine> Peer<E> {
     /// # Errors
     /// Those of the engines; they are fatal for the store.
     pub fn finish_round(&mut self, effects: &mut Effects<E>) -> Result<()> {
+        if self.is_serving() {
+            self.continue_merge(effects)?;
+        }
         if !self.is_serving() {
             return Ok(());
         }
@@ -415,9 +429,13 @@ impl<E: Engine> Peer<E> {
         self.check_epoch(rule, &header.epoch)
     }
 
-    /// The checks of [`Peer::check_header`] for a read or a write, and the flashback check.
+    /// The checks of [`Peer::check_header`] for a read or a write, and those for a merge and a flashback.
     fn check_data_header(&self, header: &RequestHeader) -> Result<(), Refusal> {
         self.check_header(header, EpochRule::DATA)?;
+        if self.is_frozen() {
+            // This error makes every client look the key up again.
+            return Err(Refusal::RegionNotFound { region_id: self.region.id });
+        }
         flashback::check(&self.region, header.flashback)
     }
 

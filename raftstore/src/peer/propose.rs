@@ -75,6 +75,11 @@ impl<E: Engine> Peer<E> {
             }
             let bytes = write.size_bytes();
             let changes = match write {
+                Write::Changes(changes) if crate::expiry::snapshot_index(&changes).is_some() => {
+                    self.propose_joined(std::mem::take(&mut joined));
+                    self.propose_expiry(changes, callback);
+                    continue;
+                }
                 Write::Changes(changes) => changes,
                 // Its result depends on the preceding writes, so it needs an entry of its own.
                 swap @ Write::CompareAndSwap(_) => {

@@ -35,12 +35,18 @@ use crate::{membership::is_joint, message::PeerMessage};
 /// A member that sleeps asks its leader with every so manieth report that would be due.
 const TURNS_WITHOUT_QUESTION: u64 = 4;
 
+/// After a read, a region stays awake for one part in so many of `hibernate_ticks`. A read leaves no work behind, and
+/// waking costs less than a second of heartbeats.
+const SHARE_AFTER_A_READ: u64 = 8;
+
 /// See the module.
 #[derive(Default)]
 pub(super) struct Sleep {
     asleep: bool,
-    /// Ticks since somebody wanted something.
+    /// Ticks since the log last grew. Other use of the region only takes a part of them back.
     idle: u64,
+    /// The last index of the log at the previous tick.
+    last_index: u64,
     /// Of a leader: the members that sleep already.
     agreed: Vec<u64>,
     /// Of a leader that sleeps: some member was away.
@@ -96,8 +102,9 @@ impl<E: Engine> Peer<E> {
         leader.filter(|leader| leader.id != self.peer.id).map(|leader| leader.store_id)
     }
 
-    fn wake(&mut self) {
-        let Sleep { asleep, .. } = std::mem::take(&mut self.sleep);
+    pub(super) fn wake(&mut self) {
+        let Sleep { asleep, idle, last_index, .. } = self.sleep;
+        self.sleep = Sleep { idle: idle.min(self.idle_after_a_read()), last_index, ..Sleep::default() };
         if asleep {
             debug!(self.logger, "woke from hibernation");
             self.context.metrics.peers_woken.inc();
@@ -105,23 +112,32 @@ impl<E: Engine> Peer<E> {
         }
     }
 
+    /// The most idle ticks that a region keeps when it is used without a write.
+    fn idle_after_a_read(&self) -> u64 {
+        let (after, election) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
+        after.saturating_sub((after / SHARE_AFTER_A_READ).max(2 * election))
+    }
+
     /// One tick of a peer that is awake. A leader asks the others to sleep when the time has come, and again after an election timeout.
     pub(super) fn grow_tired(&mut self, missed: u64, effects: &mut Effects<E>) {
         let (after, pause) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
+        let last_index = self.node.raft.last_index();
+        if std::mem::replace(&mut self.sleep.last_index, last_index) != last_index {
+            self.sleep.idle = 0;
+        }
         self.sleep.idle += 1;
         // Missed ticks bring the first question nearer. After it the members need their time to answer.
         self.sleep.idle += missed.min(after.saturating_sub(self.sleep.idle));
         if self.lease.is_used() {
-            self.sleep.idle = 0;
+            self.sleep.idle = self.sleep.idle.min(self.idle_after_a_read());
         }
         let is_time = after > 0 && self.sleep.idle >= after && (self.sleep.idle - after).is_multiple_of(pause);
         if !is_time || !self.is_leader() || !self.has_nothing_to_do() || !self.leads_in_peace() {
             return;
         }
         self.sleep.agreed.clear();
-        let index = self.node.raft.last_index();
         for member in self.others_that_live() {
-            effects.messages.push(self.extra_message(member, ExtraMessageType::MsgHibernateRequest, index));
+            effects.messages.push(self.extra_message(member, ExtraMessageType::MsgHibernateRequest, last_index));
         }
         self.sleep_if_all_do(effects);
     }
@@ -173,6 +189,7 @@ impl<E: Engine> Peer<E> {
             && !self.log_gc.is_deleting()
             && !self.has_to_hand_over()
             && !self.has_forgotten()
+            && !self.is_frozen()
             && !self.should_leave()
             && !self.awaits_redirected_clients()
     }

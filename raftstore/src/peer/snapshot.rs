@@ -108,13 +108,15 @@ impl<E: Engine> Peer<E> {
             // Raft still responds, so that the leader learns this peer's commit index.
             return self.step(message);
         }
-        if self.node.raft.pending_snapshot().is_none() && self.accept(snapshot) {
-            self.step(message);
+        if self.node.raft.pending_snapshot().is_none() && self.make_room_for(snapshot) {
+            if self.accept(snapshot) && !self.context.meta.lock().has_reserved_absorbed_keys(self.region.id) {
+                self.step(message);
+            }
             if self.node.raft.pending_snapshot() == Some((id.index, id.term)) {
                 self.snapshots.taken_in = Some(Origin::Received(tables));
                 return;
             }
-            self.context.meta.lock().release(self.region.id);
+            self.give_room_back();
         }
         self.context.metrics.snapshots_refused.inc();
     }
@@ -158,6 +160,7 @@ impl<E: Engine> Peer<E> {
         let kv = matches!(source, Origin::Received(_)).then(|| {
             let mut kv = WriteBatch::new();
             put_applying(&mut kv, &region, (id.index, id.term), self.node.store().raft_state());
+            self.absorb_sources(&mut kv);
             kv
         });
         self.snapshots.restoring =

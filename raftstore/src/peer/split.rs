@@ -114,7 +114,10 @@ impl<E: Engine> Peer<E> {
 
     /// Whether a split or a size check is pending or due.
     pub(super) fn has_split_work(&self) -> bool {
-        let Splits { asked, halving, size, .. } = &self.splits;
+        let Splits { asked, halving, size, unsplittable, .. } = &self.splits;
+        if size.has_removals() && unsplittable.is_none() {
+            return true;
+        }
         // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its exercise.
         asked.is_some() || halving.is_some() || size.is_walking() || !size.is_known() || self.is_split_check_due()
     }
@@ -142,6 +145,7 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(super) fn on_split_check_tick(&mut self, effects: &mut Effects<E>) {
+        self.splits.size.on_check_tick();
         let now = self.ticks.now();
         if let Some(late) = self.splits.asked.take_if(|asked| asked.deadline <= now) {
             let reason = "timed out waiting for the scheduler to allocate ids for the split";

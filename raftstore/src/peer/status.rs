@@ -42,10 +42,10 @@ impl<E: Engine> Peer<E> {
         match &event.what {
             What::Changed(change) => {
                 let region = &change.after;
-                info!(self.logger, "region changed"; "reason" => change.cause.name(), "index" => event.index,
+                info!(self.logger, "region changed"; "reason" => change.name(), "index" => event.index,
                     "epoch" => crate::display::epoch(region.region_epoch), "peers" => crate::display::peers(&region.peers));
                 match &change.cause {
-                    Cause::Split(split) if split.parts.len() == 1 => {} // an assignment to a keyspace
+                    Cause::Split(split) if split.parts.len() == 1 => {} // an assignment, or a step of a merge
                     Cause::Split(split) => {
                         metrics.regions_split.inc();
                         if self.is_leader() {

@@ -21,7 +21,8 @@ impl<E: Engine> Peer<E> {
     pub(super) fn is_split_check_due(&self) -> bool {
         let is_usually_due = self.splits.size.is_check_due(&self.context.config.split);
         let has_changed = |last: &Unsplittable| self.awaits_exact_split() || last.has_changed(is_usually_due);
-        self.splits.unsplittable.as_ref().map_or(is_usually_due, has_changed)
+        let has_shrunk = self.splits.size.is_shrink_check_due(&self.context.config.split);
+        self.splits.unsplittable.as_ref().map_or(is_usually_due || has_shrunk, has_changed)
     }
 
     /// Whether the region could not be split, and exact splits have been allowed since.

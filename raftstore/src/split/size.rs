@@ -3,13 +3,20 @@
 //! Owner: the peer. It adds the applied writes to the result of the last scan, in two ways. The estimate for monitoring
 //! and the scheduler drifts, because a put may overwrite a key and a delete may find none. The upper bound counts every
 //! put as new and ignores deletes. It decides when the next scan is due, so a region cannot exceed its limit unnoticed.
+//!
+//! The log does not say how many bytes a delete or a range deletion removes, so removals also lead to a scan.
 
-use storage::Modify;
+use storage::{Cf, Modify, raw};
 
 use super::SplitLimits;
+use crate::expiry::earlier;
 
 /// A region is scanned again only after the split size divided by this number has been written.
 const RECHECK_FRACTION: u64 = 16;
+
+/// A region is scanned again once its keys divided by this number have been deleted. After fewer deletes it is scanned
+/// when writes have stopped for one split check for each such fraction of the split size that it holds.
+const SHRINK_FRACTION: u64 = 4;
 
 /// What applied entries did to the size of a region, judged by the entries alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,14 +26,26 @@ pub struct Growth {
     deleted_bytes: u64,
     pub(super) deleted_keys: u64,
     pub(super) deleted_ranges: u64,
+    /// The deleted keys that are locks. Every commit deletes some, and does not shrink the region.
+    deleted_locks: u64,
+    /// The earliest expiry time of the raw values that were put.
+    pub(crate) earliest_expiry: Option<u64>,
 }
 
 impl Growth {
     /// Records a change. The effect of a range deletion is unknown.
     pub fn change(&mut self, change: &Modify) {
         match change {
+            Modify::Put { cf: Cf::Raw, key, value } => {
+                self.put(key, value);
+                let expiry = raw::value::decode(value).ok().map(|(_, expiry)| expiry);
+                self.earliest_expiry = earlier(self.earliest_expiry, expiry.filter(|at| *at != raw::value::NEVER));
+            }
             Modify::Put { key, value, .. } => self.put(key, value),
-            Modify::Delete { key, .. } => self.delete(key),
+            Modify::Delete { cf, key } => {
+                self.delete(key);
+                self.deleted_locks += u64::from(*cf == Cf::Lock);
+            }
             Modify::DeleteRange { .. } => self.deleted_ranges += 1,
         }
     }
@@ -55,6 +74,8 @@ impl Growth {
         self.deleted_bytes += later.deleted_bytes;
         self.deleted_keys += later.deleted_keys;
         self.deleted_ranges += later.deleted_ranges;
+        self.deleted_locks += later.deleted_locks;
+        self.earliest_expiry = earlier(self.earliest_expiry, later.earliest_expiry);
     }
 }
 
@@ -68,12 +89,17 @@ pub struct RegionSize {
     walk: Option<Growth>,
     /// The sequence number of the last scan that began.
     walks: u64,
+    /// Split checks since the last write.
+    idle_checks: u64,
 }
 
 impl RegionSize {
     /// Adds what was applied.
     pub fn grow(&mut self, growth: Growth) {
         self.since.add(growth);
+        if growth.keys_written() > 0 {
+            self.idle_checks = 0;
+        }
         if let Some(during) = &mut self.walk {
             during.add(growth);
         }
@@ -134,6 +160,24 @@ impl RegionSize {
     pub fn bound(&self) -> Option<(u64, u64)> {
         let (bytes, keys) = self.checked?;
         Some((bytes + self.since.put_bytes, keys + self.since.put_keys))
+    }
+
+    /// Records that a split-check interval has passed.
+    pub(crate) fn on_check_tick(&mut self) {
+        self.idle_checks += 1;
+    }
+
+    /// Whether data was removed since the last scan, so that the estimate may be far too high.
+    pub(crate) fn has_removals(&self) -> bool {
+        self.is_known() && (self.since.deleted_ranges > 0 || self.since.deleted_keys > self.since.deleted_locks)
+    }
+
+    /// Whether the region should be scanned now because of removals.
+    pub(crate) fn is_shrink_check_due(&self, limits: &SplitLimits) -> bool {
+        let Some((bytes, keys)) = self.checked.filter(|_| self.has_removals()) else { return false };
+        self.since.deleted_ranges > 0
+            || (self.since.deleted_keys - self.since.deleted_locks) * SHRINK_FRACTION >= keys
+            || self.idle_checks > 1 + bytes / (limits.split_bytes / SHRINK_FRACTION).max(1)
     }
 
     /// Whether the region should be scanned.

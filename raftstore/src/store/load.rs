@@ -3,6 +3,7 @@
 //! | Region state on disk | Action |
 //! |---|---|
 //! | `Normal` | Load the peer |
+//! | `Merging` | Load the peer, frozen |
 //! | `Applying` | Finish the restore, then load the peer |
 //! | `Applying` with an incomplete snapshot, or `Unavailable` | Create no peer; the replica must be replaced |
 //! | `Tombstone` | Delete any remaining log |
@@ -41,17 +42,20 @@ pub(crate) fn load_peers<E: Engine>(
         context.meta.lock().note_id(largest_id_in(&state));
         let Some(region) = state.region.clone().map(Arc::new) else { continue };
         let whole = match state.state() {
-            PeerState::Normal => true,
+            PeerState::Normal | PeerState::Merging => true,
             PeerState::Applying => finish_snapshot(context, snapshots, &state)?,
             PeerState::Unavailable => false,
             PeerState::Tombstone => {
                 bury_again(context, region.id)?;
+                if state.merge_state.is_some() {
+                    delete_apply_state(context, region.id)?;
+                }
                 continue;
             }
-            _ => continue,
         };
         if whole {
-            let peer = Peer::load(context.clone(), region.clone())?;
+            let mut peer = Peer::load(context.clone(), region.clone())?;
+            state.merge_state.into_iter().for_each(|merge| peer.freeze(merge));
             info!(context.logger, "loaded a peer"; "region" => peer.region_id(), "peer" => peer.peer().id,
                 "applied" => peer.applied_index());
             take_in(context, &region)?;
@@ -64,6 +68,17 @@ pub(crate) fn load_peers<E: Engine>(
     snapshots.clear()?;
     context.metrics.sets_aside.add(aside::names(&context.engines.kv)?.len() as u64);
     aside::set_aside(&context.engines.kv, &gaps(regions), &context.metrics, &context.logger)
+}
+
+/// Finishes the destruction of a region that its target had absorbed before a crash.
+fn delete_apply_state<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()> {
+    let (kv, key) = (&context.engines.kv, keys::apply_state(region_id));
+    if kv.get(Cf::Raft, &key)?.is_some() {
+        let mut batch = WriteBatch::new();
+        batch.delete(Cf::Raft, key);
+        kv.write(batch, Durability::Buffered)?;
+    }
+    Ok(())
 }
 
 /// Adds a region to the region map, unless it overlaps one that is already loaded.

@@ -56,6 +56,26 @@ fn fall_asleep(cluster: &mut Cluster) {
 }
 
 #[test]
+fn a_region_hibernates_sooner_after_a_read_than_after_a_write() {
+    let mut cluster = Cluster::with_config(Layout::default(), Config { hibernate_ticks: 200, ..config() });
+    cluster.elect(None);
+    fall_asleep(&mut cluster);
+    let ticks_awake = |cluster: &mut Cluster| {
+        (1..600).find(|_| {
+            cluster.tick(1);
+            sleepers(cluster) == [1, 2, 3]
+        })
+    };
+    cluster.must_get("a");
+    assert_eq!(ticks_awake(&mut cluster), Some(25));
+    cluster.must_put("a", "1");
+    cluster.tick(10);
+    cluster.must_get("a");
+    let after_a_write = ticks_awake(&mut cluster).unwrap();
+    assert!(after_a_write >= 190, "a read does not shorten the time after a write: {after_a_write}");
+}
+
+#[test]
 fn a_region_that_sleeps_says_nothing_but_its_reports() {
     let (mut cluster, leader) = cluster();
     let region = cluster.regions[0].id;

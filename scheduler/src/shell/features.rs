@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use proto::featurepb::features_server::Features;
-use proto::featurepb::{ExactSplits, FeaturesResponse, GetFeaturesRequest, ReportStoreRequest, SetExactSplitsRequest};
+use proto::featurepb::{
+    ExactSplits, FeaturesResponse, GetFeaturesRequest, ReportSplitLimitsRequest, ReportStoreRequest,
+    SetExactSplitsRequest,
+};
 use slog::info;
 use storage::Engine;
 use tonic::{Request, Response, Status};
@@ -25,6 +28,14 @@ impl<E: Engine> Features for FeatureService<E> {
             if cluster.cluster_format() != before {
                 info!(self.0.logger, "cluster format raised"; "format" => cluster.cluster_format());
             }
+            cluster.features(self.0.now_ms())
+        })
+    }
+
+    async fn report_split_limits(&self, request: Request<ReportSplitLimitsRequest>) -> Answer {
+        let ReportSplitLimitsRequest { header, store_id, limits } = request.into_inner();
+        self.0.answer(header.as_ref(), |cluster| {
+            cluster.report_split_limits(store_id, limits.unwrap_or_default())?;
             cluster.features(self.0.now_ms())
         })
     }

@@ -1,16 +1,18 @@
 //! `operatorpb.Operators`: people order changes of regions and stores.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use proto::metapb::Leadership;
 use proto::operatorpb::operators_server::Operators;
 use proto::operatorpb::*;
+use proto::pdpb::OperatorStatus;
 use slog::info;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use super::node::Node;
-use crate::state::{Error, Operator, OperatorKind};
+use crate::state::{Error, Merge, Operator, OperatorKind};
 
 /// How many regions an `Explain` without ids inspects for the cluster's problems. It holds the state's lock meanwhile.
 const INSPECTED_REGIONS: usize = 20_000;
@@ -84,7 +86,19 @@ impl<E: Engine> Operators for OperatorService<E> {
                 status: operator.status as i32,
                 milliseconds: operator.duration_ms(now_ms),
             };
-            Ok(ListOperatorsResponse { operators: cluster.operators().map(info).collect(), ..Default::default() })
+            let merge_info = |merge: &Merge| OperatorInfo {
+                region_id: merge.source_id,
+                description: merge.description(),
+                author: merge.origin().to_owned(),
+                reason: merge.detail.clone(),
+                status: merge.status as i32,
+                milliseconds: merge.duration_ms(now_ms),
+            };
+            let operators = cluster.operators().map(|entry| (entry.1.ended_ms, info(entry)));
+            let mut all: Vec<_> = operators.chain(cluster.merges().map(|it| (it.ended_ms, merge_info(it)))).collect();
+            all.sort_by_key(|(ended_ms, info)| (info.status() != OperatorStatus::Running, Reverse(*ended_ms)));
+            let operators = all.into_iter().map(|(_, info)| info).collect();
+            Ok(ListOperatorsResponse { operators, ..Default::default() })
         })
     }
 
@@ -109,6 +123,39 @@ impl<E: Engine> Operators for OperatorService<E> {
                 "spread_replicas" => schedule.spread_replicas,
                 "hot_region_keys" => schedule.hot_region_keys,
                 "split_hot_regions" => schedule.split_hot_regions);
+            Ok(PutScheduleResponse::default())
+        })
+    }
+
+    async fn merge_regions(&self, request: Request<MergeRegionsRequest>) -> Answer<AddOperatorResponse> {
+        let MergeRegionsRequest { header, source_id, target_id } = request.into_inner();
+        let now_ms = self.0.now_ms();
+        self.0.answer(header.as_ref(), |cluster| {
+            cluster.request_merge(source_id, target_id, now_ms)?;
+            let merge = cluster.merges().find(|merge| merge.source_id == source_id);
+            let description = merge.map(Merge::description).unwrap_or_default();
+            info!(self.0.logger, "operator started"; "region" => source_id, "operator" => &description);
+            self.0.pass_order_on(cluster, source_id, now_ms);
+            Ok(AddOperatorResponse { description, ..Default::default() })
+        })
+    }
+
+    async fn get_merge_settings(&self, request: Request<GetScheduleRequest>) -> Answer<GetMergeSettingsResponse> {
+        self.0.answer(request.get_ref().header.as_ref(), |cluster| {
+            Ok(GetMergeSettingsResponse { settings: Some(cluster.merge_settings()), ..Default::default() })
+        })
+    }
+
+    async fn put_merge_settings(&self, request: Request<PutMergeSettingsRequest>) -> Answer<PutScheduleResponse> {
+        let PutMergeSettingsRequest { header, settings } = request.into_inner();
+        self.0.answer(header.as_ref(), |cluster| {
+            let settings = settings.ok_or_else(|| Error::invalid("the field settings is missing"))?;
+            cluster.put_merge_settings(settings)?;
+            info!(self.0.logger, "scheduling settings changed";
+                "merge" => settings.enabled,
+                "max_merge_region_size" => settings.max_region_mib,
+                "max_merge_region_keys" => settings.max_region_keys,
+                "split_merge_interval_seconds" => settings.split_merge_interval_seconds);
             Ok(PutScheduleResponse::default())
         })
     }

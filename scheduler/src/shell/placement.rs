@@ -43,7 +43,11 @@ impl<E: Engine> Node<E> {
             info!(self.logger, "operator started"; "region" => decision.region_id, "operator" => %decision.kind,
                 "by" => decision.author.name(), "reason" => &decision.why);
         }
-        decisions.iter().map(|decision| decision.region_id).collect()
+        let merging = cluster.look_for_merges(now_ms).unwrap_or_else(|error| {
+            warn!(self.logger, "scheduling postponed"; "error" => %error);
+            Vec::new()
+        });
+        decisions.iter().map(|decision| decision.region_id).chain(merging).collect()
     }
 
     /// Tells the leader of a region what it is to do now.

@@ -67,6 +67,7 @@ replies!(
     AddOperatorResponse,
     ChangeStoreResponse,
     ExplainResponse,
+    GetMergeSettingsResponse,
     GetScheduleResponse,
     KeepStoreResponse,
     ListOperatorsResponse,

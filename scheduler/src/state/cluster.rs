@@ -16,10 +16,11 @@ use super::keyspaces::Keyspaces;
 use super::limits::MAX_REPLICAS;
 use super::operator_records;
 use super::orders::Operators;
+use super::placement::merge::Merges;
 use super::placement::{Reach, Scatter};
 use super::records::{self, Records, key_of, put_message};
 use super::region::RegionInfo;
-use super::region_tree::{Admit, RegionTree};
+use super::region_tree::{Admission, Admit, RegionTree};
 use super::silence;
 use super::stores::StoreRegistry;
 
@@ -60,6 +61,7 @@ pub struct Cluster<E> {
     pub(super) schedule: Schedule,
     pub(super) reach: Reach,
     pub(super) scatter: Scatter,
+    pub(super) merges: Merges,
 }
 
 impl<E: Engine> Cluster<E> {
@@ -100,6 +102,7 @@ impl<E: Engine> Cluster<E> {
             schedule: records.load_message(records::SCHEDULE)?.unwrap_or(options.schedule),
             reach: Reach::default(),
             scatter: Scatter::default(),
+            merges: Merges::load(&records, &options.schedule)?,
             records,
         };
         cluster.listen();
@@ -180,6 +183,7 @@ impl<E: Engine> Cluster<E> {
     /// [`Error::StaleRegion`], [`Error::Overlap`] and [`Error::Moved`] as [`RegionTree::admit`] says; no region is changed then.
     pub fn region_heartbeat(&mut self, heartbeat: RegionHeartbeatRequest) -> Result<RegionHeartbeatResponse> {
         self.require_bootstrapped()?;
+        let (bytes, keys) = (heartbeat.approximate_size, heartbeat.approximate_keys);
         let region = RegionInfo::from_heartbeat(heartbeat)?;
         if let Some(leader) = &region.leader {
             self.stores.get_live(leader.store_id)?;
@@ -194,6 +198,7 @@ impl<E: Engine> Cluster<E> {
         let leader = region.leader;
         self.forget_lost_members(&region);
         self.put_region(region)?;
+        self.merges.sizes.note_size(answer.region_id, bytes, keys);
         if let Some(leader) = leader {
             self.stores.trust(leader.store_id);
         }
@@ -275,7 +280,7 @@ impl<E: Engine> Cluster<E> {
     /// Not synced: a crash of the machine may bring back older metadata, which the next heartbeats replace, as they replace what was
     /// missed while the scheduler was down. The order of writes is kept, so a region never comes back next to what displaced it.
     fn put_region(&mut self, region: RegionInfo) -> Result<()> {
-        let admission = (self.admit)(&self.regions, &region)?;
+        let admission = self.admit_after_merges(&region)?;
         if admission.meta_changed {
             let mut batch = WriteBatch::new();
             for id in &admission.displaced {
@@ -285,8 +290,26 @@ impl<E: Engine> Cluster<E> {
             self.records.commit(batch, Durability::Buffered)?;
         }
         self.keyspaces.note_mark(&region.meta);
+        self.merges.sizes.note_range(&self.regions, &region, &admission.displaced);
         self.regions.put(region, &admission);
         self.advance_creations()
+    }
+
+    /// The admission rule, with one exception to [`Error::Moved`]: after a merge and a split that the scheduler has missed, a
+    /// region may have none of its known keys. Unlike a second region with its id, it then has a later version and known peers.
+    fn admit_after_merges(&mut self, region: &RegionInfo) -> Result<Admission> {
+        let verdict = (self.admit)(&self.regions, region);
+        let is_successor = |known: &RegionInfo| {
+            let shares_peer = known.meta.peers.iter().any(|old| region.meta.peers.iter().any(|new| new.id == old.id));
+            shares_peer && region.epoch().version >= known.epoch().version.saturating_add(2)
+        };
+        let is_explained = matches!(verdict, Err(Error::Moved { .. }))
+            && self.cluster_format() > proto::format::SECOND
+            && self.regions.get(region.id()).is_some_and(is_successor);
+        let Some(known) = is_explained.then(|| self.regions.remove(region.id())).flatten() else { return verdict };
+        let verdict = (self.admit)(&self.regions, region);
+        self.regions.put(known, &Admission::default());
+        verdict
     }
 
     /// The timestamp below which old versions may be removed.

@@ -58,19 +58,27 @@ impl<E: Engine> Cluster<E> {
         self.features.format
     }
 
-    /// Checks that every member can read the data of `feature`, such as "keyspaces".
+    /// [`require_format`](Self::require_format) for a feature of the newest format, such as "merges".
+    ///
+    /// # Errors
+    /// Those of `require_format`.
+    pub fn require_current_format(&self, feature: &str) -> Result<()> {
+        self.require_format(format::CURRENT, feature)
+    }
+
+    /// Checks that every member can read the data of `feature`, such as "keyspaces", which came with the format `needed`.
     ///
     /// # Errors
     /// [`Error::InvalidRequest`] names the members to upgrade.
-    pub fn require_current_format(&self, feature: &str) -> Result<()> {
-        if self.features.format >= format::CURRENT {
+    pub fn require_format(&self, needed: u32, feature: &str) -> Result<()> {
+        if self.features.format >= needed {
             return Ok(());
         }
-        let remedy = match self.outdated_members()?.join(", ") {
+        let remedy = match self.members_below(needed)?.join(", ") {
             members if members.is_empty() => "start a store".to_owned(),
             members => format!("upgrade or remove {members}"),
         };
-        let (needed, found) = (format::CURRENT, self.features.format);
+        let found = self.features.format;
         Err(Error::invalid(format!(
             "{feature} need data format {needed}, but the cluster has format {found}; {remedy}"
         )))
@@ -79,7 +87,7 @@ impl<E: Engine> Cluster<E> {
     /// Whether a region may be split at a raw key that is not a memcomparable encoding. An official transactional
     /// client of API V1 cannot scan across such a boundary, so by default that needs a cluster without its data.
     pub fn exact_splits(&self) -> bool {
-        self.features.format >= format::CURRENT
+        self.features.format >= format::SECOND
             && match self.features.exact_splits {
                 ExactSplits::Auto => !self.live_reports().any(|report| report.has_v1_transactions),
                 ExactSplits::On => true,
@@ -122,11 +130,14 @@ impl<E: Engine> Cluster<E> {
         }
         let unheard = std::mem::take(&mut report.unheard_stores).into_iter().filter_map(|id| self.stores.get(id).ok());
         self.features.links.record(report.store_id, unheard.map(|store| (store.meta.id, store.last_heartbeat_ms)));
-        let may_raise = self.features.format < format::CURRENT && report.format >= format::CURRENT;
+        let supported = report.format.min(format::CURRENT);
         self.features.reports.insert(report.store_id, report);
-        if may_raise && self.outdated_members()?.is_empty() {
-            self.records.commit_u64(records::FORMAT, format::CURRENT.into())?;
-            self.features.format = format::CURRENT;
+        for format in (self.features.format + 1..=supported).rev() {
+            if self.members_below(format)?.is_empty() {
+                self.records.commit_u64(records::FORMAT, format.into())?;
+                self.features.format = format;
+                break;
+            }
         }
         Ok(())
     }
@@ -161,7 +172,7 @@ impl<E: Engine> Cluster<E> {
             true => BTreeSet::new(),
             false => self.live_reports().flat_map(|report| report.unsplittable_regions.iter().copied()).collect(),
         };
-        let remedy = match self.features.format < format::CURRENT {
+        let remedy = match self.features.format < format::SECOND {
             true => "Upgrade all stores and schedulers.",
             false => {
                 "Move the raw data to a keyspace. Or allow exact splits, after which the scans of official transactional \
@@ -173,15 +184,19 @@ impl<E: Engine> Cluster<E> {
 
     /// The stores and schedulers that keep the cluster format below this program's.
     pub(super) fn outdated_members(&self) -> Result<Vec<String>> {
-        if self.features.format >= format::CURRENT {
+        self.members_below(format::CURRENT)
+    }
+
+    fn members_below(&self, needed: u32) -> Result<Vec<String>> {
+        if self.features.format >= needed {
             return Ok(Vec::new());
         }
         // A store can hold replicas without being registered, after the scheduler's state was restored from a backup.
         let mut stores: BTreeSet<u64> = self.stores.iter().map(|store| store.meta.id).collect();
         stores.extend(self.regions.stores());
-        stores.retain(|id| !self.is_removed(*id) && self.store_format(*id) < format::CURRENT);
+        stores.retain(|id| !self.is_removed(*id) && self.store_format(*id) < needed);
         let mut schedulers: Vec<pdpb::Member> = self.records.load_all(records::MEMBERS)?;
-        schedulers.retain(|member| format::of_version(&member.binary_version) < format::CURRENT);
+        schedulers.retain(|member| format::of_version(&member.binary_version) < needed);
         let schedulers = schedulers.iter().map(|member| format!("scheduler {}", member.name));
         Ok(stores.iter().map(|id| format!("store {id}")).chain(schedulers).collect())
     }

@@ -47,7 +47,7 @@ struct LabelRules {
 }
 
 impl LabelRule {
-    fn bounds(&self) -> impl Iterator<Item = &Bytes> {
+    pub(super) fn bounds(&self) -> impl Iterator<Item = &Bytes> {
         self.ranges.iter().flat_map(|range| [&range.start_key, &range.end_key]).filter(|bound| !bound.is_empty())
     }
 

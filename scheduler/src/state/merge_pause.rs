@@ -1,6 +1,6 @@
 //! The pause of region merges, which a bulk loader requests so that the regions it has split stay split.
 //!
-//! Regions do not merge, so every pause is honoured. Its end is durable, and a new leader reports the same.
+//! No merge is ordered during the pause. Its end is durable, and a new leader reports the same.
 
 use storage::Engine;
 

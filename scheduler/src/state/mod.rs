@@ -45,6 +45,7 @@ pub use limits::MAX_REPLICAS;
 pub use operators::{Author, Operator, OperatorKind, Step};
 pub use placement::Decision;
 pub use placement::health::{Condition, Problem};
+pub use placement::merge::{DEFAULT_MERGE_SETTINGS, Merge};
 pub use placement::settings::{DEFAULT_SCHEDULE, MANUAL, check_schedule};
 pub use recovery::{Recovered, recover};
 pub use region::{Duty, RegionInfo};

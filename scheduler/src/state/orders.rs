@@ -75,7 +75,9 @@ impl<E: Engine> Cluster<E> {
     pub fn add_operator(&mut self, region_id: u64, kind: OperatorKind, now_ms: u64) -> Result<Operator> {
         self.check_can_spare(region_id, kind)?;
         let decision = Decision { region_id, kind, author: Author::People, why: String::new() };
-        self.start_operator(decision, Vec::new(), now_ms)
+        let operator = self.start_operator(decision, Vec::new(), now_ms)?;
+        self.replace_merge(region_id, now_ms);
+        Ok(operator)
     }
 
     /// Do most of those answer who stay in a region without a peer? The order itself could still be carried out if they do not, and nothing after it.
@@ -253,6 +255,9 @@ impl<E: Engine> Cluster<E> {
 
     /// Completes the answer to a leader's report by what it is to do next.
     pub fn add_order(&mut self, mut answer: RegionHeartbeatResponse, now_ms: u64) -> RegionHeartbeatResponse {
+        if let Some(order) = self.merge_order(answer.region_id, now_ms) {
+            return RegionHeartbeatResponse { merge: Some(order), ..answer };
+        }
         if let Some(order) = self.keyspace_order(answer.region_id, now_ms) {
             return RegionHeartbeatResponse { split_region: Some(order), ..answer };
         }

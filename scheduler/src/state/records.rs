@@ -10,6 +10,7 @@
 //! | `schedule` | `operatorpb.Schedule`, only once somebody has changed it |
 //! | `external_ts` | u64, once a client has set it |
 //! | `merge_pause` | u64, when the pause of merges ends, in milliseconds |
+//! | `merge_settings` | `operatorpb.MergeSettings`, only once somebody has changed them |
 //! | `label_rules` | all region label rules; kept by [`super::label_rules`] |
 //! | `store/` + id | `metapb.Store` |
 //! | `region/` + id | `metapb.Region` |
@@ -45,6 +46,7 @@ pub(crate) const CONFIG: &[u8] = b"config";
 pub(crate) const SCHEDULE: &[u8] = b"schedule";
 pub(crate) const EXTERNAL_TS: &[u8] = b"external_ts";
 pub(crate) const MERGE_PAUSE: &[u8] = b"merge_pause";
+pub(crate) const MERGE_SETTINGS: &[u8] = b"merge_settings";
 pub(crate) const LABEL_RULES: &[u8] = b"label_rules";
 pub(crate) const STORES: &[u8] = b"store/";
 pub(crate) const REGIONS: &[u8] = b"region/";

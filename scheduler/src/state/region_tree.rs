@@ -109,7 +109,7 @@ impl RegionTree {
     /// # Errors
     /// [`Error::StaleRegion`] if the map has newer information about this region or its keys. [`Error::Overlap`] if
     /// another region of the same version has some of its keys. [`Error::Moved`] if the region has kept none of its
-    /// known keys, which no split or merge causes: two regions have the same id.
+    /// known keys, which no single split or merge causes: two regions may have the same id.
     pub fn admit(&self, region: &RegionInfo) -> Result<Admission> {
         // lab:begin 3C region_tree::admit  hint="accepts a heartbeat only if no known version, conf_ver or term of the region is newer and all other overlapping regions have lower versions; those are displaced"
         let known = self.get(region.id());

@@ -6,6 +6,7 @@ mod any_order;
 mod clients;
 mod health;
 mod leaders;
+mod merges;
 mod obedient;
 mod places;
 mod project3c_admission;

@@ -29,7 +29,7 @@ async fn main() {
         println!("run this benchmark with `make bench-raftstore`");
         return;
     }
-    let parts = settings::parts(&["simulated", "regions", "splits", "snapshot"]);
+    let parts = settings::parts(&["simulated", "regions", "awake", "splits", "snapshot"]);
     let is_wanted = |part| parts.contains(&part);
     let out = settings::out_folder();
     let data = settings::data_folder(out.as_deref());
@@ -40,6 +40,9 @@ async fn main() {
     }
     if is_wanted("regions") {
         regions::run(&mut report, &data, settings::variable("REGIONS", 1000)).await;
+    }
+    if is_wanted("awake") {
+        regions::run_awake(&mut report, &data, settings::variable("AWAKE", 1000)).await;
     }
     if is_wanted("splits") {
         splits::run(&mut report, &data, settings::variable("SPLITS", 50)).await;

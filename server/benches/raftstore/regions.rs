@@ -50,10 +50,10 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
     let per_region = (resident(&cluster) - memory_before) / (count - first) as f64;
     report.push("store memory per region", per_region, "KiB", Goal::AtMost(4.0));
     let cpu = tokio::select! {
-        never = keep_awake(&client, (0..count - first).step_by(100).collect()) => match never {},
+        never = keep_reading(&client, (0..count - first).step_by(100).collect()) => match never {},
         cpu = async { tokio::time::sleep(IDLE).await; idle_cpu(&cluster).await } => cpu,
     };
-    report.push("CPU use with occasional reads of 1 % of the regions", cpu, "% of a core", Goal::AtMost(3.0));
+    report.push("CPU use with occasional reads of 1 % of the regions", cpu, "% of a core", Goal::AtMost(10.0));
     report.push(&format!("put latency, {count} regions"), put_millis(&client).await, "ms", Goal::None);
     report.push(
         &format!("start-up of a store with {count} regions"),
@@ -65,6 +65,19 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
     let calm = tokio::time::timeout(BOUND / 3, wait_asleep(&cluster, count)).await;
     let seconds = calm.map_or(f64::INFINITY, |()| started.elapsed().as_secs_f64());
     report.push("time until the regions hibernate again (limit: five minutes)", seconds, "s", Goal::None);
+    cluster.assert_running();
+}
+
+/// Measures `count` regions that never hibernate.
+pub async fn run_awake(report: &mut Report, data: &Path, count: usize) {
+    let store_config = Some("[raftstore]\nhibernate-after = \"0s\"\n".to_owned());
+    let parent = Some(data.to_path_buf());
+    let options = Options { parent, store_config, scheduler_args: Vec::new(), ..Options::default() };
+    let mut cluster = Cluster::start_with(options).await;
+    split_into(&cluster, count).await;
+    tokio::time::sleep(IDLE).await;
+    let cpu = idle_cpu(&cluster).await;
+    report.push(&format!("CPU use of a store, {count} regions that never hibernate"), cpu, "% of a core", Goal::None);
     cluster.assert_running();
 }
 
@@ -121,8 +134,8 @@ fn key(number: usize) -> Bytes {
     format!("{number:06}").into()
 }
 
-/// Reads from these regions just so often that they do not fall asleep.
-async fn keep_awake(client: &RawClient, regions: Vec<usize>) -> Infallible {
+/// Reads from each of these regions every five seconds.
+async fn keep_reading(client: &RawClient, regions: Vec<usize>) -> Infallible {
     let mut turns = tokio::time::interval(IDLE / 2 / regions.len() as u32);
     loop {
         for region in &regions {

@@ -9,9 +9,9 @@ use proto::pdpb::OperatorStatus;
 use super::{Cell, Ctl, Error, Output, Result};
 
 /// How long a command waits for what it has ordered.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two looks.
-const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 /// What is wanted of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,7 +143,7 @@ impl Ctl {
 }
 
 /// How an operator stands.
-fn standing(region_id: u64, what: String, status: OperatorStatus) -> Output {
+pub(super) fn standing(region_id: u64, what: String, status: OperatorStatus) -> Output {
     let told = format!("region {region_id}: {what}: {}", name(status));
     Output::Words(told, vec![("region", region_id.into()), ("what", what.into()), ("state", state(status))])
 }
@@ -154,7 +154,7 @@ fn outcome(recent: &[OperatorInfo], region_id: u64, what: &str) -> OperatorStatu
     own.map_or(OperatorStatus::Replace, OperatorInfo::status)
 }
 
-fn name(status: OperatorStatus) -> &'static str {
+pub(super) fn name(status: OperatorStatus) -> &'static str {
     match status {
         OperatorStatus::Success => "done",
         OperatorStatus::Timeout => "timed out",

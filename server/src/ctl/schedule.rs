@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 
 use proto::featurepb::ExactSplits;
 use proto::metapb::StoreState;
-use proto::operatorpb::{OperatorInfo, Schedule};
+use proto::operatorpb::{MergeSettings, OperatorInfo, Schedule};
 
+use super::merges;
 use super::operators::state;
 use super::{Cell, Ctl, Error, Output, Result};
 
@@ -22,10 +23,39 @@ const EXACT_SPLITS: &str = "exact-raw-splits";
 const EXACT_SPLITS_VALUES: [ExactSplits; 3] = [ExactSplits::Auto, ExactSplits::On, ExactSplits::Off];
 
 /// A setting that can be changed.
-enum Setting<'a> {
+pub(super) enum Setting<'a> {
     Switch(&'a mut bool),
     Seconds(&'a mut u64),
     Count(&'a mut u32),
+    /// With what the value must be, such as "a number of keys".
+    Amount(&'a mut u64, &'static str),
+}
+
+impl Setting<'_> {
+    fn cell(&self) -> Cell {
+        match self {
+            Self::Switch(on) => Cell::new(if **on { "on" } else { "off" }, **on),
+            Self::Seconds(number) | Self::Amount(number, _) => (**number).into(),
+            Self::Count(number) => u64::from(**number).into(),
+        }
+    }
+
+    fn assign(&mut self, name: &str, value: &str) -> Result<()> {
+        let wrong = |wanted: &str| Error::Setting(format!("{name} must be {wanted}, not `{value}`"));
+        match self {
+            Self::Switch(on) => {
+                **on = match value {
+                    "on" => true,
+                    "off" => false,
+                    _ => return Err(wrong("on or off")),
+                }
+            }
+            Self::Seconds(number) => **number = value.parse().map_err(|_| wrong("a number of seconds"))?,
+            Self::Count(number) => **number = value.parse().map_err(|_| wrong("a number"))?,
+            Self::Amount(number, wanted) => **number = value.parse().map_err(|_| wrong(wanted))?,
+        }
+        Ok(())
+    }
 }
 
 /// All settings by name, with what they do.
@@ -72,13 +102,8 @@ impl Ctl {
     pub async fn schedule(&self) -> Result<Output> {
         let mut schedule = self.scheduler.get_schedule().await?;
         let rows = settings(&mut schedule).map(|(name, setting, what)| {
-            let value = match setting {
-                Setting::Switch(on) => Cell::new(if *on { "on" } else { "off" }, *on),
-                Setting::Seconds(number) => (*number).into(),
-                Setting::Count(number) => u64::from(*number).into(),
-            };
             let former = RENAMED.into_iter().find(|(current, _)| *current == name).map_or(name, |(_, former)| former);
-            [Cell::new(name, former), value, what.into()]
+            [Cell::new(name, former), setting.cell(), what.into()]
         });
         let exact_splits = self.scheduler.get_features().await?.exact_splits_setting().as_str_name().to_lowercase();
         let what = "split between raw keys that share eight bytes; auto: only without transactional data of API V1";
@@ -87,6 +112,9 @@ impl Ctl {
             [EXACT_SPLITS.into(), exact_splits.into(), what.into()],
             [MAX_REPLICAS.into(), replicas.into(), "replicas per region; regions follow while repair is on".into()],
         ]);
+        let mut merge = self.merge_settings().await?;
+        let merge = merge.iter_mut().flat_map(merges::settings);
+        let rows = rows.chain(merge.map(|(name, setting, what)| [name.into(), setting.cell(), what.into()]));
         Ok(Output::list_with_headings([("setting", "setting"), ("value", "value"), ("what", "description")], rows))
     }
 
@@ -103,6 +131,12 @@ impl Ctl {
             let setting = EXACT_SPLITS_VALUES.into_iter().find(|known| known.as_str_name().to_lowercase() == value);
             let wrong = || Error::Setting(format!("{name} must be auto, on or off, not `{value}`"));
             self.scheduler.set_exact_splits(setting.ok_or_else(wrong)?).await?;
+            return self.schedule().await;
+        }
+        if let Some(at) = merge_names().iter().position(|known| *known == name) {
+            let mut merge = self.scheduler.get_merge_settings().await?;
+            merges::settings(&mut merge)[at].1.assign(name, value)?;
+            self.scheduler.put_merge_settings(merge).await?;
             return self.schedule().await;
         }
         let mut schedule = self.scheduler.get_schedule().await?;
@@ -181,27 +215,19 @@ impl Ctl {
     }
 }
 
+fn merge_names() -> [&'static str; 4] {
+    merges::settings(&mut MergeSettings::default()).map(|(name, ..)| name)
+}
+
 fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<()> {
     let name = RENAMED.into_iter().find(|(_, former)| *former == name).map_or(name, |(current, _)| current);
     let mut all = settings(schedule);
     let names = all.each_ref().map(|(name, ..)| *name).join(", ");
     let Some((_, setting, _)) = all.iter_mut().find(|(known, ..)| *known == name) else {
-        let names = format!("{names}, {EXACT_SPLITS}, {MAX_REPLICAS}");
+        let names = format!("{names}, {EXACT_SPLITS}, {MAX_REPLICAS}, {}", merge_names().join(", "));
         return Err(Error::Setting(format!("unknown setting `{name}`; the settings are {names}")));
     };
-    let wrong = |wanted: &str| Error::Setting(format!("{name} must be {wanted}, not `{value}`"));
-    match setting {
-        Setting::Switch(on) => {
-            **on = match value {
-                "on" => true,
-                "off" => false,
-                _ => return Err(wrong("on or off")),
-            }
-        }
-        Setting::Seconds(number) => **number = value.parse().map_err(|_| wrong("a number of seconds"))?,
-        Setting::Count(number) => **number = value.parse().map_err(|_| wrong("a number"))?,
-    }
-    Ok(())
+    setting.assign(name, value)
 }
 
 #[cfg(test)]

@@ -112,7 +112,9 @@ impl StoppedStore {
         let nobody = || Error::Raftstore("the store has not been assigned an id yet".to_owned());
         let ident: StoreIdent = self.record(&self.kv, Cf::Raft, keys::STORE_IDENT)?.ok_or_else(nobody)?;
         let states = self.region_states()?;
-        let has_peer = |state: &RegionLocalState| matches!(state.state(), PeerState::Normal | PeerState::Applying);
+        let has_peer = |state: &RegionLocalState| {
+            matches!(state.state(), PeerState::Normal | PeerState::Applying | PeerState::Merging)
+        };
         Ok(Known {
             cluster_id: ident.cluster_id,
             store_id: ident.store_id,
@@ -175,9 +177,12 @@ fn describe_command(command: &RaftCmdRequest) -> String {
     if let Some(admin) = &command.admin_request {
         let name = AdminCmdType::try_from(admin.cmd_type).map_or("?", |kind| kind.as_str_name());
         let keys = admin.splits.iter().flat_map(|splits| &splits.requests).map(|split| escape(&split.split_key));
-        let detail = match &admin.compact_log {
-            Some(compact) => format!(" up to {}", compact.compact_index),
-            None => keys.map(|key| format!(" at \"{key}\"")).collect(),
+        let id = |region: &Option<Region>| region.as_ref().map_or(0, |region| region.id);
+        let detail = match (&admin.compact_log, &admin.prepare_merge, &admin.commit_merge) {
+            (Some(compact), ..) => format!(" up to {}", compact.compact_index),
+            (_, Some(prepare), _) => format!(" into region {}", id(&prepare.target)),
+            (.., Some(commit)) => format!(" of region {}", id(&commit.source)),
+            _ => keys.map(|key| format!(" at \"{key}\"")).collect(),
         };
         return format!("{name}{detail}");
     }

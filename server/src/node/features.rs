@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use client::SchedulerClient;
-use proto::featurepb::StoreReport;
+use proto::featurepb::{SplitLimits, StoreReport};
 use proto::kvrpcpb::Context;
 use proto::{format, keyspace};
 use raftstore::Router;
@@ -19,6 +19,8 @@ use super::garbage::context_of;
 use crate::stop::StopSignal;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The split limits are repeated with one report in this many, because a new scheduler leader lacks them.
+const REPORTS_PER_LIMITS: u32 = 10;
 
 /// What a store can report before its regions run. Every transactional key counts as one of API V1 unless its prefix
 /// is a keyspace's.
@@ -31,6 +33,7 @@ pub(super) fn first_report(store_id: u64, kv: &impl Reader) -> StoreReport {
 /// See the module.
 pub(super) struct Reporter<S, E: Engine> {
     pub(super) store_id: u64,
+    pub(super) split_limits: SplitLimits,
     pub(super) kv: E,
     pub(super) router: Router<E>,
     pub(super) store: TxnStore<S>,
@@ -43,10 +46,18 @@ impl<S: Storage, E: Engine> Reporter<S, E> {
     pub(super) async fn run(self, stop: StopSignal) {
         let report_forever = async {
             let mut wants_safe_ts = false;
+            let mut until_limits = 0_u32;
             loop {
                 match self.scheduler.report_store(self.report(wants_safe_ts).await).await {
                     Ok(features) => {
                         self.router.features().set(features.format, features.exact_splits);
+                        until_limits = until_limits.saturating_sub(1);
+                        if until_limits == 0
+                            && features.format > format::SECOND
+                            && self.scheduler.report_split_limits(self.store_id, self.split_limits).await.is_ok()
+                        {
+                            until_limits = REPORTS_PER_LIMITS;
+                        }
                         let was_wanted = std::mem::replace(&mut wants_safe_ts, features.wants_safe_ts);
                         if wants_safe_ts && !was_wanted {
                             continue;

@@ -21,6 +21,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use proto::kvrpcpb::Context;
 use raftstore::Router;
+use raftstore::expiry::Expirer;
 use raftstore::peer::PeerStatus;
 use raftstore::threads::give_way;
 use slog::{Logger, debug, info};
@@ -32,6 +33,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::expiry::keep_expiring;
 use super::replicated::EngineExtras;
 use crate::clock::SystemClock;
 use crate::config::GcConfig;
@@ -52,6 +54,7 @@ pub(super) struct Collector<S, E: Engine> {
     /// The one with the data.
     pub(super) engine: Option<Arc<dyn EngineExtras>>,
     pub(super) config: GcConfig,
+    pub(super) max_entry_bytes: usize,
     pub(super) metrics: Arc<Metrics>,
     pub(super) log: Logger,
 }
@@ -96,7 +99,9 @@ impl<S: Storage, E: Engine> Collector<S, E> {
     async fn run(self) {
         let (rounds, new_rounds) = watch::channel(());
         let (learning, sweeping) = (self.keep_learning(rounds), self.keep_sweeping(new_rounds));
-        tokio::join!(learning, sweeping, self.keep_moving(), self.keep_moving_keyspaces());
+        let expirer = Expirer::new(self.router.clone(), self.store.storage().clone(), self.max_entry_bytes);
+        let expiring = keep_expiring(expirer, &self.scheduler, &self.config, &self.metrics, &self.log);
+        tokio::join!(learning, sweeping, expiring, self.keep_moving(), self.keep_moving_keyspaces());
     }
 
     /// Records in each round which safe points all stores know by now, and signals `rounds`.

@@ -78,6 +78,10 @@ impl<E: Engine> RaftInbox for Inbox<E> {
         self.router.raft_message(message);
     }
 
+    fn deliver_all(&self, messages: Vec<RaftMessage>) {
+        self.router.raft_messages(messages);
+    }
+
     fn deliver_snapshot(&self, snapshot: ReceivedSnapshot) {
         self.router.snapshot(snapshot);
     }

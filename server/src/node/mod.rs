@@ -11,6 +11,7 @@ mod catch_up;
 mod deadlocks;
 mod dispatch;
 mod edge;
+mod expiry;
 mod features;
 mod forwarding;
 mod garbage;
@@ -20,6 +21,8 @@ mod load;
 mod member_status;
 #[cfg(feature = "rocksdb")]
 mod open;
+#[cfg(feature = "rocksdb")]
+mod reclaimer;
 mod regions;
 mod registration;
 #[cfg(feature = "rocksdb")]

@@ -13,6 +13,7 @@ use storage::raw::WallClock;
 use storage::{Engine, RocksEngine, RocksOptions};
 
 use super::bootstrap::raftstore_error;
+use super::reclaimer::Reclaimer;
 use super::replicated::{self, EngineExtras, Membership};
 use super::{Node, Ports, repair, standalone};
 use crate::clock::SystemClock;
@@ -37,13 +38,15 @@ pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
     let raft_log = RocksOptions::raft_log();
     (options.recycled_wal_files, options.primed_wal_files) = (raft_log.recycled_wal_files, raft_log.primed_wal_files);
     // Only here: a replica that lags may still have to apply a compare-and-swap that was decided before a pair expired, and would
-    // decide otherwise than the others if a compaction had dropped the pair. So a replicated store keeps expired pairs until they
-    // are overwritten or deleted; readers do not see them.
+    // decide otherwise than the others if a compaction had dropped the pair. So a replicated store deletes expired
+    // pairs through the log (`raftstore::expiry`).
     options.expiry = Some(storage::engine::rocks::Expiry::new(Arc::new(|| SystemClock.unix_seconds())));
     let kv = open_engine(dir.kv(), options).await?;
     dir.mark_complete(None)?;
     let engine = kv.clone();
+    let reclaimer = Reclaimer::start(vec![kv.clone()], config, log)?;
     standalone::serve(ports, kv, config, log, move || {
+        drop(reclaimer);
         engine.sync()?;
         engine.flush()?;
         drop(dir);
@@ -90,7 +93,9 @@ pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
     dir.mark_complete(Some(Owner { cluster_id: ident.cluster_id, store_id: ident.store_id }))?;
     let extras: Vec<(&'static str, Arc<dyn EngineExtras>)> =
         vec![("kv", Arc::new(kv.clone())), ("raft", Arc::new(raft.clone()))];
+    let reclaimer = Reclaimer::start(vec![kv.clone(), raft.clone()], config, log)?;
     replicated::serve(ports, engines, Membership { ident, scheduler, scheduler_away }, extras, config, log, move || {
+        drop(reclaimer);
         // Raft first: nothing that the data has seen may be missing from the log.
         raft.sync()?;
         kv.flush()?;

@@ -153,7 +153,7 @@ fn parts(states: Vec<RegionLocalState>) -> Vec<Part> {
             parts.push(Part { range: (gap, range.0.clone()), state: None });
         }
         from = (!range.1.is_empty()).then(|| range.1.clone());
-        if state.state() == PeerState::Normal {
+        if matches!(state.state(), PeerState::Normal | PeerState::Merging) {
             parts.push(Part { range, state: Some(state) });
         }
     }

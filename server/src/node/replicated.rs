@@ -139,6 +139,7 @@ pub async fn serve<E: Engine>(
         ctl,
         engine: extras.iter().find(|(name, _)| *name == "kv").map(|(_, engine)| engine.clone()),
         config: config.gc.clone(),
+        max_entry_bytes: config.raftstore.max_entry_size.as_usize(),
         metrics: metrics.clone(),
         log: log.clone(),
     };
@@ -146,6 +147,10 @@ pub async fn serve<E: Engine>(
     let collector = collector.start(servers_stop.clone()).map_err(no_thread)?;
     let reporter = Reporter {
         store_id: ident.store_id,
+        split_limits: proto::featurepb::SplitLimits {
+            max_bytes: config.raftstore.region_max_size.0,
+            max_keys: config.raftstore.region_max_keys,
+        },
         kv: kv.clone(),
         router: router.clone(),
         store: service.transactions().store().clone(),

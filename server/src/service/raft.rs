@@ -30,6 +30,10 @@ pub trait RaftInbox: Send + Sync + 'static {
     }
     /// A message for a peer of this store. May be dropped; the implementation counts what it drops.
     fn deliver(&self, message: RaftMessage);
+    /// The same for the messages of one frame, in order.
+    fn deliver_all(&self, messages: Vec<RaftMessage>) {
+        messages.into_iter().for_each(|message| self.deliver(message));
+    }
     /// A snapshot for a peer of this store, with its message. May be dropped, too.
     fn deliver_snapshot(&self, snapshot: ReceivedSnapshot);
     /// Whether there is room on the disk for entries and snapshots.
@@ -83,7 +87,7 @@ impl RaftReceiver {
 
     /// Serves one `Raft` stream.
     pub async fn raft(&self, request: Request<Streaming<RaftMessage>>) -> Result<Response<Done>, Status> {
-        self.receive(request, |message: RaftMessage| std::iter::once(message)).await
+        self.receive(request, |message: RaftMessage| vec![message]).await
     }
 
     /// Serves one `Snapshot` stream. Raft gets its message when the files are here.
@@ -114,14 +118,11 @@ impl RaftReceiver {
         Ok(Response::new(Done {}))
     }
 
-    async fn receive<T, L>(
+    async fn receive<T>(
         &self,
         request: Request<Streaming<T>>,
-        messages: impl Fn(T) -> L,
-    ) -> Result<Response<Done>, Status>
-    where
-        L: IntoIterator<Item = RaftMessage>,
-    {
+        messages: impl Fn(T) -> Vec<RaftMessage>,
+    ) -> Result<Response<Done>, Status> {
         let own = self.admit(request.metadata())?;
         let mut stream = Incoming::of(request);
         let stopped = self.stop.clone().stopped();
@@ -135,12 +136,13 @@ impl RaftReceiver {
             };
             // What it takes is free again when all of it is handed on.
             let Some((item, _taken)) = item else { return Ok(Response::new(Done {})) };
-            for message in messages(item) {
-                if std::mem::take(&mut first) {
-                    self.greet(own, &message)?;
-                }
-                self.accept(own, message);
+            let mut messages = messages(item);
+            if let Some(message) = messages.first().filter(|_| std::mem::take(&mut first)) {
+                self.greet(own, message)?;
             }
+            messages.retain(|message| self.accepts(own, message));
+            self.metrics.raft_received.inc_by(messages.len() as u64);
+            self.inbox.deliver_all(messages);
         }
     }
 
@@ -169,9 +171,10 @@ impl RaftReceiver {
         Ok(())
     }
 
-    fn accept(&self, own: Identity, message: RaftMessage) {
+    /// Whether a message may be delivered. Counts one that may not.
+    fn accepts(&self, own: Identity, message: &RaftMessage) -> bool {
         let brings_entries = message.message.as_ref().is_some_and(|message| !message.entries.is_empty());
-        let reason = if !is_addressed(&message) {
+        let reason = if !is_addressed(message) {
             "malformed"
         } else if message.to_peer.is_some_and(|to| to.store_id != own.store_id) {
             "for another store"
@@ -179,10 +182,10 @@ impl RaftReceiver {
             // As if it was lost on the way: the leader sends it again, until there is room.
             "disk full"
         } else {
-            self.metrics.raft_received.inc();
-            return self.inbox.deliver(message);
+            return true;
         };
         self.metrics.raft_dropped.with_label_values(&[reason]).inc();
+        false
     }
 }
 

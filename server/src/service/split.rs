@@ -74,7 +74,7 @@ fn raw_bound(key: &Bytes, features: &Features) -> Result<Bytes, Failure> {
     if let Some(encoding) = boundary::encoding_for_raw(key) {
         return Ok(encoding);
     }
-    Err(match features.require_current_format("exact raw splits") {
+    Err(match features.require_format(proto::format::SECOND, "exact raw splits") {
         Err(storage::Error::Region(not_yet_known)) => Failure::Region(not_yet_known),
         _ => Failure::Text(reason),
     })

@@ -34,16 +34,16 @@ fn key(number: usize) -> Bytes {
 }
 
 /// What a subscriber puts together.
-struct Replica {
+pub(crate) struct Replica {
     client: TxnClient,
     feed: ChangeFeed,
-    data: BTreeMap<Bytes, Bytes>,
-    resolved: u64,
+    pub(crate) data: BTreeMap<Bytes, Bytes>,
+    pub(crate) resolved: u64,
     compared: usize,
 }
 
 impl Replica {
-    async fn new(client: &Client) -> Self {
+    pub(crate) async fn new(client: &Client) -> Self {
         let since = client.transactions().snapshot().await.expect("snapshot").ts();
         let feed = client.changes(.., since, false);
         Self { client: client.transactions(), feed, data: BTreeMap::new(), resolved: since, compared: 0 }
@@ -71,7 +71,7 @@ impl Replica {
     }
 
     /// Until everything is there that was committed before the call.
-    async fn catch_up(&mut self) {
+    pub(crate) async fn catch_up(&mut self) {
         let now = self.client.snapshot().await.expect("snapshot").ts();
         while self.resolved < now {
             self.next().await;

@@ -11,7 +11,9 @@ use crate::cluster::{Cluster, Options, START_BOUND, engine};
 use crate::splits::{look, run};
 
 const BOUND: Duration = Duration::from_secs(60);
-const SETTINGS: &str = "[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n";
+/// A round of space reclamation would flush the WAL that the test damages.
+const SETTINGS: &str = "[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n\
+    [gc]\ninterval = \"60m\"\n";
 const WRITES: u32 = 1500;
 
 /// What goes bad.

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use crate::cluster::status::http_get;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, engine};
-use crate::splits::run;
+use crate::splits::ctl;
 use crate::transactions::{begin, connect};
 
 const BOUND: Duration = Duration::from_secs(60);
@@ -143,8 +143,9 @@ async fn heal(cluster: &mut Cluster, api: Api, part: f64) -> (usize, PathBuf) {
 
     let stop = Arc::new(AtomicBool::new(false));
     let writer = start_load(cluster, api, &stop, true).await;
-    let done = run(cluster, &["region", "transfer-leader", &region.to_string(), &report["store_id"].to_string()]);
-    assert!(done.contains("done"), "{done}");
+    let moved = ctl(cluster, &["region", "transfer-leader", &region.to_string(), &report["store_id"].to_string()]);
+    // A compaction may meet the damage first, and a corrupted replica does not lead.
+    assert!(moved.status.success() || has_noticed(cluster, sick), "{moved:?}");
     let load = [writer, start_load(cluster, api, &stop, false).await];
     wait_until("a new replica in place of the damaged one", BOUND, || async {
         assert!(load.iter().all(|task| !task.is_finished()), "a client has met an error");
@@ -163,9 +164,13 @@ async fn heal(cluster: &mut Cluster, api: Api, part: f64) -> (usize, PathBuf) {
         eprintln!("{} calls meanwhile", task.await.expect("a client meets no error"));
     }
     // Either a reader has met the damage first, or the engine itself, which stops the store and has it begin anew.
-    let (log, loud) = (cluster.store_log(sick), ["replica is corrupted", "is lost on this store"]);
-    assert!(loud.iter().any(|words| log.contains(words)), "{log}");
+    assert!(has_noticed(cluster, sick), "{}", cluster.store_log(sick));
     (sick, table)
+}
+
+fn has_noticed(cluster: &Cluster, store: usize) -> bool {
+    let log = cluster.store_log(store);
+    ["replica is corrupted", "is lost on this store"].iter().any(|words| log.contains(words))
 }
 
 async fn stop_all_and_compare(cluster: &mut Cluster) {

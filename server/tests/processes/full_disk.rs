@@ -6,11 +6,14 @@
 use std::fs::File;
 use std::path::Path;
 
-use proto::kvrpcpb::{RawDeleteRequest, RawGetRequest, RawPutRequest};
+use bytes::Bytes;
+use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest, RawDeleteRequest, RawGetRequest, RawPutRequest};
+use proto::tikvpb::{BatchCommandsRequest, batch_commands_request, batch_commands_response};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, rpc};
+use crate::splits::run;
 
 /// What other tests write or free meanwhile is less.
 const MOST_MARGIN: u64 = 3 << 30;
@@ -40,6 +43,43 @@ async fn put(cluster: &Cluster, key: &[u8]) -> Result<Option<String>, String> {
     }
 }
 
+/// Prewrites a transaction whose locks expire at once, and returns the request that commits its first key.
+async fn prewrite(cluster: &Cluster, keys: &[&'static str]) -> CommitRequest {
+    let client = crate::transactions::connect(cluster).await;
+    let now = async || tikv_client::TimestampExt::version(&client.current_timestamp().await.expect("timestamp"));
+    let (at, primary) = (cluster.locate(&storage::codec::encode_bytes(keys[0].as_bytes())).await, Bytes::from(keys[0]));
+    let (context, start_version) = (Some(at.context()), now().await);
+    let request = PrewriteRequest {
+        context: context.clone(),
+        mutations: keys
+            .iter()
+            .map(|&key| Mutation { key: key.into(), value: "new".into(), ..Default::default() })
+            .collect(),
+        primary_lock: primary.clone(),
+        start_version,
+        lock_ttl: 1,
+        ..Default::default()
+    };
+    let mut store = rpc::store_client(&at.address).await.expect("connect");
+    let response = store.kv_prewrite(request).await.expect("prewrite").into_inner();
+    assert_eq!((response.region_error, response.errors), (None, Vec::new()));
+    CommitRequest { context, start_version, commit_version: now().await, keys: vec![primary], ..Default::default() }
+}
+
+/// Commits through `BatchCommands`.
+async fn commit_in_batch(cluster: &Cluster, commit: CommitRequest) {
+    let at = cluster.locate(&storage::codec::encode_bytes(&commit.keys[0])).await;
+    let cmd =
+        Some(batch_commands_request::request::Cmd::Commit(CommitRequest { context: Some(at.context()), ..commit }));
+    let requests = vec![batch_commands_request::Request { cmd }];
+    let batch = BatchCommandsRequest { requests, request_ids: vec![1], ..Default::default() };
+    let mut store = rpc::store_client(&at.address).await.expect("connect");
+    let mut stream = store.batch_commands(futures_util::stream::iter([batch])).await.expect("a stream").into_inner();
+    let response = stream.message().await.expect("a response").expect("a response").responses.remove(0).cmd;
+    let Some(batch_commands_response::response::Cmd::Commit(response)) = response else { panic!("{response:?}") };
+    assert_eq!((response.region_error, response.error), (None, None));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
     let parent = crate::cluster::default_parent();
@@ -52,6 +92,16 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
     let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
     assert_eq!(put(&cluster, b"full/kept").await, Ok(None));
     assert_eq!(put(&cluster, b"full/removed").await, Ok(None));
+    wait_until("a keyspace", START_BOUND, || async {
+        let output = crate::splits::ctl(&cluster, &["keyspace", "create", "shop"]);
+        output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
+    })
+    .await;
+    run(&cluster, &["--keyspace", "shop", "txn", "put", "a", "old"]);
+    run(&cluster, &["--keyspace", "shop", "raw", "put", "a", "old"]);
+    run(&cluster, &["txn", "put", "abandoned", "old"]);
+    prewrite(&cluster, &["abandoned"]).await;
+    let commit = prewrite(&cluster, &["a", "b"]).await;
 
     let ballast = cluster.folder().join("ballast");
     let file = File::create(&ballast).expect("create a file");
@@ -71,6 +121,14 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
         RawDeleteRequest { context: Some(at.context()), key: b"full/removed".to_vec().into(), ..Default::default() };
     let deleted = store.raw_delete(delete).await.expect("delete").into_inner();
     assert_eq!((deleted.region_error, deleted.error.as_str()), (None, ""));
+
+    commit_in_batch(&cluster, commit).await;
+    assert_eq!(run(&cluster, &["txn", "get", "b"]).trim(), "new");
+    assert_eq!(run(&cluster, &["txn", "get", "abandoned"]).trim(), "old");
+    run(&cluster, &["txn", "delete", "a"]);
+    run(&cluster, &["--keyspace", "shop", "txn", "delete", "a"]);
+    run(&cluster, &["--keyspace", "shop", "raw", "delete", "a"]);
+    run(&cluster, &["gc", "run", "--keep", "0s"]);
 
     std::fs::remove_file(&ballast).expect("remove a file");
     drop(file);

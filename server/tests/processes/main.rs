@@ -22,12 +22,14 @@
 //! | `silent_connections` | more connections than a process may have files |
 //! | `hostile_clients` | what they can make a store hold, and that others are served meanwhile |
 //! | `full_disk` | writes are refused while there is no room, and nothing else |
+//! | `disk_space` | expired and deleted data leaves the disk |
 //! | `forgotten_store` | a store of a cluster that was given up, behind whose neighbours' addresses another cluster lives |
 //! | `snapshots` | a store that was away too long, or is killed while it catches up |
 //! | `members` | leaders are handed over, peers are removed and added under an official client |
 //! | `healing` | a store dies for good, another one comes, a third one is to leave, under load: every region keeps its replicas |
 //! | `turnover` | much of that at the same time, with 300 regions and a scheduler that is killed |
 //! | `splits` | regions are split under an official client that goes on |
+//! | `merges` | regions merge under a bank and a change feed |
 //! | `strangers` | requests of all kinds with some fields changed, and noise on the status port |
 //! | `dead_clients` | locks that are left in odd states, and who comes upon them |
 //! | `ctl` | `tinykv-ctl` on stores, versions, keys and the replica count, also with a limited certificate |
@@ -62,6 +64,7 @@ mod ctl;
 mod damaged_log;
 mod damaged_tables;
 mod dead_clients;
+mod disk_space;
 mod files;
 mod flashback;
 mod forgotten_store;
@@ -75,6 +78,7 @@ mod large_data;
 mod lost_majority;
 mod manual;
 mod members;
+mod merges;
 mod monitoring;
 mod official_client;
 mod operations;

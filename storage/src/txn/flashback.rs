@@ -59,7 +59,8 @@ impl Chore for FlashbackToVersionRequest {
                 let region = storage.reader(ctx).await?;
                 store.safe_point.check(ctx, Some(self.version))?;
                 let portion = look(&region, &from, &self)?;
-                let ctx = Context { term: region.term, ..ctx.clone() };
+                // The region stays closed until the flashback ends, so a nearly full disk must not stop it.
+                let ctx = Context { term: region.term, ..crate::space::classified(ctx, false) };
                 drop(region);
                 if !portion.changes.is_empty() {
                     // Who waits for a lock finds the region closed, and not his time over.

@@ -108,6 +108,11 @@ pub trait Command: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Whether it stores new user values. Only such a command is rejected on a nearly full disk ([`crate::space`]).
+    fn adds_data(&self) -> bool {
+        false
+    }
+
     /// The user keys that it names.
     fn keys(&self) -> Vec<Bytes>;
 
@@ -278,7 +283,7 @@ impl<S: Storage> TxnStore<S> {
     pub async fn try_run<C: Command>(&self, ctx: &Context, command: C, room: &dyn Room) -> Result<C::Answer> {
         command.validate(ctx)?;
         if let Some(feature) = command.feature() {
-            self.storage.features().require_current_format(feature)?;
+            self.storage.features().require_format(proto::format::SECOND, feature)?;
         }
         let rejection = command.rejection();
         let ran = match command.keys().is_empty() && command.narrowed(Vec::new()).is_some() {

@@ -20,6 +20,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::kvrpcpb::Context;
 
@@ -40,9 +41,16 @@ pub(super) struct Resolved(Arc<Mutex<BTreeMap<u64, Region>>>);
 struct Region {
     /// It is resolved up to here.
     ts: u64,
+    /// The keys for which that holds. A merge adds keys that may be resolved less far.
+    range: (Bytes, Bytes),
     /// What the last reader who came too early knew of it.
     ctx: Context,
     rounds_left: u32,
+}
+
+/// Whether a region lies inside a range.
+fn covers<R>((start, end): &(Bytes, Bytes), region: &RegionReader<R>) -> bool {
+    *start <= region.start_key && (end.is_empty() || (!region.end_key.is_empty() && region.end_key <= *end))
 }
 
 impl Resolved {
@@ -50,11 +58,11 @@ impl Resolved {
         self.0.lock().expect("invariant: the lock is not poisoned")
     }
 
-    /// Up to where a region is resolved; 0 if that is not known.
-    fn look(&self, region_id: u64) -> u64 {
-        self.regions().get_mut(&region_id).map_or(0, |region| {
+    /// Up to where a region is resolved, and for which keys; 0 if that is not known.
+    fn look(&self, region_id: u64) -> (u64, (Bytes, Bytes)) {
+        self.regions().get_mut(&region_id).map_or_else(Default::default, |region| {
             region.rounds_left = ROUNDS;
-            region.ts
+            (region.ts, region.range.clone())
         })
     }
 
@@ -77,9 +85,10 @@ impl Resolved {
         regions.values().map(|region| region.ctx.clone()).collect()
     }
 
-    fn advance(&self, region_id: u64, ts: u64) {
+    fn advance<R>(&self, region_id: u64, ts: u64, read: &RegionReader<R>) {
         if let Some(region) = self.regions().get_mut(&region_id) {
-            region.ts = region.ts.max(ts);
+            region.ts = if covers(&region.range, read) { region.ts.max(ts) } else { ts };
+            region.range = (read.start_key.clone(), read.end_key.clone());
         }
     }
 }
@@ -95,7 +104,7 @@ impl<S: Storage> TxnStore<S> {
     pub fn track_resolved(&self, regions: &[Context]) -> u64 {
         let track = |ctx: &Context| {
             self.resolved.want(ctx);
-            self.resolved.look(ctx.region_id)
+            self.resolved.look(ctx.region_id).0
         };
         regions.iter().map(track).min().unwrap_or(0)
     }
@@ -103,8 +112,10 @@ impl<S: Storage> TxnStore<S> {
     /// The region as this store has it, for a reader at `ts`.
     pub(super) fn stale_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<S::Reader>> {
         // Before the snapshot: that may lack what was resolved after it.
-        let resolved = self.resolved.look(ctx.region_id);
-        match self.storage.own_reader(ctx)? {
+        let (resolved, range) = self.resolved.look(ctx.region_id);
+        let region = self.storage.own_reader(ctx)?;
+        let resolved = if region.as_ref().is_none_or(|region| covers(&range, region)) { resolved } else { 0 };
+        match region {
             Some(region) if ts <= resolved => Ok(region),
             region => {
                 if region.is_some() {
@@ -126,8 +137,8 @@ impl<S: Storage> TxnStore<S> {
         }
         let ts = self.concurrency.new_timestamp().await?;
         let looks = regions.iter().map(|ctx| async move {
-            if let Ok(resolved) = self.resolved_up_to(ctx, ts).await {
-                self.resolved.advance(ctx.region_id, resolved);
+            if let Ok((resolved, region)) = self.resolved_up_to(ctx, ts).await {
+                self.resolved.advance(ctx.region_id, resolved, &region);
             }
         });
         join_all(looks).await;
@@ -135,7 +146,7 @@ impl<S: Storage> TxnStore<S> {
     }
 
     /// Reads a region at `ts`. Returns up to where it is resolved.
-    async fn resolved_up_to(&self, ctx: &Context, ts: u64) -> Result<u64> {
+    async fn resolved_up_to(&self, ctx: &Context, ts: u64) -> Result<(u64, RegionReader<S::Reader>)> {
         self.settle_region(ctx.region_id, ts).await;
         let (region, mut resolved) = (self.storage.replica_reader(ctx, ts).await?, ts);
         visit_locks((&region, &LockRecords::new()), (b"", b""), |_, lock| {
@@ -144,6 +155,6 @@ impl<S: Storage> TxnStore<S> {
             }
             Ok(true)
         })?;
-        Ok(resolved)
+        Ok((resolved, region))
     }
 }

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     Cf, Modify, Reader, RegionReader, Result, Storage,
     mvcc::{Key, Lock, LockRecord, LockRecords},
+    space,
 };
 
 /// Locks for which a command that finds its keys itself is run in one write.
@@ -32,6 +33,7 @@ pub(super) struct Needs {
     pub as_of: Option<u64>,
     /// User keys.
     pub shared_keys: Vec<Bytes>,
+    adds_data: bool,
     writes: bool,
     may_be_lost: bool,
     range: Option<(Bytes, Bytes)>,
@@ -45,6 +47,7 @@ impl Needs {
         Self {
             keys,
             as_of: command.as_of(),
+            adds_data: command.adds_data(),
             shared_keys: command.shared_keys(),
             writes: C::WRITES,
             may_be_lost: C::MAY_BE_LOST,
@@ -116,6 +119,8 @@ impl<S: Storage> TxnStore<S> {
         if !needs.writes || !changes.is_empty() {
             self.safe_point.check(ctx, needs.as_of)?;
         }
+        let classified = needs.writes.then(|| space::classified(ctx, needs.adds_data));
+        let ctx = classified.as_ref().unwrap_or(ctx);
         if changes.is_empty() {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use std::time::Instant;
 use clap::{Parser, ValueEnum};
 use test_raftstore::faults::FaultMix;
 use test_raftstore::show::counted;
-use test_raftstore::sim::campaign::{Totals, run_seeds};
+use test_raftstore::sim::campaign::{Totals, inspect_seeds};
 use test_raftstore::sim::disk::DiskLie;
 use test_raftstore::sim::external::Externals;
 use test_raftstore::sim::shrink::shrink;
@@ -54,6 +54,9 @@ struct Arguments {
     #[arg(long = "majority-loss", alias = "most-are-lost")]
     #[arg(conflicts_with_all = ["transactions", "self_running", "stores", "all_faults", "all_mistakes"])]
     most_are_lost: bool,
+    /// Also merge regions.
+    #[arg(long)]
+    merges: bool,
     /// Number of seeds to run in parallel. The default is the number of cores.
     #[arg(long)]
     threads: Option<NonZero<usize>>,
@@ -120,6 +123,9 @@ fn main() -> ExitCode {
         (_, true) => Options { only: arguments.only, ..Options::losses() },
         _ => Options { stores: arguments.stores, faults, only: arguments.only, ..usual },
     };
+    if arguments.merges {
+        options = options.with_merges();
+    }
     if let Some(seconds) = arguments.fault_seconds {
         options.fault_time = seconds * 1_000_000;
     }
@@ -180,15 +186,22 @@ fn campaign(seeds: Range<u64>, threads: usize, options: &Options) -> ExitCode {
     let started = Instant::now();
     let mut reported = started;
     let mut totals = Totals::default();
-    let outcome = run_seeds(seeds, threads, options, &default_folder(), |report| {
+    let mut merges = [("prepared", 0), ("committed", 0), ("absorbed by snapshots", 0), ("sources left behind", 0)];
+    let outcome = inspect_seeds(seeds, threads, options, &default_folder(), |report, simulation| {
         totals.add(report);
+        let run = simulation.merge_counters();
+        let counts = [run.prepared, run.committed, run.by_snapshot, run.left_behind];
+        merges.iter_mut().zip(counts).for_each(|((_, sum), count)| *sum += count);
         if reported.elapsed().as_secs() >= 10 {
             println!("progress: {} of {wanted} seeds passed after {} s", totals.seeds, started.elapsed().as_secs());
             reported = Instant::now();
         }
     });
     match &outcome {
-        Ok(()) => print_totals(&totals),
+        Ok(()) => {
+            print_totals(&totals);
+            print_row("merges", &merges);
+        }
         Err(failure) => println!("{failure}"),
     }
     // The benchmarks read the rate from the last line.

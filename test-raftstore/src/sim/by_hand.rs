@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use proto::metapb::Region;
 use raftstore::split::bound_for_raw;
 use scheduler::state::OperatorKind;
 
@@ -204,6 +205,22 @@ impl Simulation {
         let place = self.scheduler.find(key.as_bytes()).zip(self.leader_of(key));
         let Some((((region, _), leader), bound)) = place.zip(bound_for_raw(key.as_bytes())) else { return Ok(()) };
         let _answer: Pending<_> = self.admin_at(leader, header(&region, leader), split_request(bound))?;
+        Ok(())
+    }
+
+    /// Asks the leader of a key's region to merge it into the next one, or into the previous one if it is the last.
+    ///
+    /// # Errors
+    /// An invariant is violated.
+    pub fn merge(&mut self, key: &str) -> Step {
+        self.note_from_outside(format!("the administrator requests a merge of the region of key {key:?}"));
+        let Some(((source, _), leader)) = self.scheduler.find(key.as_bytes()).zip(self.leader_of(key)) else {
+            return Ok(());
+        };
+        let mut others = self.scheduler.regions().into_iter().filter(|other| self.is_shown_region(other.id));
+        let is_adjacent = |other: &Region| other.start_key == source.end_key || other.end_key == source.start_key;
+        let Some(target) = others.rfind(is_adjacent) else { return Ok(()) };
+        let _answer: Pending<_> = self.admin_at(leader, header(&source, leader), raftstore::merge::prepare(target))?;
         Ok(())
     }
 

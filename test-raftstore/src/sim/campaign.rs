@@ -70,7 +70,10 @@ impl Totals {
 /// # Errors
 /// The failure, with the path of the trace if it could be written.
 pub fn run_seed(seed: u64, options: &Options, folder: &Path) -> Result<Report, Box<Failure>> {
-    let mut simulation = Simulation::new(seed, options.clone());
+    run_and_trace(&mut Simulation::new(seed, options.clone()), folder)
+}
+
+fn run_and_trace(simulation: &mut Simulation, folder: &Path) -> Result<Report, Box<Failure>> {
     simulation.run().map_err(|mut failure| {
         // A verdict without a trace is still a verdict.
         failure.trace = simulation.trace().write(folder, &failure).ok();
@@ -87,7 +90,21 @@ pub fn run_seeds(
     threads: usize,
     options: &Options,
     folder: &Path,
-    on_clean: impl FnMut(&Report) + Send,
+    mut on_clean: impl FnMut(&Report) + Send,
+) -> Result<(), Box<Failure>> {
+    inspect_seeds(seeds, threads, options, folder, |report, _| on_clean(report))
+}
+
+/// Like [`run_seeds`], but `on_clean` also gets the finished simulation.
+///
+/// # Errors
+/// Those of [`run_seeds`].
+pub fn inspect_seeds(
+    seeds: Range<u64>,
+    threads: usize,
+    options: &Options,
+    folder: &Path,
+    on_clean: impl FnMut(&Report, &Simulation) + Send,
 ) -> Result<(), Box<Failure>> {
     let next = AtomicU64::new(seeds.start);
     let on_clean = Mutex::new(on_clean);
@@ -99,8 +116,9 @@ pub fn run_seeds(
             if seed >= seeds.end || is_over() {
                 return;
             }
-            match run_seed(seed, options, folder) {
-                Ok(report) => (lock(&on_clean))(&report),
+            let mut simulation = Simulation::new(seed, options.clone());
+            match run_and_trace(&mut simulation, folder) {
+                Ok(report) => (lock(&on_clean))(&report, &simulation),
                 Err(failure) if !is_over() => *lock(&first_failure) = Some(failure),
                 Err(_) => {}
             }

@@ -21,6 +21,7 @@ use super::key_shapes::KeyShapes;
 use super::local_reads::{LeaseCounters, LocalReads};
 use super::losses::Left;
 use super::members::{Graveyard, MEMBER_INTERVAL, MemberCounters};
+use super::merges::Merges;
 use super::mistakes::{Consequences, MistakeCounters};
 use super::occasions::Occasions;
 use super::operator::OPERATOR_INTERVAL;
@@ -163,6 +164,7 @@ pub struct Simulation {
     pub(super) lost: Stores,
     pub(super) occasions: Occasions,
     pub(super) key_shapes: Option<KeyShapes>,
+    pub(super) merges: Merges,
     pub(super) heard: Heard,
     pub(super) timings: Timings,
     pub(super) partitions: Partitions,
@@ -261,6 +263,7 @@ impl Simulation {
             lost: Stores::new(),
             occasions: Occasions::draw(seed, &options),
             key_shapes: None,
+            merges: Merges::new(seed),
             heard: Heard::default(),
             timings: Timings::new(seed, &options),
             partitions: Partitions::new(seed, &options, mix, &store_ids),

@@ -96,7 +96,7 @@ impl Subscriber for FeedCheck {
                 regions.insert(event.region_id, Feed::Promised(*after));
             }
             What::Followed { .. } | What::Removed => drop(regions.remove(&event.region_id)),
-            What::Changed(change) if matches!(change.cause, Cause::Snapshot(_)) => {
+            What::Changed(change) if matches!(change.cause, Cause::Snapshot(_)) || change.absorbs() => {
                 regions.remove(&event.region_id);
             }
             What::Written(changes) => {

@@ -299,7 +299,7 @@ impl Simulation {
                 newest.insert(region.id, region);
             }
         }
-        newest.into_values().collect()
+        newest.into_values().filter(|region| !self.merges.is_absorbed(region.id)).collect()
     }
 
     /// Who waits for whom.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminRequest, AdminResponse};
-use proto::raft_serverpb::{RaftApplyState, RegionLocalState};
+use proto::raft_serverpb::{PeerState, RaftApplyState, RegionLocalState};
 use raftstore::peer::PeerStatus;
 use raftstore::{AdminCommand, ReadCommand, RequestHeader, Router, Write, WriteCommand, keys};
 use storage::raw::value;
@@ -279,6 +279,6 @@ pub(crate) fn count_bytes(reader: &impl Reader, region: &Region) -> u64 {
 
 /// The regions of records that are in use.
 pub(crate) fn regions_of(states: &[RegionLocalState]) -> Vec<Region> {
-    let normal = states.iter().filter(|state| state.state() == proto::raft_serverpb::PeerState::Normal);
-    normal.filter_map(|state| state.region.clone()).collect()
+    let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
+    whole.filter_map(|state| state.region.clone()).collect()
 }

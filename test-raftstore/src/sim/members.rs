@@ -292,6 +292,7 @@ impl Simulation {
         // Where most stores were lost, those that had removed it may be among them.
         if self.left.is_none() {
             let mut news = states.iter().filter(|state| self.graveyard.is_news(store, state));
+            let mut news = news.by_ref().filter(|it| !it.region.iter().any(|it| self.merges.is_absorbed(it.id)));
             let ended = news.try_for_each(|state| self.region_records.check_end(state));
             ended.map_err(|details| broken(("S-END", format!("store {store}: {details}"))))?;
         }
@@ -320,6 +321,9 @@ impl Simulation {
         let regions = self.scheduler.regions();
         if let Some(operator) = regions.iter().find_map(|region| self.scheduler.running_operator(region.id)) {
             return Some(("L-CONF", format!("the scheduler's operator has not finished: {operator}")));
+        }
+        if let Some(unfinished) = self.unfinished_merge() {
+            return Some(unfinished);
         }
         if let Some(region) = regions.iter().find(|region| is_joint(region)) {
             return Some(("L-CONF", format!("{} is still in a joint configuration", in_short(region))));
@@ -373,7 +377,7 @@ fn tombstones(store: &SimStore) -> Vec<u64> {
 }
 
 /// What the scheduler orders, for the trace.
-fn in_words(request: &AdminRequest) -> String {
+pub(super) fn in_words(request: &AdminRequest) -> String {
     if raftstore::assignment::is_command(request) {
         return "Assign".to_owned();
     }

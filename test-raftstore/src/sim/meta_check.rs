@@ -43,6 +43,9 @@ pub fn check_peer(
             )),
         };
     }
+    if peer.is_frozen() && in_map.is_none() {
+        return Ok(()); // its target has taken its place
+    }
     if in_map != Some(peer.region()) || meta.uninitialized(id).is_some() {
         return Err(format!(
             "the peer has {}\nthe store's region map has {}",

@@ -29,6 +29,7 @@
 //! | `traffic.rs` | clients' calls on their way to a store and back |
 //! | `operator.rs` | mail to the scheduler; somebody who has regions split |
 //! | `key_shapes.rs`, `boundary_check.rs` | raw keys with long prefixes, and assignments to keyspaces; the rules for both |
+//! | `merges.rs` | merges of regions, and their invariants |
 //! | `local_reads.rs`, `store_clock.rs`, `lease_check.rs` | reads under a lease, the clocks that leases are counted by, the rule for both |
 //! | `client.rs` | what a client asks next, and what it makes of an answer |
 //! | `transactions/` | clients of transactions |
@@ -76,6 +77,7 @@ mod lease_check;
 mod local_reads;
 mod losses;
 pub mod members;
+mod merges;
 mod meta_check;
 mod mishaps;
 pub mod mistakes;
@@ -118,6 +120,7 @@ pub use sim_kit::external;
 
 pub use driver::{Report, Simulation};
 pub use local_reads::LeaseCounters;
+pub use merges::MergeCounters;
 pub use options::{HarnessLie, Options};
 pub use region_check::check_cover;
 #[cfg(not(target_family = "wasm"))]

@@ -10,6 +10,7 @@ use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::external::External;
 use super::finish::Stage;
+use super::members::in_words;
 use super::partitions::Node;
 use super::traffic::header;
 use super::world::{CallId, SchedulerMail};
@@ -17,7 +18,8 @@ use crate::cluster::regions::split_request_at;
 
 /// Microseconds between two wishes of the operator, on average.
 pub const OPERATOR_INTERVAL: u64 = 700_000;
-/// How much more often the operator acts in the seeds of `key_shapes.rs`, where an assignment takes several requests.
+/// How much more often the operator acts in the seeds of `key_shapes.rs`, where an assignment takes several requests,
+/// and in runs with merges.
 const SHAPED_SPEEDUP: u64 = 4;
 /// Microseconds that a store's report on itself is under way.
 const STORE_MAIL: u64 = 1_000;
@@ -87,13 +89,14 @@ impl Simulation {
         }
         self.current = 0;
         let interval = self.rng.within(OPERATOR_INTERVAL / 2..=OPERATOR_INTERVAL * 3 / 2);
-        self.push_in(if self.key_shapes.is_some() { interval / SHAPED_SPEEDUP } else { interval }, Event::Operator);
+        let is_fast = self.key_shapes.is_some() || self.options.has_merges();
+        self.push_in(if is_fast { interval / SHAPED_SPEEDUP } else { interval }, Event::Operator);
         self.wishes += 1;
         if !self.gate.admits(External::Wish(self.wishes)) {
             return Ok(());
         }
         let regions = self.scheduler.regions();
-        let (region, request) = self.draw_shaped_request().unzip();
+        let (region, request) = self.draw_merge().or_else(|| self.draw_shaped_request()).unzip();
         let Some(region) = region.or_else(|| self.rng.pick(&regions).cloned()) else { return Ok(()) };
         let leader = self.scheduler.leader(region.id).map(|leader| leader.store_id);
         let Some(store) = leader.or_else(|| self.rng.pick(&region.peers).map(|peer| peer.store_id)) else {
@@ -105,7 +108,7 @@ impl Simulation {
             return Ok(());
         };
         // The usual rate of occasions keeps stores from being stopped all the time.
-        if self.key_shapes.is_none() || self.wishes.is_multiple_of(SHAPED_SPEEDUP) {
+        if !is_fast || self.wishes.is_multiple_of(SHAPED_SPEEDUP) {
             self.on_occasion(store, region.id);
         }
         let request = request.unwrap_or_else(|| split_request_at(self.draw_split_keys(&region)));
@@ -113,7 +116,7 @@ impl Simulation {
         let call = CallId { client: OPERATOR, call: self.operator_calls };
         match request.splits.as_ref().map(|splits| splits.requests.len() as u64) {
             Some(keys) => self.note("split wanted", store, region.id, vec![("keys", keys.into())]),
-            None => self.note("ordered", store, region.id, vec![("what", "Assign".into())]),
+            None => self.note("ordered", store, region.id, vec![("what", in_words(&request).into())]),
         }
         self.outstanding.insert(call, (store, incarnation));
         let peer = region.peers.iter().find(|peer| peer.store_id == store).copied().unwrap_or_default();

@@ -167,7 +167,7 @@ impl Options {
         }
         let program = if self.transactions { "--transactions --replay" } else { "--replay" };
         let honest = self.lies == Lies::default() && self.harness_lie.is_none();
-        if honest && usual_time && self.stores.is_none() && self.faults.is_none() {
+        if honest && usual_time && !self.has_merges() && self.stores.is_none() && self.faults.is_none() {
             let only = self.only.as_ref().map(|only| format!(" ONLY={only}")).unwrap_or_default();
             let target = if self.transactions { "replay-txn" } else { "replay" };
             return format!("make {target} SEED={seed}{only}");
@@ -186,7 +186,7 @@ impl Options {
 
     /// The flags of `sim` that apply to every kind of run.
     fn changed_flags(&self, usual_time: bool) -> String {
-        let mut command = String::new();
+        let mut command = String::from(if self.has_merges() { " --merges" } else { "" });
         if !usual_time {
             command += &format!(" --fault-seconds {}", self.fault_time / 1_000_000);
         }

@@ -141,7 +141,7 @@ impl Simulation {
     fn messages(&self) -> Vec<Value> {
         let now = self.clock.now().as_micros();
         let on_their_way = self.queue.iter().filter_map(|(at, queued)| {
-            let left = ((at.as_micros() - now) * 1000 / ROAD.max_delay).min(1000);
+            let left = ((at.as_micros() - now).saturating_mul(1000) / ROAD.max_delay).min(1000);
             let (from, to, region, message) = match &queued.event {
                 Event::Deliver { from, to, message } => (*from, *to, message.region_id, message.message.as_ref()?),
                 Event::Transfer { transfer } => {

@@ -21,10 +21,12 @@ use proto::eraftpb::{Entry, EntryType};
 use proto::keyspace;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, RaftCmdRequest, Request};
+use proto::raft_serverpb::RegionLocalState;
 use raftstore::assignment;
 use raftstore::flashback;
 use raftstore::keys;
 use raftstore::membership::{changes_of, decode, region_after};
+use raftstore::merge;
 use raftstore::region::contains_key;
 use raftstore::split::{exact::parts_of, with_unseen_version};
 use storage::{Cf, Reader};
@@ -41,11 +43,13 @@ struct Course {
     index: u64,
     /// The region from an index on.
     regions: BTreeMap<u64, Region>,
+    /// The index at which it was frozen for a merge.
+    prepared_at: Option<u64>,
 }
 
 impl Course {
     fn from(index: u64, region: &Region) -> Self {
-        Self { index, regions: BTreeMap::from([(index, region.clone())]) }
+        Self { index, regions: BTreeMap::from([(index, region.clone())]), prepared_at: None }
     }
 
     fn at(&self, index: u64) -> Option<&Region> {
@@ -64,6 +68,9 @@ impl Course {
             if now.region_epoch.is_none_or(|epoch| epoch.version != sent.version) {
                 return Ok(Writes::Refused(command.requests));
             }
+            if self.prepared_at.is_some() {
+                return Err(format!("entry {} writes to {}, which is frozen", entry.index, in_short(now)));
+            }
             return match command.requests.iter().find(|request| !is_inside(now, request)) {
                 Some(request) => {
                     let key = quoted(key_of(request).unwrap_or_default());
@@ -72,7 +79,9 @@ impl Course {
                 None => Ok(Writes::Done(command.requests)),
             };
         };
-        if let Some(next) = region_behind(now, &sent, &admin, entry.term, is_empty) {
+        let next = region_behind(now, &sent, &admin, entry.term, is_empty);
+        if let Some(next) = next.filter(|_| merge::allows(self.prepared_at, &admin)) {
+            self.prepared_at = admin.prepare_merge.map(|_| entry.index);
             self.regions.insert(entry.index, next);
         }
         Ok(Writes::None)
@@ -143,6 +152,12 @@ impl RegionHistory {
                     (id, format!("entry {index}, applied to {region}: {details}"))
                 })?;
             }
+        }
+        if course.index == applied && course.regions.len() == 1 {
+            // The course has only just begun, perhaps in the middle of a merge.
+            let record = kv.get(Cf::Raft, &keys::region_state(region.id)).ok().flatten();
+            let merge = record.and_then(|record| RegionLocalState::decode(record).ok()?.merge_state);
+            course.prepared_at = merge.map(|merge| merge.commit);
         }
         match course.at(applied) {
             Some(expected) if expected != region => Err((
@@ -231,6 +246,7 @@ fn region_behind(
             let keyspace = assignment::keyspace_for(region).ok()?;
             Some(assignment::region_after(region, term, is_empty(region).then_some(keyspace)))
         }
+        _ if same_members && same_range => merge::Step::of(admin)?.region_after(region, term).ok(),
         _ => None,
     }
 }

@@ -217,6 +217,7 @@ impl Simulation {
         let checked = self.region_records.check(store, &in_use(&states));
         checked.map_err(|(id, details)| broken(id, details))?;
         self.region_records.check_boundaries(store, &in_use(&states)).map_err(|(id, details)| broken(id, details))?;
+        self.check_merges(store, &states)?;
         self.check_members(store, &states)?;
         Ok(states)
     }
@@ -228,7 +229,7 @@ impl Simulation {
         let broken = |id, details| Broken { kind: FailureKind::Safety, id, details };
         let Engines { kv, raft } = &sim_store.engines;
         // While a snapshot is being restored there is neither the old data nor the new.
-        let whole = states.iter().filter(|state| state.state() == PeerState::Normal);
+        let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
         for region in whole.filter_map(|state| state.region.as_ref()) {
             let checked = self.applied_states.check(store, region, kv);
             let Some(applied) = checked.map_err(|details| broken("R-APPLY-SAME", details))? else { continue };
@@ -243,7 +244,9 @@ impl Simulation {
 
     /// S-SIZE: a region is no larger than its peer believes it to be at the most.
     fn check_size(&self, key: PeerKey) -> Result<(), (&'static str, String)> {
-        let Some(peer) = self.view.peers.get(&key) else { return Ok(()) };
+        // The keys of an absorbed region change without it.
+        let peer = self.view.peers.get(&key).filter(|_| !self.merges.is_absorbed(key.region));
+        let Some(peer) = peer else { return Ok(()) };
         let (Some(bound), Some(size)) = (peer.size_bound, self.applied_states.size(key.region, peer.applied)) else {
             return Ok(());
         };

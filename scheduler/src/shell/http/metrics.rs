@@ -139,6 +139,8 @@ fn look<E: Engine>(cluster: &Cluster<E>, condition: &Condition, moment: &Moment)
     let mut by = BTreeMap::new();
     running.for_each(|(_, operator)| *by.entry(operator.author.name()).or_default() += 1);
     moment.add("tinykv_scheduler_operators", "Running operators, by origin", "by", by);
+    let merges = cluster.merges().filter(|merge| merge.status == OperatorStatus::Running).count();
+    moment.add_one("tinykv_scheduler_merges", "Running region merges", merges as u64);
 }
 
 /// The problems that the dashboard lists, which include each unreachable scheduler.

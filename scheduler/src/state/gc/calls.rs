@@ -197,7 +197,7 @@ impl<E: Engine> Cluster<E> {
     /// released scheduler would ignore the barrier.
     pub fn set_global_gc_barrier(&mut self, barrier: GlobalGcBarrierInfo, now_ms: u64) -> Result<GlobalGcBarrierInfo> {
         let record = new_barrier(&barrier.barrier_id, barrier.barrier_ts, barrier.ttl_seconds, now_ms)?;
-        self.require_current_format("global GC barriers")?;
+        self.require_format(proto::format::SECOND, "global GC barriers")?;
         for keyspace in [None].into_iter().chain(self.keyspaces().map(|meta| Some(meta.id))) {
             let txn_safe_point = self.txn_safe_point(keyspace, now_ms)?;
             if barrier.barrier_ts < txn_safe_point {

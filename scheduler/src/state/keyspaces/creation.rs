@@ -78,7 +78,7 @@ impl<E: Engine> Cluster<E> {
             return if is_same && !known.is_visible() { Ok(()) } else { Err(KeyspaceError::Exists { name }) };
         }
         self.require_bootstrapped()?;
-        self.require_current_format("keyspaces")?;
+        self.require_format(proto::format::SECOND, "keyspaces")?;
         if self.keyspaces.creating.len() >= MAX_CREATING {
             let reason = format!("{MAX_CREATING} keyspaces are being created already; retry later");
             return Err(KeyspaceError::NotYet { reason });

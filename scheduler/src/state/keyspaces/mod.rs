@@ -244,7 +244,7 @@ impl<E: Engine> Cluster<E> {
 
     /// Writes the records in one durable step.
     fn save_keyspaces(&mut self, records: Vec<Record>) -> Result<()> {
-        self.require_current_format("keyspaces")?;
+        self.require_format(proto::format::SECOND, "keyspaces")?;
         let mut batch = WriteBatch::new();
         for record in &records {
             put_message(&mut batch, key_of(KEYSPACES, record.meta.id.into()), record);

@@ -64,6 +64,11 @@ impl Keyspaces {
         })
     }
 
+    /// Whether the region has keys of a keyspace to which it is yet to be assigned.
+    pub(in crate::state) fn claims(&self, region: &Region) -> bool {
+        keyspace::of_region(region).is_none() && self.ranges_in(region).next().is_some()
+    }
+
     fn order(&mut self, region: &RegionInfo, has_operator: bool, now_ms: u64) -> Option<SplitRegion> {
         let meta = &region.meta;
         if self.records.is_empty() || keyspace::of_region(meta).is_some() {

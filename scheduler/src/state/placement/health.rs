@@ -180,9 +180,14 @@ impl<E: Engine> Cluster<E> {
         }
         let outdated = self.outdated_members().unwrap_or_default();
         if self.is_partly_upgraded() && !outdated.is_empty() {
+            let features = match self.cluster_format() < proto::format::SECOND {
+                true => {
+                    "keyspaces, exact splits, shared locks and pipelined transactions are off. So are region merges"
+                }
+                false => "region merges are off",
+            };
             problems.push(wrong(
-                "The upgrade is incomplete: keyspaces, exact splits, shared locks and pipelined transactions are off."
-                    .to_owned(),
+                format!("The upgrade is incomplete: {features}."),
                 &format!("Upgrade or remove {}.", outdated.join(", ")),
             ));
         }

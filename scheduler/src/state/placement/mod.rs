@@ -10,6 +10,7 @@
 //! | `assign_leaders.rs` | a store leads nothing, or what it can, if people want that |
 //! | `balance_load.rs` | hot regions are led from stores with little to do |
 //! | `balance_leaders.rs` | no store leads many more regions than another |
+//! | `merge/` | small neighbours become one region; it has a look and a memory of its own |
 //! | `departure.rs` | a store leaves when nothing is left on it |
 //! | `why.rs` | the same decisions in words |
 //! | `health.rs` | nothing: it is what people should look at |
@@ -29,6 +30,7 @@ mod balance_regions;
 mod departure;
 pub(crate) mod health;
 mod location;
+pub(crate) mod merge;
 mod repair;
 mod scatter;
 pub(crate) mod settings;

@@ -13,6 +13,7 @@ use super::super::region::{Duty, RegionInfo};
 use super::super::region_tree::RegionTree;
 use super::super::stores::StoreInfo;
 use super::location::{Location, Nearness};
+use super::merge::Merges;
 use super::scatter::Scatter;
 
 /// Most regions of a store with the same duty there that are looked at for one decision.
@@ -114,6 +115,7 @@ pub(crate) struct View<'a> {
     /// Leaderships that are being handed over.
     pub(super) transfers: u32,
     pub(super) scatter: &'a Scatter,
+    merges: &'a Merges,
     /// Of many regions, those with an id from this one on are looked at.
     first: u64,
 }
@@ -152,6 +154,7 @@ impl<E: Engine> Cluster<E> {
             busy: BTreeMap::new(),
             transfers: 0,
             scatter: &self.scatter,
+            merges: &self.merges,
             first: self.reach.balance,
         };
         for (region_id, operator) in self.operators.running() {
@@ -345,6 +348,7 @@ impl<'a> View<'a> {
             && peers.len() == self.replicas
             && peers.iter().all(is_well)
             && region.pending_peers.iter().all(|peer| peer.store_id == except)
+            && self.merges.of(region.id()).is_none()
     }
 
     /// Some of the regions of which a store has a peer with this duty, and which balance may move; others with the next look.

@@ -24,6 +24,10 @@ impl<E: Engine> Cluster<E> {
         if let Some(operator) = self.operator(region_id).filter(|operator| operator.status == OperatorStatus::Running) {
             return Ok(format!("region {region_id}: {}", under_way(operator, region, now_ms)));
         }
+        if let Some(merge) = self.merges.of(region_id) {
+            let (source_id, target_id, detail) = (merge.source_id, merge.target_id, &merge.detail);
+            return Ok(format!("region {region_id}: region {source_id} is merging into region {target_id}: {detail}"));
+        }
         let view = self.view();
         let off = |is_on: bool, name: &str| if is_on { String::new() } else { switched_off(name) };
         let text = match check(&view, region) {

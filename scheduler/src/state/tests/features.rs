@@ -34,7 +34,7 @@ fn the_format_rises_with_the_last_member_and_then_keeps_older_stores_out() {
     let mut cluster = bootstrapped(&engine);
     put_scheduler(&engine, "0.1.0".into());
     (1..=2).for_each(|id| cluster.report_store(report(id)).unwrap());
-    let error = cluster.require_current_format("keyspaces").unwrap_err().to_string();
+    let error = cluster.require_format(format::SECOND, "keyspaces").unwrap_err().to_string();
     assert!(error.contains("upgrade or remove store 3, scheduler b"), "{error}");
     assert!(problems(&cluster).contains("Upgrade or remove store 3, scheduler b."));
     cluster.start_store(&store(3), 0).unwrap();
@@ -49,7 +49,7 @@ fn the_format_rises_with_the_last_member_and_then_keeps_older_stores_out() {
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::CURRENT, true));
     assert!(!problems(&cluster).contains("upgrade"));
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
-    assert!(error.contains("store 4 supports data format 1, but the cluster has format 2"), "{error}");
+    assert!(error.contains("store 4 supports data format 1, but the cluster has format 3"), "{error}");
     cluster.report_store(report(4)).unwrap();
     cluster.start_store(&store(4), 0).unwrap();
 }
@@ -93,4 +93,24 @@ fn a_store_that_sends_heartbeats_and_is_not_heard_by_the_others_is_a_problem() {
     assert!(text.contains("Store 3 is running, but its Raft messages do not reach stores 1"), "{text}");
     (1..=2).for_each(|id| cluster.report_store(report(id)).unwrap());
     assert!(!problems(&cluster).contains("Raft messages"));
+}
+
+#[test]
+fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges() {
+    let mut cluster = bootstrapped(&MemEngine::new());
+    let second = |store_id| StoreReport { format: format::SECOND, ..report(store_id) };
+    for report in [report(1), report(2), second(3)] {
+        cluster.report_store(report).unwrap();
+    }
+    assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::SECOND, true));
+    cluster.require_format(format::SECOND, "keyspaces").unwrap();
+    let error = cluster.require_current_format("merges").unwrap_err().to_string();
+    assert!(error.contains("need data format 3, but the cluster has format 2; upgrade or remove store 3"), "{error}");
+    assert!(problems(&cluster).contains("incomplete: region merges are off"));
+
+    cluster.report_store(report(3)).unwrap();
+    cluster.require_current_format("merges").unwrap();
+    cluster.report_store(second(4)).unwrap();
+    let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
+    assert!(error.contains("store 4 supports data format 2, but the cluster has format 3"), "{error}");
 }

@@ -66,6 +66,11 @@ async fn data_of_format_2_opens() {
     opens("format-2").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_format_3_opens() {
+    opens("format-3").await;
+}
+
 async fn opens(release: &str) {
     // Garbage collection would resolve the old locks and remove the old versions before the test sees them.
     let store_config = Some("[gc]\nkeep = \"0s\"\n".to_owned());

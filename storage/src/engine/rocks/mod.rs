@@ -9,6 +9,8 @@ mod expiry_filter;
 mod open;
 mod options;
 mod prime;
+mod reclaim;
+mod removals;
 mod renew;
 mod snapshot;
 mod stats;
@@ -50,6 +52,7 @@ struct Inner {
     options: RocksOptions,
     /// RocksDB's name for [`Cf::Default`].
     default: &'static str,
+    reclaim: reclaim::Reclaim,
 }
 
 impl Inner {
@@ -172,7 +175,9 @@ impl Engine for RocksEngine {
         }
         let mut options = WriteOptions::default();
         options.set_sync(durability == Durability::Sync);
-        self.inner.db.write_opt(self.rocks_batch(&batch)?, &options).map_err(from_rocks)
+        self.inner.db.write_opt(self.rocks_batch(&batch)?, &options).map_err(from_rocks)?;
+        self.record_deletions(&batch);
+        Ok(())
     }
 
     fn sync(&self) -> Result<()> {

@@ -58,7 +58,7 @@ fn opened(db: DB, path: &Path, block_cache: Cache, options: &RocksOptions) -> In
     let is_empty = !of_rocks.valid() && of_rocks.status().is_ok();
     drop(of_rocks);
     let default = if is_empty && db.cf_handle(VALUES).is_some() { VALUES } else { DEFAULT_COLUMN_FAMILY_NAME };
-    Inner { db, path: path.to_owned(), block_cache, options: options.clone(), default }
+    Inner { db, path: path.to_owned(), block_cache, options: options.clone(), default, reclaim: Default::default() }
 }
 
 fn descriptors<'a>(

@@ -11,6 +11,9 @@ const MIB: usize = 1 << 20;
 /// A table file is merged with those below it if, among so many pairs in a row, so many are deletions, or this share of all its pairs.
 const DELETIONS: (usize, usize, f64) = (1024, 768, 0.5);
 
+/// A memtable with this many range tombstones is flushed. The first read after each new one sorts them all again.
+const MAX_RANGE_TOMBSTONES: u32 = 500;
+
 /// Options of a database. All sizes are bytes; together they bound the memory that the database takes:
 /// `block_cache_bytes + total_write_buffer_bytes` plus a few MiB.
 #[derive(Clone)]
@@ -115,7 +118,10 @@ impl RocksOptions {
     }
 
     pub(super) fn column_family(&self, cf: Cf, cache: &Cache) -> Options {
-        let mut options = Options::default();
+        // The binding has no setter for this option.
+        let mut options = Options::default()
+            .get_options_from_string(format!("memtable_max_range_deletions={MAX_RANGE_TOMBSTONES}"))
+            .expect("invariant: RocksDB has this option");
         options.set_write_buffer_size(self.write_buffer_bytes);
         options.set_max_write_buffer_number(self.max_write_buffers);
         options.set_level_compaction_dynamic_level_bytes(true);

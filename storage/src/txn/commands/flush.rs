@@ -28,6 +28,10 @@ impl Command for FlushRequest {
         self.context.take().unwrap_or_default()
     }
 
+    fn adds_data(&self) -> bool {
+        crate::space::has_values(&self.mutations)
+    }
+
     fn as_of(&self) -> Option<u64> {
         Some(self.start_ts)
     }

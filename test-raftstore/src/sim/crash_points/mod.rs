@@ -18,6 +18,7 @@
 //! | `records.rs`, `rows.rs` | what a change is about, the rows of the table, and the count of crashes |
 
 mod dir;
+mod merges;
 mod point;
 mod records;
 mod rows;

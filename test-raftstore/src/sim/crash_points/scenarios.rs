@@ -7,6 +7,7 @@
 use proto::keyspace::{Mode, marked_version};
 use raftstore::{Config, assignment};
 
+use super::merges;
 use super::watch::Watch;
 use crate::cluster::regions::split_request_at;
 use crate::cluster::{Cluster, ELECTION, PATIENCE, SETTLING};
@@ -14,10 +15,10 @@ use crate::history::Operation;
 use scheduler::state::OperatorKind;
 
 /// The store whose peer leads the region of the data when the window opens. Others follow.
-const LEADER: u64 = 1;
-const FOLLOWER: u64 = 2;
+pub(super) const LEADER: u64 = 1;
+pub(super) const FOLLOWER: u64 = 2;
 /// The store that comes, goes, or has missed something.
-const OTHER: u64 = 3;
+pub(super) const OTHER: u64 = 3;
 
 /// See the module.
 pub struct Scenario {
@@ -93,6 +94,12 @@ pub const ALL: &[Scenario] = &[
     Scenario { name: "remove-peer", victims: &[LEADER, FOLLOWER, OTHER], script: remove_peer, ..PLAIN },
     Scenario { name: "remove-leader", victims: &[LEADER, FOLLOWER], script: remove_leader, ..PLAIN },
     Scenario { name: "missed-removal", victims: &[OTHER], script: missed_removal, ..PLAIN },
+    Scenario { name: "merge", victims: &[LEADER, FOLLOWER], script: merges::committed, ..PLAIN },
+    Scenario { name: "merge-alone", stores: 1, victims: &[LEADER], script: merges::committed, ..PLAIN },
+    Scenario { name: "merge-rollback", victims: &[LEADER, FOLLOWER], script: merges::rolled_back, ..PLAIN },
+    Scenario { name: "merge-snapshot", victims: &[OTHER], log_limit: Some(5), script: merges::by_snapshot, ..PLAIN },
+    Scenario { name: "merge-missed", victims: &[OTHER], log_limit: Some(5), script: merges::left_behind, ..PLAIN },
+    Scenario { name: "merge-part", victims: &[OTHER], log_limit: Some(5), script: merges::absorbed_in_part, ..PLAIN },
 ];
 
 /// Files and tables of snapshots that nobody needs are collected soon.
@@ -102,7 +109,7 @@ fn collected_soon(config: &mut Config) {
 }
 
 /// The leader leads, and everything else is at rest.
-fn begin(cluster: &mut Cluster) {
+pub(super) fn begin(cluster: &mut Cluster) {
     cluster.leader("k");
     if cluster.stores().len() > 1 && cluster.leader("k") != LEADER {
         cluster.transfer_leader("k", LEADER);
@@ -112,7 +119,7 @@ fn begin(cluster: &mut Cluster) {
 }
 
 /// Nothing is under way any more, so that the last changes have numbers, too.
-fn end(cluster: &mut Cluster, watch: &Watch) {
+pub(super) fn end(cluster: &mut Cluster, watch: &Watch) {
     cluster.advance(3);
     watch.close();
     cluster.settle();

@@ -67,7 +67,7 @@ async fn a_released_program_cannot_return_after_the_upgrade() {
     wait_for_current_format(&client).await;
 
     let empty = cluster.folder().join("empty");
-    let too_old = "supports data format 1, but the cluster has format 2";
+    let too_old = "supports data format 1, but the cluster has format 3";
     for (member, about_upgraded, about_copy) in [
         (STORE, "this version does not know; use the version that wrote it", "was copied"),
         (SCHEDULER, "its format is 2, this program writes 1", too_old),

@@ -1,0 +1,103 @@
+//! Applies the commands of a merge ([`crate::merge`]), and destroys the source's peer.
+//!
+//! Each command is one synced batch. `CommitMerge` writes the target's new range and the source's tombstone together,
+//! so after any crash each key belongs to exactly one region.
+
+use std::sync::Arc;
+
+use proto::{
+    eraftpb::Entry,
+    metapb::Region,
+    raft_serverpb::{MergeState, PeerState, RegionLocalState},
+};
+use storage::{Cf, Engine};
+
+use super::{ApplyRegion, ApplyWorker};
+use crate::{
+    error::{Error, Result},
+    event::{Cause, Change, Event, Split, What},
+    keys,
+    merge::{self, Step},
+    message::Applied,
+    records::{put_region, region_state},
+    refusal::Refusal,
+    split::Growth,
+};
+
+impl<E: Engine> ApplyWorker<E> {
+    /// Executes a step on a region whose epoch was checked.
+    pub(super) fn merge(
+        &mut self,
+        region: &mut ApplyRegion,
+        entry: &Entry,
+        step: Step<'_>,
+    ) -> Result<Result<(), Refusal>> {
+        let after = match step.region_after(&region.region, entry.term) {
+            Ok(after) => Arc::new(after),
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        match step {
+            Step::Prepare(target) => {
+                let state = MergeState { target: Some(target.clone()), commit: entry.index, ..Default::default() };
+                merge::put_frozen(&mut self.batch, &after, &state);
+                region.prepared_at = Some(entry.index);
+            }
+            Step::Commit(source, prepared_at) => {
+                let frozen = self.frozen_source(after.id, source, prepared_at)?;
+                merge::put_absorbed(&mut self.batch, frozen, self.store_id);
+                put_region(&mut self.batch, &after, PeerState::Normal);
+                region.split_off.clear();
+            }
+            Step::Rollback(_) => {
+                put_region(&mut self.batch, &after, PeerState::Normal);
+                region.prepared_at = None;
+            }
+        }
+        self.must_sync = true;
+        let before = std::mem::replace(&mut region.region, after.clone());
+        let cause = Cause::Split(Split { parts: vec![after.clone()], skipped: Vec::new() });
+        region.tell(entry, What::Changed(Change { cause, before, after }));
+        Ok(Ok(()))
+    }
+
+    /// The source's record on this store.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] for the target if the source has lost its data since it confirmed that it is frozen.
+    fn frozen_source(&self, target_id: u64, source: &Region, prepared_at: u64) -> Result<RegionLocalState> {
+        let is_frozen = |record: &RegionLocalState| {
+            record.state() == PeerState::Merging
+                && record.merge_state.as_ref().is_some_and(|state| state.commit == prepared_at)
+        };
+        region_state(&self.kv, source.id)?.filter(is_frozen).ok_or_else(|| Error::Damaged {
+            region_id: target_id,
+            reason: format!("the store no longer has the data of region {}, which merges into this one", source.id),
+        })
+    }
+
+    /// Whether a region is the frozen source of a merge.
+    pub(super) fn is_frozen(&self, region_id: u64) -> Result<bool> {
+        Ok(match self.regions.get(&region_id) {
+            Some(region) => region.prepared_at.is_some(),
+            None => region_state(&self.kv, region_id)?.is_some_and(|record| record.merge_state.is_some()),
+        })
+    }
+
+    /// Destroys a region's peer if it is the source of a merge. Returns false for any other.
+    pub(super) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
+        let Some(record) = region_state(&self.kv, region_id)? else { return Ok(false) };
+        if merge::is_absorbed(&record) {
+            self.regions.remove(&region_id);
+            self.batch.delete(Cf::Raft, keys::apply_state(region_id));
+            self.flush()?;
+            let events = vec![Event { region_id, index: 0, term: 0, what: What::Removed }];
+            self.buried.push((region_id, Applied { index: 0, events, growth: Growth::default() }));
+        } else if record.state() == PeerState::Merging {
+            let frozen = self.take(region_id)?.expect("invariant: only a tombstone cannot be loaded");
+            self.bury(frozen, (0, 0))?;
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+}

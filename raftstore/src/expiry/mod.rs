@@ -1,0 +1,59 @@
+//! Deletes expired raw keys through the Raft log.
+//!
+//! A replica may not drop a key by its own clock: a compare-and-swap could then find the key on one replica and miss it
+//! on another. Instead the leader scans a snapshot ([`Expirer`]) and requests a [`deletion`]. The peer leaves out every
+//! key that its log has written since that snapshot, and proposes plain deletes for the others. Followers see nothing
+//! but an ordinary write.
+//!
+//! Invariant: a key is deleted only if its value at the delete's position in the log is the one that the scan saw.
+
+mod expirer;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
+
+use bytes::Bytes;
+use storage::{Cf, Modify};
+
+pub use expirer::{Expirer, Progress, Sweep};
+
+/// The write that deletes those of the raw `keys` that no entry after `snapshot_index` writes. It fails with
+/// `ServerIsBusy` if the leader cannot check these entries.
+///
+/// The index travels as a leading put in [`Cf::Raft`], which no client can write. The peer never proposes that put.
+pub fn deletion(snapshot_index: u64, keys: Vec<Bytes>) -> Vec<Modify> {
+    let value = Bytes::copy_from_slice(&snapshot_index.to_be_bytes());
+    let condition = keys.first().map(|key| Modify::Put { cf: Cf::Raft, key: key.clone(), value });
+    condition.into_iter().chain(keys.into_iter().map(|key| Modify::Delete { cf: Cf::Raw, key })).collect()
+}
+
+/// The snapshot index of a write, if it is a [`deletion`].
+pub(crate) fn snapshot_index(changes: &[Modify]) -> Option<u64> {
+    match changes.first()? {
+        Modify::Put { cf: Cf::Raft, value, .. } => Some(u64::from_be_bytes(value[..].try_into().ok()?)),
+        _ => None,
+    }
+}
+
+/// The earlier of two optional times.
+pub(crate) fn earlier(a: Option<u64>, b: Option<u64>) -> Option<u64> {
+    a.into_iter().chain(b).min()
+}
+
+/// For each region, the earliest expiry time that was applied since the [`Expirer`] last looked.
+#[derive(Debug, Default)]
+pub(crate) struct NewExpiries(Mutex<BTreeMap<u64, u64>>);
+
+impl NewExpiries {
+    pub(crate) fn note(&self, region_id: u64, expiry: Option<u64>) {
+        let Some(expiry) = expiry else { return };
+        let mut regions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        regions.entry(region_id).and_modify(|known| *known = expiry.min(*known)).or_insert(expiry);
+    }
+
+    fn take(&self) -> BTreeMap<u64, u64> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}

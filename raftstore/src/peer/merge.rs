@@ -1,0 +1,278 @@
+//! The source's side of a merge ([`crate::merge`]): freezing, and driving the merge to its end.
+//!
+//! Every frozen replica takes part, whether or not it leads. It tells the other replicas that it is frozen, and watches
+//! the target's record on its own store:
+//!
+//! | The target on this store | The source |
+//! |---|---|
+//! | has absorbed it | destroys its peer, and keeps the data |
+//! | has no data yet | does not confirm, so that the merge times out |
+//! | has at most the expected epoch | asks it to commit once all replicas are frozen, or after a timeout to give up |
+//! | has a later epoch, or is gone | votes for a rollback, which the leader proposes when a quorum has voted |
+//!
+//! One vote proves nothing: a snapshot may have taken that store's target past the commit and a later split. But a
+//! quorum has learned of the commit before the target's epoch can change again (`merge_target.rs`).
+
+use std::collections::BTreeSet;
+
+use proto::{
+    metapb::{self, Region},
+    raft_cmdpb::AdminRequest,
+    raft_serverpb::{ExtraMessage, ExtraMessageType, MergeState, PeerState, RaftMessage, RegionLocalState},
+};
+use raft_core::{progress::ProgressState, quorum::VoteResult};
+use slog::info;
+use storage::Engine;
+
+use super::{Effects, Peer};
+use crate::{
+    command::{AdminCommand, RequestHeader},
+    env::KnownRegion,
+    error::Result,
+    event::{Cause, Event, What},
+    merge::{self, FROZEN},
+    message::Waiting,
+    records::{region_in, region_state},
+    refusal::Refusal,
+    region::peer_on_store,
+};
+
+/// Like [`FROZEN`], from a replica that votes for a rollback. With the index 0, it asks the target to give up.
+const WANTS_ROLLBACK: i32 = ExtraMessageType::MsgWantRollbackMerge as i32;
+/// How many election timeouts a source waits for the commit. Its keys are unavailable meanwhile.
+const PATIENCE: u64 = 4;
+
+/// A peer's state for merges.
+#[derive(Default)]
+pub(super) struct Merges {
+    frozen: Option<Box<Frozen>>,
+    /// The highest index up to which this peer has proposed to compact the log.
+    pub(super) compacting_to: u64,
+    /// The records of the sources that an accepted snapshot absorbs, until the restore begins.
+    pub(super) absorbed: Vec<RegionLocalState>,
+    /// A command for the target on this store.
+    for_target: Option<Box<AdminCommand>>,
+}
+
+/// A source between `PrepareMerge` and the end of the merge.
+struct Frozen {
+    prepared_at: u64,
+    /// `None` if the apply worker has already applied the rollback.
+    target: Option<Region>,
+    /// The tick at which the peer froze or was loaded.
+    since: u64,
+    /// The replicas that are known to be frozen.
+    confirmed: BTreeSet<u64>,
+    /// Those of them that vote for a rollback.
+    votes: BTreeSet<u64>,
+    /// Whether there is news to act on before the next tick.
+    is_due: bool,
+}
+
+impl<E: Engine> Peer<E> {
+    /// Whether the region is the frozen source of a merge, and so serves no requests.
+    pub fn is_frozen(&self) -> bool {
+        self.merges.frozen.is_some()
+    }
+
+    pub(super) fn prepared_at(&self) -> Option<u64> {
+        self.merges.frozen.as_ref().map(|frozen| frozen.prepared_at)
+    }
+
+    /// The command that the poller has to pass to another region.
+    pub(crate) fn take_command_for_target(&mut self) -> Option<Box<AdminCommand>> {
+        self.merges.for_target.take()
+    }
+
+    /// Checks that a merge into `target` is likely to succeed, and that no replica will need a snapshot during it.
+    pub(super) fn check_merge(&self, target: &Region) -> Result<(), Refusal> {
+        let busy = |reason: &str| {
+            Err(Refusal::ServerIsBusy { reason: format!("region {} cannot merge yet: {reason}", self.region.id) })
+        };
+        merge::Step::Prepare(target).region_after(&self.region, self.leadership.term)?;
+        if let Err(error) = self.context.meta.features().require_current_format("merges") {
+            return busy(&error.to_string());
+        }
+        if !region_in(&self.context.engines.kv, target.id).is_ok_and(|here| here.as_ref() == Some(target)) {
+            return busy("this store has another state of the target");
+        }
+        // An earlier leader's compactions are applied once an entry of this term is.
+        let raft = &self.node.raft;
+        let needed = self.merges.compacting_to.max(self.node.store().truncated().index);
+        let is_caught_up = |member: &metapb::Peer| {
+            let progress = raft.tracker().get(member.id);
+            self.context.living.contains(member.store_id)
+                && progress.is_some_and(|it| it.state == ProgressState::Replicate && it.matched >= needed)
+        };
+        let mut others = self.region.peers.iter().filter(|member| member.id != self.peer.id);
+        if self.damaged || raft.log_term(self.applied_index()) != Some(raft.term()) || !others.all(is_caught_up) {
+            return busy("a replica is down, corrupted or behind");
+        }
+        Ok(())
+    }
+
+    /// Handles an event; see [`Peer::take`].
+    pub(super) fn tell_merge(&mut self, event: &Event) -> Result<()> {
+        let What::Changed(change) = &event.what else { return Ok(()) };
+        if change.freezes() {
+            let record = region_state(&self.context.engines.kv, self.region.id)?;
+            let state = record.and_then(|record| record.merge_state).filter(|state| state.commit == event.index);
+            self.freeze(state.unwrap_or(MergeState { commit: event.index, ..Default::default() }));
+        } else if matches!(change.cause, Cause::Split(_) | Cause::Snapshot(_)) && self.merges.frozen.take().is_some() {
+            info!(self.logger, "the merge was rolled back");
+            self.context.meta.lock().set_merge_target(self.region.id, None);
+        }
+        Ok(())
+    }
+
+    /// Stops serving. The region's record must be durably frozen.
+    pub(crate) fn freeze(&mut self, MergeState { target, commit: prepared_at, .. }: MergeState) {
+        let target_id = target.as_ref().map(|target| target.id);
+        info!(self.logger, "frozen for a merge"; "target" => target_id, "index" => prepared_at);
+        self.context.meta.lock().set_merge_target(self.region.id, target_id);
+        let (since, confirmed, votes) = (self.ticks.now(), BTreeSet::from([self.peer.id]), BTreeSet::new());
+        self.merges.frozen = Some(Box::new(Frozen { prepared_at, target, since, confirmed, votes, is_due: true }));
+    }
+
+    /// Handles a message about a merge. Returns false for any other.
+    pub(super) fn on_merge_message(&mut self, envelope: &RaftMessage, message: &ExtraMessage) -> bool {
+        let from = envelope.from_peer.filter(|from| self.region.peers.contains(from));
+        match (message.r#type, from, &mut self.merges.frozen) {
+            (FROZEN | WANTS_ROLLBACK, Some(from), Some(frozen)) if message.index == frozen.prepared_at => {
+                frozen.is_due |= frozen.confirmed.insert(from.id);
+                frozen.is_due |= message.r#type == WANTS_ROLLBACK && frozen.votes.insert(from.id);
+            }
+            (WANTS_ROLLBACK, Some(_), None) if message.index == 0 => {
+                if self.is_leader() && envelope.region_epoch == self.region.region_epoch {
+                    self.wake();
+                    self.propose_admin(merge::rollback(0), Waiting::Nobody);
+                }
+            }
+            (FROZEN | WANTS_ROLLBACK, ..) => {}
+            _ => return false,
+        }
+        true
+    }
+
+    /// Repeats the current step as often as Raft's heartbeats, because messages may be lost.
+    pub(super) fn tick_merge(&mut self) {
+        if let Some(frozen) = &mut self.merges.frozen {
+            frozen.is_due |= self.ticks.now().is_multiple_of(self.context.config.heartbeat_ticks as u64);
+        }
+    }
+
+    /// Takes the next step, if one is due.
+    pub(super) fn continue_merge(&mut self, effects: &mut Effects<E>) -> Result<()> {
+        let Some(frozen) = self.merges.frozen.as_mut().filter(|frozen| frozen.is_due) else { return Ok(()) };
+        frozen.is_due = false;
+        let (prepared_at, Some(target)) = (frozen.prepared_at, frozen.target.clone()) else { return Ok(()) };
+        // One snapshot, because a commit changes both records.
+        let kv = self.context.engines.kv.snapshot();
+        let own = region_state(&kv, self.region.id)?.unwrap_or_default();
+        // Until the target has replaced this region in the map, its removal would open a gap there.
+        if merge::is_absorbed(&own) && self.context.meta.lock().region(self.region.id).is_none() {
+            self.leave("its region was merged", effects);
+        }
+        if own.state() != PeerState::Merging {
+            return Ok(());
+        }
+        let here = TargetHere::of(region_state(&kv, target.id)?, &target, self.context.store_id);
+        let wants_rollback = here == TargetHere::MovedOn;
+        if here != TargetHere::Missing {
+            let kind = if wants_rollback { WANTS_ROLLBACK } else { FROZEN };
+            effects.messages.extend(self.to_other_stores(&self.region, kind, prepared_at));
+        }
+
+        let frozen = self.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
+        frozen.votes.extend(wants_rollback.then_some(self.peer.id));
+        let is_late = self.ticks.now() >= frozen.since + PATIENCE * self.context.config.election_ticks as u64;
+        let is_confirmed = frozen.confirmed.len() == self.region.peers.len();
+        let tracker = self.node.raft.tracker();
+        let has_quorum = match tracker.needs_all() {
+            true => tracker.voters().ids().all(|id| frozen.votes.contains(&id)),
+            false => tracker.voters().vote_result(|id| Some(frozen.votes.contains(&id))) == VoteResult::Won,
+        };
+        if has_quorum && self.is_leader() {
+            self.propose_admin(merge::rollback(prepared_at), Waiting::Nobody);
+        } else if is_late && !wants_rollback {
+            // The target's leader may be on a store whose source has never frozen.
+            effects.messages.extend(self.to_other_stores(&target, WANTS_ROLLBACK, 0));
+            self.ask_target(&target, merge::rollback(0));
+        } else if is_confirmed && here == TargetHere::Waiting {
+            self.ask_target(&target, merge::commit((*self.region).clone(), prepared_at));
+        }
+        Ok(())
+    }
+
+    /// Only the target's leader accepts the command, and only with the expected epoch.
+    fn ask_target(&mut self, target: &Region, request: AdminRequest) {
+        let epoch = target.region_epoch.unwrap_or_default();
+        let header = RequestHeader { region_id: target.id, epoch, ..Default::default() };
+        self.merges.for_target = Some(Box::new(AdminCommand { header, request, callback: Box::new(drop) }));
+    }
+
+    /// A message from a region's peer on this store to each of its other peers.
+    fn to_other_stores(&self, region: &Region, kind: i32, index: u64) -> Vec<RaftMessage> {
+        let from_peer = peer_on_store(region, self.context.store_id).copied();
+        let message = |to: &metapb::Peer| RaftMessage {
+            region_id: region.id,
+            from_peer,
+            to_peer: Some(*to),
+            region_epoch: region.region_epoch,
+            extra_msg: Some(ExtraMessage { r#type: kind, index, ..Default::default() }),
+            ..Default::default()
+        };
+        region.peers.iter().filter(|to| to.store_id != self.context.store_id).map(message).collect()
+    }
+
+    /// Whether the scheduler's response shows that the region was merged away, and this store will not need its data.
+    pub(super) fn is_left_behind(&self, known: &KnownRegion) -> bool {
+        if !self.is_initialized() || known.region.region_epoch.is_some() || !is_superseded(&self.region, &known.heirs) {
+            return false;
+        }
+        let Some(target) = self.merges.frozen.as_ref().and_then(|frozen| frozen.target.as_ref()) else { return true };
+        // A target that is still to apply the commit needs this region's data, and one that has applied it has the data.
+        let kv = self.context.engines.kv.snapshot();
+        let (Ok(Some(own)), Ok(of_target)) = (region_state(&kv, self.region.id), region_state(&kv, target.id)) else {
+            return false;
+        };
+        let is_damaged = self.context.meta.lock().damaged().contains(&target.id);
+        let has_moved_on = TargetHere::of(of_target, target, self.context.store_id) == TargetHere::MovedOn;
+        own.state() == PeerState::Merging && (is_damaged || has_moved_on)
+    }
+}
+
+/// The target's replica on the source's store, compared with the state that the merge expects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TargetHere {
+    /// It has no data yet. After a commit it could never get any, because its range would overlap the source's.
+    Missing,
+    /// It can apply the commit, now or after it has caught up.
+    Waiting,
+    /// It is past that state, or was removed.
+    MovedOn,
+}
+
+impl TargetHere {
+    fn of(record: Option<RegionLocalState>, expected: &Region, store_id: u64) -> Self {
+        let Some(RegionLocalState { region: Some(region), removed_records, .. }) = record else { return Self::Missing };
+        let peer_id = |region| peer_on_store(region, store_id).map_or(0, |peer| peer.id);
+        let [now, then] = [&region, expected].map(|region| region.region_epoch.unwrap_or_default());
+        match removed_records.first() {
+            Some(removed) if removed.id >= peer_id(expected) => Self::MovedOn,
+            None if now.version > then.version || now.conf_ver > then.conf_ver => Self::MovedOn,
+            None if peer_id(&region) == peer_id(expected) => Self::Waiting,
+            _ => Self::Missing,
+        }
+    }
+}
+
+/// Whether regions of higher versions hold all keys of `region`. The `heirs` are in key order.
+fn is_superseded(region: &Region, heirs: &[Region]) -> bool {
+    let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
+    let (Some(first), Some(last)) = (heirs.first(), heirs.last()) else { return false };
+    first.start_key <= region.start_key
+        && (last.end_key.is_empty() || (!region.end_key.is_empty() && region.end_key <= last.end_key))
+        && heirs.windows(2).all(|pair| pair[0].end_key == pair[1].start_key)
+        && heirs.iter().all(|heir| version(heir) > version(region))
+}

@@ -1,0 +1,297 @@
+//! Region merges, step by step: when one may begin, how it ends, and what the merged region inherits.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    task::{Context, Poll, Waker},
+};
+
+use proto::{
+    format,
+    kvrpcpb::{self, GetRequest, Mutation, Op, PessimisticLockRequest},
+    metapb::{Peer, Region},
+    raft_serverpb::{ExtraMessage, ExtraMessageType, PeerState, RaftMessage},
+};
+use raftstore::{
+    Config, RaftStorage, Refusal,
+    merge::{FROZEN, prepare},
+    store::region_states,
+};
+use storage::{
+    Cf, Reader,
+    mvcc::Key,
+    raw::{Limits, Unlimited},
+    txn::TxnStore,
+};
+
+use crate::{
+    common::Cluster,
+    conf_change::{ADD, REMOVE, change, must_change},
+    exact_splits::router,
+    split::{header_of, parts, split_at, with_config, write},
+};
+
+/// Two adjacent regions that meet at "m". The same store leads both.
+struct Pair {
+    cluster: Cluster,
+    leader: u64,
+    source: Region,
+    target: Region,
+}
+
+impl Pair {
+    fn new(config: Config) -> Self {
+        let (mut cluster, leader) = with_config(config);
+        let answer = cluster.admin(cluster.header(leader), split_at(&["m"]));
+        cluster.settle();
+        let [source, target] = parts(&answer).try_into().unwrap();
+        write(&mut cluster, &source, "a", "1").unwrap();
+        write(&mut cluster, &target, "x", "2").unwrap();
+        Self { cluster, leader, source, target }
+    }
+
+    fn prepare(&mut self) -> Result<(), Refusal> {
+        let answer = self.cluster.admin(header_of(&self.source, self.leader), prepare(self.target.clone()));
+        self.cluster.settle();
+        answer.given().map(drop)
+    }
+
+    /// Freezes the source, and loses all confirmations, so that the merge cannot be committed.
+    fn freeze(&mut self) {
+        self.cluster.lost = Box::new(|message| message.extra_msg.as_ref().is_some_and(|it| it.r#type == FROZEN));
+        self.prepare().unwrap();
+        assert_eq!(self.source_states(), [PeerState::Merging; 3]);
+    }
+
+    fn source_states(&mut self) -> [PeerState; 3] {
+        [1, 2, 3].map(|store| self.record(store, self.source.id).state())
+    }
+
+    fn record(&mut self, store: u64, region_id: u64) -> proto::raft_serverpb::RegionLocalState {
+        let records = region_states(&self.cluster.store(store).engines.kv).unwrap();
+        records.into_iter().find(|record| record.region.as_ref().unwrap().id == region_id).unwrap()
+    }
+
+    /// The current state of a region on the leader's store.
+    fn current(&mut self, region_id: u64) -> Region {
+        self.record(self.leader, region_id).region.unwrap()
+    }
+
+    fn assert_merged(&mut self) -> Region {
+        assert_eq!(self.source_states(), [PeerState::Tombstone; 3]);
+        let merged = self.current(self.target.id);
+        assert_eq!((&merged.start_key, &merged.end_key), (&self.source.start_key, &self.target.end_key));
+        for store in 1..=3 {
+            assert!(!router(&self.cluster, store).region_ids().contains(&self.source.id));
+            assert!(self.cluster.store(store).engines.kv.get(Cf::Raw, b"a").unwrap().is_some());
+        }
+        merged
+    }
+
+    fn context(&self, region: &Region) -> kvrpcpb::Context {
+        let header = header_of(region, self.leader);
+        kvrpcpb::Context {
+            region_id: region.id,
+            region_epoch: Some(header.epoch),
+            peer: Some(header.peer),
+            ..Default::default()
+        }
+    }
+
+    fn transactions(&self) -> TxnStore<RaftStorage<storage::MemEngine>> {
+        TxnStore::new(RaftStorage::new(router(&self.cluster, self.leader).clone()), Limits::default())
+    }
+
+    /// Lets the cluster work until `future` is ready.
+    fn run<T>(&mut self, future: impl Future<Output = T>) -> T {
+        let mut future = pin!(future);
+        for _ in 0..100 {
+            match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(output) => return output,
+                Poll::Pending => self.cluster.settle(),
+            }
+        }
+        panic!("the request gets no response");
+    }
+}
+
+#[test]
+fn a_merge_needs_format_3_and_the_merged_region_serves_both_ranges() {
+    let mut pair = Pair::new(Config::default());
+    router(&pair.cluster, pair.leader).features().set(format::SECOND, false);
+    let refusal = pair.prepare().unwrap_err();
+    assert!(matches!(&refusal, Refusal::ServerIsBusy { reason } if reason.contains("format 3")), "{refusal}");
+
+    router(&pair.cluster, pair.leader).features().set(format::CURRENT, false);
+    pair.prepare().unwrap();
+    pair.cluster.tick(2);
+    let merged = pair.assert_merged();
+    write(&mut pair.cluster, &merged, "b", "3").unwrap();
+    let outdated = write(&mut pair.cluster, &pair.target, "y", "4");
+    assert!(matches!(outdated, Err(Refusal::EpochNotMatch { .. })), "{outdated:?}");
+}
+
+#[test]
+fn a_frozen_region_serves_nothing_and_reopens_after_the_timeout() {
+    let mut pair = Pair::new(Config::default());
+    let warm_up = pair.cluster.read(header_of(&pair.source, pair.leader));
+    pair.cluster.settle();
+    assert!(warm_up.given().is_ok());
+    pair.freeze();
+    for region in [pair.source.clone(), pair.current(pair.source.id)] {
+        let read = pair.cluster.read(header_of(&region, pair.leader));
+        pair.cluster.settle();
+        assert!(read.given().is_err(), "a frozen region has no lease");
+        assert!(write(&mut pair.cluster, &region, "a", "2").is_err());
+        let split = pair.cluster.admin(header_of(&region, pair.leader), split_at(&["c"]));
+        pair.cluster.tick(1);
+        assert!(split.given().is_err(), "a frozen region does not split");
+    }
+
+    pair.cluster.tick(5 * pair.cluster.config.election_ticks);
+    assert_eq!(pair.source_states(), [PeerState::Normal; 3]);
+    let reopened = pair.current(pair.source.id);
+    write(&mut pair.cluster, &reopened, "a", "2").unwrap();
+    assert_eq!(pair.current(pair.target.id).start_key, pair.target.start_key);
+}
+
+#[test]
+fn a_restarted_source_is_still_frozen_and_finishes_the_merge() {
+    let mut pair = Pair::new(Config::default());
+    pair.freeze();
+    for store in 1..=3 {
+        pair.cluster.crash(store, 0);
+        pair.cluster.start(store);
+    }
+    pair.cluster.lost = Box::new(|_| false);
+    pair.cluster.tick(4 * pair.cluster.config.election_ticks);
+    pair.assert_merged();
+}
+
+#[test]
+fn a_rollback_needs_the_votes_of_a_quorum() {
+    let mut pair = Pair::new(Config::default());
+    pair.freeze();
+    let index = pair.record(pair.leader, pair.source.id).merge_state.unwrap().commit;
+    let (frozen, leader) = (pair.current(pair.source.id), pair.leader);
+    let vote = |pair: &mut Pair, from: u64| {
+        let kind = ExtraMessageType::MsgWantRollbackMerge as i32;
+        router(&pair.cluster, leader).raft_message(RaftMessage {
+            region_id: frozen.id,
+            from_peer: Some(header_of(&frozen, from).peer),
+            to_peer: Some(header_of(&frozen, leader).peer),
+            region_epoch: frozen.region_epoch,
+            extra_msg: Some(ExtraMessage { r#type: kind, index, ..Default::default() }),
+            ..Default::default()
+        });
+        pair.cluster.tick(1);
+        pair.source_states()
+    };
+    let (first, second) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    for _ in 0..2 {
+        assert_eq!(vote(&mut pair, first), [PeerState::Merging; 3], "that store may have skipped the commit");
+    }
+    assert_eq!(vote(&mut pair, second), [PeerState::Normal; 3]);
+}
+
+/// After a commit, that replica could never get a snapshot: it would overlap the source, which waits for it.
+#[test]
+fn a_target_replica_without_data_rolls_the_merge_back() {
+    let mut pair = Pair::new(Config::default());
+    let old = header_of(&pair.target, pair.leader % 3 + 1).peer;
+    must_change(&mut pair.cluster, change(REMOVE, old));
+    let new = Peer { id: 9000, ..old };
+    pair.cluster.lost = Box::new(move |message| message.to_peer == Some(new));
+    pair.target = must_change(&mut pair.cluster, change(ADD, new));
+
+    pair.prepare().unwrap();
+    pair.cluster.tick(pair.cluster.config.election_ticks);
+    assert_eq!(pair.source_states(), [PeerState::Merging; 3]);
+    pair.cluster.tick(4 * pair.cluster.config.election_ticks);
+    assert_eq!(pair.source_states(), [PeerState::Normal; 3]);
+}
+
+#[test]
+fn a_split_of_the_target_rolls_the_merge_back() {
+    let mut pair = Pair::new(Config::default());
+    pair.freeze();
+    let split = pair.cluster.admin(header_of(&pair.target, pair.leader), split_at(&["t"]));
+    pair.cluster.settle();
+    assert_eq!(parts(&split).len(), 2);
+    pair.cluster.lost = Box::new(|_| false);
+    pair.cluster.tick(pair.cluster.config.election_ticks);
+    assert_eq!(pair.source_states(), [PeerState::Normal; 3]);
+}
+
+#[test]
+fn the_merged_region_has_the_in_memory_locks_of_both() {
+    let mut pair = Pair::new(Config::default());
+    let transactions = pair.transactions();
+    let stored = |pair: &mut Pair, store, key: &str| {
+        pair.cluster.store(store).engines.kv.get(Cf::Lock, Key::new(key.as_bytes()).encoded()).unwrap().is_some()
+    };
+    for (region, key) in [(pair.source.clone(), "a"), (pair.target.clone(), "x")] {
+        let request = PessimisticLockRequest {
+            mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.into(), ..Default::default() }],
+            primary_lock: key.into(),
+            start_version: 5,
+            for_update_ts: 5,
+            ..Default::default()
+        };
+        let (context, leader) = (pair.context(&region), pair.leader);
+        let response = pair.run(transactions.run(&context, request, &Unlimited));
+        assert_eq!((response.errors, response.region_error), (Vec::new(), None));
+        assert!(!stored(&mut pair, leader, key), "the lock is only in memory");
+    }
+    pair.prepare().unwrap();
+    pair.cluster.tick(2);
+    pair.assert_merged();
+    for store in 1..=3 {
+        assert!(stored(&mut pair, store, "a") && stored(&mut pair, store, "x"));
+    }
+}
+
+#[test]
+fn a_resolved_timestamp_does_not_cover_the_keys_that_a_merge_adds() {
+    let mut pair = Pair::new(Config::default());
+    let clock = AtomicU64::new(100);
+    let transactions = pair.transactions().with_timestamps(Arc::new(move || clock.fetch_add(1, Ordering::SeqCst)));
+    let is_ready = |pair: &mut Pair, region: &Region, key: &'static str| {
+        let context = kvrpcpb::Context { stale_read: true, ..pair.context(region) };
+        let request = GetRequest { key: key.into(), version: 50, ..Default::default() };
+        let error = pair.run(transactions.run(&context, request, &Unlimited)).region_error;
+        assert!(error.as_ref().is_none_or(|error| error.data_is_not_ready.is_some()), "{error:?}");
+        error.is_none()
+    };
+    let target = pair.target.clone();
+    assert!(!is_ready(&mut pair, &target, "x"));
+    pair.run(transactions.resolve()).unwrap();
+    assert!(is_ready(&mut pair, &target, "x"));
+
+    pair.prepare().unwrap();
+    pair.cluster.tick(2);
+    let merged = pair.assert_merged();
+    assert!(!is_ready(&mut pair, &merged, "a"), "the source's locks were never checked");
+    pair.run(transactions.resolve()).unwrap();
+    assert!(is_ready(&mut pair, &merged, "a"));
+}
+
+#[test]
+fn hibernating_regions_merge_and_hibernate_again() {
+    let mut pair = Pair::new(Config { hibernate_ticks: 20, store_heartbeat_ticks: 10, ..Config::default() });
+    let hibernate = |cluster: &mut Cluster| {
+        let is_done = (0..600).any(|_| {
+            cluster.tick(1);
+            (1..=3).flat_map(|store| router(cluster, store).statuses()).all(|status| status.asleep)
+        });
+        assert!(is_done, "a region stays awake");
+    };
+    hibernate(&mut pair.cluster);
+    pair.prepare().unwrap();
+    pair.cluster.tick(2);
+    pair.assert_merged();
+    hibernate(&mut pair.cluster);
+}

@@ -1,0 +1,95 @@
+//! Each region's size in bytes, and the time since its last split. The region map has whole mebibytes, which is too coarse
+//! for small split limits, and keeps a region's old size after a split or merge.
+//!
+//! Invariant: a size was reported for the region's present range, or is the sum of two such sizes after a merge. Nothing is
+//! durable, so after a restart every region counts as just split.
+
+use std::collections::BTreeMap;
+
+use crate::state::region::RegionInfo;
+use crate::state::region_tree::RegionTree;
+
+/// The pause after a failed merge, in which neither region merges automatically.
+const BACKOFF_MS: u64 = 30_000;
+
+/// Zero bytes mean that the size is unknown, as in heartbeats.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Size {
+    pub(super) bytes: u64,
+    pub(super) keys: u64,
+}
+
+impl Size {
+    pub(super) fn plus(self, other: Self) -> Self {
+        match self.bytes > 0 && other.bytes > 0 {
+            true => Self { bytes: self.bytes.saturating_add(other.bytes), keys: self.keys.saturating_add(other.keys) },
+            false => Self::default(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Entry {
+    size: Size,
+    /// The first heartbeat since the last split; 0 = none yet.
+    since_ms: u64,
+    retry_ms: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Sizes(BTreeMap<u64, Entry>);
+
+impl Sizes {
+    /// Follows a change of ranges. `tree` does not have `region` yet, and still has the regions that it displaces.
+    pub(in crate::state) fn note_range(&mut self, tree: &RegionTree, region: &RegionInfo, displaced: &[u64]) {
+        let has_range_of = |other: &proto::metapb::Region| {
+            (&other.start_key, &other.end_key) == (&region.meta.start_key, &region.meta.end_key)
+        };
+        let known = tree.get(region.id());
+        if displaced.is_empty() && known.is_some_and(|known| has_range_of(&known.meta)) {
+            return;
+        }
+        let merged = || {
+            let ([source_id], Some(target)) = (displaced, known) else { return None };
+            let (source, target) = (&tree.get(*source_id)?.meta, &target.meta);
+            let (left, right) = if source.start_key < target.start_key { (source, target) } else { (target, source) };
+            let is_join = left.end_key == right.start_key
+                && (&left.start_key, &right.end_key) == (&region.meta.start_key, &region.meta.end_key);
+            let (source, target) = (self.0.get(&source.id)?, self.0.get(&target.id)?);
+            let since_ms = source.since_ms.max(target.since_ms);
+            is_join.then_some(Entry { size: source.size.plus(target.size), since_ms, retry_ms: 0 })
+        };
+        let entry = merged().unwrap_or_default();
+        for region_id in displaced {
+            self.0.remove(region_id);
+        }
+        self.0.insert(region.id(), entry);
+    }
+
+    /// Records the size in an accepted heartbeat.
+    pub(in crate::state) fn note_size(&mut self, region_id: u64, bytes: u64, keys: u64) {
+        let entry = self.0.entry(region_id).or_default();
+        if bytes > 0 {
+            entry.size = Size { bytes, keys };
+        }
+    }
+
+    /// Starts to count the region's age, if that has not begun.
+    pub(super) fn start_clock(&mut self, region_id: u64, now_ms: u64) {
+        if let Some(entry) = self.0.get_mut(&region_id).filter(|entry| entry.since_ms == 0) {
+            entry.since_ms = now_ms.max(1);
+        }
+    }
+
+    pub(super) fn back_off(&mut self, region_id: u64, now_ms: u64) {
+        self.0.entry(region_id).and_modify(|entry| entry.retry_ms = now_ms + BACKOFF_MS);
+    }
+
+    /// The region's size, unless that is unknown, or the region was split within the interval, or has just failed to merge.
+    pub(super) fn of_settled(&self, region_id: u64, interval_ms: u64, now_ms: u64) -> Option<Size> {
+        let Entry { size, since_ms, retry_ms } = *self.0.get(&region_id)?;
+        let is_old = since_ms > 0 && now_ms.saturating_sub(since_ms) >= interval_ms;
+        (is_old && now_ms >= retry_ms && size.bytes > 0).then_some(size)
+    }
+}

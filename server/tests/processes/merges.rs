@@ -1,0 +1,166 @@
+//! Regions of a running cluster merge, by request and because they have become small, while clients go on.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use client::{Mode, TxnClient};
+use futures_util::TryStreamExt;
+
+use crate::change_feed::Replica;
+use crate::cluster::wait::{wait_true, wait_until};
+use crate::cluster::{Cluster, Options, START_BOUND};
+use crate::own_client::connect;
+use crate::splits::{ctl, run};
+use crate::{bank, transactions};
+
+const BOUND: Duration = Duration::from_secs(180);
+const SMALL_REGIONS: &str = "[raftstore]\nregion-max-size = \"96KiB\"\nregion-split-size = \"16KiB\"\n\
+                             split-check-interval = \"200ms\"\nstore-heartbeat = \"1s\"\nregion-heartbeat = \"2s\"\n\
+                             [gc]\ninterval = \"1s\"\n";
+const PAIRS: usize = 300;
+
+async fn wait_for_regions(cluster: &Cluster, is_wanted: impl Fn(usize) -> bool) {
+    wait_until("the number of regions", BOUND, || async {
+        let count = cluster.regions().await.len();
+        if is_wanted(count) { Ok(()) } else { Err(run(cluster, &["region", "list"])) }
+    })
+    .await;
+}
+
+/// Puts or deletes all transactional keys, in one transaction.
+async fn write_all(txns: &TxnClient, value: Option<&str>) {
+    let written = txns.transact(Mode::OPTIMISTIC, |txn| {
+        let value = value.map(str::to_owned);
+        Box::pin(async move {
+            for key in (0..PAIRS).map(|number| format!("t{number:05}")) {
+                match value.clone() {
+                    Some(value) => txn.put(key, value).await?,
+                    None => txn.delete(key).await?,
+                }
+            }
+            Ok(())
+        })
+    });
+    written.await.expect("commit");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn region_merge_joins_neighbours_under_a_client_and_its_change_feed() {
+    let cluster = Cluster::start().await;
+    let client = connect(&cluster).await;
+    wait_until("the cluster format to rise", START_BOUND, || async {
+        let features = client.scheduler().get_features().await.map_err(|error| error.to_string())?;
+        if features.format == proto::format::CURRENT { Ok(()) } else { Err(format!("{features:?}")) }
+    })
+    .await;
+    for key in ["g", "p"] {
+        run(&cluster, &["region", "split", "--txn", key]);
+    }
+    let mut ids = Vec::new();
+    for key in ["a", "h", "q"] {
+        ids.push(cluster.locate(&storage::codec::encode_bytes(key.as_bytes())).await.region.id.to_string());
+    }
+    let mut replica = Replica::new(&client).await;
+    let txns = client.transactions();
+    let write = async |value: &'static str| {
+        let written = txns.transact(Mode::OPTIMISTIC, |txn| {
+            Box::pin(async move {
+                txn.put("a", value).await?;
+                txn.put("h", value).await
+            })
+        });
+        written.await.expect("commit");
+    };
+    write("before").await;
+    replica.catch_up().await;
+
+    let refused = ctl(&cluster, &["region", "merge", &ids[0], &ids[2]]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("not adjacent"), "{refused:?}");
+    let count = cluster.regions().await.len();
+    assert!(run(&cluster, &["region", "merge", &ids[0], &ids[1]]).contains("done"));
+    assert_eq!(cluster.regions().await.len(), count - 1);
+    assert!(run(&cluster, &["scheduler", "operators"]).contains(&format!("merge into region {}", ids[1])));
+
+    write("after").await;
+    replica.catch_up().await;
+    assert_eq!(replica.data.values().collect::<Vec<_>>(), ["after", "after"]);
+
+    assert!(run(&cluster, &["scheduler", "set", "max-merge-region-keys", "12345"]).contains("12345"));
+    let refused = ctl(&cluster, &["scheduler", "set", "max-merge-region-size", "0"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("must be from 1 to"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
+    let store_config = Some(SMALL_REGIONS.to_owned());
+    let options = Options { stores: 4, store_config, scheduler_args: Vec::new(), ..Options::default() };
+    let mut cluster = Cluster::start_with(options).await;
+    let client = connect(&cluster).await;
+    let mut replica = Replica::new(&client).await;
+    let bank = Arc::new(transactions::connect(&cluster).await);
+    bank::open(&bank).await;
+    for account in ["account/2", "account/4", "account/6"] {
+        run(&cluster, &["region", "split", "--txn", account]);
+    }
+    let (raw, txns) = (client.raw(), client.transactions());
+    for number in 0..PAIRS {
+        raw.put(format!("k{number:05}"), "v".repeat(1_000)).await.expect("raw put");
+    }
+    write_all(&txns, Some(&"v".repeat(1_000))).await;
+    wait_for_regions(&cluster, |count| count >= 20).await;
+
+    raw.delete_range(bytes::Bytes::from("k")..bytes::Bytes::from("l")).await.expect("delete the raw keys");
+    write_all(&txns, None).await;
+    replica.catch_up().await;
+    // The collection would overtake the feed's position, so the feed starts again after it.
+    drop(replica);
+    run(&cluster, &["gc", "run", "--keep", "0s"]);
+    let mut replica = Replica::new(&client).await;
+    replica.data = txns.snapshot_at(replica.resolved).scan(..).try_collect().await.expect("scan");
+
+    let stop = Arc::new(AtomicBool::new(false));
+    let done = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);
+    let mover = |mover: usize| {
+        let (bank, stop, done) = (bank.clone(), stop.clone(), done.clone());
+        tokio::spawn(async move {
+            let mut round = 0;
+            while !stop.load(Ordering::SeqCst) {
+                done[mover].fetch_add(u64::from(bank::transfer(&bank, mover, round).await), Ordering::SeqCst);
+                // In equal steps, the optimistic mover would conflict with the other one every time.
+                round += 1 + 2 * mover;
+            }
+        })
+    };
+    let movers = [mover(0), mover(1)];
+    run(&cluster, &["scheduler", "set", "split-merge-interval-seconds", "1"]);
+    let check = async {
+        while !stop.load(Ordering::SeqCst) {
+            replica.catch_up().await;
+            assert_eq!(bank::total(&bank).await, bank::MONEY);
+        }
+    };
+    // The versions that the bank writes fill regions of their own, so only the emptied ranges count.
+    let merge = async {
+        wait_until("the emptied regions to merge", BOUND, || async {
+            let regions = cluster.regions().await;
+            let emptied = regions.iter().filter(|(region, _)| region.start_key.as_ref() >= b"b".as_slice()).count();
+            if emptied <= 3 { Ok(()) } else { Err(run(&cluster, &["region", "list"])) }
+        })
+        .await;
+        let counts = || done.each_ref().map(|count| count.load(Ordering::SeqCst));
+        let before = counts();
+        let all_go_on = || counts().iter().zip(before).all(|(now, before)| *now >= before + 3);
+        wait_true("transfers of both kinds after the merges", BOUND, all_go_on).await;
+        eprintln!("transfers: {before:?} during the merges, {:?} in all", counts());
+        stop.store(true, Ordering::SeqCst);
+    };
+    tokio::join!(check, merge);
+    for mover in movers {
+        mover.await.expect("a mover has panicked");
+    }
+    replica.catch_up().await;
+    assert_eq!(bank::total(&bank).await, bank::MONEY);
+    assert_eq!(raw.scan(..).try_collect::<Vec<_>>().await.expect("raw scan"), []);
+    cluster.assert_running();
+}

@@ -1,0 +1,204 @@
+//! Frees the disk space of deleted data without waiting for further writes.
+//!
+//! RocksDB drops deleted data only in a compaction, and only writes cause compactions. So the engine records its
+//! deletions, and a caller periodically has them flushed and compacted.
+//!
+//! The cost is bounded. A span is compacted at once if it is estimated to free a quarter of the bytes that it reads.
+//! All other spans share an allowance that grows with every call.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
+
+use super::error::from_rocks;
+use super::removals::{Removals, Span};
+use super::{BEHIND_ALL_KEYS, RocksEngine};
+use crate::{Cf, Engine, Modify, Result, WriteBatch};
+
+/// A compaction may read this many bytes for each byte that it frees.
+const COST_RATIO: u64 = 4;
+/// The bytes that each call adds to the allowance for compactions that free less.
+const ALLOWANCE: u64 = 64 << 20;
+
+/// The state of a database's space reclamation.
+#[derive(Default)]
+pub(super) struct Reclaim {
+    removals: Mutex<Removals>,
+    /// The unspent allowance; `None` before the first call. It is locked for a whole call.
+    allowance: Mutex<Option<u64>>,
+}
+
+/// An SST file.
+struct Table {
+    start: Bytes,
+    end: Bytes,
+    bytes: u64,
+    level: i32,
+    deletions: u64,
+}
+
+impl Table {
+    fn new(file: LiveFile) -> Self {
+        let (start, end) = (file.start_key.unwrap_or_default().into(), file.end_key.unwrap_or_default().into());
+        Self { start, end, bytes: file.size as u64, level: file.level, deletions: file.num_deletions }
+    }
+}
+
+impl RocksEngine {
+    /// Flushes recent deletions, and compacts the SST files that hold deleted data. Call it about once a minute, on a
+    /// thread that may block for long.
+    ///
+    /// Before each step it calls `may_write` with the estimated bytes that the step writes. A step that is refused is
+    /// left for a later call.
+    ///
+    /// # Errors
+    /// Those of the database.
+    pub fn reclaim_space(&self, may_write: &dyn Fn(u64) -> bool) -> Result<()> {
+        let mut allowance = self.inner.reclaim.allowance.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.inner.options.damaged || !may_write(self.memory_usage()?.memtables) {
+            return Ok(());
+        }
+        if allowance.is_none() {
+            self.record_stored_deletions()?;
+        }
+        let allowance = allowance.get_or_insert(0);
+        *allowance += ALLOWANCE;
+        let Removals { families, needs_flush } = std::mem::take(&mut *self.removals());
+        if needs_flush {
+            // All column families, because a WAL file stays until none of them needs it.
+            self.flush()?;
+        }
+        let mut is_done = true;
+        for (cf, spans) in Cf::ALL.into_iter().zip(families) {
+            if spans.ranges.is_empty() && spans.keys.is_none() {
+                continue;
+            }
+            for span in join_neighbours(spans.ranges, &self.tables(cf)?).into_iter().chain(spans.keys) {
+                if let Some(rest) = self.compact_span(cf, span, allowance, may_write)? {
+                    self.removals().add(cf, rest);
+                    is_done = false;
+                }
+            }
+        }
+        if is_done {
+            *allowance = 0;
+        }
+        Ok(())
+    }
+
+    /// Records the deletions of a batch that was written.
+    pub(super) fn record_deletions(&self, batch: &WriteBatch) {
+        let mut keys: [Option<(&[u8], &[u8], u64)>; Cf::COUNT] = [None; Cf::COUNT];
+        for op in batch.ops() {
+            match op {
+                Modify::Delete { cf, key } => {
+                    let (first, last, count) = keys[*cf as usize].unwrap_or((&key[..], &key[..], 0));
+                    keys[*cf as usize] = Some((first.min(&key[..]), last.max(&key[..]), count + 1));
+                }
+                Modify::DeleteRange { cf, start, end } if end.is_empty() || start < end => {
+                    let end = if end.is_empty() { &BEHIND_ALL_KEYS[..] } else { &end[..] };
+                    let bytes = self.approximate_size(*cf, Some(start), Some(end)).unwrap_or(0);
+                    self.record(*cf, Span::new(start, end, bytes, 0));
+                }
+                Modify::Put { .. } | Modify::DeleteRange { .. } => {}
+            }
+        }
+        for (cf, keys) in Cf::ALL.into_iter().zip(keys) {
+            if let Some((first, last, count)) = keys {
+                self.record(cf, Span::new(first, last, 0, count));
+            }
+        }
+    }
+
+    fn record(&self, cf: Cf, span: Span) {
+        let mut removals = self.removals();
+        removals.add(cf, span);
+        removals.needs_flush = true;
+    }
+
+    /// Records the deletions from before the database was opened. A file does not tell range deletions from others.
+    fn record_stored_deletions(&self) -> Result<()> {
+        for cf in &self.inner.options.column_families {
+            for table in self.tables(*cf)?.into_iter().filter(|table| table.deletions > 0) {
+                self.record(*cf, Span::new(&table.start, &table.end, 0, table.deletions));
+            }
+        }
+        Ok(())
+    }
+
+    /// Compacts a span if that is worth its cost, and returns what is left to do.
+    fn compact_span(
+        &self,
+        cf: Cf,
+        mut span: Span,
+        allowance: &mut u64,
+        may_write: &dyn Fn(u64) -> bool,
+    ) -> Result<Option<Span>> {
+        let tables = self.tables(cf)?;
+        let cost = bytes_in(&tables, &span.start, &span.end);
+        if cost == 0 {
+            return Ok(None);
+        }
+        let all_keys = self.property(cf, "rocksdb.estimate-num-keys")? + span.keys;
+        let garbage = (span.bytes + share(self.table_bytes(cf)?, span.keys, all_keys)).min(cost);
+        if garbage * COST_RATIO < cost {
+            let Some(rest) = allowance.checked_sub(cost) else { return Ok(Some(span)) };
+            *allowance = rest;
+        }
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        // A file that was only moved to the last level still has its tombstones.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        for end in step_ends(&tables, &span) {
+            if !may_write(share(bytes_in(&self.tables(cf)?, &span.start, &end), cost - garbage, cost)) {
+                return Ok(Some(span));
+            }
+            self.inner.db.compact_range_cf_opt(self.inner.handle(cf)?, Some(&span.start), Some(&end), &options);
+            span.start = [&end[..], &[0]].concat().into();
+        }
+        Ok(None)
+    }
+
+    fn tables(&self, cf: Cf) -> Result<Vec<Table>> {
+        let files = self.inner.db.live_files().map_err(from_rocks)?;
+        Ok(files.into_iter().filter(|file| file.column_family_name == self.inner.name(cf)).map(Table::new).collect())
+    }
+
+    fn removals(&self) -> MutexGuard<'_, Removals> {
+        self.inner.reclaim.removals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The bytes of the files that overlap the keys from `start` to `end`.
+fn bytes_in(tables: &[Table], start: &Bytes, end: &Bytes) -> u64 {
+    tables.iter().filter(|table| table.start <= *end && *start <= table.end).map(|table| table.bytes).sum()
+}
+
+/// `amount * part / whole`, for a `part` of at most `whole`.
+fn share(amount: u64, part: u64, whole: u64) -> u64 {
+    (u128::from(amount) * u128::from(part) / u128::from(whole.max(1))) as u64
+}
+
+/// Joins spans unless a whole file lies between them, so that no file is rewritten once for each of its spans.
+fn join_neighbours(mut spans: Vec<Span>, tables: &[Table]) -> Vec<Span> {
+    spans.sort_by(|a, b| a.start.cmp(&b.start));
+    let mut joined: Vec<Span> = Vec::new();
+    for span in spans {
+        let is_apart = |last: &Span| tables.iter().any(|table| last.end < table.start && table.end < span.start);
+        let neighbour = joined.pop_if(|last| !is_apart(last));
+        joined.extend(neighbour.into_iter().chain([span]).reduce(Span::join));
+    }
+    joined
+}
+
+/// Divides a span at the files of the last level, which limits the time and the extra disk space of one step.
+fn step_ends(tables: &[Table], span: &Span) -> Vec<Bytes> {
+    let last_level = tables.iter().map(|table| table.level).max().filter(|level| *level > 0);
+    let is_inside = |table: &&Table| Some(table.level) == last_level && span.start <= table.end && table.end < span.end;
+    let mut ends: Vec<_> = tables.iter().filter(is_inside).map(|table| table.end.clone()).collect();
+    ends.sort();
+    ends.dedup();
+    ends.push(span.end.clone());
+    ends
+}
