@@ -30,13 +30,15 @@ impl<E: Engine> Cluster<E> {
         }
         let mut view = self.view();
         let mut pairs: Vec<(u64, u64)> = Vec::new();
+        // The official raw client's scan never ends in the last region, so ordinary keys must stay out of it.
+        let last_boundary = storage::codec::encode_bytes(&[0xff; 8]);
         let mut cursor = self.merges.cursor.clone();
         let regions = self.regions.scan(&self.merges.cursor, b"").chain(self.regions.iter());
         for left in regions.take(self.regions.len().min(BOUNDARIES_AT_A_TIME)) {
             cursor = left.meta.end_key.clone();
             let Some(right) = self.regions.find(&cursor).filter(|_| !cursor.is_empty()) else { continue };
             let is_taken = |id| pairs.iter().any(|pair| pair.0 == id || pair.1 == id);
-            if is_taken(left.id()) || is_taken(right.id()) {
+            if cursor[..] == last_boundary[..] || is_taken(left.id()) || is_taken(right.id()) {
                 continue;
             }
             for (source, target) in self.directions(&view, left, right, now_ms) {
