@@ -278,6 +278,10 @@ bench-changes: build ## measure the throughput of a change feed, and its cost to
 bench-backup: build ## compare backup with a checksum scan and restore with batch puts, and measure their memory and their effect on latency (MEGABYTES=1024)
 	cargo bench --profile optimized --workspace --bench backup
 
+.PHONY: bench-large
+bench-large: build ## run YCSB A, C and E on data that exceeds the cache, beside etcd (MEGABYTES=500,5000 PARTS=raw,txn,etcd CLIENTS=64 SECONDS=3 REPEATS=3)
+	cargo bench --profile optimized --workspace --bench large
+
 .PHONY: bench-sql
 bench-sql: setup-rocksdb ## measure coprocessor queries: filters, aggregation, sorting and index lookups (ROWS=1000000)
 	cargo bench --profile optimized --workspace --bench sql

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use client::Client;
 
 use crate::cluster::Cluster;
+use crate::common::data::DataSet;
 use crate::common::settings;
-use crate::data::DataSet;
 use crate::tool::Tool;
 
 /// A prime, which spreads consecutive turns over the keys.

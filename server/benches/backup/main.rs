@@ -7,11 +7,11 @@
 //! Environment: `MEGABYTES` (1024), `VALUE_BYTES` (1024), `JOBS` (4), `RATE_LIMIT` (50MB), `CLIENTS` of the foreground
 //! load (8), `SECONDS` of that load alone (5), `PARTS` (raw,txn), `OUT` (directory for the data while it runs).
 
+mod checksum;
 #[path = "../../tests/processes/cluster/mod.rs"]
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
-mod data;
 mod foreground;
 mod tool;
 
@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use client::Client;
 use cluster::wait::wait_until;
 use cluster::{Cluster, Options};
+use common::data::{DataSet, Kind};
 use common::settings;
 use common::target::own_client;
-use data::{DataSet, Kind};
 use tool::Tool;
 
 /// The default of `raftstore.region-max-size`.

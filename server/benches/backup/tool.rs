@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::cluster::process::{Process, program, tail};
+use crate::cluster::process::{Process, peak_resident_kib, program, tail};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -35,10 +35,4 @@ impl<'a> Tool<'a> {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-}
-
-/// The kernel's high-water mark; `None` once the process has ended.
-fn peak_resident_kib(pid: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?.split_whitespace().next()?.parse().ok()
 }

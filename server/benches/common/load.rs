@@ -50,6 +50,13 @@ pub struct Phase {
     pub most: u64,
 }
 
+/// The phase of median throughput.
+pub fn median(phases: &[Phase]) -> &Phase {
+    let mut sorted: Vec<&Phase> = phases.iter().collect();
+    sorted.sort_by(|a, b| a.operations_per_second.total_cmp(&b.operations_per_second));
+    sorted[sorted.len() / 2]
+}
+
 /// One client of a load.
 pub trait Client: Send + 'static {
     /// One operation, from the request to its answer.

@@ -17,7 +17,9 @@ const MEMBERS: usize = 3;
 pub struct Members {
     clients: Vec<String>,
     processes: Vec<Process>,
-    _folder: tempfile::TempDir,
+    binary: PathBuf,
+    arguments: Vec<Vec<String>>,
+    folder: tempfile::TempDir,
 }
 
 /// The etcd binary: `ETCD`, or `etcd` on the path.
@@ -37,7 +39,7 @@ impl Members {
         let peers: Vec<String> = (0..MEMBERS).map(|_| ports::free_address()).collect();
         let all: Vec<String> =
             peers.iter().enumerate().map(|(number, peer)| format!("member{number}=http://{peer}")).collect();
-        let mut processes = Vec::new();
+        let mut arguments = Vec::new();
         for number in 0..MEMBERS {
             let (client, peer) = (format!("http://{}", clients[number]), format!("http://{}", peers[number]));
             let args = [
@@ -52,13 +54,24 @@ impl Members {
                 ("--quota-backend-bytes", QUOTA_BYTES.to_string()),
                 ("--log-level", "error".to_owned()),
             ];
-            let args: Vec<String> = args.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect();
-            let log = folder.path().join(format!("member{number}.log"));
-            processes.push(Process::spawn(&format!("etcd member {number}"), binary, &args, &log));
+            arguments.push(args.into_iter().flat_map(|(name, value)| [name.to_owned(), value]).collect());
         }
-        let members = Members { clients, processes, _folder: folder };
+        let mut members = Members { clients, processes: Vec::new(), binary: binary.to_owned(), arguments, folder };
+        members.processes = (0..MEMBERS).map(|number| members.spawn(number)).collect();
         members.leader().await;
         members
+    }
+
+    fn spawn(&self, number: usize) -> Process {
+        let log = self.folder.path().join(format!("member{number}.log"));
+        Process::spawn(&format!("etcd member {number}"), &self.binary, &self.arguments[number], &log)
+    }
+
+    /// Kills a member, starts it again, and waits until it is healthy.
+    pub async fn restart(&mut self, number: usize, bound: Duration) {
+        self.processes[number].kill();
+        self.processes[number] = self.spawn(number);
+        wait_until("an etcd member to be healthy", bound, || http_get(&self.clients[number], "/health")).await;
     }
 
     /// `host:port` of the leader's client service.

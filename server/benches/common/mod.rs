@@ -3,6 +3,8 @@
 // Each benchmark compiles this module for itself and uses another part of it.
 #![allow(dead_code)]
 
+pub mod data;
+pub mod etcd;
 pub mod load;
 pub mod members;
 pub mod settings;

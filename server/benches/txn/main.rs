@@ -1,26 +1,25 @@
 //! Transactions beside raw commands and etcd's: `make bench-txn`.
 //!
 //! Three stores and three etcd members run side by side, as in the comparison with etcd; the kinds of work take turns, and the median of the
-//! repeats counts. All clients of this store are the official one. Each works on keys of its own choice among 10,000 that exist, one operation
+//! repeats counts. The client is the official one, unless a row says otherwise. Each works on keys of its own choice among 10,000 that exist, one operation
 //! at a time; only the counter is one key for all.
 //!
 //! Environment: `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` ("1,64"), `OUT` (folder for the data while it runs), `ETCD` (the binary).
-//! Without etcd its row is missing.
+//! Without etcd its rows are missing.
 
 #[path = "../../tests/processes/cluster/mod.rs"]
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
-mod etcd;
 
 use std::time::Duration;
 
 use cluster::{Cluster, Options};
 use comfy_table::{CellAlignment, Table, presets};
-use common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN};
+use common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, median};
 use common::members::{self, Members};
-use common::target::{Target, connect};
-use common::{load::key, settings};
+use common::target::{Target, connect, own_client};
+use common::{etcd, load::key, settings};
 use tikv_client::{CheckLevel, RawClient, Timestamp, Transaction, TransactionClient, TransactionOptions};
 use tonic::transport::Channel;
 
@@ -44,14 +43,20 @@ enum Work {
     Counter,
     /// etcd puts a key if it is there.
     Etcd,
+    /// Reads a key and writes it, with the project's client.
+    OwnClient,
+    /// etcd reads a key, and puts it if it is unchanged.
+    EtcdReadAndWrite,
 }
 
 impl Work {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::RawPut,
         Self::OnePhase,
         Self::AsyncCommit,
         Self::TwoPhases,
+        Self::OwnClient,
+        Self::EtcdReadAndWrite,
         Self::Etcd,
         Self::RawGet,
         Self::SnapshotGet,
@@ -68,7 +73,13 @@ impl Work {
             Self::TwoPhases => "read and write a key, two-phase commit",
             Self::Counter => "increment one counter, pessimistic",
             Self::Etcd => "etcd: put a key if it exists",
+            Self::OwnClient => "read and write a key, own client",
+            Self::EtcdReadAndWrite => "etcd: get, then compare and put",
         }
+    }
+
+    fn needs_etcd(self) -> bool {
+        matches!(self, Self::Etcd | Self::EtcdReadAndWrite)
     }
 
     /// What its figures are compared with.
@@ -85,6 +96,7 @@ impl Work {
 enum Connection {
     Raw(RawClient),
     Transactions(TransactionClient, Timestamp),
+    Own(client::TxnClient),
     Etcd(Channel),
 }
 
@@ -93,7 +105,18 @@ impl Client for (Connection, Work) {
         let (connection, work) = self;
         let (key, value) = (load::key(random.below(PRELOADED_KEYS)), vec![b'w'; VALUE_LEN]);
         match (connection, work) {
-            (Connection::Etcd(channel), _) => etcd::compare_and_put(channel, key, value.into()).await,
+            (Connection::Etcd(channel), Work::Etcd) => etcd::put_if_exists(channel, key, value.into()).await,
+            (Connection::Etcd(channel), _) => etcd::read_and_write(channel, key, value.into()).await,
+            (Connection::Own(client), _) => {
+                let committed = client.transact(client::Mode::OPTIMISTIC, |txn| {
+                    let (key, value) = (key.clone(), value.clone());
+                    Box::pin(async move {
+                        txn.get(key.clone()).await?;
+                        txn.put(key, value).await
+                    })
+                });
+                committed.await.map_err(|error| error.to_string())
+            }
             (Connection::Raw(client), Work::RawGet) => Target::Official(client.clone()).get(key).await,
             (Connection::Raw(client), _) => Target::Official(client.clone()).put(key, value.into()).await,
             (Connection::Transactions(client, work_at), Work::SnapshotGet) => {
@@ -152,7 +175,8 @@ impl Bench {
         let mut connections = Vec::new();
         for _ in 0..count.div_ceil(CLIENTS_PER_CONNECTION) {
             connections.push(match (work, &self.members) {
-                (Work::Etcd, Some(members)) => Connection::Etcd(connect(&members.leader().await).await),
+                (Work::OwnClient, _) => Connection::Own(own_client(endpoints()).await.transactions()),
+                (_, Some(members)) if work.needs_etcd() => Connection::Etcd(connect(&members.leader().await).await),
                 (Work::RawPut | Work::RawGet, _) => {
                     Connection::Raw(RawClient::new(endpoints()).await.expect("connect the official client"))
                 }
@@ -201,7 +225,7 @@ async fn main() {
     let members = match members::find_binary() {
         Some(binary) => Some(Members::start(&binary, &data).await),
         None => {
-            println!("etcd is not installed (Debian and Ubuntu: apt-get install etcd-server); its row is missing");
+            println!("etcd is not installed (Debian and Ubuntu: apt-get install etcd-server); its rows are missing");
             None
         }
     };
@@ -213,7 +237,7 @@ async fn main() {
     table.load_style(presets::UTF8_FULL_CONDENSED);
     table.set_header(["clients", "workload", "ops/s", "vs raw", "p50 ms", "p99 ms", "slowest client", "errors"]);
     for clients in settings::list("CLIENTS", &[1, 64]) {
-        let works = Work::ALL.into_iter().filter(|work| *work != Work::Etcd || bench.members.is_some());
+        let works = Work::ALL.into_iter().filter(|work| !work.needs_etcd() || bench.members.is_some());
         let mut results: Vec<(Work, Vec<Phase>)> = works.map(|work| (work, Vec::new())).collect();
         for _ in 0..repeats {
             for (work, phases) in &mut results {
@@ -257,10 +281,4 @@ fn add_rows(table: &mut Table, clients: usize, results: &[(Work, Vec<Phase>)]) {
             phases.iter().map(|phase| phase.errors).sum::<u64>().to_string(),
         ]);
     }
-}
-
-fn median(phases: &[Phase]) -> &Phase {
-    let mut sorted: Vec<&Phase> = phases.iter().collect();
-    sorted.sort_by(|a, b| a.operations_per_second.total_cmp(&b.operations_per_second));
-    sorted[sorted.len() / 2]
 }

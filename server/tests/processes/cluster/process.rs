@@ -128,9 +128,22 @@ pub fn tail(path: &Path, lines: usize) -> String {
 
 /// Resident memory of a process in KiB, as the kernel counts it.
 pub fn resident_kib(pid: u32) -> Option<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
-    line.split_whitespace().nth(1)?.parse().ok()
+    proc_field(pid, "status", "VmRSS:")
+}
+
+/// The kernel's high-water mark of resident memory; `None` once the process has ended.
+pub fn peak_resident_kib(pid: u32) -> Option<u64> {
+    proc_field(pid, "status", "VmHWM:")
+}
+
+/// The bytes that a process has written to disks.
+pub fn written_bytes(pid: u32) -> Option<u64> {
+    proc_field(pid, "io", "write_bytes:")
+}
+
+fn proc_field(pid: u32, file: &str, name: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
 /// Processor time that a process has used so far, in clock ticks of 1/100 s.

@@ -1,0 +1,49 @@
+//! The etcd transactions that the benchmarks compare with.
+
+use bytes::Bytes;
+use client::Pair;
+use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use proto::etcdserverpb::kv_client::KvClient;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{Compare, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use tonic::transport::Channel;
+
+/// etcd's default limit on the operations of a transaction.
+pub const MAX_OPERATIONS: usize = 128;
+const MISSING: &str = "a preloaded key is missing";
+
+/// Puts the pairs if all conditions hold. Returns whether they did.
+pub async fn put_if(channel: &Channel, compare: Vec<Compare>, pairs: Vec<Pair>) -> Result<bool, String> {
+    let put = |(key, value)| Request::RequestPut(PutRequest { key, value, ..Default::default() });
+    let success = pairs.into_iter().map(|pair| RequestOp { request: Some(put(pair)) }).collect();
+    let response = KvClient::new(channel.clone()).txn(TxnRequest { compare, success, failure: Vec::new() }).await;
+    Ok(response.map_err(|status| status.to_string())?.into_inner().succeeded)
+}
+
+/// The revisions of the keys from `key` to before `range_end`, or of `key` alone. etcd also sends their values.
+pub async fn read(channel: &Channel, key: Bytes, range_end: Bytes) -> Result<Vec<i64>, String> {
+    let response = KvClient::new(channel.clone()).range(RangeRequest { key, range_end, ..Default::default() }).await;
+    Ok(response.map_err(|status| status.to_string())?.into_inner().kvs.iter().map(|pair| pair.mod_revision).collect())
+}
+
+/// Puts `value` on the condition that `key` exists, in one request.
+pub async fn put_if_exists(channel: &Channel, key: Bytes, value: Bytes) -> Result<(), String> {
+    let exists = revision_is(&key, CompareResult::NotEqual, 0);
+    put_if(channel, vec![exists], vec![(key, value)]).await?.then_some(()).ok_or_else(|| MISSING.to_owned())
+}
+
+/// Reads `key`, and puts `value` if the key is unchanged. Retries after a conflict.
+pub async fn read_and_write(channel: &Channel, key: Bytes, value: Bytes) -> Result<(), String> {
+    loop {
+        let revision = read(channel, key.clone(), Bytes::new()).await?.pop().ok_or(MISSING)?;
+        let is_unchanged = revision_is(&key, CompareResult::Equal, revision);
+        if put_if(channel, vec![is_unchanged], vec![(key.clone(), value.clone())]).await? {
+            return Ok(());
+        }
+    }
+}
+
+fn revision_is(key: &Bytes, result: CompareResult, revision: i64) -> Compare {
+    let (target, target_union) = (CompareTarget::Mod as i32, Some(TargetUnion::ModRevision(revision)));
+    Compare { result: result as i32, target, key: key.clone(), target_union, ..Default::default() }
+}
