@@ -11,8 +11,11 @@ pub const FIRST: u32 = 1;
 /// transactions.
 pub const SECOND: u32 = 2;
 
-/// The format of this version. It adds region merges.
-pub const CURRENT: u32 = 3;
+/// The format that adds region merges.
+pub const THIRD: u32 = 3;
+
+/// The format of this version.
+pub const CURRENT: u32 = THIRD;
 
 const MARKER: &str = "+format.";
 

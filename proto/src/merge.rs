@@ -2,10 +2,15 @@
 //!
 //! The *source* region is absorbed by the *target*, which keeps its id and its peers. All functions are pure.
 
-use kv_types::codec::is_encoded;
+use kv_types::codec::{encode_bytes, is_encoded};
 
 use crate::keyspace;
 use crate::metapb::{PeerRole, Region, RegionEpoch};
+
+/// The start of the reserved last region, which the scheduler never merges with the regions before it.
+pub fn reserved_boundary() -> Vec<u8> {
+    encode_bytes(&[0xff; 8])
+}
 
 /// Why the ranges of two regions cannot be joined, wherever their peers are.
 pub fn boundary_obstacle(source: &Region, target: &Region) -> Option<&'static str> {

@@ -48,7 +48,7 @@ impl Features {
         self.0.exact_splits.load(Ordering::Relaxed)
     }
 
-    /// [`require_format`](Self::require_format) for a feature of the newest format, such as "merges".
+    /// [`require_format`](Self::require_format) for a feature of the newest format.
     ///
     /// # Errors
     /// Those of `require_format`.

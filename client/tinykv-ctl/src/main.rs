@@ -53,7 +53,7 @@ enum Command {
     /// Lists, shows, labels and removes stores.
     #[command(subcommand)]
     Store(stores::Command),
-    /// Lists, finds and splits regions, and moves their replicas and leaders.
+    /// Lists, finds, splits and merges regions, and moves their replicas and leaders.
     #[command(subcommand)]
     Region(regions::Command),
     /// Lists, creates and disables keyspaces, which separate the data of applications.

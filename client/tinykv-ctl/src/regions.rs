@@ -30,7 +30,12 @@ pub enum Command {
         middle_of: Option<u64>,
     },
     /// Merges region SOURCE into its neighbour TARGET, after moving its replicas to the neighbour's stores.
-    Merge { source: u64, target: u64 },
+    Merge {
+        /// The ID of the region that disappears.
+        source: u64,
+        /// The ID of the region that takes over its keys.
+        target: u64,
+    },
     /// Transfers the region's leadership to its replica on STORE.
     TransferLeader { region: u64, store: u64 },
     /// Adds a replica on STORE, which becomes a voter once it has caught up.

@@ -78,7 +78,7 @@ fn describe(ident: &StoreIdent) -> String {
 /// The boundary between the first two regions, above all user data. The official raw client restarts a scan that ends
 /// in the cluster's last region, so that region is kept empty.
 pub fn sentinel_key() -> Bytes {
-    storage::codec::encode_bytes(&[0xff; 8]).into()
+    proto::merge::reserved_boundary().into()
 }
 
 /// The first two regions of a cluster, each with a peer on each of these stores.

@@ -96,7 +96,7 @@ pub struct Flags {
     /// Number of replicas per region [default: 3].
     #[arg(long, value_name = "N")]
     pub max_replicas: Option<u32>,
-    /// Turn off automatic repair, balancing and hot region scheduling.
+    /// Turn off automatic repair, balancing, merges and hot region scheduling.
     #[arg(long)]
     pub manual: bool,
     /// Time without a heartbeat after which a store's replicas are rebuilt elsewhere, in seconds or like 30m [default: 1800].

@@ -58,7 +58,7 @@ impl<E: Engine> Cluster<E> {
         self.features.format
     }
 
-    /// [`require_format`](Self::require_format) for a feature of the newest format, such as "merges".
+    /// [`require_format`](Self::require_format) for a feature of the newest format.
     ///
     /// # Errors
     /// Those of `require_format`.

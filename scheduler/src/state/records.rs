@@ -10,7 +10,7 @@
 //! | `schedule` | `operatorpb.Schedule`, only once somebody has changed it |
 //! | `external_ts` | u64, once a client has set it |
 //! | `merge_pause` | u64, when the pause of merges ends, in milliseconds |
-//! | `merge_settings` | `operatorpb.MergeSettings`, only once somebody has changed them |
+//! | `merge_settings` | `operatorpb.MergeSettings`, only once an administrator has changed them |
 //! | `label_rules` | all region label rules; kept by [`super::label_rules`] |
 //! | `store/` + id | `metapb.Store` |
 //! | `region/` + id | `metapb.Region` |

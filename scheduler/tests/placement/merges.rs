@@ -119,18 +119,22 @@ fn a_merged_region_stays_well_below_the_smallest_split_limit() {
 fn each_reason_keeps_two_neighbours_apart() {
     type Change = fn(&mut Park);
     let cases: [(&str, Change); 9] = [
-        ("none", |_| {}),
+        ("", |_| {}),
         ("off", |park| park.cluster.put_merge_settings(MergeSettings { enabled: false, ..SETTINGS }).unwrap()),
-        ("bytes", |park| park.regions.values_mut().for_each(|region| region.approximate_size = 21 << 20)),
-        ("keys", |park| park.regions.values_mut().for_each(|region| region.approximate_keys = 200_001)),
+        ("max-merge-region-size", |park| {
+            park.regions.values_mut().for_each(|region| region.approximate_size = 21 << 20)
+        }),
+        ("max-merge-region-keys", |park| {
+            park.regions.values_mut().for_each(|region| region.approximate_keys = 200_001)
+        }),
         ("paused", |park| park.cluster.pause_merges(10 * INTERVAL, park.now_ms).unwrap()),
-        ("silent store", |park| assert!(park.alive.remove(&3))),
-        ("unknown size", |park| {
+        ("unhealthy replica", |park| assert!(park.alive.remove(&3))),
+        ("not known yet", |park| {
             park.regions.get_mut(&1).unwrap().approximate_size = 0;
             park.succeed();
             set_limits(park, LIMITS);
         }),
-        ("unknown split limits", Park::succeed),
+        ("two thirds", Park::succeed),
         ("hot", |park| {
             let schedule = proto::operatorpb::Schedule { hot_region_keys: 2_000, ..*park.cluster.schedule() };
             park.cluster.put_schedule(schedule).unwrap();
@@ -143,7 +147,11 @@ fn each_reason_keeps_two_neighbours_apart() {
     for (reason, apply) in cases {
         let mut park = aligned(2);
         apply(&mut park);
-        assert_eq!(run(&mut park, 2 * INTERVAL), if reason == "none" { 1 } else { 2 }, "{reason}");
+        assert_eq!(run(&mut park, 2 * INTERVAL), if reason.is_empty() { 1 } else { 2 }, "{reason}");
+        if !["", "off"].contains(&reason) {
+            let why = park.cluster.why_region(1, park.now_ms).unwrap();
+            assert!(why.contains(reason), "{reason}: {why}");
+        }
     }
 }
 
@@ -182,6 +190,17 @@ fn the_bounds_of_label_rules_and_of_new_keyspaces_stay() {
     assert!(refusal(&mut park, 1, 2).contains("label rule"));
     assert!(refusal(&mut park, 3, 4).contains("keyspace"));
     park.cluster.request_merge(2, 3, park.now_ms).unwrap();
+}
+
+#[test]
+fn the_reserved_last_region_never_merges() {
+    let mut park = aligned(2);
+    let boundary = Bytes::from(merge::reserved_boundary());
+    (meta(&mut park, 1).end_key, meta(&mut park, 2).start_key) = (boundary.clone(), boundary);
+    (1..=2).for_each(|id| meta(&mut park, id).region_epoch.as_mut().unwrap().version = 10 + id);
+    assert_eq!(run(&mut park, 2 * INTERVAL), 2);
+    assert!(refusal(&mut park, 1, 2).contains("reserved"));
+    assert!(refusal(&mut park, 2, 1).contains("reserved"));
 }
 
 #[test]

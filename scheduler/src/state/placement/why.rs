@@ -54,6 +54,7 @@ impl<E: Engine> Cluster<E> {
                 }
                 text += &place_of(&view, region, &off(self.schedule.balance_regions, "balance-regions"));
                 text += &leader_of(&view, region, &off(self.schedule.balance_leaders, "balance-leaders"));
+                text += &self.why_unmerged(&view, region, now_ms)?;
                 if self.scatter.has(region_id) {
                     let state = if self.is_scattering(region_id) { "is in progress" } else { "has finished" };
                     let _ = write!(

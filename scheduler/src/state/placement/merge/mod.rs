@@ -144,7 +144,7 @@ impl<E: Engine> Cluster<E> {
     /// [`Error::UnknownRegion`], or [`Error::InvalidRequest`] with the obstacle.
     pub fn request_merge(&mut self, source_id: u64, target_id: u64, now_ms: u64) -> Result<()> {
         self.require_bootstrapped()?;
-        self.require_current_format("region merges")?;
+        self.require_format(proto::format::THIRD, "region merges")?;
         let region = |region_id| self.regions.get(region_id).ok_or(Error::UnknownRegion { region_id });
         let (source, target) = (region(source_id)?, region(target_id)?);
         let refuse = |reason: &str| {
@@ -275,7 +275,7 @@ impl<E: Engine> Cluster<E> {
             }
             // PrepareMerge and RollbackMerge raise the version by one each.
             (Some(source), Some(ordered)) if source.epoch().version >= ordered.version + 2 => {
-                (OperatorStatus::Cancel, "the stores rolled the merge back")
+                (OperatorStatus::Cancel, "the stores rolled the merge back: the target changed, or a replica was late")
             }
             _ if now_ms >= deadline_ms => (OperatorStatus::Timeout, merge.detail.as_str()),
             _ => return,

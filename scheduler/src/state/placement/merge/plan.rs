@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use proto::merge::{boundary_obstacle, obstacle};
+use proto::merge::{boundary_obstacle, obstacle, reserved_boundary};
 use proto::metapb::PeerRole;
 use storage::Engine;
 
@@ -64,9 +64,17 @@ impl<E: Engine> Cluster<E> {
         }
     }
 
-    fn reason_to_keep_apart(&self, rules: &Rules, source: &RegionInfo, target: &RegionInfo) -> Option<&'static str> {
+    pub(super) fn reason_to_keep_apart(
+        &self,
+        rules: &Rules,
+        source: &RegionInfo,
+        target: &RegionInfo,
+    ) -> Option<&'static str> {
         let boundary = (&source.meta.start_key).max(&target.meta.start_key);
         boundary_obstacle(&source.meta, &target.meta).or(match () {
+            () if *boundary == reserved_boundary() => {
+                Some("the last region is reserved, because the official raw client cannot scan it")
+            }
             () if rules.is_paused => Some("a client has paused merges (checker/merge of the scheduler's HTTP API)"),
             () if rules.label_bounds.contains(boundary) => Some("a region label rule needs their boundary"),
             () if [source, target].iter().any(|region| self.keyspaces.claims(&region.meta)) => {

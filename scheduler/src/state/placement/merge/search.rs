@@ -21,7 +21,7 @@ impl<E: Engine> Cluster<E> {
     /// Returns the sources of the merges that it has begun.
     pub(super) fn begin_small_merges(&mut self, now_ms: u64) -> Result<Vec<u64>> {
         let free = MAX_RUNNING.saturating_sub(self.merges.running.len());
-        if free == 0 || !self.merges.settings.enabled || self.cluster_format() < format::CURRENT {
+        if free == 0 || !self.merges_automatically() {
             return Ok(Vec::new());
         }
         let rules = self.merge_rules(now_ms)?;
@@ -30,18 +30,16 @@ impl<E: Engine> Cluster<E> {
         }
         let mut view = self.view();
         let mut pairs: Vec<(u64, u64)> = Vec::new();
-        // The official raw client's scan never ends in the last region, so ordinary keys must stay out of it.
-        let last_boundary = storage::codec::encode_bytes(&[0xff; 8]);
         let mut cursor = self.merges.cursor.clone();
         let regions = self.regions.scan(&self.merges.cursor, b"").chain(self.regions.iter());
         for left in regions.take(self.regions.len().min(BOUNDARIES_AT_A_TIME)) {
             cursor = left.meta.end_key.clone();
             let Some(right) = self.regions.find(&cursor).filter(|_| !cursor.is_empty()) else { continue };
             let is_taken = |id| pairs.iter().any(|pair| pair.0 == id || pair.1 == id);
-            if cursor[..] == last_boundary[..] || is_taken(left.id()) || is_taken(right.id()) {
+            if is_taken(left.id()) || is_taken(right.id()) {
                 continue;
             }
-            for (source, target) in self.directions(&view, left, right, now_ms) {
+            for (source, target) in self.directions(&view, left, right, now_ms).unwrap_or_default() {
                 match self.plan_merge(&view, &rules, source, target) {
                     Plan::Order => {}
                     Plan::Move(kind) => view.take_in(source, kind),
@@ -63,32 +61,72 @@ impl<E: Engine> Cluster<E> {
         Ok(pairs.into_iter().map(|(source_id, _)| source_id).collect())
     }
 
-    /// The ways in which sizes, ages and load allow two neighbours to merge, as source and target. The smaller source is first.
+    /// Why the region and the next one have not merged, as a sentence to append. Empty without automatic merges.
+    pub(in crate::state::placement) fn why_unmerged(
+        &self,
+        view: &View<'_>,
+        left: &RegionInfo,
+        now_ms: u64,
+    ) -> Result<String> {
+        let end = &left.meta.end_key;
+        let Some(right) = self.regions.find(end).filter(|_| !end.is_empty() && self.merges_automatically()) else {
+            return Ok(String::new());
+        };
+        let rules = self.merge_rules(now_ms)?;
+        let obstacle = |(source, target)| match self.plan_merge(view, &rules, source, target) {
+            Plan::Wait(reason) | Plan::Impossible(reason) => Some(reason),
+            Plan::Order | Plan::Move(_) => None,
+        };
+        let reason = match (self.reason_to_keep_apart(&rules, left, right), self.directions(view, left, right, now_ms))
+        {
+            (Some(reason), _) | (None, Err(reason)) => Some(reason.to_owned()),
+            (None, Ok(ways)) => ways.into_iter().map(obstacle).reduce(Option::and).flatten(),
+        };
+        Ok(match reason {
+            Some(reason) => format!(". It does not merge with the next region, {}: {reason}", right.id()),
+            None => format!(". It should merge with the next region, {}", right.id()),
+        })
+    }
+
+    fn merges_automatically(&self) -> bool {
+        self.merges.settings.enabled && self.cluster_format() >= format::THIRD
+    }
+
+    /// The ways in which sizes, ages and load allow two neighbours to merge, as source and target, or why there is none.
+    /// The smaller source is first.
     fn directions<'r>(
         &self,
         view: &View<'_>,
         left: &'r RegionInfo,
         right: &'r RegionInfo,
         now_ms: u64,
-    ) -> Vec<(&'r RegionInfo, &'r RegionInfo)> {
+    ) -> std::result::Result<Vec<(&'r RegionInfo, &'r RegionInfo)>, &'static str> {
         let settings = &self.merges.settings;
         let size = |region: &RegionInfo| {
             let interval_ms = settings.split_merge_interval_seconds.saturating_mul(1000);
-            let size = self.merges.sizes.of_settled(region.id(), interval_ms, now_ms);
-            size.filter(|_| view.is_at_rest(region, 0) && !view.scatter.has(region.id()))
+            let size = self.merges.sizes.of_settled(region.id(), interval_ms, now_ms)?;
+            let is_at_rest = view.is_at_rest(region, 0) && !view.scatter.has(region.id());
+            is_at_rest.then_some(size).ok_or("one of them is being moved, or has an unhealthy replica")
         };
-        let (Some(left_size), Some(right_size)) = (size(left), size(right)) else { return Vec::new() };
+        let (left_size, right_size) = (size(left)?, size(right)?);
         let hot = view.schedule.hot_region_keys;
         if hot > 0 && left.traffic.saturating_add(right.traffic) >= hot {
-            return Vec::new();
+            return Err("the result would be hot (hot-region-keys)");
         }
         let is_small =
             |size: Size| size.bytes <= settings.max_region_mib << 20 && size.keys <= settings.max_region_keys;
+        if !is_small(left_size) && !is_small(right_size) {
+            return Err("both exceed max-merge-region-size or max-merge-region-keys");
+        }
         let mut ways = [(left_size, left, right), (right_size, right, left)];
         ways.sort_by_key(|(size, ..)| size.bytes);
         let joined = left_size.plus(right_size);
         let ways = ways.into_iter().filter(|(size, _, target)| is_small(*size) && self.stays_whole(target, joined));
-        ways.map(|(_, source, target)| (source, target)).collect()
+        let ways: Vec<_> = ways.map(|(_, source, target)| (source, target)).collect();
+        if ways.is_empty() {
+            return Err("the result might exceed two thirds of a store's region-max-size or region-max-keys");
+        }
+        Ok(ways)
     }
 
     /// Whether a region of this size on the target's stores has room to grow before one of them splits it.

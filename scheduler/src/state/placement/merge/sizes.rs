@@ -86,10 +86,17 @@ impl Sizes {
         self.0.entry(region_id).and_modify(|entry| entry.retry_ms = now_ms + BACKOFF_MS);
     }
 
-    /// The region's size, unless that is unknown, or the region was split within the interval, or has just failed to merge.
-    pub(super) fn of_settled(&self, region_id: u64, interval_ms: u64, now_ms: u64) -> Option<Size> {
-        let Entry { size, since_ms, retry_ms } = *self.0.get(&region_id)?;
-        let is_old = since_ms > 0 && now_ms.saturating_sub(since_ms) >= interval_ms;
-        (is_old && now_ms >= retry_ms && size.bytes > 0).then_some(size)
+    /// The region's size, or why the region may not merge yet.
+    pub(super) fn of_settled(&self, region_id: u64, interval_ms: u64, now_ms: u64) -> Result<Size, &'static str> {
+        let Entry { size, since_ms, retry_ms } = self.0.get(&region_id).copied().unwrap_or_default();
+        if since_ms == 0 || now_ms.saturating_sub(since_ms) < interval_ms {
+            Err("split-merge-interval-seconds has not passed since a split or a change of the scheduler leader")
+        } else if now_ms < retry_ms {
+            Err("a merge has just failed (tinykv-ctl scheduler operators)")
+        } else if size.bytes == 0 {
+            Err("the size of one of them is not known yet")
+        } else {
+            Ok(size)
+        }
     }
 }
