@@ -194,6 +194,12 @@ impl<S: Storage> RawNode<S> {
         self.raft.config.skip_commit_broadcast = skip;
     }
 
+    /// Stops or resumes returning committed entries, for a state machine that has fallen behind. Replication continues,
+    /// and durable committed entries are dropped from memory and later read from the storage.
+    pub fn set_apply_paused(&mut self, is_paused: bool) {
+        self.raft.log.set_apply_paused(is_paused);
+    }
+
     /// Changes [`Config::apply_unpersisted_limit`].
     pub fn set_apply_unpersisted_limit(&mut self, limit: u64) {
         self.raft.log.set_apply_unpersisted_limit(limit);

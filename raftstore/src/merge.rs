@@ -17,7 +17,7 @@ use proto::{
 };
 use storage::{Cf, WriteBatch};
 
-use crate::{error::Result, keys, refusal::Refusal, split::with_unseen_version};
+use crate::{env::KnownRegion, error::Result, keys, refusal::Refusal, split::with_unseen_version};
 
 /// The `ExtraMessage.type` with which a replica tells the others that it is frozen at `index`.
 pub const FROZEN: i32 = 103;
@@ -121,4 +121,15 @@ pub(crate) fn put_absorbed(batch: &mut WriteBatch, frozen: RegionLocalState, sto
     let removed_records: Vec<Peer> = region.peers.iter().filter(|peer| peer.store_id == store_id).copied().collect();
     let record = RegionLocalState { state: PeerState::Tombstone as i32, removed_records, ..frozen };
     batch.put(Cf::Raft, key, record.encode_to_vec());
+}
+
+/// Whether the scheduler no longer knows `region`, and regions of higher versions hold all its keys.
+pub(crate) fn is_merged_away(region: &Region, known: &KnownRegion) -> bool {
+    let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
+    let (Some(first), Some(last)) = (known.heirs.first(), known.heirs.last()) else { return false };
+    known.region.region_epoch.is_none()
+        && first.start_key <= region.start_key
+        && (last.end_key.is_empty() || (!region.end_key.is_empty() && region.end_key <= last.end_key))
+        && known.heirs.windows(2).all(|pair| pair[0].end_key == pair[1].start_key)
+        && known.heirs.iter().all(|heir| version(heir) > version(region))
 }

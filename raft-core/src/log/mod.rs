@@ -36,6 +36,8 @@ pub struct RaftLog<S> {
     store: S,
     /// This node's id, for invariant violation messages.
     id: u64,
+    /// Whether committed entries wait in the storage instead of being handed over.
+    is_apply_paused: bool,
 }
 
 impl<S: Storage> RaftLog<S> {
@@ -62,6 +64,7 @@ impl<S: Storage> RaftLog<S> {
             handed_over: applied,
             applied,
             apply_unpersisted_limit: 0,
+            is_apply_paused: false,
         })
     }
 
@@ -281,6 +284,11 @@ impl<S: Storage> RaftLog<S> {
         self.apply_unpersisted_limit = limit;
     }
 
+    /// See [`crate::RawNode::set_apply_paused`].
+    pub fn set_apply_paused(&mut self, is_paused: bool) {
+        self.is_apply_paused = is_paused;
+    }
+
     /// The highest index that may be applied: committed, and durable on this node or within `apply_unpersisted_limit`
     /// of that.
     fn hand_over_limit(&self) -> u64 {
@@ -289,7 +297,7 @@ impl<S: Storage> RaftLog<S> {
 
     /// True when there are entries to apply.
     pub fn has_next_committed(&self) -> bool {
-        self.unstable.snapshot().is_none() && self.handed_over < self.hand_over_limit()
+        self.unstable.snapshot().is_none() && self.handed_over < self.hand_over_limit() && !self.is_apply_paused
     }
 
     /// Returns the next entries to apply and marks them as handed over. They are limited to `max_size` bytes, but the
@@ -312,7 +320,7 @@ impl<S: Storage> RaftLog<S> {
                 self.unstable.range(low, low + count).cloned().collect()
             }
         } else {
-            // After a restart. The entries in memory follow in the next Ready.
+            // After a restart or a pause. The entries in memory follow in the next Ready.
             match self.slice(low, high.min(in_memory), max_size) {
                 Ok(entries) => entries,
                 Err(error) => {
@@ -384,7 +392,8 @@ impl<S: Storage> RaftLog<S> {
         let done = self.unstable.on_persisted(number);
         let before = self.persisted;
         self.persisted = self.persisted.max(done.tail).max(done.snapshot);
-        self.unstable.forget(self.persisted.min(self.handed_over));
+        let unneeded = if self.is_apply_paused { self.committed } else { self.handed_over };
+        self.unstable.forget(self.persisted.min(unneeded));
         self.persisted > before
     }
 }

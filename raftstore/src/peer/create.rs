@@ -80,6 +80,7 @@ impl<E: Engine> Peer<E> {
             node,
             leadership,
             readies: Readies::default(),
+            backlog: Default::default(),
             proposals: Proposals::default(),
             reads: ReadQueue::default(),
             lease: LeaseHolder::default(),

@@ -90,7 +90,7 @@ impl<E: Engine> Peer<E> {
             Err(Refusal::ServerIsBusy { reason: format!("region {} cannot merge yet: {reason}", self.region.id) })
         };
         merge::Step::Prepare(target).region_after(&self.region, self.leadership.term)?;
-        if let Err(error) = self.context.meta.features().require_current_format("merges") {
+        if let Err(error) = self.context.meta.features().require_format(proto::format::THIRD, "merges") {
             return busy(&error.to_string());
         }
         if !region_in(&self.context.engines.kv, target.id).is_ok_and(|here| here.as_ref() == Some(target)) {
@@ -227,7 +227,7 @@ impl<E: Engine> Peer<E> {
 
     /// Whether the scheduler's response shows that the region was merged away, and this store will not need its data.
     pub(super) fn is_left_behind(&self, known: &KnownRegion) -> bool {
-        if !self.is_initialized() || known.region.region_epoch.is_some() || !is_superseded(&self.region, &known.heirs) {
+        if !self.is_initialized() || !merge::is_merged_away(&self.region, known) {
             return false;
         }
         let Some(target) = self.merges.frozen.as_ref().and_then(|frozen| frozen.target.as_ref()) else { return true };
@@ -265,14 +265,4 @@ impl TargetHere {
             _ => Self::Missing,
         }
     }
-}
-
-/// Whether regions of higher versions hold all keys of `region`. The `heirs` are in key order.
-fn is_superseded(region: &Region, heirs: &[Region]) -> bool {
-    let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
-    let (Some(first), Some(last)) = (heirs.first(), heirs.last()) else { return false };
-    first.start_key <= region.start_key
-        && (last.end_key.is_empty() || (!region.end_key.is_empty() && region.end_key <= last.end_key))
-        && heirs.windows(2).all(|pair| pair[0].end_key == pair[1].start_key)
-        && heirs.iter().all(|heir| version(heir) > version(region))
 }

@@ -37,6 +37,7 @@
 
 mod admin;
 mod alone;
+mod backlog;
 mod conf_change;
 mod context;
 mod create;
@@ -124,6 +125,7 @@ pub struct Peer<E: Engine> {
     node: RawNode<PeerStorage<E>>,
     leadership: Leadership,
     readies: Readies,
+    backlog: backlog::Backlog,
     proposals: Proposals,
     reads: ReadQueue<E::Snapshot>,
     lease: LeaseHolder,
@@ -341,6 +343,7 @@ impl<E: Engine> Peer<E> {
                     self.leave_joint();
                     self.remove_gone();
                     self.tick_merge();
+                    self.check_size_after_burst(effects);
                     self.continue_hand_over();
                     self.leave_if_cut_off();
                     self.ask_if_wanted(effects);
@@ -375,9 +378,7 @@ impl<E: Engine> Peer<E> {
         self.end_lease_before_a_change();
         self.answer_questions();
         self.start_read_round();
-        while self.may_take_ready() {
-            self.handle_ready(effects)?;
-        }
+        self.handle_readies(effects)?;
         self.hold_answers(effects);
         self.continue_restore(effects)?;
         self.request_snapshot(effects);

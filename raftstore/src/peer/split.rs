@@ -151,6 +151,17 @@ impl<E: Engine> Peer<E> {
             let reason = "timed out waiting for the scheduler to allocate ids for the split";
             late.waiting.refuse(Refusal::ServerIsBusy { reason: reason.to_owned() });
         }
+        self.check_size(effects);
+    }
+
+    /// Checks the size between two periodic checks, which a bulk load would outrun.
+    pub(super) fn check_size_after_burst(&mut self, effects: &mut Effects<E>) {
+        if self.splits.size.has_burst(&self.context.config.split) {
+            self.check_size(effects);
+        }
+    }
+
+    fn check_size(&mut self, effects: &mut Effects<E>) {
         if self.is_leader() && !self.is_splitting() && self.is_split_check_due() {
             self.walk(CutPolicy::Limits, effects);
         }

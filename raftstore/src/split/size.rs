@@ -18,6 +18,9 @@ const RECHECK_FRACTION: u64 = 16;
 /// when writes have stopped for one split check for each such fraction of the split size that it holds.
 const SHRINK_FRACTION: u64 = 4;
 
+/// Fewer bytes of puts than this always wait for the periodic check, however small regions are.
+const MIN_BURST_BYTES: u64 = 16 << 20;
+
 /// What applied entries did to the size of a region, judged by the entries alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
@@ -91,12 +94,15 @@ pub struct RegionSize {
     walks: u64,
     /// Split checks since the last write.
     idle_checks: u64,
+    /// The bytes put since the last scan began, whatever its result.
+    unscanned_bytes: u64,
 }
 
 impl RegionSize {
     /// Adds what was applied.
     pub fn grow(&mut self, growth: Growth) {
         self.since.add(growth);
+        self.unscanned_bytes += growth.put_bytes;
         if growth.keys_written() > 0 {
             self.idle_checks = 0;
         }
@@ -108,6 +114,7 @@ impl RegionSize {
     /// Records the start of a scan, and returns its number.
     pub fn begin_walk(&mut self) -> u64 {
         self.walk = Some(Growth::default());
+        self.unscanned_bytes = 0;
         self.walks += 1;
         self.walks
     }
@@ -165,6 +172,11 @@ impl RegionSize {
     /// Records that a split-check interval has passed.
     pub(crate) fn on_check_tick(&mut self) {
         self.idle_checks += 1;
+    }
+
+    /// Whether a whole region's worth of data was put since the last scan, so that the next should not wait.
+    pub(crate) fn has_burst(&self, limits: &SplitLimits) -> bool {
+        self.unscanned_bytes >= limits.split_bytes.max(MIN_BURST_BYTES)
     }
 
     /// Whether data was removed since the last scan, so that the estimate may be far too high.

@@ -128,16 +128,16 @@ fn bury_again<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()>
     // lab:end
 }
 
-/// The ranges that no region has. An empty end is unbounded.
+/// The ranges that no region has. An empty end is unbounded. An unavailable replica may overlap others.
 fn gaps(mut regions: Vec<Arc<Region>>) -> Vec<(Bytes, Bytes)> {
     regions.sort_by(|a, b| a.start_key.cmp(&b.start_key));
     let (mut gaps, mut from) = (Vec::new(), Some(Bytes::new()));
     for region in regions {
         let Some(start) = from.take() else { break };
         if start < region.start_key {
-            gaps.push((start, region.start_key.clone()));
+            gaps.push((start.clone(), region.start_key.clone()));
         }
-        from = (!region.end_key.is_empty()).then(|| region.end_key.clone());
+        from = (!region.end_key.is_empty()).then(|| start.max(region.end_key.clone()));
     }
     gaps.extend(from.map(|start| (start, Bytes::new())));
     gaps
@@ -167,5 +167,6 @@ mod tests {
         assert_eq!(found(&[("", "")]), [""; 0]);
         assert_eq!(found(&[("m", ""), ("b", "g")]), ["-b", "g-m"]);
         assert_eq!(found(&[("", "g"), ("g", "m")]), ["m-"]);
+        assert_eq!(found(&[("", "z"), ("g", "m")]), ["z-"], "a merged region covers its unavailable source");
     }
 }

@@ -18,8 +18,10 @@ use crate::{
     config::Config,
     env::{KnownRegion, SchedulerLink},
     error::Result,
+    merge::is_merged_away,
     message::StoreMessage,
     peer::PeerContext,
+    records::region_state,
 };
 
 /// See the module.
@@ -82,6 +84,22 @@ impl StoreMachine {
             self.scheduler.ask_region(&Region { id: *region_id, ..Default::default() }, callback);
         }
     }
+
+    /// Asks again, with the range, about a replica whose region the scheduler does not know: it may have merged away.
+    fn ask_for_heirs<E: Engine>(&self, region_id: u64, router: &Router<E>, kv: &E) -> Result<()> {
+        let Some(asked) = region_state(kv, region_id)?.and_then(|record| record.region) else { return Ok(()) };
+        let (router, mut region) = (router.clone(), asked.clone());
+        let callback = Box::new(move |known: KnownRegion| {
+            if is_merged_away(&region, &known) {
+                // For the replica, that equals a conf change that has removed all peers.
+                region.peers.clear();
+                region.region_epoch.get_or_insert_default().conf_ver += 1;
+                router.store_answer(StoreMessage::RegionKnown(Box::new(region)));
+            }
+        });
+        self.scheduler.ask_region(&asked, callback);
+        Ok(())
+    }
 }
 
 impl<E: Engine> StoreHandler<E> for StoreMachine {
@@ -120,6 +138,9 @@ impl<E: Engine> StoreHandler<E> for StoreMachine {
                 Some(region_id) => replica::tell(region_id, &message, context),
                 None => create::on_raft_message(*message, router, context),
             },
+            StoreMessage::RegionKnown(region) if region.region_epoch.is_none() => {
+                self.ask_for_heirs(region.id, router, &context.engines.kv).map(|()| None)
+            }
             StoreMessage::RegionKnown(region) => out_of_order::on_region_known(&region, router, context).map(|()| None),
         }
     }

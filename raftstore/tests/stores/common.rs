@@ -107,7 +107,7 @@ impl SchedulerLink for Reports {
         if let Some(region) = known.get(&asked.id) {
             let removed_stores = self.removed.lock().unwrap().clone();
             let stores = self.all.lock().unwrap().iter().copied().filter(|id| !removed_stores.contains(id)).collect();
-            let heirs = known.values().cloned().collect();
+            let heirs = known.values().filter(|heir| heir.region_epoch.is_some()).cloned().collect();
             callback(KnownRegion { region: region.clone(), removed_stores, stores, heirs });
         }
     }

@@ -35,15 +35,15 @@ use crate::{
 };
 
 /// Two adjacent regions that meet at "m". The same store leads both.
-struct Pair {
-    cluster: Cluster,
-    leader: u64,
-    source: Region,
-    target: Region,
+pub(crate) struct Pair {
+    pub(crate) cluster: Cluster,
+    pub(crate) leader: u64,
+    pub(crate) source: Region,
+    pub(crate) target: Region,
 }
 
 impl Pair {
-    fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config) -> Self {
         let (mut cluster, leader) = with_config(config);
         let answer = cluster.admin(cluster.header(leader), split_at(&["m"]));
         cluster.settle();
@@ -53,34 +53,34 @@ impl Pair {
         Self { cluster, leader, source, target }
     }
 
-    fn prepare(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn prepare(&mut self) -> Result<(), Refusal> {
         let answer = self.cluster.admin(header_of(&self.source, self.leader), prepare(self.target.clone()));
         self.cluster.settle();
         answer.given().map(drop)
     }
 
     /// Freezes the source, and loses all confirmations, so that the merge cannot be committed.
-    fn freeze(&mut self) {
+    pub(crate) fn freeze(&mut self) {
         self.cluster.lost = Box::new(|message| message.extra_msg.as_ref().is_some_and(|it| it.r#type == FROZEN));
         self.prepare().unwrap();
         assert_eq!(self.source_states(), [PeerState::Merging; 3]);
     }
 
-    fn source_states(&mut self) -> [PeerState; 3] {
+    pub(crate) fn source_states(&mut self) -> [PeerState; 3] {
         [1, 2, 3].map(|store| self.record(store, self.source.id).state())
     }
 
-    fn record(&mut self, store: u64, region_id: u64) -> proto::raft_serverpb::RegionLocalState {
+    pub(crate) fn record(&mut self, store: u64, region_id: u64) -> proto::raft_serverpb::RegionLocalState {
         let records = region_states(&self.cluster.store(store).engines.kv).unwrap();
         records.into_iter().find(|record| record.region.as_ref().unwrap().id == region_id).unwrap()
     }
 
     /// The current state of a region on the leader's store.
-    fn current(&mut self, region_id: u64) -> Region {
+    pub(crate) fn current(&mut self, region_id: u64) -> Region {
         self.record(self.leader, region_id).region.unwrap()
     }
 
-    fn assert_merged(&mut self) -> Region {
+    pub(crate) fn assert_merged(&mut self) -> Region {
         assert_eq!(self.source_states(), [PeerState::Tombstone; 3]);
         let merged = self.current(self.target.id);
         assert_eq!((&merged.start_key, &merged.end_key), (&self.source.start_key, &self.target.end_key));
@@ -91,7 +91,7 @@ impl Pair {
         merged
     }
 
-    fn context(&self, region: &Region) -> kvrpcpb::Context {
+    pub(crate) fn context(&self, region: &Region) -> kvrpcpb::Context {
         let header = header_of(region, self.leader);
         kvrpcpb::Context {
             region_id: region.id,
@@ -101,12 +101,12 @@ impl Pair {
         }
     }
 
-    fn transactions(&self) -> TxnStore<RaftStorage<storage::MemEngine>> {
+    pub(crate) fn transactions(&self) -> TxnStore<RaftStorage<storage::MemEngine>> {
         TxnStore::new(RaftStorage::new(router(&self.cluster, self.leader).clone()), Limits::default())
     }
 
     /// Lets the cluster work until `future` is ready.
-    fn run<T>(&mut self, future: impl Future<Output = T>) -> T {
+    pub(crate) fn run<T>(&mut self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         for _ in 0..100 {
             match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
@@ -275,7 +275,9 @@ fn a_resolved_timestamp_does_not_cover_the_keys_that_a_merge_adds() {
     pair.cluster.tick(2);
     let merged = pair.assert_merged();
     assert!(!is_ready(&mut pair, &merged, "a"), "the source's locks were never checked");
+    assert_eq!(transactions.track_resolved(&[pair.context(&merged)]), 0);
     pair.run(transactions.resolve()).unwrap();
+    assert_ne!(transactions.track_resolved(&[pair.context(&merged)]), 0);
     assert!(is_ready(&mut pair, &merged, "a"));
 }
 

@@ -15,7 +15,7 @@ const CONFIG: &str = "[storage]\nwrite-buffer = \"1MiB\"\n[gc]\ninterval = \"1s\
     [raftstore]\nsplit-check-interval = \"500ms\"\nlog-gc-interval = \"200ms\"\n";
 
 /// Writes 24 MiB that do not compress.
-async fn fill(client: &RawClient, ttl: u64) {
+pub async fn fill(client: &RawClient, ttl: u64) {
     let random = RandomState::new();
     let value: Vec<u8> = (0..8192).flat_map(|n| random.hash_one(n).to_le_bytes()).collect();
     for number in 0..384 {
@@ -25,7 +25,7 @@ async fn fill(client: &RawClient, ttl: u64) {
 
 /// The most bytes that a store has in the SST files of both engines and the WAL of its data. The Raft engine recycles
 /// a fixed number of WAL files.
-fn disk_use(cluster: &Cluster) -> u64 {
+pub fn disk_use(cluster: &Cluster) -> u64 {
     let of_store = |number| {
         let files = [("kv", "sst"), ("kv", "log"), ("raft", "sst")].into_iter().flat_map(|(engine, extension)| {
             let entries = std::fs::read_dir(cluster.data_dir(number).join(engine)).expect("list a directory").flatten();

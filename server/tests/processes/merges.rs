@@ -10,14 +10,15 @@ use futures_util::TryStreamExt;
 use crate::change_feed::Replica;
 use crate::cluster::wait::{wait_true, wait_until};
 use crate::cluster::{Cluster, Options, START_BOUND};
+use crate::disk_space::{disk_use, fill};
 use crate::own_client::connect;
 use crate::splits::{ctl, run};
 use crate::{bank, transactions};
 
 const BOUND: Duration = Duration::from_secs(180);
-const SMALL_REGIONS: &str = "[raftstore]\nregion-max-size = \"96KiB\"\nregion-split-size = \"16KiB\"\n\
+const SMALL_REGIONS: &str = "[raftstore]\nregion-max-size = \"768KiB\"\nregion-split-size = \"256KiB\"\n\
                              split-check-interval = \"200ms\"\nstore-heartbeat = \"1s\"\nregion-heartbeat = \"2s\"\n\
-                             [gc]\ninterval = \"1s\"\n";
+                             log-gc-interval = \"1s\"\n[gc]\ninterval = \"1s\"\n";
 const PAIRS: usize = 300;
 
 async fn wait_for_regions(cluster: &Cluster, is_wanted: impl Fn(usize) -> bool) {
@@ -104,11 +105,11 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
         run(&cluster, &["region", "split", "--txn", account]);
     }
     let (raw, txns) = (client.raw(), client.transactions());
-    for number in 0..PAIRS {
-        raw.put(format!("k{number:05}"), "v".repeat(1_000)).await.expect("raw put");
-    }
+    let (official, empty_bytes) = (cluster.raw_client().await, disk_use(&cluster));
+    fill(&official, 0).await;
     write_all(&txns, Some(&"v".repeat(1_000))).await;
     wait_for_regions(&cluster, |count| count >= 20).await;
+    let (full_regions, full_bytes) = (cluster.regions().await.len(), disk_use(&cluster));
 
     raw.delete_range(bytes::Bytes::from("k")..bytes::Bytes::from("l")).await.expect("delete the raw keys");
     write_all(&txns, None).await;
@@ -148,6 +149,9 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
             if emptied <= 3 { Ok(()) } else { Err(run(&cluster, &["region", "list"])) }
         })
         .await;
+        wait_true("the disk space to return", BOUND, || disk_use(&cluster) < empty_bytes + full_bytes / 10).await;
+        eprintln!("regions: {full_regions} when full, {} now", cluster.regions().await.len());
+        eprintln!("bytes: {empty_bytes} when empty, {full_bytes} when full, {} now", disk_use(&cluster));
         let counts = || done.each_ref().map(|count| count.load(Ordering::SeqCst));
         let before = counts();
         let all_go_on = || counts().iter().zip(before).all(|(now, before)| *now >= before + 3);
@@ -162,5 +166,8 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
     replica.catch_up().await;
     assert_eq!(bank::total(&bank).await, bank::MONEY);
     assert_eq!(raw.scan(..).try_collect::<Vec<_>>().await.expect("raw scan"), []);
+    // In the cluster's last region, this scan would return the pair again and again.
+    raw.put("z", "last").await.expect("raw put");
+    assert_eq!(official.scan("y".to_owned().."zz".to_owned(), 10).await.expect("official scan").len(), 1);
     cluster.assert_running();
 }

@@ -43,6 +43,8 @@ struct Region {
     ts: u64,
     /// The keys for which that holds. A merge adds keys that may be resolved less far.
     range: (Bytes, Bytes),
+    /// The version of the region with that range.
+    version: u64,
     /// What the last reader who came too early knew of it.
     ctx: Context,
     rounds_left: u32,
@@ -85,8 +87,9 @@ impl Resolved {
         regions.values().map(|region| region.ctx.clone()).collect()
     }
 
-    fn advance<R>(&self, region_id: u64, ts: u64, read: &RegionReader<R>) {
-        if let Some(region) = self.regions().get_mut(&region_id) {
+    fn advance<R>(&self, ctx: &Context, ts: u64, read: &RegionReader<R>) {
+        if let Some(region) = self.regions().get_mut(&ctx.region_id) {
+            region.version = ctx.region_epoch.unwrap_or_default().version;
             region.ts = if covers(&region.range, read) { region.ts.max(ts) } else { ts };
             region.range = (read.start_key.clone(), read.end_key.clone());
         }
@@ -104,7 +107,8 @@ impl<S: Storage> TxnStore<S> {
     pub fn track_resolved(&self, regions: &[Context]) -> u64 {
         let track = |ctx: &Context| {
             self.resolved.want(ctx);
-            self.resolved.look(ctx.region_id).0
+            let (regions, version) = (self.resolved.regions(), ctx.region_epoch.unwrap_or_default().version);
+            regions.get(&ctx.region_id).filter(|region| region.version == version).map_or(0, |region| region.ts)
         };
         regions.iter().map(track).min().unwrap_or(0)
     }
@@ -138,7 +142,7 @@ impl<S: Storage> TxnStore<S> {
         let ts = self.concurrency.new_timestamp().await?;
         let looks = regions.iter().map(|ctx| async move {
             if let Ok((resolved, region)) = self.resolved_up_to(ctx, ts).await {
-                self.resolved.advance(ctx.region_id, resolved, &region);
+                self.resolved.advance(ctx, resolved, &region);
             }
         });
         join_all(looks).await;

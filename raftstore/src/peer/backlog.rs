@@ -1,0 +1,54 @@
+//! Bounds the memory of committed entries that wait for the apply worker.
+//!
+//! Owner: the peer. No client waits for a follower to apply, so its queue would grow for as long as RocksDB stalls
+//! writes. Invariant: the queue exceeds [`MAX_BYTES`] by at most one `Ready`; later entries wait in the log on disk.
+
+use std::collections::VecDeque;
+
+use raft_core::entry_size;
+use storage::Engine;
+
+use super::{Effects, Peer};
+use crate::{error::Result, message::ApplyWork};
+
+const MAX_BYTES: u64 = 8 << 20;
+
+/// The tasks that the apply worker has not finished.
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// The last index and the bytes of each.
+    tasks: VecDeque<(u64, u64)>,
+    bytes: u64,
+}
+
+impl Backlog {
+    fn push(&mut self, last_index: u64, bytes: u64) {
+        self.tasks.push_back((last_index, bytes));
+        self.bytes += bytes;
+    }
+
+    fn applied_to(&mut self, index: u64) {
+        let finished = self.tasks.partition_point(|(last_index, _)| *last_index <= index);
+        self.bytes -= self.tasks.drain(..finished).map(|(_, bytes)| bytes).sum::<u64>();
+    }
+}
+
+impl<E: Engine> Peer<E> {
+    /// Handles every `Ready`, without committed entries while the backlog is full.
+    pub(super) fn handle_readies(&mut self, effects: &mut Effects<E>) -> Result<()> {
+        self.backlog.applied_to(self.node.raft.applied());
+        loop {
+            self.node.set_apply_paused(self.backlog.bytes >= MAX_BYTES);
+            if !self.may_take_ready() {
+                return Ok(());
+            }
+            let earlier = effects.apply.len();
+            self.handle_ready(effects)?;
+            for work in effects.apply.iter().skip(earlier) {
+                if let ApplyWork::Entries(task) = work {
+                    self.backlog.push(self.node.raft.handed_over(), task.entries.iter().map(entry_size).sum());
+                }
+            }
+        }
+    }
+}
