@@ -32,36 +32,37 @@ fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
         "{:<8} {:>16} {:>14} {:>14} {:>26}",
         "engine", "keys written/s", "gets/s", "rows scanned/s", "rows/s, 10 old versions"
     );
-    measure("memory", MemEngine::new(), keys, |_| Ok(()))?;
+    measure("memory", [MemEngine::new(), MemEngine::new()], keys, |_| Ok(()))?;
     let folder = tempfile::tempdir_in(Path::new(&parent))?;
-    let engine = RocksEngine::open(folder.path(), RocksOptions::kv())?;
-    measure("rocksdb", engine, keys, |engine| engine.flush().and_then(|()| engine.compact(Cf::Write)))?;
+    let open = |name| RocksEngine::open(folder.path().join(name), RocksOptions::kv());
+    let engines = [open("new")?, open("old")?];
+    measure("rocksdb", engines, keys, |engine| engine.flush().and_then(|()| engine.compact(Cf::Write)))?;
     Ok(())
 }
 
-fn measure<E: Engine>(name: &str, engine: E, keys: u64, settle: impl Fn(&E) -> Result<()>) -> Result<()> {
-    let store = TxnStore::new(Standalone::new(engine.clone()), Limits::default());
+fn measure<E: Engine>(name: &str, engines: [E; 2], keys: u64, settle: impl Fn(&E) -> Result<()>) -> Result<()> {
+    let [store, aged] = engines.clone().map(|engine| TxnStore::new(Standalone::new(engine), Limits::default()));
     let begin = Instant::now();
     write_all(&store, keys, 1);
     let writes = keys as f64 / begin.elapsed().as_secs_f64();
-    settle(&engine)?;
-    let gets = best(|| get_all(&store, keys, 100));
-    let rows = best(|| scan_all(&store, keys, 100));
-    (1..=OLD_VERSIONS).for_each(|round| write_all(&store, keys, 100 * round + 1));
-    settle(&engine)?;
-    let later = best(|| scan_all(&store, keys, u64::MAX >> 1));
+    (0..=OLD_VERSIONS).for_each(|round| write_all(&aged, keys, 100 * round + 1));
+    engines.iter().try_for_each(settle)?;
+    let [gets] = best([&|| get_all(&store, keys, 100)]);
+    let [rows, later] = best([&|| scan_all(&store, keys, 100), &|| scan_all(&aged, keys, u64::MAX >> 1)]);
     println!("{name:<8} {writes:>16.0} {gets:>14.0} {rows:>14.0} {later:>14.0} ({:.2}x slower)", rows / later);
     Ok(())
 }
 
-/// The best of a second's rounds: what disturbs a round makes it slower, never faster.
-fn best(round: impl Fn() -> u64) -> f64 {
-    let (begin, mut best) = (Instant::now(), 0.0_f64);
-    while begin.elapsed() < LONG_ENOUGH {
-        let before = Instant::now();
-        best = best.max(round() as f64 / before.elapsed().as_secs_f64());
+/// The best rate of each kind of round, since noise only slows a round down. The kinds alternate, to share the noise.
+fn best<const N: usize>(rounds: [&dyn Fn() -> u64; N]) -> [f64; N] {
+    let (begin, mut rates) = (Instant::now(), [0.0_f64; N]);
+    while begin.elapsed() < LONG_ENOUGH * N as u32 {
+        for (round, best) in rounds.iter().zip(&mut rates) {
+            let before = Instant::now();
+            *best = best.max(round() as f64 / before.elapsed().as_secs_f64());
+        }
     }
-    best
+    rates
 }
 
 fn key(number: u64) -> Bytes {

@@ -1,4 +1,4 @@
-//! The etcd transactions that the benchmarks compare with.
+//! The etcd requests that the benchmarks compare with.
 
 use bytes::Bytes;
 use client::Pair;
@@ -11,6 +11,11 @@ use tonic::transport::Channel;
 /// etcd's default limit on the operations of a transaction.
 pub const MAX_OPERATIONS: usize = 128;
 const MISSING: &str = "a preloaded key is missing";
+
+pub async fn put(channel: &Channel, key: Bytes, value: Bytes) -> Result<(), String> {
+    let response = KvClient::new(channel.clone()).put(PutRequest { key, value, ..Default::default() }).await;
+    response.map(drop).map_err(|status| status.to_string())
+}
 
 /// Puts the pairs if all conditions hold. Returns whether they did.
 pub async fn put_if(channel: &Channel, compare: Vec<Compare>, pairs: Vec<Pair>) -> Result<bool, String> {

@@ -9,6 +9,8 @@ use super::target::Target;
 
 /// Length of a value.
 pub const VALUE_LEN: usize = 128;
+/// As in the examples for etcd's own benchmark tool.
+pub const CLIENTS_PER_CONNECTION: usize = 10;
 const VALUE: [u8; VALUE_LEN] = [b'v'; VALUE_LEN];
 /// Keys that exist before the first phase; reads pick from these.
 pub const PRELOADED_KEYS: u64 = 10_000;

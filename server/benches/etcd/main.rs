@@ -20,7 +20,7 @@ mod report;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Options, process};
-use common::load::{self, Operation};
+use common::load::{self, CLIENTS_PER_CONNECTION, Operation};
 use common::members::{self, Members};
 use common::settings;
 use common::target::{Target, connect, own_client};
@@ -30,7 +30,6 @@ use report::{Measured, Report, Row, Side};
 use tikv_client::RawClient;
 
 const WARM_UP: Duration = Duration::from_millis(700);
-const CLIENTS_PER_CONNECTION: usize = 10;
 /// The kernel counts processor time in hundredths of a second.
 const MICROS_PER_TICK: f64 = 10_000.0;
 

@@ -21,13 +21,12 @@ use std::time::{Duration, Instant};
 use cluster::process;
 use comfy_table::{Table, presets};
 use common::data::{DataSet, Kind};
-use common::load::{self, Phase, median};
+use common::load::{self, CLIENTS_PER_CONNECTION, Phase, median};
 use common::{members, settings};
 use servers::Servers;
 use workload::{Worker, Workload};
 
 const WARM_UP: Duration = Duration::from_millis(700);
-const CLIENTS_PER_CONNECTION: usize = 10;
 /// The size of YCSB's records.
 const VALUE_BYTES: usize = 1000;
 const LOAD_JOBS: usize = 4;

@@ -69,7 +69,7 @@ impl Worker {
     async fn put(&self, record: u64) -> Result<(), String> {
         let (key, value) = self.data.pair(record);
         match (&self.connection, self.data.kind) {
-            (Connection::Etcd(channel), _) => etcd::put_if(channel, Vec::new(), vec![(key, value)]).await.map(drop),
+            (Connection::Etcd(channel), _) => etcd::put(channel, key, value).await,
             (Connection::TinyKv(client), Kind::Raw) => client.raw().put(key, value).await.map_err(text),
             (Connection::TinyKv(client), _) => self.data.put(client, vec![(key, value)]).await.map_err(text),
         }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use batched::Batched;
 use cluster::{Cluster, Options, process};
-use common::load::{self, Operation, Phase};
+use common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
 use common::members::{self, Members};
 use common::settings;
 use common::target::{Target, connect};
@@ -31,7 +31,6 @@ use tonic_health::pb::health_client::HealthClient;
 use work::{Reader, Work};
 
 const WARM_UP: Duration = Duration::from_millis(700);
-const CLIENTS_PER_CONNECTION: usize = 10;
 /// Clients that put beside the readers. They have connections of their own, and what the servers do for them counts for the reads.
 const WRITERS: usize = 64;
 /// The kernel counts processor time in hundredths of a second.

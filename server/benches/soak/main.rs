@@ -13,13 +13,12 @@ use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Options, process};
 use comfy_table::{Table, presets};
-use common::load::{self, Operation};
+use common::load::{self, CLIENTS_PER_CONNECTION, Operation};
 use common::settings;
 use common::target::Target;
 use serde_json::json;
 use tikv_client::RawClient;
 
-const CLIENTS_PER_CONNECTION: usize = 10;
 /// How long the cluster is left alone before its idle memory is read.
 const IDLE: Duration = Duration::from_secs(5);
 const NO_WARM_UP: Duration = Duration::ZERO;

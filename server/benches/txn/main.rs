@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, Options};
 use comfy_table::{CellAlignment, Table, presets};
-use common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, median};
+use common::load::{self, CLIENTS_PER_CONNECTION, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, median};
 use common::members::{self, Members};
 use common::target::{Target, connect, own_client};
 use common::{etcd, load::key, settings};
@@ -24,7 +24,6 @@ use tikv_client::{CheckLevel, RawClient, Timestamp, Transaction, TransactionClie
 use tonic::transport::Channel;
 
 const WARM_UP: Duration = Duration::from_millis(700);
-const CLIENTS_PER_CONNECTION: usize = 10;
 
 /// What the clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
