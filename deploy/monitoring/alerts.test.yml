@@ -183,6 +183,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'tinykv_engine_write_stall_seconds_total{cluster="bad",instance="s1",engine="kv"}'
+        values: 0+9x70
+      - series: 'tinykv_engine_write_stall_seconds_total{cluster="good",instance="s1",engine="kv"}'
+        values: 0+3x70
+    alert_rule_test:
+      - { alertname: TinyKVWriteStalls, eval_time: 0m, exp_alerts: [] }
+      - alertname: TinyKVWriteStalls
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad, instance: s1, engine: kv }
+            exp_annotations:
+              summary: "The kv engine at s1 stalls writes."
+              manual: docs/operate/large-stores.md#write-stalls
+
+  - interval: 1m
+    input_series:
       - series: 'tinykv_corrupted_regions{cluster="bad",job="tinykv-store",instance="s1"}'
         values: 1x70
       - series: 'tinykv_corrupted_regions{cluster="good",job="tinykv-store",instance="s1"}'

@@ -90,6 +90,14 @@ groups:
           summary: "The store at {{ $labels.instance }} rejects writes because its disk is full."
           manual: docs/operate/troubleshooting.md#a-full-disk
 
+      - alert: TinyKVWriteStalls
+        expr: rate(tinykv_engine_write_stall_seconds_total[5m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.engine }} engine at {{ $labels.instance }} stalls writes."
+          manual: docs/operate/large-stores.md#write-stalls
+
       - alert: TinyKVCorruptedReplicas
         expr: tinykv_corrupted_regions > 0
         for: 10m

@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use bytes::{Buf, Bytes};
 use prost::Message;
 use tonic::Status;
-use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 thread_local! {
     /// Parts that may still be decoded.
@@ -148,6 +148,13 @@ impl tonic::codec::Codec for AnyCodec {
     }
 }
 
+/// Most unary messages are small. tonic's default of 8 KiB each way pushes concurrent calls out of the CPU's cache.
+fn unary_buffer() -> BufferSettings {
+    const INITIAL_BYTES: usize = 256;
+    const YIELD_BYTES: usize = 32 << 10;
+    BufferSettings::new(INITIAL_BYTES, YIELD_BYTES)
+}
+
 impl Encoder for AnyCodec {
     type Item = Box<dyn Outgoing>;
     type Error = Status;
@@ -155,6 +162,10 @@ impl Encoder for AnyCodec {
     fn encode(&mut self, message: Box<dyn Outgoing>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         message.write(buffer);
         Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        unary_buffer()
     }
 }
 
@@ -164,6 +175,10 @@ impl Decoder for AnyCodec {
 
     fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         Ok(Some(bytes.copy_to_bytes(bytes.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        unary_buffer()
     }
 }
 

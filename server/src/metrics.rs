@@ -212,6 +212,8 @@ pub struct Metrics {
     pub leaders: IntGauge,
     /// Bytes of memory by part of the engine.
     pub engine_memory: prometheus::IntGaugeVec,
+    /// Seconds of write stalls by engine. The lock keeps concurrent scrapes from adding the same time twice.
+    write_stalls: Mutex<prometheus::CounterVec>,
     /// Counters of the raftstore, which counts by itself; copied before they are printed.
     raftstore: Mutex<BTreeMap<&'static str, IntCounter>>,
     /// The raftstore's `sets_aside` as a gauge: it counts what is on disk, so it does not restart from zero.
@@ -339,6 +341,13 @@ impl Metrics {
                     &["engine", "part"],
                 ),
             ),
+            write_stalls: Mutex::new(registered(
+                &registry,
+                prometheus::CounterVec::new(
+                    Opts::new("tinykv_engine_write_stall_seconds_total", "Time for which RocksDB has stalled writes"),
+                    &["engine"],
+                ),
+            )),
             raftstore: Mutex::default(),
             registry,
         };
@@ -374,6 +383,13 @@ impl Metrics {
         let writes = [Command::RawPut, Command::RawBatchPut, Command::KvPrewrite, Command::KvCommit];
         let slow = writes.map(|command| self.slow[command as usize].load(Ordering::Relaxed));
         (writes.map(|command| self.count(command)).iter().sum(), slow.iter().sum())
+    }
+
+    /// Copies an engine's total stall time.
+    pub(crate) fn copy_write_stalls(&self, engine: &str, total: std::time::Duration) {
+        let counters = self.write_stalls.lock().unwrap_or_else(PoisonError::into_inner);
+        let counter = counters.with_label_values(&[engine]);
+        counter.inc_by((total.as_secs_f64() - counter.get()).max(0.0));
     }
 
     /// Copies counters of the raftstore: name, help, count.

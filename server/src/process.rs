@@ -69,7 +69,7 @@ pub fn run_with(settings: &Settings, standalone: bool) -> Result<()> {
         .build()
         .map_err(|e| Error::Serve { server: "async runtime", reason: e.to_string() })?;
     let asked_to_stop = Arc::new(AtomicBool::new(false));
-    let result = runtime.block_on(serve(config, standalone, &log, asked_to_stop.clone()));
+    let result = runtime.block_on(serve(settings, standalone, &log, asked_to_stop.clone()));
     // Not in the background: a task may hold an engine, which must be closed before the process takes itself apart.
     runtime.shutdown_timeout(TASKS_END);
     match &result {
@@ -102,10 +102,10 @@ fn begin_anew() -> Error {
     Error::Io { action: "run", path: program, source }
 }
 
-async fn serve(config: &Config, standalone: bool, log: &Logger, asked_to_stop: Arc<AtomicBool>) -> Result<()> {
+async fn serve(settings: &Settings, standalone: bool, log: &Logger, asked_to_stop: Arc<AtomicBool>) -> Result<()> {
     // Taken before the start, so that a signal during it is not lost.
     let (mut term, mut int) = (listen_for(SignalKind::terminate())?, listen_for(SignalKind::interrupt())?);
-    info!(log, "starting"; "version" => program::version(), "data_dir" => %config.storage.data_dir.display());
+    info!(log, "starting"; "version" => program::version(), "data_dir" => %settings.config.storage.data_dir.display());
     let signalled = async move {
         tokio::select! {
             _ = term.recv() => {}
@@ -115,7 +115,11 @@ async fn serve(config: &Config, standalone: bool, log: &Logger, asked_to_stop: A
     };
     tokio::pin!(signalled);
     let open = async {
-        if standalone { node::open_standalone(config, log).await } else { node::open_replicated(config, log).await }
+        if standalone {
+            node::open_standalone_with(settings, log).await
+        } else {
+            node::open_replicated_with(settings, log).await
+        }
     };
     let node = tokio::select! {
         node = open => node?,

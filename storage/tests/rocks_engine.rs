@@ -4,6 +4,8 @@
 
 #[path = "support/reclaim.rs"]
 mod reclaim;
+#[path = "support/versions.rs"]
+mod versions;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -6,8 +6,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// With fewer files than this nothing works for long.
 const FEWEST: u64 = 256;
-/// What engines, snapshots, logs and outgoing connections take at most when there is plenty.
-const PLENTY: u64 = 2048;
+/// The most that the Raft engine, snapshots, logs and outgoing connections take. The KV engine has a quarter of the limit.
+const PLENTY: u64 = 1536;
 
 /// The share of each part of a process in the files that it may open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl FileBudget {
 
     /// Connections of clients and other members.
     pub fn connections(self) -> usize {
-        (self.limit / 4).max(self.limit.saturating_sub(PLENTY)).try_into().unwrap_or(usize::MAX)
+        (self.limit / 4).max((self.limit - self.limit / 4).saturating_sub(PLENTY)).try_into().unwrap_or(usize::MAX)
     }
 
     /// Connections of people and scripts that look at the process.
@@ -72,7 +72,7 @@ mod tests {
     fn however_few_files_there_are_a_quarter_is_left_for_everything_else() {
         for limit in [256, 1024, 4096, 20_000, 1 << 20, u64::MAX] {
             let budget = FileBudget { limit };
-            let engines = (budget.data_tables(512) + budget.log_tables(128)) as u64;
+            let engines = budget.data_tables(i32::MAX) as u64 + budget.log_tables(128) as u64;
             let taken = budget.connections() as u64 + budget.onlookers() as u64 + engines;
             assert!(limit - taken >= (limit / 4).min(512), "{limit}: {budget:?} takes {taken}");
             assert!(budget.connections() >= 64 && budget.onlookers() >= 8);

@@ -5,6 +5,7 @@
 //! top and names the key and the remedy in each message.
 
 mod compat;
+mod rocksdb;
 mod settings;
 mod units;
 mod validate;
@@ -18,6 +19,7 @@ use std::path::{Path, PathBuf};
 use security::Settings as SecuritySettings;
 use serde::{Deserialize, Serialize};
 
+pub use rocksdb::RocksDbConfig;
 pub use settings::Settings;
 pub use units::{ByteSize, Millis};
 
@@ -25,7 +27,7 @@ use crate::Result;
 
 /// The whole configuration of a store process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[serde(from = "settings::File")]
 pub struct Config {
     /// Addresses, threads and limits of the gRPC edge.
     pub server: ServerConfig,

@@ -5,7 +5,7 @@ use std::path::Path;
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, LogConfig, compat};
+use super::{Config, LogConfig, RocksDbConfig, compat};
 use crate::{Error, Result};
 
 /// Everything that a store process is configured with.
@@ -16,12 +16,22 @@ pub struct Settings {
     pub config: Config,
     /// `log.format`.
     pub log_format: Format,
+    /// The section `[rocksdb]`.
+    pub rocksdb: RocksDbConfig,
 }
 
-#[derive(Deserialize)]
-struct NewerKeys {
-    #[serde(default)]
+/// The sections of a file.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct File {
+    server: super::ServerConfig,
     log: Section,
+    storage: super::StorageConfig,
+    rocksdb: RocksDbConfig,
+    raftstore: super::RaftstoreConfig,
+    gc: super::GcConfig,
+    scheduler: super::SchedulerConfig,
+    security: security::Settings,
 }
 
 impl Settings {
@@ -40,34 +50,40 @@ impl Settings {
 
     pub(super) fn parse(text: &str) -> Result<(Self, Vec<String>)> {
         let invalid = |e: toml::de::Error| Error::Config(e.to_string().trim_end().to_owned());
-        let mut config = toml::from_str(text).map_err(invalid)?;
+        let file: File = toml::from_str(text).map_err(invalid)?;
+        file.rocksdb.validate()?;
+        let (log_format, rocksdb, mut config) = (file.log.format, file.rocksdb.clone(), file.into());
         let warnings = compat::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
-        let newer: NewerKeys = toml::from_str(text).map_err(invalid)?;
-        Ok((Self { config, log_format: newer.log.format }, warnings))
+        Ok((Self { config, log_format, rocksdb }, warnings))
     }
 
     /// The settings as a file that [`Settings::from_file`] reads.
     pub fn to_toml(&self) -> String {
-        #[derive(Serialize)]
-        struct File<'a> {
-            server: &'a super::ServerConfig,
-            log: Section,
-            storage: &'a super::StorageConfig,
-            raftstore: &'a super::RaftstoreConfig,
-            gc: &'a super::GcConfig,
-            scheduler: &'a super::SchedulerConfig,
-            security: &'a security::Settings,
-        }
-        let Config { server, log, storage, raftstore, gc, scheduler, security } = &self.config;
+        let Config { server, log, storage, raftstore, gc, scheduler, security } = self.config.clone();
         let log = Section::new(&log.level, &log.file, self.log_format);
-        toml::to_string_pretty(&File { server, log, storage, raftstore, gc, scheduler, security })
-            .expect("invariant: a configuration is plain tables, strings and numbers")
+        toml::to_string_pretty(&File {
+            server,
+            log,
+            storage,
+            rocksdb: self.rocksdb.clone(),
+            raftstore,
+            gc,
+            scheduler,
+            security,
+        })
+        .expect("invariant: a configuration is plain tables, strings and numbers")
     }
 }
 
 impl From<Config> for Settings {
     fn from(config: Config) -> Self {
-        Self { config, log_format: Format::default() }
+        Self { config, ..Self::default() }
+    }
+}
+
+impl From<File> for Config {
+    fn from(File { server, log, storage, raftstore, gc, scheduler, security, .. }: File) -> Self {
+        Self { server, log: log.into(), storage, raftstore, gc, scheduler, security }
     }
 }
 
@@ -80,6 +96,21 @@ impl From<Section> for LogConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_rocksdb_section_is_read_checked_and_printed() {
+        let (settings, _) = Settings::parse("[rocksdb]\nmax-open-files = 99\nmax-background-jobs = 7").unwrap();
+        assert_eq!(settings.rocksdb, RocksDbConfig { max_open_files: 99, max_background_jobs: 7 });
+        assert_eq!(Settings::parse(&settings.to_toml()).unwrap().0, settings);
+        for (line, expected) in [
+            ("rocksdb.max-open-files = -1", "rocksdb.max-open-files: must be from 64"),
+            ("rocksdb.max-background-jobs = 1", "rocksdb.max-background-jobs: must be from 2"),
+            ("rocksdb.jobs = 3", "max-background-jobs"),
+        ] {
+            let error = Settings::parse(line).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
 
     #[test]
     fn the_log_format_is_read_and_printed() {

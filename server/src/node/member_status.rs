@@ -52,6 +52,9 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
         metrics.damaged_regions.set(i64::try_from(damaged).unwrap_or(i64::MAX));
         metrics.leaders.set(i64::try_from(statuses.iter().filter(leads).count()).unwrap_or(i64::MAX));
         for (engine, extras) in &self.extras {
+            if let Some(total) = extras.stall_time() {
+                metrics.copy_write_stalls(engine, total);
+            }
             for (part, bytes) in extras.memory() {
                 let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
                 metrics.engine_memory.with_label_values(&[*engine, part]).set(bytes);

@@ -40,6 +40,8 @@ use edge::Edge;
 pub use edge::Ports;
 #[cfg(feature = "rocksdb")]
 pub use open::{open_replicated, open_standalone};
+#[cfg(feature = "rocksdb")]
+pub(crate) use open::{open_replicated_with, open_standalone_with};
 
 use std::net::SocketAddr;
 

@@ -1,6 +1,7 @@
 //! From a configuration to a running store: ports, data folder, engines.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use client::Endpoints;
 use listener::FileBudget;
@@ -17,7 +18,7 @@ use super::reclaimer::Reclaimer;
 use super::replicated::{self, EngineExtras, Membership};
 use super::{Node, Ports, repair, standalone};
 use crate::clock::SystemClock;
-use crate::config::Config;
+use crate::config::{Config, Settings};
 use crate::data_dir::{DataDir, Kind, Owner};
 use crate::{Error, Result};
 
@@ -28,12 +29,17 @@ const OPENING: &str = "starting: opening the data directory";
 /// # Errors
 /// A busy port, a data folder that cannot be used, an engine that does not open.
 pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
+    open_standalone_with(&config.clone().into(), log).await
+}
+
+pub(crate) async fn open_standalone_with(settings: &Settings, log: &Logger) -> Result<Node> {
+    let config = &settings.config;
     let security = Security::open(&config.security, log)?;
     let mut ports = Ports::bind(&config.server).await?.secured(security);
     ports.serve_status(&config.server, log);
     ports.readiness().set_not_ready(OPENING);
     let mut dir = DataDir::open(&config.storage.data_dir, Kind::Standalone)?;
-    let mut options = kv_options(config);
+    let mut options = kv_options(settings);
     // Here the engine's own log is synced by every write, as the raft log is in a replicated store, and it takes in no tables.
     let raft_log = RocksOptions::raft_log();
     (options.recycled_wal_files, options.primed_wal_files) = (raft_log.recycled_wal_files, raft_log.primed_wal_files);
@@ -60,6 +66,11 @@ pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
 /// # Errors
 /// A busy port, a data folder that cannot be used or belongs to another cluster, a scheduler that refuses this store.
 pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
+    open_replicated_with(&config.clone().into(), log).await
+}
+
+pub(crate) async fn open_replicated_with(settings: &Settings, log: &Logger) -> Result<Node> {
+    let config = &settings.config;
     let security = Security::open(&config.security, log)?;
     let mut ports = Ports::bind(&config.server).await?.secured(security.clone());
     ports.serve_status(&config.server, log);
@@ -71,8 +82,8 @@ pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
         return Err(replicated::wrong_cluster(store_id, cluster_id, scheduler.cluster_id()));
     }
     ports.readiness().set_not_ready(OPENING);
-    let mut dir = repaired(dir, kv_options(config), log.clone()).await?;
-    let kv = open_engine(dir.kv(), kv_options(config)).await.map_err(|error| match error {
+    let mut dir = repaired(dir, kv_options(settings), log.clone()).await?;
+    let kv = open_engine(dir.kv(), kv_options(settings)).await.map_err(|error| match error {
         // A table is another matter: the next start gets rid of it.
         Error::Storage(storage::Error::Corrupted { message }) if damaged_table(&message).is_none() => {
             repair::beyond_repair(&dir, &message)
@@ -122,6 +133,10 @@ impl EngineExtras for RocksEngine {
         )
     }
 
+    fn stall_time(&self) -> Option<Duration> {
+        self.write_stall_time().ok()
+    }
+
     fn reclaim(&self) -> storage::Result<()> {
         self.flush_deletions()
     }
@@ -144,9 +159,10 @@ async fn open_engine(path: std::path::PathBuf, options: RocksOptions) -> Result<
     }
 }
 
-fn kv_options(config: &Config) -> RocksOptions {
+fn kv_options(Settings { config, rocksdb, .. }: &Settings) -> RocksOptions {
     let mut options = RocksOptions::kv();
-    options.max_open_files = FileBudget::of_process().data_tables(options.max_open_files);
+    options.max_open_files = FileBudget::of_process().data_tables(rocksdb.max_open_files);
+    options.max_background_jobs = rocksdb.max_background_jobs;
     options.block_cache_bytes = config.storage.block_cache.as_usize();
     options.write_buffer_bytes = config.storage.write_buffer.as_usize();
     options.total_write_buffer_bytes = options.write_buffer_bytes.saturating_mul(3);

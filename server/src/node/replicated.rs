@@ -60,6 +60,11 @@ pub trait EngineExtras: Send + Sync + 'static {
     /// Bytes of memory, by part.
     fn memory(&self) -> Vec<(&'static str, u64)>;
 
+    /// How long writes have waited for flushes and compactions, if the engine can tell.
+    fn stall_time(&self) -> Option<Duration> {
+        None
+    }
+
     /// Gives the room of what was deleted back to the disk.
     ///
     /// # Errors

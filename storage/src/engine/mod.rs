@@ -44,6 +44,15 @@ pub trait Reader {
     fn passing_cursor(&self, cf: Cf, lower: Option<&[u8]>, upper: Option<&[u8]>) -> Result<Self::Cursor<'_>> {
         self.cursor(cf, lower, upper)
     }
+
+    /// Opens a cursor at the first record of [`Cf::Write`] in `[lower, upper)`, a range of the versions of one key.
+    /// `lower` must end with a timestamp, and the cursor may only move by [`next`](Cursor::next). In return the engine
+    /// can skip the files that lack the key.
+    fn versions_cursor(&self, lower: &[u8], upper: &[u8]) -> Result<Self::Cursor<'_>> {
+        let mut cursor = self.cursor(Cf::Write, Some(lower), Some(upper))?;
+        cursor.seek_to_first();
+        Ok(cursor)
+    }
 }
 
 /// A position in the ordered pairs of one column family.

@@ -5,6 +5,8 @@ use bytes::Bytes;
 use crate::{Error, Result, codec};
 
 const TIMESTAMP: usize = 8;
+/// A suffix that sorts after every timestamp.
+pub(super) const AFTER_VERSIONS: &[u8] = b"\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFF\0";
 
 /// E(key), the memcomparable encoding of a user key. It is a prefix of all versions of this key, and of no other key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,7 +43,7 @@ impl Key {
 
     /// A bound after all versions of this key, and before those of the next.
     pub fn end(&self) -> Bytes {
-        [&self.0[..], &[0xFF; TIMESTAMP], &[0]].concat().into()
+        [&self.0[..], AFTER_VERSIONS].concat().into()
     }
 
     /// Decodes the user key.

@@ -18,6 +18,7 @@
 mod garbage;
 mod key;
 mod lock_record;
+mod long_values;
 mod patience;
 mod rc_check_ts;
 mod records;

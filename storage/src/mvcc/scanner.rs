@@ -11,11 +11,13 @@
 //! A locked key does not end a scan: its row holds the blocking lock.
 
 use std::borrow::Cow;
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use proto::kvrpcpb::LockInfo;
 
-use super::key::to_user_in;
+use super::key::{AFTER_VERSIONS, to_user_in};
+use super::long_values::LongValues;
 use super::records::StoredWrite;
 use super::transaction::value_of;
 use super::{Key, Lock, LockKind, Sight, View, WriteKind, split_versioned};
@@ -65,6 +67,8 @@ pub struct Scanner<'a, R: Reader + 'a> {
     /// The timestamp of the record under `writes`, if that record belongs to the current key.
     at: Option<u64>,
     short_value: Vec<u8>,
+    /// Never contended. The lock lets a row fetch its value through `&self`.
+    long_values: Mutex<LongValues<'a, R>>,
 }
 
 impl<'a, R: Reader> Scanner<'a, R> {
@@ -90,7 +94,22 @@ impl<'a, R: Reader> Scanner<'a, R> {
             }
         }
         let (keys, steps, (key, user_key, short_value)) = (0, STEPS, Default::default());
-        Ok(Self { reader, view, locks, writes, reverse, key_only, keys, steps, key, user_key, at: None, short_value })
+        let long_values = Mutex::new(LongValues::new(reader, upper));
+        Ok(Self {
+            reader,
+            view,
+            locks,
+            writes,
+            reverse,
+            key_only,
+            keys,
+            steps,
+            key,
+            user_key,
+            at: None,
+            short_value,
+            long_values,
+        })
     }
 
     /// Returns the next key at which the reader sees a value or is blocked by a lock; `None` at the end.
@@ -129,10 +148,17 @@ impl<'a, R: Reader> Scanner<'a, R> {
     }
 
     fn fetch(&self, start_ts: u64, short: Option<Bytes>) -> Result<Cow<'_, [u8]>> {
-        match self.key_only {
-            true => Ok(Cow::Borrowed(&[])),
-            false => Ok(Cow::Owned(value_of(self.reader, &Key::from_encoded(&self.key), start_ts, short)?.into())),
+        if self.key_only {
+            return Ok(Cow::Borrowed(&[]));
         }
+        let mut long_values = self.long_values.lock().unwrap_or_else(PoisonError::into_inner);
+        if short.is_none()
+            && !self.reverse
+            && let Some(value) = long_values.find(&self.key, start_ts)
+        {
+            return Ok(Cow::Owned(value));
+        }
+        Ok(Cow::Owned(value_of(self.reader, &Key::from_encoded(&self.key), start_ts, short)?.into()))
     }
 
     /// Selects the next key that has a lock or write records, and sets `user_key`. Returns false at the end. It moves
@@ -239,7 +265,10 @@ impl<'a, R: Reader> Scanner<'a, R> {
         }
         if self.at.is_some() {
             self.steps = 1;
-            self.writes.seek(&Key::from_encoded(&self.key).end());
+            let length = self.key.len();
+            self.key.extend_from_slice(AFTER_VERSIONS);
+            self.writes.seek(&self.key);
+            self.key.truncate(length);
         }
         Ok(found)
     }

@@ -194,8 +194,7 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
 
     /// Visits the key's write records at or before `ts`, newest first, until `visit` returns false.
     fn visit_writes(&self, key: &Key, ts: u64, mut visit: impl FnMut(u64, Write) -> bool) -> Result<()> {
-        let mut cursor = self.reader.cursor(Cf::Write, Some(&key.at(ts)), Some(&key.end()))?;
-        cursor.seek_to_first();
+        let mut cursor = self.reader.versions_cursor(&key.at(ts), &key.end())?;
         while cursor.valid() {
             pass_record()?;
             let (_, commit_ts) = split_versioned(cursor.key())?;

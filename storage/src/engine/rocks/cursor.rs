@@ -21,6 +21,8 @@ impl<'a> RocksCursor<'a> {
 /// Read options that hold an iterator to `[lower, upper)`.
 pub(super) fn read_options(lower: Option<&[u8]>, upper: Option<&[u8]>) -> ReadOptions {
     let mut options = ReadOptions::default();
+    // Otherwise a seek in `Cf::Write` would skip the files that have no version of the sought key.
+    options.set_total_order_seek(true);
     let reversed = matches!((lower, upper), (Some(lower), Some(upper)) if lower > upper);
     if let Some(upper) = upper {
         options.set_iterate_upper_bound(upper);

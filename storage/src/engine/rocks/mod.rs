@@ -123,7 +123,10 @@ impl RocksEngine {
     }
 
     fn rocks_batch(&self, batch: &WriteBatch) -> Result<rocksdb::WriteBatch> {
-        let mut rocks = rocksdb::WriteBatch::default();
+        // Room for RocksDB's header, and for each operation's tag and lengths, so that the buffer never has to grow.
+        const FRAMING_BYTES: usize = 12;
+        let mut rocks =
+            rocksdb::WriteBatch::with_capacity_bytes(batch.size_bytes() + (batch.len() + 1) * FRAMING_BYTES);
         for op in batch.ops() {
             let handle = self.inner.handle(op.cf())?;
             match op {

@@ -1,6 +1,8 @@
 //! How a database is tuned. Two presets cover the server: [`RocksOptions::kv`] for data, [`RocksOptions::raft_log`] for Raft's log.
 
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options, SliceTransform,
+};
 
 use super::expiry_filter::{Expiry, ExpiryFilterFactory};
 use crate::Cf;
@@ -13,6 +15,9 @@ const DELETIONS: (usize, usize, f64) = (1024, 768, 0.5);
 
 /// A memtable with this many range tombstones is flushed. The first read after each new one sorts them all again.
 const MAX_RANGE_TOMBSTONES: u32 = 500;
+
+/// The share of a memtable for its bloom filter, which spares most reads of a large store a search of the skip list.
+const MEMTABLE_FILTER_SHARE: f64 = 0.02;
 
 /// Options of a database. All sizes are bytes; together they bound the memory that the database takes:
 /// `block_cache_bytes + total_write_buffer_bytes` plus a few MiB.
@@ -137,6 +142,15 @@ impl RocksOptions {
         table.set_cache_index_and_filter_blocks(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_bloom_filter(10.0, false);
+        // A whole file's index or filter can exceed a shard of the cache, and would then be read for every lookup.
+        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
+        options.set_memtable_whole_key_filtering(cf != Cf::Write);
+        if cf == Cf::Write {
+            options.set_prefix_extractor(without_timestamp());
+            table.set_whole_key_filtering(false);
+        }
         options.set_block_based_table_factory(&table);
         // Where most of what was written is deletions, merging gives room back at once instead of some day.
         options.add_compact_on_deletion_collector_factory(DELETIONS.0, DELETIONS.1, DELETIONS.2);
@@ -145,4 +159,16 @@ impl RocksOptions {
         }
         options
     }
+}
+
+/// Makes bloom filters hold MVCC keys without their timestamps, which a seek does not know.
+///
+/// Each SST file records this name, and RocksDB ignores a filter with another. Change the name with the function.
+fn without_timestamp() -> SliceTransform {
+    const TIMESTAMP: usize = size_of::<u64>();
+    SliceTransform::create(
+        "tinykv.without-timestamp",
+        |key| &key[..key.len().saturating_sub(TIMESTAMP)],
+        Some(|key| key.len() > TIMESTAMP),
+    )
 }

@@ -89,7 +89,7 @@ impl RocksEngine {
 
     /// Records the deletions of a batch that was written.
     pub(super) fn record_deletions(&self, batch: &WriteBatch) {
-        let mut keys: [Option<(&[u8], &[u8], u64)>; Cf::COUNT] = [None; Cf::COUNT];
+        let mut keys = [None; Cf::COUNT];
         for op in batch.ops() {
             match op {
                 Modify::Delete { cf, key } => {

@@ -9,7 +9,7 @@ use self_cell::self_cell;
 use super::cursor::{RocksCursor, passing_options, read_options};
 use super::error::from_rocks;
 use super::{Inner, RocksEngine};
-use crate::{Cf, Reader, Result};
+use crate::{Cf, Cursor, Reader, Result};
 
 type BorrowedSnapshot<'a> = rocksdb::Snapshot<'a>;
 
@@ -58,5 +58,13 @@ impl Reader for RocksSnapshot {
 
     fn passing_cursor(&self, cf: Cf, lower: Option<&[u8]>, upper: Option<&[u8]>) -> Result<RocksCursor<'_>> {
         self.iterate(cf, passing_options(lower, upper))
+    }
+
+    fn versions_cursor(&self, lower: &[u8], upper: &[u8]) -> Result<RocksCursor<'_>> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound(upper);
+        let mut cursor = self.iterate(Cf::Write, options)?;
+        cursor.seek(lower);
+        Ok(cursor)
     }
 }
