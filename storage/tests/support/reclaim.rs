@@ -34,7 +34,8 @@ fn stored(engine: &RocksEngine) -> u64 {
 
 #[test]
 fn every_kind_of_deletion_frees_its_space() {
-    let deletions: [(fn(&mut WriteBatch), u64); 5] = [
+    type Deletion = fn(&mut WriteBatch);
+    let deletions: [(Deletion, u64); 5] = [
         (|batch| batch.delete_range(Cf::Raw, key(1), Vec::new()), 1),
         (|batch| batch.delete_range(Cf::Raw, key(100), key(200)), 900),
         (|batch| (1..KEYS).for_each(|n| batch.delete(Cf::Raw, key(n))), 1),
