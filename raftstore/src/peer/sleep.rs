@@ -36,8 +36,8 @@ use crate::{membership::is_joint, message::PeerMessage};
 const TURNS_WITHOUT_QUESTION: u64 = 4;
 
 /// After a read, a region stays awake for one part in so many of `hibernate_ticks`. A read leaves no work behind, and
-/// waking costs about as much as a few heartbeats.
-const SHARE_AFTER_A_READ: u64 = 32;
+/// waking costs less than a second of heartbeats.
+const SHARE_AFTER_A_READ: u64 = 8;
 
 /// See the module.
 #[derive(Default)]
@@ -115,7 +115,7 @@ impl<E: Engine> Peer<E> {
     /// The most idle ticks that a region keeps when it is used without a write.
     fn idle_after_a_read(&self) -> u64 {
         let (after, election) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
-        after.saturating_sub((after / SHARE_AFTER_A_READ).max(election / 2))
+        after.saturating_sub((after / SHARE_AFTER_A_READ).max(2 * election))
     }
 
     /// One tick of a peer that is awake. A leader asks the others to sleep when the time has come, and again after an election timeout.

@@ -67,7 +67,7 @@ fn a_region_hibernates_sooner_after_a_read_than_after_a_write() {
         })
     };
     cluster.must_get("a");
-    assert_eq!(ticks_awake(&mut cluster), Some(6));
+    assert_eq!(ticks_awake(&mut cluster), Some(25));
     cluster.must_put("a", "1");
     cluster.tick(10);
     cluster.must_get("a");
