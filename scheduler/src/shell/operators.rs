@@ -90,7 +90,7 @@ impl<E: Engine> Operators for OperatorService<E> {
                 region_id: merge.source_id,
                 description: merge.description(),
                 author: merge.origin().to_owned(),
-                reason: merge.detail.clone(),
+                reason: merge.reason().to_owned(),
                 status: merge.status as i32,
                 milliseconds: merge.duration_ms(now_ms),
             };

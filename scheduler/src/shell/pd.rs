@@ -352,12 +352,15 @@ impl<E: Engine> Pd for PdService<E> {
         let GetOperatorRequest { header, region_id } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
             let scatter = Author::Scatter.name();
-            let (desc, status, kind) = match cluster.operator(region_id) {
+            let (desc, status, kind) = match (cluster.latest_merge(region_id), cluster.operator(region_id)) {
                 // Clients wait until this is over, however many operators it takes.
                 _ if cluster.is_scattering(region_id) => (scatter.to_owned(), OperatorStatus::Running, scatter),
-                Some(operator) if operator.author == Author::Scatter => (scatter.to_owned(), operator.status, scatter),
-                Some(operator) => (operator.kind.to_string(), operator.status, operator.author.name()),
-                None => return Err(Error::NoOperator { region_id }),
+                (Some(merge), _) => (merge.description(), merge.status, merge.origin()),
+                (_, Some(operator)) if operator.author == Author::Scatter => {
+                    (scatter.to_owned(), operator.status, scatter)
+                }
+                (_, Some(operator)) => (operator.kind.to_string(), operator.status, operator.author.name()),
+                (None, None) => return Err(Error::NoOperator { region_id }),
             };
             let (desc, kind) = (desc.into(), kind.into());
             Ok(GetOperatorResponse { region_id, desc, status: status as i32, kind, ..Default::default() })

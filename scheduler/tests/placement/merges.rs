@@ -86,6 +86,7 @@ fn hundreds_of_empty_regions_collapse_without_waiting_for_heartbeats() {
     (0..20).for_each(|_| look(&mut park));
     assert_eq!(park.cluster.regions().len(), 1);
     assert!(park.cluster.merges().all(|merge| merge.status == OperatorStatus::Success));
+    assert!(park.cluster.merges().all(|merge| merge.reason() == "the region is small"));
 }
 
 #[test]

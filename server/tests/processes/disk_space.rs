@@ -36,7 +36,7 @@ pub fn disk_use(cluster: &Cluster) -> u64 {
     (0..cluster.len()).map(of_store).max().expect("a store")
 }
 
-async fn wait_until_empty(cluster: &Cluster) {
+pub async fn wait_until_empty(cluster: &Cluster) {
     wait_until("the space to return", BOUND, || async {
         let used = disk_use(cluster);
         (used < MIB).then_some(()).ok_or_else(|| format!("{used} bytes are in use"))

@@ -10,7 +10,7 @@ use futures_util::TryStreamExt;
 use crate::change_feed::Replica;
 use crate::cluster::wait::{wait_true, wait_until};
 use crate::cluster::{Cluster, Options, START_BOUND};
-use crate::disk_space::{disk_use, fill};
+use crate::disk_space::{disk_use, fill, wait_until_empty};
 use crate::own_client::connect;
 use crate::splits::{ctl, run};
 use crate::{bank, transactions};
@@ -81,7 +81,9 @@ async fn region_merge_joins_neighbours_under_a_client_and_its_change_feed() {
     let count = cluster.regions().await.len();
     assert!(run(&cluster, &["region", "merge", &ids[0], &ids[1]]).contains("done"));
     assert_eq!(cluster.regions().await.len(), count - 1);
-    assert!(run(&cluster, &["scheduler", "operators"]).contains(&format!("merge into region {}", ids[1])));
+    for command in [&["scheduler", "operators"][..], &["region", "operator", &ids[0]]] {
+        assert!(run(&cluster, command).contains(&format!("merge into region {}", ids[1])));
+    }
 
     write("after").await;
     replica.catch_up().await;
@@ -154,7 +156,7 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
         eprintln!("bytes: {empty_bytes} when empty, {full_bytes} when full, {} now", disk_use(&cluster));
         let counts = || done.each_ref().map(|count| count.load(Ordering::SeqCst));
         let before = counts();
-        let all_go_on = || counts().iter().zip(before).all(|(now, before)| *now >= before + 3);
+        let all_go_on = || counts().iter().zip(before).all(|(now, before)| *now >= before + 20);
         wait_true("transfers of both kinds after the merges", BOUND, all_go_on).await;
         eprintln!("transfers: {before:?} during the merges, {:?} in all", counts());
         stop.store(true, Ordering::SeqCst);
@@ -165,6 +167,7 @@ async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
     }
     replica.catch_up().await;
     assert_eq!(bank::total(&bank).await, bank::MONEY);
+    wait_until_empty(&cluster).await;
     assert_eq!(raw.scan(..).try_collect::<Vec<_>>().await.expect("raw scan"), []);
     // In the cluster's last region, this scan would return the pair again and again.
     raw.put("z", "last").await.expect("raw put");

@@ -6,8 +6,8 @@ use raft_core::Role;
 use raftstore::peer::PeerStatus;
 use raftstore::region::contains_key;
 use storage::CasOutcome;
+use storage::Cf;
 use storage::raw::value;
-use storage::{Cf, codec};
 
 use super::driver::{Pending, Reaction, header};
 use super::{Cluster, PATIENCE};
@@ -177,5 +177,5 @@ impl Cluster {
 
 /// Where the data of users ends: behind it is the last of the first regions, which stays empty.
 pub fn end_of_data() -> Vec<u8> {
-    codec::encode_bytes(&[0xff; 8])
+    proto::merge::reserved_boundary()
 }

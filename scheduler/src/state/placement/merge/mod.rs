@@ -78,6 +78,11 @@ impl Merge {
         if self.is_requested { Author::People.name() } else { "merge" }
     }
 
+    /// What it waits for or why it failed; otherwise why the scheduler started it.
+    pub fn reason(&self) -> &str {
+        if self.detail.is_empty() && !self.is_requested { "the region is small" } else { &self.detail }
+    }
+
     /// How long it has taken so far, or in all.
     pub fn duration_ms(&self, now_ms: u64) -> u64 {
         let end = if self.status == OperatorStatus::Running { now_ms } else { self.ended_ms };
@@ -185,6 +190,16 @@ impl<E: Engine> Cluster<E> {
     /// The running merges, and then the last ones that have ended, the newest first.
     pub fn merges(&self) -> impl Iterator<Item = &Merge> {
         self.merges.running.values().chain(&self.merges.ended)
+    }
+
+    /// The region's last merge as the source, unless an operator on the region is running or has ended after it.
+    pub fn latest_merge(&self, source_id: u64) -> Option<&Merge> {
+        let merge = self.merges().find(|merge| merge.source_id == source_id)?;
+        let is_superseded = self.operator(source_id).is_some_and(|operator| {
+            operator.status == OperatorStatus::Running
+                || (merge.status != OperatorStatus::Running && operator.ended_ms > merge.ended_ms)
+        });
+        (!is_superseded).then_some(merge)
     }
 
     /// Advances the merge of a region whose leader is about to get a response, and returns its order, if any.
