@@ -256,6 +256,30 @@ fn a_rollback_a_timeout_and_an_operator_each_end_a_merge() {
 }
 
 #[test]
+fn a_merge_is_the_latest_operator_until_another_one_starts() {
+    let mut park = aligned(2);
+    let latest = |park: &Park| park.cluster.latest_merge(1).map(|merge| merge.status);
+    park.cluster.request_merge(1, 2, park.now_ms).unwrap();
+    assert!(order(&mut park, 1).is_some());
+    assert_eq!(latest(&park), Some(OperatorStatus::Running));
+    park.wait(80);
+    assert_eq!(latest(&park), Some(OperatorStatus::Timeout));
+
+    park.cluster.add_operator(1, OperatorKind::TransferLeader { store_id: 2 }, park.now_ms).unwrap();
+    assert_eq!(latest(&park), None);
+    park.wait(30);
+    assert_eq!((park.cluster.operator(1).unwrap().status, latest(&park)), (OperatorStatus::Success, None));
+}
+
+#[test]
+fn why_region_says_that_merges_are_off() {
+    let mut park = aligned(2);
+    park.cluster.put_merge_settings(MergeSettings { enabled: false, ..SETTINGS }).unwrap();
+    let text = park.cluster.why_region(1, park.now_ms).unwrap();
+    assert!(text.contains("scheduler set merge on"), "{text}");
+}
+
+#[test]
 fn a_region_may_have_lost_all_its_keys_to_a_missed_merge_and_split() {
     let mut park = aligned(2);
     let mut moved = region(1, ("x", ""), &[1, 2, 3]);

@@ -35,10 +35,12 @@ impl Ctl {
     /// Merges a region into its neighbour, after moving its replicas to the neighbour's stores, and waits for the result.
     ///
     /// # Errors
-    /// The scheduler, which names the obstacle; [`Error::NotDone`] if the merge failed, or is still running after a minute.
+    /// The scheduler, which names the obstacle; [`Error::NotDone`] if the merge failed, or is still running after two
+    /// minutes.
     pub async fn merge(&self, source_id: u64, target_id: u64) -> Result<Output> {
         let mut what = self.scheduler.merge_regions(source_id, target_id).await?;
-        let end = Instant::now() + PATIENCE;
+        // Longer than the scheduler waits for the stores, so that its timeout is reported as one.
+        let end = Instant::now() + 2 * PATIENCE;
         let (how, detail) = loop {
             let operators = self.scheduler.list_operators().await?;
             let own = operators.into_iter().find(|known| known.region_id == source_id && known.description == what);
@@ -48,7 +50,8 @@ impl Ctl {
             match own.status() {
                 OperatorStatus::Success => return Ok(standing(source_id, what, OperatorStatus::Success)),
                 OperatorStatus::Running if Instant::now() < end => tokio::time::sleep(PAUSE).await,
-                OperatorStatus::Running => break ("still running after one minute", own.reason),
+                OperatorStatus::Running => break ("still running after two minutes", own.reason),
+                OperatorStatus::Timeout => break ("timed out; remove the cause and repeat the command", own.reason),
                 status => break (name(status), own.reason),
             }
         };

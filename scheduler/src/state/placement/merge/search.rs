@@ -61,7 +61,7 @@ impl<E: Engine> Cluster<E> {
         Ok(pairs.into_iter().map(|(source_id, _)| source_id).collect())
     }
 
-    /// Why the region and the next one have not merged, as a sentence to append. Empty without automatic merges.
+    /// Why the region and the next one have not merged, as a sentence to append. Empty before cluster format 3.
     pub(in crate::state::placement) fn why_unmerged(
         &self,
         view: &View<'_>,
@@ -69,7 +69,8 @@ impl<E: Engine> Cluster<E> {
         now_ms: u64,
     ) -> Result<String> {
         let end = &left.meta.end_key;
-        let Some(right) = self.regions.find(end).filter(|_| !end.is_empty() && self.merges_automatically()) else {
+        let is_possible = !end.is_empty() && self.cluster_format() >= format::THIRD;
+        let Some(right) = self.regions.find(end).filter(|_| is_possible) else {
             return Ok(String::new());
         };
         let rules = self.merge_rules(now_ms)?;
@@ -79,6 +80,9 @@ impl<E: Engine> Cluster<E> {
         };
         let reason = match (self.reason_to_keep_apart(&rules, left, right), self.directions(view, left, right, now_ms))
         {
+            (None, _) if !self.merges.settings.enabled => {
+                Some("automatic merges are off (tinykv-ctl scheduler set merge on)".to_owned())
+            }
             (Some(reason), _) | (None, Err(reason)) => Some(reason.to_owned()),
             (None, Ok(ways)) => ways.into_iter().map(obstacle).reduce(Option::and).flatten(),
         };

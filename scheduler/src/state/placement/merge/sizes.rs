@@ -92,7 +92,7 @@ impl Sizes {
         if since_ms == 0 || now_ms.saturating_sub(since_ms) < interval_ms {
             Err("split-merge-interval-seconds has not passed since a split or a change of the scheduler leader")
         } else if now_ms < retry_ms {
-            Err("a merge has just failed (tinykv-ctl scheduler operators)")
+            Err("a merge failed in the last 30 seconds (tinykv-ctl scheduler operators)")
         } else if size.bytes == 0 {
             Err("the size of one of them is not known yet")
         } else {
