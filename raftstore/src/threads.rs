@@ -25,7 +25,7 @@ use crate::{
     error::{Error, Result},
     log_writer::LogWriter,
     poller::{RaftPoller, Round},
-    worker::Worker,
+    worker::{LogDeleter, Worker},
 };
 
 /// A store whose stages run on threads.
@@ -42,7 +42,7 @@ pub struct RunningStore<E: Engine> {
 /// # Errors
 /// [`Error::Thread`] if the operating system gives no more threads.
 pub fn start<E: Engine, T: Transport>(
-    parts: StoreParts<E, T>,
+    mut parts: StoreParts<E, T>,
     tick_interval: Duration,
     logger: &Logger,
 ) -> Result<RunningStore<E>> {
@@ -53,6 +53,9 @@ pub fn start<E: Engine, T: Transport>(
     let watch = Watch { report, logger: logger.clone() };
     for (i, worker) in parts.apply_workers.into_iter().enumerate() {
         others.push(watch.spawn(format!("apply-{i}"), "apply", || run_apply(worker))?);
+    }
+    if let Some(deleter) = LogDeleter::in_front_of(&mut parts.workers) {
+        others.push(watch.spawn("log-gc".to_owned(), "background", || deleter.run())?);
     }
     for (i, worker) in parts.workers.into_iter().enumerate() {
         let work = || {

@@ -13,6 +13,7 @@
 //! | [`Task::CollectSnapshots`] | here | removes snapshot files that nobody needs |
 
 mod generate;
+mod log_deleter;
 mod log_gc;
 mod restore;
 mod split_check;
@@ -23,6 +24,7 @@ use crossbeam_channel::Receiver;
 use slog::{Logger, warn};
 use storage::Engine;
 
+pub(crate) use self::log_deleter::LogDeleter;
 pub use crate::message::{GenerateTask, LogGcTask, SplitCheckTask, Task};
 pub use crate::snapshot::{RestoreTask, Ticket};
 use crate::{batch::Router, config::Config, env::Engines, error::Result, snapshot::SnapshotStore};
@@ -31,6 +33,7 @@ use crate::{batch::Router, config::Config, env::Engines, error::Result, snapshot
 const TASKS_PER_ROUND: usize = 64;
 
 /// See the module.
+#[derive(Clone)]
 pub struct Worker<E: Engine> {
     engines: Engines<E>,
     router: Router<E>,

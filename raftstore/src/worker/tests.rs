@@ -8,7 +8,7 @@ use proto::{
 };
 use storage::{Cf, Durability, Engine, Reader, WriteBatch, engine::mem::MemFault};
 
-use super::{GenerateTask, LogGcTask, RestoreTask, Task, Ticket, Worker};
+use super::{GenerateTask, LogDeleter, LogGcTask, RestoreTask, Task, Ticket, Worker};
 use crate::{
     Result,
     fixture::{EngineSnapshot, Fixture, REGION, envelope, keys_in, message, no_op, put, region, write},
@@ -118,4 +118,19 @@ fn a_restore_durably_replaces_the_old_and_the_new_range_2c() {
         let copy = kv.get(Cf::Raft, &keys::snapshot_raft_state(REGION)).unwrap();
         assert!(copy.is_none(), "{case}: the copy of the Raft state must be deleted");
     }
+}
+
+#[test]
+fn logs_are_deleted_while_earlier_tasks_wait_for_a_worker() {
+    let (store, (tasks, queue)) = (store(), crossbeam_channel::bounded(2));
+    let context = &store.context;
+    let (engines, router, snapshots) = (context.engines.clone(), store.router.clone(), store.snapshots.clone());
+    let mut workers = [Worker::new(&context.config, engines, router, snapshots, queue, context.logger.clone())];
+    tasks.send(Task::CollectSnapshots).unwrap();
+    tasks.send(Task::LogGc(LogGcTask { region_id: REGION, entries: 6..8 })).unwrap();
+    drop(tasks);
+
+    LogDeleter::in_front_of(&mut workers).unwrap().run().unwrap();
+    assert!(matches!(store.delivered()[..], [PeerMessage::LogDeleted { to: 8 }]));
+    assert!(matches!(Vec::from_iter(workers[0].tasks())[..], [Task::CollectSnapshots]));
 }

@@ -196,7 +196,7 @@ pub struct RaftstoreConfig {
     pub snapshot_concurrency: usize,
     /// Bytes a second that all snapshots together move in each direction; 0 = no limit.
     pub snapshot_rate: ByteSize,
-    /// Threads for work in the background, such as deleting compacted log entries.
+    /// Threads for work in the background, such as snapshots and split checks.
     pub background_threads: usize,
     /// How often a leader looks whether its region is too large.
     pub split_check_interval: Millis,
