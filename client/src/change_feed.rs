@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client_core::feed::{Changes, Feed, Lost};
 use client_core::regions::{Advice, Region};
-use client_core::{Cluster, Error, Result, Sender, TxnClient};
+use client_core::{Cluster, Error, Result, Sender};
 use kv_types::timestamp::timestamp;
 use proto::cdcpb::changedata_client::ChangeDataClient;
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest};
@@ -150,13 +150,15 @@ struct Driver {
     are_placed: BTreeSet<Bytes>,
     /// Parts that have to wait first.
     pauses: BTreeMap<Bytes, Duration>,
+    /// At most one task, which resolves abandoned locks.
+    resolving: JoinSet<()>,
 }
 
 impl Driver {
     fn new(sender: Sender<Stores>, feed: Feed) -> Self {
         let (to_self, arrivals) = mpsc::channel(MESSAGES);
-        let (streams, placing, are_placed, pauses) = Default::default();
-        Self { sender, feed, streams, to_self, arrivals, placing, are_placed, pauses }
+        let (streams, placing, are_placed, pauses, resolving) = Default::default();
+        Self { sender, feed, streams, to_self, arrivals, placing, are_placed, pauses, resolving }
     }
 
     /// Until nobody takes the changes any more.
@@ -173,6 +175,7 @@ impl Driver {
             tokio::select! {
                 Some(Ok((start, region))) = self.placing.join_next() => self.subscribe(&start, region),
                 Some(arrival) = self.arrivals.recv() => self.take(arrival)?,
+                Some(_) = self.resolving.join_next() => {}
                 _ = rounds.tick() => self.ask_time(),
                 () = to.closed() => return Ok(()),
             }
@@ -233,13 +236,7 @@ impl Driver {
                     self.pauses.insert(start, PAUSE);
                 }
             }
-            Arrival::Time(now) => {
-                if let Some(key) = self.feed.held_up_by(now.saturating_sub(timestamp(PATIENCE.as_millis() as u64, 0))) {
-                    // A reader finds out what has become of the transaction, and ends it if its client is gone.
-                    let reader = TxnClient::new(self.sender.clone()).snapshot_at(now);
-                    tokio::spawn(async move { reader.get(key).await });
-                }
-            }
+            Arrival::Time(now) => self.resolve_old_locks(now),
         }
         Ok(())
     }
@@ -256,6 +253,14 @@ impl Driver {
             Advice::GiveUp(error) => return Err(error),
         }
         Ok(())
+    }
+
+    fn resolve_old_locks(&mut self, now: u64) {
+        if self.resolving.is_empty() {
+            let locks = self.feed.locks_before(now.saturating_sub(timestamp(PATIENCE.as_millis() as u64, 0)));
+            let sender = self.sender.clone();
+            self.resolving.spawn(async move { sender.resolve_abandoned(locks, now).await });
+        }
     }
 
     fn ask_time(&self) {

@@ -19,6 +19,7 @@ use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
 use slog::Logger;
+use tokio::sync::watch;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 
@@ -71,8 +72,9 @@ impl Client {
 
     /// The same over an existing connection to the scheduler. `security` is for the connections to stores.
     pub fn with_scheduler(scheduler: SchedulerClient, security: Security, patience: Duration) -> Self {
-        let (directory, place) = Default::default();
-        let stores = Stores { scheduler, links: Links::new(security), directory, place, began: Instant::now() };
+        let (directory, place, commits) = Default::default();
+        let stores =
+            Stores { scheduler, links: Links::new(security), directory, place, commits, began: Instant::now() };
         Self { sender: Sender::new(Arc::new(stores), patience) }
     }
 
@@ -96,6 +98,12 @@ impl Client {
     /// Transactions.
     pub fn transactions(&self) -> TxnClient {
         TxnClient::new(self.sender.clone())
+    }
+
+    /// Waits until no committed transaction is still unlocking its keys in the background. Call it before the program
+    /// exits: otherwise readers and change feeds must resolve those locks, which delays them but loses nothing.
+    pub async fn finish_commits(&self) {
+        self.sender.cluster().commits.closed().await;
     }
 
     /// Sets the client's location as store labels, such as `[("zone", "a")]`. A store that has all of these labels
@@ -165,6 +173,8 @@ pub struct Stores {
     directory: RwLock<BTreeMap<u64, Store>>,
     /// Where the program is.
     place: RwLock<Vec<StoreLabel>>,
+    /// Each running background commit holds a receiver.
+    commits: watch::Sender<()>,
     began: Instant,
 }
 
@@ -334,6 +344,14 @@ impl Cluster for Stores {
 
     fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
         tokio::spawn(work);
+    }
+
+    fn spawn_commit(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        let running = self.commits.subscribe();
+        tokio::spawn(async move {
+            work.await;
+            drop(running);
+        });
     }
 
     fn random(&self) -> u64 {

@@ -132,6 +132,11 @@ pub trait Cluster: Send + Sync + 'static {
     /// Lets something go on that nobody waits for.
     fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>);
 
+    /// Spawns the commit of a transaction's secondary keys, for which a program may wait before it exits.
+    fn spawn_commit(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.spawn(work);
+    }
+
     /// Any number. It spreads clients that would come back together.
     fn random(&self) -> u64;
 }

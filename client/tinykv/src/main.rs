@@ -95,17 +95,17 @@ async fn run(mut flags: Flags) -> Result<()> {
             up.run().await
         }
         Command::Get(get) => get.run(&flags.connect().await?, Operation::Get).await,
-        Command::Put(put) => put.run(&flags.connect().await?, Operation::Put).await,
-        Command::Delete(delete) => delete.run(&flags.connect().await?, Operation::Delete).await,
+        Command::Put(put) => flags.write(async |client| put.run(client, Operation::Put).await).await,
+        Command::Delete(delete) => flags.write(async |client| delete.run(client, Operation::Delete).await).await,
         Command::Scan(scan) => scan.run(&flags.connect().await?, Operation::Scan).await,
-        Command::Shell => shell::run(flags.connect().await?, flags.keyspace()).await,
+        Command::Shell => flags.write(async |client| shell::run(client.clone(), flags.keyspace()).await).await,
         Command::Import(import) if !import.needs_cluster() => import.dry_run(),
-        Command::Import(import) => import.run(&flags.connect().await?).await,
+        Command::Import(import) => flags.write(async |client| import.run(client).await).await,
         Command::Export(export) => export.run(&flags.connect().await?).await,
         Command::Backup(backup) => backup.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
         Command::Restore(restore) => restore.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
         Command::Watch(watch) => watch.run(&flags.connect().await?).await,
-        Command::Bench(bench) => bench.run(&flags.connect().await?).await,
+        Command::Bench(bench) => flags.write(async |client| bench.run(client).await).await,
     }
 }
 
@@ -134,6 +134,14 @@ impl Flags {
             Some(name) => Ok(client.in_keyspace(&name).await?),
             None => Ok(client),
         }
+    }
+
+    /// Runs a command that may commit transactions, and waits until they have released their locks.
+    async fn write(&self, command: impl AsyncFnOnce(&Client) -> Result<()>) -> Result<()> {
+        let client = self.connect().await?;
+        let result = command(&client).await;
+        client.finish_commits().await;
+        result
     }
 
     /// `up` would ignore the global flags, and a user who passes certificates expects TLS.

@@ -169,6 +169,50 @@ async fn locks_of_the_dead_do_not_hold_a_feed_up() {
     assert_eq!(replica.data, BTreeMap::from([("a".into(), "1".into())]));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_resolves_thousands_of_abandoned_locks_and_spares_a_live_transaction() {
+    use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest};
+
+    let cluster = Cluster::start().await;
+    let client = connect(&cluster).await;
+    let now = async || client.transactions().snapshot().await.expect("snapshot").ts();
+    // `Replica` would resolve the locks with its scans.
+    let mut feed = client.changes(.., now().await, false);
+    let located = cluster.locate(Key::new(&key(0)).encoded()).await;
+    let store = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
+    let prewrite = async |first: usize, lock_ttl| {
+        let put = |number| Mutation { key: key(number), value: "v".into(), ..Default::default() };
+        let (context, start_version) = (Some(located.context()), now().await);
+        let (mutations, primary_lock) = ((first..first + 100).map(put).collect(), key(first));
+        let request =
+            PrewriteRequest { context, mutations, primary_lock, start_version, lock_ttl, ..Default::default() };
+        let response = store.clone().kv_prewrite(request).await.expect("prewrite").into_inner();
+        assert!(response.errors.is_empty() && response.region_error.is_none(), "{response:?}");
+        start_version
+    };
+    let commit_primary = async |first, start_version| {
+        let (context, keys, commit_version) = (Some(located.context()), vec![key(first)], now().await);
+        let request = CommitRequest { context, keys, start_version, commit_version, ..Default::default() };
+        let response = store.clone().kv_commit(request).await.expect("commit").into_inner();
+        assert!(response.error.is_none() && response.region_error.is_none(), "{response:?}");
+    };
+    for first in (0..2000).step_by(100) {
+        prewrite(2000 + first, 100).await;
+        commit_primary(first, prewrite(first, 600_000).await).await;
+    }
+    let live = prewrite(4000, 600_000).await;
+
+    let mut delivered = Vec::new();
+    let read = async {
+        while delivered.len() < 2000 {
+            delivered.extend(feed.next().await.expect("changes").changes.into_iter().map(|change| change.key));
+        }
+    };
+    tokio::time::timeout(START_BOUND, read).await.expect("the feed passes the abandoned locks");
+    assert_eq!(delivered, Vec::from_iter((0..2000).map(key)));
+    commit_primary(4000, live).await;
+}
+
 /// Who does not read costs a store no more than a bound, and misses nothing when he goes on.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_who_sleeps_is_cut_off_and_catches_up() {

@@ -80,3 +80,25 @@ async fn the_benchmark_deletes_its_records_and_nothing_else() {
     }
     assert!(std::fs::read_to_string(report).unwrap().contains("transactional API, 600 records of 8 bytes, 2 clients"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_releases_its_locks_before_it_exits() {
+    let cluster = Cluster::start().await;
+    // Transactions in one region would commit in one phase, without locks.
+    crate::splits::run(&cluster, &["region", "split", "--txn", "m"]);
+    for (arguments, input) in [(&["delete", "a", "x"][..], ""), (&["shell"], "begin\nput b 1\nput y 2\ncommit\n")] {
+        tinykv(cluster.scheduler_addr(), arguments, input).output();
+        let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;
+        let mut store = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
+        let max_version = crate::own_client::connect(&cluster).await.transactions().snapshot().await.unwrap().ts();
+        let context = Some(located.context());
+        let request = proto::kvrpcpb::ScanLockRequest {
+            context,
+            max_version,
+            limit: 10,
+            start_key: "m".into(),
+            ..Default::default()
+        };
+        assert_eq!(store.kv_scan_lock(request).await.expect("scan locks").into_inner(), Default::default());
+    }
+}

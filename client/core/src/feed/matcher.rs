@@ -62,6 +62,11 @@ impl Matcher {
         self.open.get(&(decision.start_ts, decision.key.clone())).is_some_and(|written| written.generation > 0)
     }
 
+    /// The start timestamps and keys of the undecided writes of transactions that began before `ts`.
+    pub(super) fn locks_before(&self, ts: u64) -> impl Iterator<Item = &(u64, Bytes)> {
+        self.open.keys().take_while(move |(start_ts, _)| *start_ts < ts)
+    }
+
     /// The oldest transaction that is not decided, and one of its keys.
     pub(super) fn oldest(&self) -> Option<(u64, &Bytes)> {
         self.open.keys().next().map(|(start_ts, key)| (*start_ts, key))

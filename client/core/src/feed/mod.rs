@@ -250,6 +250,16 @@ impl Feed {
         Some(Changes { changes, resolved_ts })
     }
 
+    /// The locked keys of all transactions that began before `ts`, by start timestamp.
+    pub fn locks_before(&self, ts: u64) -> BTreeMap<u64, Vec<Bytes>> {
+        let mut locks: BTreeMap<u64, Vec<Bytes>> = BTreeMap::new();
+        let subscriptions = self.parts.values().filter_map(|part| part.subscription.as_ref());
+        for (start_ts, key) in subscriptions.flat_map(|subscription| subscription.matcher.locks_before(ts)) {
+            locks.entry(*start_ts).or_default().push(key.clone());
+        }
+        locks
+    }
+
     /// A key of the oldest transaction that is not decided, if it began before `ts`. Its client may be gone; then somebody has to clean up behind it, or nothing gets resolved.
     pub fn held_up_by(&self, ts: u64) -> Option<Bytes> {
         let subscriptions = self.parts.values().filter_map(|part| part.subscription.as_ref());

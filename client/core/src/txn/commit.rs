@@ -201,7 +201,7 @@ impl<C: Cluster> Transaction<C> {
         let (sender, start_version) = (self.sender().clone(), self.start_ts());
         let rest: Vec<Bytes> = self.buffer.keys().filter(|key| Some(*key) != committed).cloned().collect();
         let sign_of_life = self.sign_of_life.take();
-        self.sender().cluster().spawn(Box::pin(async move {
+        self.sender().cluster().spawn_commit(Box::pin(async move {
             let request = |part: &[Bytes]| CommitRequest {
                 start_version,
                 commit_version,

@@ -17,6 +17,7 @@
 //! | `commit.rs` | how it takes effect |
 //! | `locks.rs` | what has become of a transaction whose lock is in the way |
 
+mod abandoned;
 mod buffer;
 mod commit;
 mod load;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client_core::feed::{Change, Changes, Feed, Lost};
-use client_core::{Cluster, Sender, TxnClient};
+use client_core::{Cluster, Sender};
 use proto::cdcpb::ChangeDataEvent;
 
 use super::changes::Fetch;
@@ -163,13 +163,10 @@ impl Subscriber {
         }
     }
 
-    /// Asks about a transaction that has been open for long: its client may be gone.
+    /// Resolves the locks of old transactions, whose clients may be gone.
     async fn clean_up(&self, sender: &Sender<World>, feed: &Feed) {
         let Ok(now) = self.world.timestamp().await else { return };
-        if let Some(key) = feed.held_up_by(now.saturating_sub(compose(LONG_OPEN, 0))) {
-            // He goes on without an answer.
-            let _ = TxnClient::new(sender.clone()).snapshot_at(now).get(key).await;
-        }
+        sender.resolve_abandoned(feed.locks_before(now.saturating_sub(compose(LONG_OPEN, 0))), now).await;
     }
 }
 
