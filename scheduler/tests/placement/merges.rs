@@ -245,6 +245,8 @@ fn a_rollback_a_timeout_and_an_operator_each_end_a_merge() {
         assert_eq!(newest(&park).0, expected);
     }
     assert!(newest(&park).1.contains("rolled"));
+    let why = park.cluster.why_region(1, park.now_ms).unwrap();
+    assert!(why.contains("Its last merge into region 2 failed: the stores rolled"), "{why}");
 
     park.cluster.request_merge(1, 2, park.now_ms).unwrap();
     park.wait(80);

@@ -28,6 +28,9 @@ impl<E: Engine> Cluster<E> {
             let (source_id, target_id, detail) = (merge.source_id, merge.target_id, &merge.detail);
             return Ok(format!("region {region_id}: region {source_id} is merging into region {target_id}: {detail}"));
         }
+        let failed_merge = self.latest_merge(region_id).filter(|merge| !merge.detail.is_empty());
+        let failure = failed_merge
+            .map_or_else(String::new, |merge| format!(". Its last {} failed: {}", merge.description(), merge.detail));
         let view = self.view();
         let off = |is_on: bool, name: &str| if is_on { String::new() } else { switched_off(name) };
         let text = match check(&view, region) {
@@ -50,7 +53,7 @@ impl<E: Engine> Cluster<E> {
                 if !view.is_measured {
                     text += ". Balancing is paused: the sizes of many regions are not known yet. Their leaders report \
                              them within a minute";
-                    return Ok(format!("region {region_id}: {text}"));
+                    return Ok(format!("region {region_id}: {text}{failure}"));
                 }
                 text += &place_of(&view, region, &off(self.schedule.balance_regions, "balance-regions"));
                 text += &leader_of(&view, region, &off(self.schedule.balance_leaders, "balance-leaders"));
@@ -65,7 +68,7 @@ impl<E: Engine> Cluster<E> {
                 text
             }
         };
-        Ok(format!("region {region_id}: {text}"))
+        Ok(format!("region {region_id}: {text}{failure}"))
     }
 
     /// How a store is, what comes to it and leaves it, and what it waits for.
