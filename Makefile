@@ -255,7 +255,7 @@ check-msrv: setup-rocksdb ## check that the workspace compiles with the minimum 
 #### Benchmark
 
 .PHONY: bench-etcd
-bench-etcd: build ## compare throughput and latency with etcd on this machine (CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3; OUT=dir for etcd.json)
+bench-etcd: build ## compare throughput and latency with etcd on this machine (CLIENTS=1,16,64,256 SECONDS=4 REPEATS=3 TINYKV_PROGRAMS=dir; OUT=dir for etcd.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --profile optimized --workspace --bench etcd
 
 .PHONY: bench-reads

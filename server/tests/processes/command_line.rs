@@ -84,18 +84,18 @@ async fn the_benchmark_deletes_its_records_and_nothing_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_releases_its_locks_before_it_exits() {
     let cluster = Cluster::start().await;
-    // Transactions in one region would commit in one phase, without locks.
+    // A transaction in one region would commit in one phase, without locks.
     crate::splits::run(&cluster, &["region", "split", "--txn", "m"]);
-    for (arguments, input) in [(&["delete", "a", "x"][..], ""), (&["shell"], "begin\nput b 1\nput y 2\ncommit\n")] {
-        tinykv(cluster.scheduler_addr(), arguments, input).output();
-        let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;
-        let mut store = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
-        let max_version = crate::own_client::connect(&cluster).await.transactions().snapshot().await.unwrap().ts();
-        let context = Some(located.context());
+    let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;
+    let mut store = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
+    // The commit of a few keys could end before the process does, even without a wait.
+    let delete = format!("delete a {}", Vec::from_iter((0..3000).map(|number| format!("x{number}"))).join(" "));
+    for (arguments, input) in [(delete.split(' ').collect(), ""), (vec!["shell"], delete.as_str())] {
+        tinykv(cluster.scheduler_addr(), &arguments, input).output();
         let request = proto::kvrpcpb::ScanLockRequest {
-            context,
-            max_version,
-            limit: 10,
+            context: Some(located.context()),
+            max_version: u64::MAX,
+            limit: 1,
             start_key: "m".into(),
             ..Default::default()
         };
