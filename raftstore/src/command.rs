@@ -61,6 +61,14 @@ impl Write {
         }
     }
 
+    /// Whether it stores new user values; see [`storage::space`].
+    pub(crate) fn adds_data(&self, ctx: &kvrpcpb::Context) -> bool {
+        match self {
+            Write::Changes(changes) => storage::space::adds_data(ctx, changes),
+            Write::CompareAndSwap(_) => true,
+        }
+    }
+
     /// Checks that all its keys lie in the region. Asked when it comes in and, again, when it is applied (invariant S-KEY-APPLY).
     ///
     /// # Errors

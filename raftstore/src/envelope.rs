@@ -15,6 +15,12 @@ pub(crate) struct Envelope {
     /// On `MsgStoreAlive`: the sender's [`Contact`](crate::store::Contact) with the scheduler.
     #[prost(uint32, tag = "2")]
     pub(crate) contact: u32,
+    /// On `MsgStoreAlive`: the sender's [`DiskState`](crate::disk::DiskState).
+    #[prost(uint32, tag = "3")]
+    pub(crate) disk: u32,
+    /// On `MsgAppend`: the leader cannot commit without a full follower, and admits no further writes.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_required: bool,
 }
 
 impl Envelope {

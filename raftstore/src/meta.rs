@@ -35,6 +35,7 @@ pub struct SharedMeta {
     /// The stores that share a region with this one and are not heard.
     unheard_stores: Mutex<Vec<u64>>,
     pub(crate) new_expiries: crate::expiry::NewExpiries,
+    pub(crate) disks: crate::disk::Disks,
 }
 
 impl SharedMeta {

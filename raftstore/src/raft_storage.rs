@@ -55,6 +55,7 @@ impl<E: Engine> RaftStorage<E> {
 
     /// `held` is kept until the outcome is known, whether or not the caller waits that long.
     async fn propose(&self, ctx: &kvrpcpb::Context, write: Write, held: Held) -> Result<Option<CasOutcome>> {
+        self.router.check_space(&self.header(ctx), || write.adds_data(ctx))?;
         let (sender, answer) = oneshot::channel();
         let callback = Box::new(move |result| {
             drop(held);
@@ -121,6 +122,10 @@ impl<E: Engine> Storage for RaftStorage<E> {
     }
 
     async fn close_to_others(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> Result<()> {
+        if flashback.is_some() {
+            // A flashback that cannot write would block reads until space returns.
+            self.router.check_space(&self.header(ctx), || false)?;
+        }
         let (sender, answer) = oneshot::channel();
         let callback = Box::new(move |result| {
             let _gone = sender.send(result);

@@ -10,8 +10,9 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use proto::raft_serverpb::RaftMessage;
+use raft_core::Role;
 use storage::{
-    Engine, Features,
+    Engine, Features, space,
     txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
 };
 
@@ -20,8 +21,9 @@ use super::{
     round::Round,
 };
 use crate::{
-    command::{AdminCommand, ReadCommand, WriteCommand},
+    command::{AdminCommand, ReadCommand, RequestHeader, WriteCommand},
     config::Config,
+    disk::LocalDisk,
     env::KnownRegion,
     error::Result,
     event::{Interest, Subscribers},
@@ -219,6 +221,26 @@ impl<E: Engine> Router<E> {
         self.shared.meta.features()
     }
 
+    /// This store's disk, to which the driver reports the free space.
+    pub fn disk(&self) -> &Arc<LocalDisk> {
+        &self.shared.meta.disks.local
+    }
+
+    /// Checks that a region has disk space for a write. A request that is not for the leader of the region's current
+    /// version passes, so that the peer redirects it.
+    pub(crate) fn check_space(&self, header: &RequestHeader, adds_data: impl FnOnce() -> bool) -> storage::Result<()> {
+        let disks = &self.shared.meta.disks;
+        if !disks.is_any_short() {
+            return Ok(());
+        }
+        let is_addressee = |status: &&PeerStatus| {
+            status.role == Role::Leader
+                && status.region.region_epoch.unwrap_or_default().version <= header.epoch.version
+        };
+        let leader = self.statuses_mut().get(&header.region_id).filter(is_addressee).cloned();
+        leader.map_or(Ok(()), |leader| disks.check_write(&leader.region, &leader.peer, adds_data()))
+    }
+
     /// The stores that share a region with this one, and from which no Raft messages have arrived lately.
     pub fn unheard_stores(&self) -> Vec<u64> {
         self.shared.meta.unheard_stores().clone()
@@ -322,7 +344,15 @@ impl<E: Engine> Router<E> {
     }
 
     /// Proposes a write to a region; its callback gets every answer, also that of a refusal.
+    ///
+    /// A lack of disk space is [`Refusal::ServerIsBusy`], and only raw values count as new data.
+    /// [`RaftStorage`](crate::RaftStorage) also classifies the writes of transactions, and returns `DiskFull`.
     pub fn write(&self, command: WriteCommand) {
+        let ctx = || space::classified(&Default::default(), false);
+        if let Err(error) = self.check_space(&command.header, || command.write.adds_data(&ctx())) {
+            self.shared.metrics.commands_refused.inc();
+            return (command.callback)(Err(Refusal::ServerIsBusy { reason: error.to_string() }));
+        }
         self.send_command(command.header.region_id, PeerMessage::Write(command));
     }
 

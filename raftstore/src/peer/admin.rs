@@ -48,7 +48,10 @@ impl<E: Engine> Peer<E> {
             return self.check_assignment();
         }
         match merge::Step::of(&request) {
-            Some(merge::Step::Prepare(target)) => return self.check_merge(target).map(|()| request),
+            Some(merge::Step::Prepare(target)) => {
+                self.check_space_for_merge()?;
+                return self.check_merge(target).map(|()| request);
+            }
             Some(_) => return Ok(request), // from the source on this store
             None => {}
         }

@@ -13,6 +13,7 @@
 //! | `admin.rs` | Validating and proposing admin commands |
 //! | `conf_change.rs` | Conf changes |
 //! | `damage.rs` | Stepping back when the replica's data is corrupted |
+//! | `disk.rs` | Replication and merges while a disk is full |
 //! | `events.rs` | Distributing the region's events |
 //! | `expiry.rs` | Proposing the deletion of expired keys |
 //! | `destroy.rs` | Detecting the peer's removal, and destroying it |
@@ -44,6 +45,7 @@ mod create;
 mod cut_off;
 mod damage;
 mod destroy;
+mod disk;
 mod events;
 mod expiry;
 mod grants;
@@ -252,6 +254,9 @@ impl<E: Engine> Peer<E> {
             if !self.on_merge_message(&message, extra) {
                 self.on_extra_message(from, extra, effects);
             }
+            return;
+        }
+        if !self.admit_message(&message) {
             return;
         }
         let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);

@@ -133,7 +133,7 @@ impl<E: Engine> Peer<E> {
             false => Default::default(),
         };
         let extra_ctx =
-            if carries_grant(message.msg_type()) { self.context.leases.grant() } else { Default::default() };
+            if carries_grant(message.msg_type()) { self.context.leases.grant() } else { self.disk_envelope(&message) };
         self.context.metrics.messages_sent.inc();
         out.push(RaftMessage {
             region_id: self.region.id,

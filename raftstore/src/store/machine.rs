@@ -16,6 +16,7 @@ use super::{
 use crate::{
     batch::{Router, StoreHandler},
     config::Config,
+    disk::DiskState,
     env::{KnownRegion, SchedulerLink},
     error::Result,
     merge::is_merged_away,
@@ -63,6 +64,7 @@ impl StoreMachine {
             region_count: router.region_ids().len() as u32,
             largest_id: router.meta().lock().largest_id(),
             damaged_regions_id: damaged,
+            is_busy: router.disk().state() == DiskState::Full,
             ..Default::default()
         });
     }

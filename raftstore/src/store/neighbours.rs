@@ -6,7 +6,7 @@
 //! A store that was not heard for two election timeouts counts as dead. One that has begun to count anew was started again, and its peers have
 //! forgotten that they lead. Both is told to all peers here, and so is that a store is back ([`PeerMessage::Neighbour`]).
 //!
-//! The same message carries the sender's [`Contact`] with the scheduler.
+//! The same message carries the sender's [`Contact`] with the scheduler, and its [`DiskState`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use proto::{
 use storage::Engine;
 
 use super::Contact;
-use crate::{batch::Router, config::Config, envelope::Envelope, message::PeerMessage};
+use crate::{batch::Router, config::Config, disk::DiskState, envelope::Envelope, message::PeerMessage};
 
 /// The stores that are heard. A peer looks before it relies on one, and is told of every later change.
 #[derive(Debug, Default)]
@@ -119,6 +119,7 @@ impl Neighbours {
             self.heard.remove(&store_id);
             self.living.lock().remove(&store_id);
             self.living.contacts().remove(&store_id);
+            router.meta().disks.record(store_id, None);
             router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
         }
         let unheard = self.members.iter().filter(|id| **id != self.store_id && !self.heard.contains_key(id));
@@ -127,15 +128,15 @@ impl Neighbours {
         let pause = |store_id| if self.heard.contains_key(store_id) { self.pause } else { patience };
         let others: BTreeSet<&u64> = self.members.iter().chain(self.heard.keys()).collect();
         let others = others.into_iter().filter(|to| **to != self.store_id && now.is_multiple_of(pause(to)));
-        others.map(|to| self.sign_of_life(*to, now)).collect()
+        others.map(|to| self.sign_of_life(*to, now, router.disk().state())).collect()
     }
 
-    fn sign_of_life(&self, to: u64, count: u64) -> RaftMessage {
+    fn sign_of_life(&self, to: u64, count: u64, disk: DiskState) -> RaftMessage {
         let peer = |store_id| Some(Peer { store_id, ..Default::default() });
         let extra_msg =
             Some(ExtraMessage { r#type: ExtraMessageType::MsgStoreAlive as i32, index: count, ..Default::default() });
-        let extra_ctx =
-            Envelope { contact: self.living.contact(self.store_id) as u32, ..Envelope::default() }.to_bytes();
+        let contact = self.living.contact(self.store_id) as u32;
+        let extra_ctx = Envelope { contact, disk: disk as u32, ..Envelope::default() }.to_bytes();
         RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
 
@@ -152,7 +153,9 @@ impl Neighbours {
             router.tell_all(|| PeerMessage::Neighbour { store_id, lives: true });
         }
         if store_id != self.store_id {
-            self.set_contact(store_id, Contact::from_wire(Envelope::of(message).contact), router);
+            let envelope = Envelope::of(message);
+            router.meta().disks.record(store_id, Some(DiskState::from_wire(envelope.disk)));
+            self.set_contact(store_id, Contact::from_wire(envelope.contact), router);
         }
     }
 }

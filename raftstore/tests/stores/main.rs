@@ -16,6 +16,7 @@ mod events;
 mod exact_splits;
 mod expiry;
 mod flashback;
+mod full_disks;
 mod interleavings;
 mod lease;
 mod locks;

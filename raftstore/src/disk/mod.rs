@@ -1,0 +1,21 @@
+//! Disk admission: what a store accepts while its own disk, or that of another replica, is short of space.
+//!
+//! A store stops when it cannot write its log, so it keeps a reserve for deletes and compactions, which write before
+//! they free anything. The driver only reports the free bytes ([`LocalDisk::report`]). Each store sends its
+//! [`DiskState`] with `MsgStoreAlive`, so a leader knows its followers' states even while the region hibernates.
+//!
+//! | State | Of the leader, or of a member of every quorum | As a follower |
+//! |---|---|---|
+//! | almost full | writes that add data are rejected ([`storage::space`]) | no restriction |
+//! | full | all writes are rejected | accepts no snapshots, and only empty or required entries |
+//!
+//! A new leader serves reads only after it has committed its whole log. So it marks its entries as *required* while it
+//! cannot commit without a full replica.
+//!
+//! Owner: shared. Invariant: a leader that marks entries as required admits no writes, which bounds those entries.
+
+mod local;
+mod replicas;
+
+pub use local::{DiskState, LocalDisk};
+pub(crate) use replicas::Disks;
