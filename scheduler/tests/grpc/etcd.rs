@@ -238,3 +238,19 @@ async fn answers_that_nobody_reads_take_no_more_than_their_room() {
     assert!(whole > 0 && too_many > 0, "{whole} were whole, {too_many} too many");
     assert_eq!(kv.range(all).await.unwrap().into_inner().kvs.len(), KEYS, "there is room again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_gets_no_progress_before_its_start() {
+    let scheduler = TestScheduler::start().await;
+    let (mut kv, mut watches) = (KvClient::new(scheduler.channel().await), Watches::open(&scheduler).await);
+    watches.create(WatchCreateRequest { start_revision: 4, ..create("a") }).await;
+    let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+    watches.requests.as_ref().unwrap().send(WatchRequest { request_union }).await.unwrap();
+    // Requests are handled in order, so a premature notification would precede this response.
+    watches.create(create("b")).await;
+    for value in ["2", "3"] {
+        kv.put(put("a", value)).await.unwrap();
+    }
+    let progress = watches.next().await;
+    assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, 3));
+}

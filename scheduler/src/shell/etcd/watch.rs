@@ -52,6 +52,8 @@ impl<E: Engine> WatchService for EtcdService<E> {
 /// One watch of a stream.
 struct Followed {
     watch: Watch,
+    /// As requested; 0 for a watch that began at its creation.
+    start_revision: i64,
     /// Large answers come in parts.
     in_parts: bool,
     /// It wants to know how far it has got.
@@ -59,6 +61,14 @@ struct Followed {
     /// It was told something since progress was told last.
     was_told: bool,
     _room: OwnedSemaphorePermit,
+}
+
+impl Followed {
+    /// Whether the watch may be notified of progress up to `revision`. A client resumes after that revision, which must
+    /// not take it to before its start.
+    fn has_reached(&self, revision: i64) -> bool {
+        self.watch.is_up_to(revision) && revision + 1 >= self.start_revision
+    }
 }
 
 /// Why a stream is over.
@@ -105,7 +115,7 @@ impl<E: Engine> Stream<E> {
             }
             let revision = *revisions.borrow_and_update();
             is_behind = self.tell_news(revision).await?;
-            if asked && !is_behind {
+            if asked && self.watches.values().all(|followed| followed.has_reached(revision)) {
                 asked = false;
                 self.send(revision, WatchResponse { watch_id: NO_WATCH, ..WatchResponse::default() }).await?;
             }
@@ -174,6 +184,7 @@ impl<E: Engine> Stream<E> {
         let room = take_room(&self.node, request)?;
         let followed = Followed {
             watch,
+            start_revision: request.start_revision,
             in_parts: request.fragment,
             wants_progress: request.progress_notify,
             was_told: false,
@@ -219,7 +230,7 @@ impl<E: Engine> Stream<E> {
         let mut quiet = Vec::new();
         for (id, followed) in &mut self.watches {
             let was_told = std::mem::take(&mut followed.was_told);
-            if followed.wants_progress && !was_told && followed.watch.is_up_to(revision) {
+            if followed.wants_progress && !was_told && followed.has_reached(revision) {
                 quiet.push(*id);
             }
         }
