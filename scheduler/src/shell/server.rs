@@ -39,7 +39,7 @@ use tonic_health::pb::health_server::HealthServer;
 use self::gate::{Gate, Started};
 use super::clock::Clock;
 use super::error::{Error, Result};
-use super::etcd::{self, EtcdService, ToLeader};
+use super::etcd::{self, EtcdService, Links, ToLeader};
 use super::features::FeatureService;
 use super::forwarding::is_forwarded;
 use super::guard::SchedulerGuard;
@@ -60,12 +60,14 @@ use crate::state::{self, Options};
 
 /// Calls in progress get this long to finish when the process stops.
 const DRAIN: Duration = Duration::from_secs(2);
+/// The most calls in flight on one connection.
+pub(super) const MAX_STREAMS: u32 = 256;
 /// Dead clients are noticed by unanswered pings.
 const HTTP2: Http2 = Http2 {
     stream_window: None,
     connection_window: None,
     // What a stranger can open on one connection. Clients that want more wait until others end.
-    concurrent_streams: Some(256),
+    concurrent_streams: Some(MAX_STREAMS),
     ping_interval: Duration::from_secs(10),
     ping_timeout: Duration::from_secs(20),
     // What changes the cluster waits for its disk, and for those of the other schedulers.
@@ -156,16 +158,18 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
     let pd = PdServer::new(PdService(node.clone()));
     let features = FeaturesServer::new(FeatureService(node.clone()));
     let keyspaces = KeyspaceServer::new(KeyspaceService(node.clone()));
-    let services = Routes::new(ToLeader::new(node.clone(), options.security.clone(), pd.clone()).only_if(is_forwarded))
+    // Links use the file descriptors that are budgeted for SST files, of which a scheduler has few.
+    let links = Links::new(options.security.clone(), FileBudget::of_process().connections() / 4);
+    let services = Routes::new(ToLeader::new(node.clone(), links.clone(), pd.clone()).only_if(is_forwarded))
         .add_service(TinySql(pd))
         .add_service(OperatorsServer::new(OperatorService(node.clone())))
-        .add_service(ToLeader::new(node.clone(), options.security.clone(), features).only_if(is_forwarded))
-        .add_service(ToLeader::new(node.clone(), options.security.clone(), keyspaces).only_if(is_forwarded))
+        .add_service(ToLeader::new(node.clone(), links.clone(), features).only_if(is_forwarded))
+        .add_service(ToLeader::new(node.clone(), links.clone(), keyspaces).only_if(is_forwarded))
         .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
         .add_service(MembersServer::new(MemberService(node.clone())))
         .add_service(ResourceManagerServer::new(ResourceGroups(node.clone())))
         .add_service(HealthServer::new(SchedulerHealth { stop: stopped }));
-    let services = add_etcd(services, node, &options.security);
+    let services = add_etcd(services, node, &links);
     let probed = node.clone();
     Started {
         calls: Routes::from(services.into_axum_router().fallback(unknown_service)).prepare(),
@@ -189,18 +193,18 @@ fn obstacle<E: Engine>(node: &Node<E>) -> Option<String> {
     }
 }
 
-fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, security: &Security) -> Routes {
+fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, links: &Arc<Links>) -> Routes {
     let service = || EtcdService(node.clone());
     let kv = KvServer::new(service()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES);
     let meta_storage = MetaStorageServer::new(service()).max_decoding_message_size(etcd::MAX_MESSAGE_BYTES);
     services
-        .add_service(ToLeader::new(node.clone(), security.clone(), kv))
-        .add_service(ToLeader::new(node.clone(), security.clone(), meta_storage))
-        .add_service(ToLeader::new(node.clone(), security.clone(), WatchServer::new(service())))
-        .add_service(ToLeader::new(node.clone(), security.clone(), LeaseServer::new(service())))
-        .add_service(ToLeader::new(node.clone(), security.clone(), LockServer::new(service())))
-        .add_service(ToLeader::new(node.clone(), security.clone(), ElectionServer::new(service())))
-        .add_service(ToLeader::new(node.clone(), security.clone(), ClusterServer::new(service())))
+        .add_service(ToLeader::new(node.clone(), links.clone(), kv))
+        .add_service(ToLeader::new(node.clone(), links.clone(), meta_storage))
+        .add_service(ToLeader::new(node.clone(), links.clone(), WatchServer::new(service())))
+        .add_service(ToLeader::new(node.clone(), links.clone(), LeaseServer::new(service())))
+        .add_service(ToLeader::new(node.clone(), links.clone(), LockServer::new(service())))
+        .add_service(ToLeader::new(node.clone(), links.clone(), ElectionServer::new(service())))
+        .add_service(ToLeader::new(node.clone(), links.clone(), ClusterServer::new(service())))
         .add_service(MaintenanceServer::new(service()))
         .add_service(AuthServer::new(service()))
 }

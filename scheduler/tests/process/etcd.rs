@@ -1,5 +1,7 @@
 //! Etcd's clients do not look for the leader: any of three schedulers does, also while the one that leads is killed.
 
+use std::time::Duration;
+
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -12,6 +14,7 @@ use proto::etcdserverpb::{
 };
 use tokio_stream::StreamExt;
 use tonic::Code;
+use tonic::transport::Endpoint;
 
 use super::group::{Group, wait_until};
 
@@ -114,4 +117,49 @@ async fn a_member_without_a_quorum_serves_serializable_reads_and_no_others() {
     assert_eq!(members(false).await, Ok(3));
     let (read, listed) = tokio::join!(kv.range(RangeRequest { serializable: false, ..read }), members(true));
     assert_eq!((read.unwrap_err().code(), listed), (Code::Unavailable, Err(Code::Unavailable)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_followers_client_is_not_delayed_by_the_streams_of_others() {
+    let group = Group::start().await;
+    let url = format!("http://{}", group.addresses[(group.leader().await + 1) % 3]);
+    let connect = async || Endpoint::new(url.clone()).unwrap().connect().await.unwrap();
+    let watch = async |channel, key: &'static str| {
+        let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let requests = tokio_stream::once(create).chain(tokio_stream::pending());
+        let mut responses = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
+        assert!(responses.message().await.unwrap().unwrap().created);
+        responses
+    };
+    let scenario = async {
+        // One client opens as many streams as a connection allows, and reads none of their events.
+        let (greedy, mut unread) = (connect().await, Vec::new());
+        for number in 0..256 {
+            unread.push(watch(greedy.clone(), if number < 8 { "k/1" } else { "idle" }).await);
+        }
+        let other = connect().await;
+        let (mut events, mut kv) = (watch(other.clone(), "k/1").await, KvClient::new(other));
+        for _ in 0..6 {
+            kv.put(PutRequest { value: vec![7; 1 << 20].into(), ..put(1, 0) }).await.unwrap();
+            assert_eq!(events.message().await.unwrap().unwrap().events.len(), 1);
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), scenario).await.expect("the other client is served");
+}
+
+/// tonic's client finds a status in any headers. The Go and C clients do only if the stream ends with them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_error_ends_the_stream_with_its_headers() {
+    use tonic::codegen::{Body as _, Service, http};
+
+    let group = Group::start().await;
+    let url = format!("http://{}", group.addresses[(group.leader().await + 1) % 3]);
+    let mut channel = Endpoint::new(url).unwrap().connect().await.unwrap();
+    let request = http::Request::post("/etcdserverpb.KV/Put").header("content-type", "application/grpc");
+    let empty_message = tonic::body::Body::new("\0".repeat(5));
+    std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+    let response = channel.call(request.body(empty_message).unwrap()).await.unwrap();
+    assert_eq!(tonic::Status::from_header_map(response.headers()).unwrap().code(), Code::InvalidArgument);
+    assert!(response.body().is_end_stream());
 }

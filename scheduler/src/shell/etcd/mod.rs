@@ -10,6 +10,7 @@
 mod answers;
 mod kv;
 mod lease;
+mod links;
 mod local;
 mod meta_storage;
 mod queue;
@@ -29,6 +30,7 @@ use tonic::{Response, Status};
 
 use self::answers::{AnswerMemory, Taken};
 pub(crate) use self::lease::end_leases;
+pub(crate) use self::links::Links;
 pub(crate) use self::to_leader::ToLeader;
 use super::node::{Loaded, Node};
 use super::replica::blocking;

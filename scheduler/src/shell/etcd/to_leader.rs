@@ -2,25 +2,30 @@
 //! byte, and those that come during an election wait for its outcome. `route.rs` names the exceptions.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body::Frame;
+use http_body::{Body as _, Frame};
+use listener::Counted;
 use proto::pdpb::Member;
 use proto::server::Reply;
-use security::Security;
 use storage::Engine;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
-use tonic::transport::{Channel, Error};
+use tonic::transport::Channel;
+use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 use super::answers::follow;
+use super::links::{Checkout, Links};
 use super::route;
 use crate::shell::node::Node;
 
@@ -28,54 +33,22 @@ use crate::shell::node::Node;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Who was elected may not have heard of it, or who was killed is still taken for the leader.
 const PAUSE: Duration = Duration::from_millis(50);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A leader whose machine has gone without a word is noticed by unanswered pings.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// Marks what was passed on: that is answered here, or not at all.
 const PASSED_ON: &str = "tinykv-passed-on";
 
 /// A service that the leader answers, whoever is asked.
 pub(crate) struct ToLeader<E: Engine, S> {
     node: Arc<Node<E>>,
-    link: Arc<Link>,
+    links: Arc<Links>,
     /// Which requests go to the leader. The member that was asked serves the others.
     applies_to: fn(&http::Request<Body>) -> bool,
     service: S,
 }
 
-/// The connection to the leader, for all calls.
-struct Link {
-    security: Security,
-    /// Its address, too.
-    open: Mutex<Option<(String, Channel)>>,
-}
-
-impl Link {
-    async fn to(&self, address: &str) -> Result<Channel, Error> {
-        let open = |link: &Self| link.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some((_, channel)) = open(self).filter(|(to, _)| to == address) {
-            return Ok(channel);
-        }
-        let endpoint = self.security.endpoint(address)?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE);
-        let channel = proto::client::connect(endpoint).await?;
-        *self.open.lock().unwrap_or_else(PoisonError::into_inner) = Some((address.to_owned(), channel.clone()));
-        Ok(channel)
-    }
-
-    fn forget(&self) {
-        *self.open.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
-}
-
 impl<E: Engine, S> ToLeader<E, S> {
     /// Around a service of this node.
-    pub(crate) fn new(node: Arc<Node<E>>, security: Security, service: S) -> Self {
-        Self { node, link: Arc::new(Link { security, open: Mutex::default() }), applies_to: |_| true, service }
+    pub(crate) fn new(node: Arc<Node<E>>, links: Arc<Links>, service: S) -> Self {
+        Self { node, links, applies_to: |_| true, service }
     }
 
     /// The same for some requests only.
@@ -86,7 +59,7 @@ impl<E: Engine, S> ToLeader<E, S> {
 
 impl<E: Engine, S: Clone> Clone for ToLeader<E, S> {
     fn clone(&self) -> Self {
-        Self { node: self.node.clone(), link: self.link.clone(), service: self.service.clone(), ..*self }
+        Self { node: self.node.clone(), links: self.links.clone(), service: self.service.clone(), ..*self }
     }
 }
 
@@ -118,30 +91,48 @@ where
             let answer = self.service.call(request);
             return Box::pin(async move { answer.await.map(follow) });
         }
-        let (node, link, mut service) = (self.node.clone(), self.link.clone(), self.service.clone());
+        let (node, links, mut service) = (self.node.clone(), self.links.clone(), self.service.clone());
         Box::pin(async move {
             let request = match route::is_local(request).await {
                 Ok((request, true)) => return service.call(request).await.map(follow),
                 Ok((request, false)) => request,
                 Err(status) => return Ok(status.into_http()),
             };
+            let link = Arc::new(links.check_out(remote_address(&request)));
             let Some(leader) = find_leader(&node, &link).await else {
                 return Ok(Status::unavailable("etcdserver: no leader").into_http());
             };
-            let Some(mut channel) = leader else { return service.call(request).await.map(follow) };
-            let answer = async {
-                std::future::poll_fn(|context| channel.poll_ready(context)).await?;
-                channel.call(request).await
-            };
-            Ok(match answer.await {
-                Ok(answer) => answer.map(|body| Body::new(Passed { body, is_over: false })),
-                Err(_) => {
-                    link.forget();
-                    lost().into_http()
-                }
-            })
+            match leader {
+                Some(channel) => Ok(forward(channel, link, request).await),
+                None => service.call(request).await.map(follow),
+            }
         })
     }
+}
+
+fn remote_address(request: &http::Request<Body>) -> Option<SocketAddr> {
+    let with_tls = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>().map(TlsConnectInfo::get_ref);
+    with_tls.or(request.extensions().get())?.remote_addr()
+}
+
+/// Sends a call to the leader. The link stays checked out until both directions have ended.
+async fn forward(mut channel: Channel, link: Arc<Checkout>, request: http::Request<Body>) -> http::Response<Body> {
+    let (sending, request_end) = oneshot::channel();
+    let held = (link.clone(), sending);
+    let hold = move |_: usize| {
+        let _dropped_with_the_body = &held;
+        Ok::<(), Status>(())
+    };
+    let request = request.map(|body| Body::new(Counted::new(body, hold)));
+    let response = async {
+        poll_fn(|context| channel.poll_ready(context)).await?;
+        channel.call(request).await
+    };
+    let Ok(response) = response.await else {
+        link.disconnect();
+        return lost().into_http();
+    };
+    response.map(|body| Body::new(Passed { body, is_over: false, request_end: Some(request_end), _link: link }))
 }
 
 /// For clients whose leader has gone in the middle. What they have asked for may have been carried out.
@@ -153,6 +144,29 @@ fn lost() -> Status {
 struct Passed {
     body: Body,
     is_over: bool,
+    /// Closes when the request's body is dropped.
+    request_end: Option<oneshot::Receiver<()>>,
+    _link: Arc<Checkout>,
+}
+
+impl Drop for Passed {
+    /// The leader reads no requests while its responses are unread, and a request that waits for it never notices that
+    /// its client has gone. Discarding the responses lets the call end and release its link.
+    fn drop(&mut self) {
+        if let Some(mut request_end) = self.request_end.take()
+            && request_end.try_recv() == Err(TryRecvError::Empty)
+        {
+            let mut body = std::mem::take(&mut self.body);
+            tokio::spawn(async move {
+                let discard =
+                    async { while let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {} };
+                tokio::select! {
+                    () = discard => {}
+                    _ = request_end => {}
+                }
+            });
+        }
+    }
 }
 
 impl http_body::Body for Passed {
@@ -170,10 +184,15 @@ impl http_body::Body for Passed {
             Some(lost().add_header(&mut trailers).map(|()| Frame::trailers(trailers)))
         })
     }
+
+    /// An error has its status in the headers, and clients accept it there only if the headers end the stream.
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
 }
 
 /// A connection to the leader, or `Some(None)` if that is this scheduler by now. `None`: there is no leader for long.
-async fn find_leader<E: Engine>(node: &Node<E>, link: &Link) -> Option<Option<Channel>> {
+async fn find_leader<E: Engine>(node: &Node<E>, link: &Checkout) -> Option<Option<Channel>> {
     let deadline = Instant::now() + PATIENCE;
     let mut view = node.replica.view();
     while Instant::now() < deadline {
@@ -183,7 +202,7 @@ async fn find_leader<E: Engine>(node: &Node<E>, link: &Link) -> Option<Option<Ch
             return Some(None);
         }
         if let Some(address) = now.members.get(&now.leader_id).and_then(Member::address)
-            && let Ok(channel) = link.to(address).await
+            && let Some(channel) = link.connect(address).await
         {
             return Some(Some(channel));
         }
