@@ -50,8 +50,8 @@ impl<E: Engine> Node<E> {
                 None if Instant::now() < deadline => sleep(CREATION_POLL).await,
                 None => {
                     let reason = format!(
-                        "keyspace {name} is still being created, which needs a leader for the regions at its bounds; \
-                         check `tinykv-ctl status`, and retry"
+                        "keyspace {name} is still being created, for which the regions at its bounds must have a \
+                         leader and not be in a flashback; check `tinykv-ctl status`, and retry"
                     );
                     return Err(KeyspaceError::NotYet { reason });
                 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use proto::keyspace::{self, DEFAULT_NAME, MAX_ID, Mode};
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState};
+use proto::metapb::RegionEpoch;
 use storage::Engine;
 
 use super::error::{KeyspaceError, KeyspaceResult};
@@ -53,10 +54,10 @@ impl NewKeyspace {
 /// What the region map says about one range of a keyspace.
 #[derive(Clone, Copy, PartialEq)]
 enum Coverage {
-    /// It is part of a larger region, or no leader has reported it.
+    /// It is part of a larger region, no leader has reported it, or a flashback has closed it.
     Pending,
-    /// One unmarked region with this version covers exactly the range.
-    Exact(u64),
+    /// One unmarked region with this epoch covers exactly the range.
+    Exact(RegionEpoch),
     /// A boundary of an unmarked region lies inside it, which is taken as a sign of V1 data.
     Divided,
     Assigned,
@@ -186,9 +187,12 @@ impl<E: Engine> Cluster<E> {
         }
         match Mode::ALL.into_iter().zip(ranges).find(|(_, coverage)| *coverage != Coverage::Assigned) {
             None => Some(vec![record.clone().in_phase(Phase::Created)]),
-            Some((mode, Coverage::Exact(version))) => {
-                let first_version = *self.keyspaces.ordered.assignments.entry((id, mode)).or_insert(version);
-                (version > first_version).then(|| self.with_retry(record, abandoned()))
+            Some((mode, Coverage::Exact(epoch))) => {
+                // A failed assignment adds 1 to the version. A flashback adds at least 2, and a merge also changes
+                // `conf_ver`. Those say nothing about the data, so the assignment is ordered again.
+                let ordered = self.keyspaces.ordered.assignments.insert((id, mode), epoch)?;
+                let has_failed = epoch == RegionEpoch { version: ordered.version + 1, ..ordered };
+                has_failed.then(|| self.with_retry(record, abandoned()))
             }
             Some(_) => None,
         }
@@ -238,8 +242,8 @@ impl<E: Engine> Cluster<E> {
             Coverage::Assigned
         } else if *from > start || (!to.is_empty() && *to < end) {
             Coverage::Divided
-        } else if *from == start && *to == end && region.leader.is_some() {
-            Coverage::Exact(region.epoch().version)
+        } else if *from == start && *to == end && region.leader.is_some() && !region.meta.is_in_flashback {
+            Coverage::Exact(region.epoch())
         } else {
             Coverage::Pending
         }

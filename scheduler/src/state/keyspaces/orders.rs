@@ -27,8 +27,8 @@ const REASSIGN_MS: u64 = 60_000;
 /// What has been ordered. After a failover the orders are simply given again.
 #[derive(Default)]
 pub(super) struct Ordered {
-    /// The version at which a new keyspace's range is to be assigned. A later one without a mark means V1 data.
-    pub(super) assignments: BTreeMap<(u32, Mode), u64>,
+    /// The epoch at which a new keyspace's range is to be assigned. The next version without a mark means V1 data.
+    pub(super) assignments: BTreeMap<(u32, Mode), RegionEpoch>,
     /// The version and time at which a created keyspace's range was last ordered to be assigned again.
     reassignments: BTreeMap<(u32, Mode), (u64, u64)>,
     /// The last order for each region while keyspaces are being created, and its time.
@@ -96,7 +96,7 @@ impl Keyspaces {
                 }
                 last.0 == version
             }
-            _ => self.ordered.assignments.get(&(id, mode)) == Some(&version),
+            _ => self.ordered.assignments.get(&(id, mode)) == Some(&region.epoch()),
         };
         is_due.then(|| SplitRegion { policy: ASSIGN_POLICY, keys: Vec::new() })
     }

@@ -183,6 +183,29 @@ fn a_keyspace_takes_one_split_and_two_assignments_and_is_hidden_until_then() {
 }
 
 #[test]
+fn a_flashback_during_a_creation_is_not_taken_for_v1_data() {
+    for (orders_before, is_closure_reported) in [(1, true), (1, false), (2, true), (2, false)] {
+        let mut world = World::empty();
+        assert_eq!(world.cluster.load_keyspace("DEFAULT", NOW_MS).unwrap(), None);
+        for _ in 0..orders_before {
+            let changed = world.step().unwrap();
+            world.report_each(changed);
+        }
+        for is_closed in [true, false] {
+            for region in world.regions.values_mut().filter(|region| keyspace::of_region(region).is_none()) {
+                region.is_in_flashback = is_closed;
+                region.region_epoch.as_mut().unwrap().version += 1;
+            }
+            if is_closure_reported || !is_closed {
+                world.report_all();
+            }
+            assert_eq!(world.run() == 0, is_closed);
+        }
+        assert_eq!(world.cluster.created_keyspace("DEFAULT").unwrap().map(|keyspace| keyspace.id), Some(0));
+    }
+}
+
+#[test]
 fn concurrent_creations_share_a_split_and_an_identical_one_joins() {
     let mut world = World::empty();
     for name in ["a", "b", "a", "c"] {
