@@ -29,6 +29,7 @@ mod placement;
 #[cfg(feature = "rocksdb")]
 pub mod process;
 mod query_region;
+mod redaction;
 mod replica;
 mod reply;
 mod requests;

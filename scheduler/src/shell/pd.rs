@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::http::Load;
 use super::node::{Cluster, Node};
 use super::query_region;
+use super::redaction::redacted;
 use super::split_and_scatter::split_and_scatter;
 use super::split_regions::split_regions_in_time;
 use super::streams::{self, Answers};
@@ -281,14 +282,14 @@ impl<E: Engine> Pd for PdService<E> {
         &self,
         request: Request<UpdateServiceSafePointV2Request>,
     ) -> Answer<UpdateServiceSafePointV2Response> {
-        self.0.update_service_safe_point_v2(request.into_inner())
+        redacted(request, |request| self.0.update_service_safe_point_v2(request))
     }
 
     async fn advance_txn_safe_point(
         &self,
         request: Request<AdvanceTxnSafePointRequest>,
     ) -> Answer<AdvanceTxnSafePointResponse> {
-        self.0.advance_txn_safe_point(request.into_inner())
+        redacted(request, |request| self.0.advance_txn_safe_point(request))
     }
 
     async fn advance_gc_safe_point(
@@ -321,7 +322,7 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn get_gc_state(&self, request: Request<GetGcStateRequest>) -> Answer<GetGcStateResponse> {
-        self.0.get_gc_state(request.into_inner())
+        redacted(request, |request| self.0.get_gc_state(request))
     }
 
     async fn get_all_keyspaces_gc_states(
