@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
+    codec::EnabledCompressionEncodings,
     codegen::{BoxFuture, http, tokio_stream::Stream},
     server::{ClientStreamingService, Grpc, ServerStreamingService, StreamingService, UnaryService},
 };
@@ -32,10 +33,13 @@ pub struct Call {
 }
 
 /// Message size limits in bytes. `None` is tonic's default: 4 MiB for a request, no limit for a response.
+/// Also the compression encodings that are allowed, by default none.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
     pub(crate) request: Option<usize>,
     pub(crate) response: Option<usize>,
+    pub(crate) accept_encodings: EnabledCompressionEncodings,
+    pub(crate) send_encodings: EnabledCompressionEncodings,
 }
 
 impl Call {
@@ -45,7 +49,7 @@ impl Call {
 
     /// A call that a hand-written router serves, with request messages of up to `max_request_bytes`.
     pub fn with_limit(request: http::Request<Body>, max_request_bytes: usize) -> Self {
-        Self::new(request, Limits { request: Some(max_request_bytes), response: None })
+        Self::new(request, Limits { request: Some(max_request_bytes), ..Limits::default() })
     }
 
     pub(crate) fn path(&self) -> &str {
@@ -125,7 +129,9 @@ pub(crate) fn unimplemented(path: &str) -> Status {
 }
 
 fn grpc<C: tonic::codec::Codec>(codec: C, limits: Limits) -> Grpc<C> {
-    Grpc::new(codec).apply_max_message_size_config(limits.request, limits.response)
+    Grpc::new(codec)
+        .apply_compression_config(limits.accept_encodings, limits.send_encodings)
+        .apply_max_message_size_config(limits.request, limits.response)
 }
 
 /// A method that is called at most once, as tonic wants to have it.

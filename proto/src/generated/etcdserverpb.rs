@@ -731,6 +731,7 @@ crate::codec::travels!(
 /// The client of `etcdserverpb.KV`.
 #[cfg(feature = "grpc")]
 pub mod kv_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -769,6 +770,16 @@ pub mod kv_client {
         #[must_use]
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
+        }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
         }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
@@ -826,6 +837,7 @@ pub mod kv_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -877,6 +889,18 @@ pub mod kv_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]
@@ -931,6 +955,7 @@ crate::codec::travels!(WatchRequest, WatchResponse);
 /// The client of `etcdserverpb.Watch`.
 #[cfg(feature = "grpc")]
 pub mod watch_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -970,6 +995,16 @@ pub mod watch_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
+        }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
             Self(Grpc::with_origin(carrier, origin))
@@ -998,6 +1033,7 @@ pub mod watch_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -1033,6 +1069,18 @@ pub mod watch_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]
@@ -1092,6 +1140,7 @@ crate::codec::travels!(
 /// The client of `etcdserverpb.Lease`.
 #[cfg(feature = "grpc")]
 pub mod lease_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -1130,6 +1179,16 @@ pub mod lease_client {
         #[must_use]
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
+        }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
         }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
@@ -1187,6 +1246,7 @@ pub mod lease_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -1242,6 +1302,18 @@ pub mod lease_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]
@@ -1304,6 +1376,7 @@ crate::codec::travels!(MemberListRequest, MemberListResponse);
 /// The client of `etcdserverpb.Cluster`.
 #[cfg(feature = "grpc")]
 pub mod cluster_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -1343,6 +1416,16 @@ pub mod cluster_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
+        }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
             Self(Grpc::with_origin(carrier, origin))
@@ -1371,6 +1454,7 @@ pub mod cluster_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -1402,6 +1486,18 @@ pub mod cluster_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]
@@ -1452,6 +1548,7 @@ crate::codec::travels!(AlarmRequest, StatusRequest, AlarmResponse, StatusRespons
 /// The client of `etcdserverpb.Maintenance`.
 #[cfg(feature = "grpc")]
 pub mod maintenance_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -1494,6 +1591,16 @@ pub mod maintenance_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
+        }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
             Self(Grpc::with_origin(carrier, origin))
@@ -1529,6 +1636,7 @@ pub mod maintenance_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -1565,6 +1673,18 @@ pub mod maintenance_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]
@@ -1616,6 +1736,7 @@ crate::codec::travels!(AuthStatusRequest, AuthenticateRequest, AuthStatusRespons
 /// The client of `etcdserverpb.Auth`.
 #[cfg(feature = "grpc")]
 pub mod auth_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -1655,6 +1776,16 @@ pub mod auth_client {
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
         }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
+        }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
             Self(Grpc::with_origin(carrier, origin))
@@ -1690,6 +1821,7 @@ pub mod auth_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -1726,6 +1858,18 @@ pub mod auth_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]

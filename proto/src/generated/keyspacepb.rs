@@ -172,6 +172,7 @@ crate::codec::travels!(
 /// The client of `keyspacepb.Keyspace`.
 #[cfg(feature = "grpc")]
 pub mod keyspace_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -210,6 +211,16 @@ pub mod keyspace_client {
         #[must_use]
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
+        }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
         }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
@@ -268,6 +279,7 @@ pub mod keyspace_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -323,6 +335,18 @@ pub mod keyspace_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]
@@ -385,6 +409,7 @@ crate::codec::travels!(CreateKeyspaceRequest, UpdateKeyspaceConfigRequest, Resto
 /// The client of `keyspacepb.KeyspaceAdmin`.
 #[cfg(feature = "grpc")]
 pub mod keyspaceadmin_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -426,6 +451,16 @@ pub mod keyspaceadmin_client {
         #[must_use]
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
+        }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
         }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
@@ -470,6 +505,7 @@ pub mod keyspaceadmin_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -511,6 +547,18 @@ pub mod keyspaceadmin_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]

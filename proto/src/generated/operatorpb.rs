@@ -320,6 +320,7 @@ crate::codec::travels!(
 /// The client of `operatorpb.Operators`.
 #[cfg(feature = "grpc")]
 pub mod operators_client {
+    use tonic::codec::CompressionEncoding;
     use tonic::{
         client::Grpc,
         service::{Interceptor, interceptor::InterceptedService},
@@ -358,6 +359,16 @@ pub mod operators_client {
         #[must_use]
         pub fn max_decoding_message_size(self, limit: usize) -> Self {
             Self(self.0.max_decoding_message_size(limit))
+        }
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.send_compressed(encoding))
+        }
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {
+            Self(self.0.accept_compressed(encoding))
         }
         /// A client that sends its calls to `origin`.
         pub fn with_origin(carrier: T, origin: tonic::codegen::http::Uri) -> Self {
@@ -457,6 +468,7 @@ pub mod operators_server {
         sync::Arc,
         task::{Context, Poll},
     };
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{Body, Service, StdError, http};
     use tonic::service::{Interceptor, interceptor::InterceptedService};
     /// The gRPC name of the service.
@@ -547,6 +559,18 @@ pub mod operators_server {
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {
             InterceptedService::new(Self::new(service), interceptor)
+        }
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.send_encodings.enable(encoding);
+            self
+        }
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.limits.accept_encodings.enable(encoding);
+            self
         }
         /// Sends responses of up to `limit` bytes; without this there is no limit.
         #[must_use]

@@ -66,6 +66,7 @@ fn client(service: &Service, code: &mut String) {
 /// The client of `{package}.{proto_name}`.
 #[cfg(feature = "grpc")]
 pub mod {module}_client {{
+    use tonic::codec::CompressionEncoding;
     use tonic::{{client::Grpc, service::{{Interceptor, interceptor::InterceptedService}}, transport::{{Channel, Endpoint, Error}}}};
 
     /// Calls the service over `T`. Clones share the connection.
@@ -103,6 +104,18 @@ pub mod {module}_client {{
         #[must_use]
         pub fn max_decoding_message_size(self, limit: usize) -> Self {{
             Self(self.0.max_decoding_message_size(limit))
+        }}
+
+        /// Compresses requests. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(self, encoding: CompressionEncoding) -> Self {{
+            Self(self.0.send_compressed(encoding))
+        }}
+
+        /// Accepts compressed responses.
+        #[must_use]
+        pub fn accept_compressed(self, encoding: CompressionEncoding) -> Self {{
+            Self(self.0.accept_compressed(encoding))
         }}
 
         /// A client that sends its calls to `origin`.
@@ -159,6 +172,7 @@ fn server(service: &Service, code: &mut String) {
 pub mod {module}_server {{
     use std::{{convert::Infallible, sync::Arc, task::{{Context, Poll}}}};
 
+    use tonic::codec::CompressionEncoding;
     use tonic::codegen::{{Body, Service, StdError, http}};
     use tonic::service::{{Interceptor, interceptor::InterceptedService}};
 
@@ -235,6 +249,20 @@ pub mod {module}_server {{
         /// A server whose requests pass through `interceptor` first.
         pub fn with_interceptor<F: Interceptor>(service: T, interceptor: F) -> InterceptedService<Self, F> {{
             InterceptedService::new(Self::new(service), interceptor)
+        }}
+
+        /// Compresses responses for clients that accept it. Each encoding needs its feature of tonic.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {{
+            self.limits.send_encodings.enable(encoding);
+            self
+        }}
+
+        /// Accepts compressed requests.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {{
+            self.limits.accept_encodings.enable(encoding);
+            self
         }}
 
         /// Sends responses of up to `limit` bytes; without this there is no limit.
