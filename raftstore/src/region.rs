@@ -1,7 +1,7 @@
 //! Rules about regions, as pure functions.
 
 use bytes::Bytes;
-use proto::metapb::{Peer, Region, RegionEpoch};
+use proto::metapb::{Peer, PeerRole, Region, RegionEpoch};
 
 use crate::{error::Result, refusal::Refusal};
 
@@ -55,6 +55,14 @@ pub fn check_range(region: &Region, start: &Bytes, end: &Bytes) -> Result<(), Re
 /// The peer of a region on a store.
 pub fn peer_on_store(region: &Region, store_id: u64) -> Option<&Peer> {
     region.peers.iter().find(|p| p.store_id == store_id)
+}
+
+/// Whether a region has a quorum without the peers that are lost. A joint configuration needs one in both halves.
+pub(crate) fn has_quorum_without(region: &Region, is_lost: impl Fn(&Peer) -> bool) -> bool {
+    [PeerRole::IncomingVoter, PeerRole::DemotingVoter].into_iter().all(|half| {
+        let voters = || region.peers.iter().filter(|peer| [PeerRole::Voter, half].contains(&peer.role()));
+        2 * voters().filter(|peer| !is_lost(peer)).count() > voters().count()
+    })
 }
 
 /// The keys that two regions have in common, if there are any. An empty end is unbounded.

@@ -129,7 +129,7 @@ fn bury_again<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()>
 }
 
 /// The ranges that no region has. An empty end is unbounded. An unavailable replica may overlap others.
-fn gaps(mut regions: Vec<Arc<Region>>) -> Vec<(Bytes, Bytes)> {
+pub(super) fn gaps(mut regions: Vec<Arc<Region>>) -> Vec<(Bytes, Bytes)> {
     regions.sort_by(|a, b| a.start_key.cmp(&b.start_key));
     let (mut gaps, mut from) = (Vec::new(), Some(Bytes::new()));
     for region in regions {

@@ -9,6 +9,7 @@ mod machine;
 mod neighbours;
 mod new_log;
 mod out_of_order;
+pub mod repair;
 mod replica;
 mod sender;
 #[cfg(test)]

@@ -1,27 +1,28 @@
-//! A store whose Raft log is damaged begins a new one. It has forgotten votes, and entries that others count on.
+//! Begins a new Raft log on a store that has lost its log, and with it votes and acknowledged entries.
 //!
-//! | other voters of a region | what becomes of the replica here |
+//! | A region's other replicas | The replica on this store |
 //! |---|---|
-//! | a majority | it is given up, and replaced from them ([`super::out_of_order`]) |
-//! | none | it goes on with what it has applied: nobody knows more |
-//! | too few | it cannot be done without, and must not vote: the store does not start |
+//! | form a quorum | becomes unavailable, and is replaced ([`super::out_of_order`]) |
+//! | do not exist | continues from its applied state |
+//! | exist, but form no quorum | is needed and must not vote, so the store does not start |
 //!
-//! To be called while no store works with the engines. It can be repeated after a crash, with a raft engine that is empty again.
+//! Owner: whoever has the engines while the store is stopped. Invariant (WRITE-ORDER): the new log gets the store's
+//! identity last, so no store starts in between. After a crash the work is repeated with an empty Raft engine.
 
 use prost::Message;
 use proto::{
     eraftpb::HardState,
-    metapb::{PeerRole, Region},
-    raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState, StoreIdent},
+    metapb::Region,
+    raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, StoreIdent},
 };
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-use super::give_up;
 use crate::{
     env::Engines,
     error::{Error, Result},
     keys,
-    records::{applied_to, put_apply_state, read, region_states},
+    records::{applied_to, put_apply_state, put_region, read, region_states},
+    region::has_quorum_without,
 };
 
 /// More than the terms that a region can have seen since its log was compacted last.
@@ -44,38 +45,39 @@ pub fn begin_new_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
     let (mut raft, mut kv) = (WriteBatch::new(), WriteBatch::new());
     let ident = engines.kv.get(Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
     raft.put(Cf::Default, keys::STORE_IDENT, ident);
-    for region in alone.iter().filter_map(|state| state.region.as_ref()) {
+    for region in &alone {
         let apply: RaftApplyState = read(&engines.kv, Cf::Raft, &keys::apply_state(region.id))?.unwrap_or_default();
         let (index, term) = (apply.applied_index, apply.truncated_state.unwrap_or_default().term + TERMS_AHEAD);
         let state = RaftLocalState { hard_state: Some(HardState { term, vote: 0, commit: index }), last_index: index };
         raft.put(Cf::Default, keys::raft_state(region.id), state.encode_to_vec());
         put_apply_state(&mut kv, region.id, &applied_to(index, term));
     }
-    engines.raft.write(raft, Durability::Sync)?;
+    for region in &replaceable {
+        put_region(&mut kv, region, PeerState::Unavailable);
+    }
     engines.kv.write(kv, Durability::Sync)?;
-    give_up(&engines.kv, replaceable.into_iter())
+    Ok(engines.raft.write(raft, Durability::Sync)?)
 }
 
 /// The replicas that others can replace, and those without others.
-fn sort<E: Engine>(kv: &E) -> Result<(Vec<RegionLocalState>, Vec<RegionLocalState>)> {
+fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
     let ident: StoreIdent = read(kv, Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
-    // How many others vote, and how many there are in all.
-    let voters = |region: &Region| {
-        let voters = || region.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
-        (voters().filter(|peer| peer.store_id != ident.store_id).count(), voters().count())
-    };
     let (mut replaceable, mut alone) = (Vec::new(), Vec::new());
     for state in region_states(kv)? {
-        match (state.state(), state.region.as_ref().map(voters).unwrap_or_default()) {
-            (PeerState::Normal | PeerState::Applying, (others, all)) if 2 * others > all => replaceable.push(state),
-            (PeerState::Normal, (0, _)) => alone.push(state),
-            (PeerState::Normal | PeerState::Applying, _) => {
-                let id = state.region.unwrap_or_default().id;
-                return Err(Error::Corrupted(format!(
-                    "the other replicas of region {id} do not form a quorum without this one"
-                )));
-            }
-            _ => {}
+        let has_data = match state.state() {
+            PeerState::Normal | PeerState::Merging => true,
+            PeerState::Applying => false,
+            PeerState::Tombstone | PeerState::Unavailable => continue,
+        };
+        let Some(region) = state.region else { continue };
+        // Even a learner rules out continuing alone: it may have applied entries that the new log would replace.
+        if has_data && region.peers.len() == 1 {
+            alone.push(region);
+        } else if has_quorum_without(&region, |peer| peer.store_id == ident.store_id) {
+            replaceable.push(region);
+        } else {
+            let reason = format!("the other replicas of region {} do not form a quorum without this one", region.id);
+            return Err(Error::Corrupted(reason));
         }
     }
     Ok((replaceable, alone))

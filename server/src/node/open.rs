@@ -7,6 +7,7 @@ use client::Endpoints;
 use listener::FileBudget;
 use raftstore::Engines;
 use raftstore::store::bootstrap::read_ident;
+use raftstore::store::repair::log_error;
 use security::Security;
 use slog::Logger;
 use storage::engine::rocks::damaged_table;
@@ -93,7 +94,7 @@ pub(crate) async fn open_replicated_with(settings: &Settings, log: &Logger) -> R
     let mut raft_options = RocksOptions::raft_log();
     raft_options.max_open_files = FileBudget::of_process().log_tables(raft_options.max_open_files);
     let raft = open_engine(dir.raft(), raft_options).await.map_err(|error| match error {
-        Error::Storage(storage::Error::Corrupted { message }) => Error::RaftLog(message),
+        Error::Storage(error) => raftstore_error(log_error(error)),
         other => other,
     })?;
     let engines = Engines { kv: kv.clone(), raft: raft.clone() };

@@ -1,4 +1,4 @@
-//! What becomes of a store with a damaged engine.
+//! What becomes of a store with a damaged engine. This module handles the files; [`raftstore::store::repair`] decides.
 //!
 //! **A table file of the kv engine.** Newer data may hide the damage for long, but when RocksDB comes upon it while it merges tables, it refuses all
 //! writes from then on. The store cannot go on like that, and need not wait for anybody: it lets others lead, stops, and its process begins anew
@@ -16,9 +16,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
-use proto::raft_serverpb::{PeerState, RegionLocalState};
-use raftstore::Engines;
-use raftstore::store::{begin_new_log, check_new_log, give_up, region_states};
+use raftstore::store::repair::{kept_ranges, reset_log};
+use raftstore::store::{give_up, region_states};
 use slog::{Logger, error, info, warn};
 use storage::engine::rocks::{RocksRenewal, damaged_table};
 use storage::hex::hex;
@@ -65,22 +64,32 @@ pub(super) fn repair(dir: &DataDir, options: RocksOptions, log: &Logger) -> Resu
     fs::remove_file(&note).map_err(Error::io("remove", &note))
 }
 
-/// Puts an empty raft engine in the place of the damaged one.
+/// Begins a new log, unless a region needs the old one.
 fn renew_log(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
     let kv = RocksEngine::open(dir.kv(), options)?;
-    check_new_log(&kv).map_err(|error| {
-        let reason = format!("its Raft log is corrupted and cannot be reset: {error}. Nothing was changed");
+    reset_log(&kv, || replace_log(dir, log)).map_err(|error| {
+        let raftstore::Error::Corrupted(cause) = error else { return raftstore_error(error) };
+        let store = dir.owner().map_or(0, |owner| owner.store_id);
+        let reason = format!(
+            "its Raft log is corrupted and cannot be reset: {cause}. Nothing was changed. To continue with the other \
+             replicas' data, remove the store (tinykv-ctl store remove {store} --force --accept-loss)"
+        );
         Error::DataDir { path: dir.path().to_path_buf(), reason }
-    })?;
+    })
+}
+
+/// Moves the Raft engine aside, and opens an empty one.
+fn replace_log(dir: &DataDir, log: &Logger) -> storage::Result<RocksEngine> {
     if dir.raft().exists() {
         let aside = (1..).map(|number| dir.path().join(format!("raft.damaged-{number}"))).find(|path| !path.exists());
         let aside = aside.expect("invariant: an unused directory name exists");
-        fs::rename(dir.raft(), &aside).map_err(Error::io("move", &dir.raft()))?;
+        fs::rename(dir.raft(), &aside).map_err(|error| storage::Error::Io {
+            message: format!("cannot move {}: {error}", dir.raft().display()),
+        })?;
         error!(log, "the Raft log is corrupted, starting a new log and rebuilding replicas from other stores";
             "old_log" => %aside.display());
     }
-    let raft = RocksEngine::open(dir.raft(), RocksOptions::raft_log())?;
-    begin_new_log(&Engines { kv, raft }).map_err(raftstore_error)
+    RocksEngine::open(dir.raft(), RocksOptions::raft_log())
 }
 
 /// Puts what can be read of a column family in the place of its tables, one of which is damaged.
@@ -114,7 +123,7 @@ pub(super) fn beyond_repair(dir: &DataDir, what: &str) -> Error {
 /// Reads what can be read, and gives up the replicas of which that is not all.
 fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
     let states = region_states(renewal.engine()).map_err(raftstore_error)?;
-    let parts = parts(states);
+    let parts = kept_ranges(states);
     let ranges: Vec<(Bytes, Bytes)> = parts.iter().map(|part| part.range.clone()).collect();
     let pairs = renewal.read(cf, &ranges)?;
     for part in pairs.damaged.iter().map(|position| &parts[*position]) {
@@ -128,69 +137,9 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
     Ok(pairs.finish()?)
 }
 
-/// A part of the key space whose data is worth reading.
-#[derive(Debug, PartialEq)]
-struct Part {
-    /// `[start, end)`; an empty end is unbounded.
-    range: (Bytes, Bytes),
-    /// The region, if it belongs to one.
-    state: Option<RegionLocalState>,
-}
-
-/// All parts in key order: the regions, and what lies between them, which the start will set aside. The data of a replica that is out of order,
-/// or about to be replaced by a snapshot, is of no use.
-fn parts(states: Vec<RegionLocalState>) -> Vec<Part> {
-    let mut states: Vec<_> = states.into_iter().filter(|state| state.state() != PeerState::Tombstone).collect();
-    let bounds = |state: &RegionLocalState| {
-        state.region.as_ref().map(|region| (region.start_key.clone(), region.end_key.clone())).unwrap_or_default()
-    };
-    states.sort_by_key(bounds);
-    let (mut parts, mut from) = (Vec::new(), Some(Bytes::new()));
-    for state in states {
-        let Some(gap) = from.take() else { break };
-        let range = bounds(&state);
-        if gap < range.0 {
-            parts.push(Part { range: (gap, range.0.clone()), state: None });
-        }
-        from = (!range.1.is_empty()).then(|| range.1.clone());
-        if matches!(state.state(), PeerState::Normal | PeerState::Merging) {
-            parts.push(Part { range, state: Some(state) });
-        }
-    }
-    parts.extend(from.map(|gap| Part { range: (gap, Bytes::new()), state: None }));
-    parts
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::metapb::Region;
-
     use super::*;
-
-    fn state(id: u64, start: &'static str, end: &'static str, state: PeerState) -> RegionLocalState {
-        let region = Region { id, start_key: start.into(), end_key: end.into(), ..Default::default() };
-        RegionLocalState { state: state as i32, region: Some(region), ..Default::default() }
-    }
-
-    #[test]
-    fn all_keys_are_read_but_those_of_replicas_that_are_replaced_anyway() {
-        let states = vec![
-            state(1, "m", "", PeerState::Normal),
-            state(2, "c", "f", PeerState::Applying),
-            state(3, "f", "k", PeerState::Normal),
-            state(4, "a", "z", PeerState::Tombstone),
-        ];
-        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let found: Vec<(String, u64)> = parts(states)
-            .iter()
-            .map(|part| {
-                let region = part.state.as_ref().and_then(|state| state.region.as_ref()).map_or(0, |region| region.id);
-                (format!("{}-{}", text(&part.range.0), text(&part.range.1)), region)
-            })
-            .collect();
-        let expected = [("-c", 0), ("f-k", 3), ("k-m", 0), ("m-", 1)];
-        assert_eq!(found, expected.map(|(range, region)| (range.to_owned(), region)));
-    }
 
     #[test]
     fn damage_is_noted_once() {

@@ -1,0 +1,131 @@
+//! Decides how a store with a corrupted engine is repaired. The driver supplies the files and engines.
+//!
+//! Owner: the driver, while the store is stopped. It records durably that a repair is due, and repeats the repair before
+//! each start until it has succeeded. Invariant: a replica that has lost data or its log, and has peers, never runs again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use proto::raft_serverpb::{PeerState, RegionLocalState};
+use storage::Engine;
+
+use super::{begin_new_log, check_new_log, load::gaps};
+use crate::{
+    env::Engines,
+    error::{Error, Result},
+};
+
+/// Classifies an error of the Raft engine. Any corruption counts as the loss of the whole log.
+pub fn log_error(error: storage::Error) -> Error {
+    if let storage::Error::Corrupted { message } = error { Error::LogLost(message) } else { Error::Engine(error) }
+}
+
+/// Whether a store that has failed with this error needs [`reset_log`].
+pub fn is_log_lost(error: &Error) -> bool {
+    matches!(error, Error::LogLost(_))
+}
+
+/// Begins a new log, if every region can do without the old one. `replace_log` puts an empty Raft engine in its place.
+///
+/// # Errors
+/// [`Error::Corrupted`] if a region needs the old log, which is then untouched; the errors of the engines.
+pub fn reset_log<E: Engine>(kv: &E, replace_log: impl FnOnce() -> storage::Result<E>) -> Result<()> {
+    check_new_log(kv)?;
+    begin_new_log(&Engines { kv: kv.clone(), raft: replace_log()? })
+}
+
+/// A key range whose data is copied when a corrupted column family is rebuilt.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct KeptRange {
+    /// `[start, end)`; an empty end is unbounded.
+    pub range: (Bytes, Bytes),
+    /// The replica to [give up](super::give_up) if some of the range cannot be read.
+    pub state: Option<RegionLocalState>,
+}
+
+/// The ranges of all working replicas, and those of no replica, which the next start quarantines. They are disjoint and
+/// in key order, although an unavailable replica may overlap others.
+pub fn kept_ranges(states: Vec<RegionLocalState>) -> Vec<KeptRange> {
+    let (mut kept, mut regions) = (Vec::new(), Vec::new());
+    for state in states {
+        let Some(region) = state.region.clone() else { continue };
+        let range = (region.start_key.clone(), region.end_key.clone());
+        match state.state() {
+            PeerState::Normal | PeerState::Merging => kept.push(KeptRange { range, state: Some(state) }),
+            PeerState::Applying | PeerState::Unavailable => {} // a snapshot replaces the data
+            PeerState::Tombstone => continue,
+        }
+        regions.push(Arc::new(region));
+    }
+    kept.extend(gaps(regions).into_iter().map(|range| KeptRange { range, state: None }));
+    kept.sort_by(|a, b| a.range.cmp(&b.range));
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::metapb::{Peer, PeerRole, Region};
+    use proto::raft_serverpb::StoreIdent;
+    use storage::{Durability, MemEngine, WriteBatch};
+
+    use super::*;
+    use crate::{records::put_first_state, store::bootstrap::write_ident};
+
+    /// Each kept range as text, with a star if it has a replica.
+    fn kept(replicas: &[(&'static str, &'static str, PeerState)]) -> Vec<String> {
+        let states = replicas.iter().map(|&(start, end, state)| {
+            let region = Region { start_key: start.into(), end_key: end.into(), ..Default::default() };
+            RegionLocalState { state: state as i32, region: Some(region), ..Default::default() }
+        });
+        let text = |KeptRange { range: (start, end), state }| {
+            format!("{}-{}{}", start.escape_ascii(), end.escape_ascii(), state.map_or("", |_| "*"))
+        };
+        kept_ranges(states.collect()).into_iter().map(text).collect()
+    }
+
+    #[test]
+    fn a_rebuild_keeps_all_data_but_that_of_replaced_replicas() {
+        use PeerState::{Applying, Merging, Normal, Tombstone, Unavailable};
+        let disjoint = [("m", "", Normal), ("c", "f", Applying), ("f", "k", Merging), ("a", "z", Tombstone)];
+        assert_eq!(kept(&disjoint), ["-c", "f-k*", "k-m", "m-*"]);
+        assert_eq!(kept(&[("", "", Unavailable), ("", "g", Normal)]), ["-g*"], "a part of a missed split");
+        assert_eq!(kept(&[("", "z", Normal), ("g", "m", Unavailable)]), ["-z*", "z-"], "an absorbed source");
+    }
+
+    #[test]
+    fn a_log_is_replaced_only_if_no_region_needs_it() {
+        use PeerRole::{DemotingVoter, IncomingVoter, Learner, Voter};
+        // The first role is that of this store's peer.
+        let cases: [(&[PeerRole], bool); 7] = [
+            (&[Voter], true),
+            (&[Learner, Voter], true),
+            (&[Voter, Voter, Voter], true),
+            (&[Voter, Voter, DemotingVoter, IncomingVoter], true),
+            (&[Voter, Voter], false),
+            (&[Voter, Learner], false),
+            (&[Voter, DemotingVoter, IncomingVoter], false),
+        ];
+        for (roles, is_allowed) in cases {
+            let engines = Engines { kv: MemEngine::new(), raft: MemEngine::new() };
+            write_ident(&engines, &StoreIdent { store_id: 1, ..Default::default() }).unwrap();
+            let peers =
+                (1..).zip(roles).map(|(id, role)| Peer { id, store_id: id, role: *role as i32, ..Default::default() });
+            let mut batch = WriteBatch::new();
+            put_first_state(&mut batch, &Region { id: 9, peers: peers.collect(), ..Default::default() });
+            engines.kv.write(batch, Durability::Sync).unwrap();
+            let mut is_replaced = false;
+            let result = reset_log(&engines.kv, || {
+                is_replaced = true;
+                Ok(MemEngine::new())
+            });
+            assert_eq!((result.is_ok(), is_replaced), (is_allowed, is_allowed), "{roles:?}");
+        }
+    }
+
+    #[test]
+    fn only_corruption_counts_as_a_lost_log() {
+        assert!(is_log_lost(&log_error(storage::Error::Corrupted { message: String::new() })));
+        assert!(!is_log_lost(&log_error(storage::Error::DiskFull { message: String::new() })));
+    }
+}
