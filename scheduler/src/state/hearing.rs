@@ -62,7 +62,7 @@ impl<E: Engine> Cluster<E> {
     pub(super) fn forget_lost_members(&mut self, region: &RegionInfo) {
         let Some(known) = self.regions.get(region.id()) else { return };
         let (old, new) = (known.epoch(), region.epoch());
-        let goes_back = old.conf_ver > new.conf_ver && old.version == new.version && region.term > known.term;
+        let goes_back = old.conf_ver > new.conf_ver && old.version <= new.version && region.term > known.term;
         if goes_back && !known.has_majority(|store_id| self.stores.get_live(store_id).is_ok()) {
             self.regions.remove(region.id());
         }

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use proto::featurepb::{SplitLimits, StoreReport};
-use proto::metapb::{Region, StoreLabel};
+use proto::metapb::{Region, RegionEpoch, StoreLabel};
 use proto::operatorpb::MergeSettings;
-use proto::pdpb::{KeyRange, OperatorStatus, TimeInterval};
+use proto::pdpb::{KeyRange, OperatorStatus, StoreStats, TimeInterval};
 use proto::{format, merge};
 use scheduler::state::{DEFAULT_MERGE_SETTINGS, Error, LabelRule, NewKeyspace, OperatorKind, Recovered, recover};
 use storage::MemEngine;
@@ -301,4 +301,53 @@ fn recovery_prefers_the_merged_region_to_a_lagging_stores_source() {
     let joined = merge::joined(&source, &target);
     let found = Recovered { cluster_id: 7, regions: vec![source, target, joined.clone()], ..Default::default() };
     assert_eq!(recover(MemEngine::new(), found, false).unwrap(), [joined]);
+}
+
+#[test]
+fn no_merge_starts_with_a_full_or_corrupted_replica() {
+    let healthy = StoreStats { store_id: 3, ..Default::default() };
+    for (stats, reason) in [
+        (StoreStats { is_busy: true, ..healthy.clone() }, "store 3 has a full disk"),
+        (StoreStats { damaged_regions_id: vec![2], ..healthy }, "store 3 has a corrupted replica"),
+    ] {
+        let mut park = aligned(2);
+        park.wait(2 * INTERVAL);
+        park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+        look(&mut park);
+        assert_eq!(park.cluster.merges().count(), 0, "{reason}");
+        assert!(refusal(&mut park, 1, 2).contains(reason));
+        assert_eq!(run(&mut park, 10), 1, "the store has recovered");
+    }
+}
+
+#[test]
+fn only_an_empty_source_moves_to_an_almost_full_store() {
+    for (bytes, regions) in [(100, 1), (1 << 20, 2)] {
+        let mut park = small(4, &[vec![1, 2, 3], vec![1, 2, 4]]);
+        park.regions.values_mut().for_each(|region| region.approximate_size = bytes);
+        park.full.extend(1..=4);
+        assert_eq!(run(&mut park, 2 * INTERVAL), regions, "regions of {bytes} bytes");
+    }
+}
+
+/// `PrepareMerge` raises `conf_ver`, which the survivor does not make up for.
+#[test]
+fn a_survivor_that_missed_a_rollback_is_accepted_with_a_higher_version() {
+    let mut park = aligned(2);
+    let before = park.regions[&1].clone();
+    let at = |conf_ver, version, term| {
+        let mut heartbeat = before.clone();
+        heartbeat.region.as_mut().unwrap().region_epoch = Some(RegionEpoch { conf_ver, version });
+        heartbeat.term = term;
+        heartbeat
+    };
+    park.cluster.region_heartbeat(at(3, 4, 6)).unwrap();
+    park.cluster.region_heartbeat(at(2, 5, 7)).unwrap_err();
+    for store_id in [2, 3] {
+        let stats = StoreStats { store_id, is_stopping: true, ..Default::default() };
+        park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+        park.cluster.give_up_store(store_id, park.now_ms).unwrap();
+    }
+    park.cluster.region_heartbeat(at(2, 2, 7)).unwrap_err();
+    park.cluster.region_heartbeat(at(2, 5, 7)).unwrap();
 }

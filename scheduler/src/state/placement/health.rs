@@ -121,7 +121,8 @@ impl<E: Engine> Cluster<E> {
                 format!(
                     "{left} with most replicas lost: the surviving replicas resume automatically within a few minutes."
                 ),
-                "If a region does not resume, its surviving replicas missed a split, and its keys stay unavailable.",
+                "If a region does not resume, start or remove every store that is down. If its surviving replicas \
+                 missed a split, its keys stay unavailable.",
             ));
         }
         if damaged.count > 0 {

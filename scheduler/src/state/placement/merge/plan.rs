@@ -43,10 +43,11 @@ impl<E: Engine> Cluster<E> {
             return Plan::Impossible(reason.to_owned());
         }
         let both = [source, target];
-        let mut stores = both.iter().flat_map(|region| &region.meta.peers).map(|peer| peer.store_id);
-        if let Some(store_id) = stores.find(|store_id| view.health(*store_id) != Health::Up) {
-            let health = state(view.health(store_id));
-            return Plan::Impossible(format!("every replica must take part, but store {store_id} {health}"));
+        let mut replicas =
+            both.iter().flat_map(|region| region.meta.peers.iter().map(|peer| (region.id(), peer.store_id)));
+        let unfit = replicas.find_map(|(id, store_id)| Some((store_id, self.replica_obstacle(view, id, store_id)?)));
+        if let Some((store_id, reason)) = unfit {
+            return Plan::Impossible(format!("every replica must take part, but store {store_id} {reason}"));
         }
         for region in both {
             let what = match region {
@@ -60,8 +61,22 @@ impl<E: Engine> Cluster<E> {
         }
         match obstacle(&source.meta, &target.meta) {
             None => Plan::Order,
-            Some(reason) => align(view, source, target).unwrap_or_else(|| Plan::Impossible(reason.to_owned())),
+            Some(reason) => align(view, source, target, self.merges.sizes.is_empty(source.id()))
+                .unwrap_or_else(|| Plan::Impossible(reason.to_owned())),
         }
+    }
+
+    /// Why a store's replica of a region could not apply the entries of a merge.
+    fn replica_obstacle(&self, view: &View<'_>, region_id: u64, store_id: u64) -> Option<&'static str> {
+        if view.health(store_id) != Health::Up {
+            return Some(state(view.health(store_id)));
+        }
+        let stats = self.stores.get(store_id).ok()?.stats.as_ref()?;
+        // `available` is 0 on an almost full disk too, which still takes entries.
+        if stats.is_busy {
+            return Some("has a full disk");
+        }
+        stats.damaged_regions_id.contains(&region_id).then_some("has a corrupted replica")
     }
 
     pub(super) fn reason_to_keep_apart(
@@ -86,7 +101,7 @@ impl<E: Engine> Cluster<E> {
 }
 
 /// The next move that brings the source to the target's stores; `None` if it is there.
-fn align(view: &View<'_>, source: &RegionInfo, target: &RegionInfo) -> Option<Plan> {
+fn align(view: &View<'_>, source: &RegionInfo, target: &RegionInfo, is_empty: bool) -> Option<Plan> {
     let mut peers = source.meta.peers.iter().chain(&target.meta.peers);
     if source.meta.peers.len() != target.meta.peers.len() || peers.any(|peer| peer.role() != PeerRole::Voter) {
         let reason = "they differ in their number of replicas or in their learners; add or remove peers first";
@@ -97,7 +112,9 @@ fn align(view: &View<'_>, source: &RegionInfo, target: &RegionInfo) -> Option<Pl
         return Some(Plan::Impossible(reason.to_owned()));
     }
     let (surplus, missing) = (stores_only_of(view, source, target), stores_only_of(view, target, source));
-    if let Some((store, reason)) = missing.iter().find_map(|store| Some((store, view.obstacle(source, store)?))) {
+    // These stores are up and take entries, so only their spare space is in question. An empty source needs none.
+    let lacks_space = missing.iter().find_map(|store| Some((store, view.obstacle(source, store)?)));
+    if let Some((store, reason)) = lacks_space.filter(|_| !is_empty) {
         return Some(Plan::Impossible(format!("store {} {reason}", store.id)));
     }
     let moves = surplus.iter().flat_map(|from| missing.iter().map(move |to| (*from, *to)));

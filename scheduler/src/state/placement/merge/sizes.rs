@@ -12,6 +12,9 @@ use crate::state::region_tree::RegionTree;
 /// The pause after a failed merge, in which neither region merges automatically.
 const BACKOFF_MS: u64 = 30_000;
 
+/// A region of at most this size counts as empty. Estimates include some deleted data.
+const EMPTY_BYTES: u64 = 64 << 10;
+
 /// Zero bytes mean that the size is unknown, as in heartbeats.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Size {
@@ -80,6 +83,11 @@ impl Sizes {
         if let Some(entry) = self.0.get_mut(&region_id).filter(|entry| entry.since_ms == 0) {
             entry.since_ms = now_ms.max(1);
         }
+    }
+
+    /// Whether the region is known to hold next to nothing.
+    pub(super) fn is_empty(&self, region_id: u64) -> bool {
+        self.0.get(&region_id).is_some_and(|entry| (1..=EMPTY_BYTES).contains(&entry.size.bytes))
     }
 
     pub(super) fn back_off(&mut self, region_id: u64, now_ms: u64) {
