@@ -18,6 +18,9 @@
 //!
 //! A peer that has missed a split does not go on: others may serve a part of its keys, and who has such a part says so. When a snapshot takes that part
 //! from it, its store sets the pairs aside, as they may be the last ones.
+//!
+//! Merges, flashbacks and assignments raise the version without taking keys from the region. A peer that has missed only
+//! those continues, and its leader raises the version, because the scheduler and clients ignore an older one.
 
 use std::{
     collections::BTreeSet,
@@ -26,6 +29,7 @@ use std::{
 
 use proto::{
     eraftpb::ConfChangeType,
+    format, keyspace,
     metapb::{Peer as Member, PeerRole, Region},
     raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerRequest},
     raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
@@ -35,7 +39,14 @@ use slog::{error, info};
 use storage::Engine;
 
 use super::{Effects, Peer};
-use crate::{env::KnownRegion, message::Waiting, region::peer_on_store, split::losses_known};
+use crate::{
+    assignment,
+    env::KnownRegion,
+    merge,
+    message::Waiting,
+    region::{check_range, peer_on_store},
+    split::losses_known,
+};
 
 /// What the peer knows of lost members.
 #[derive(Default)]
@@ -52,6 +63,8 @@ pub(super) struct Losses {
     ///
     /// A store that hangs may answer before it reads the snapshot that the lost ones had sent it. An election timeout later it has.
     told: Option<(u64, Vec<u64>)>,
+    /// The scheduler's record of the region, if its version is higher than this peer's.
+    newer: Option<Box<Region>>,
 }
 
 impl Losses {
@@ -61,13 +74,18 @@ impl Losses {
     }
 }
 
+fn version(region: &Region) -> u64 {
+    region.region_epoch.unwrap_or_default().version
+}
+
 impl<E: Engine> Peer<E> {
     /// Asks all stores, if some that had a replica were removed and nobody leads.
     pub(super) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
         if !self.misses_leader() {
             return;
         }
-        let versions = [&known.region, &self.region].map(|region| region.region_epoch.unwrap_or_default().version);
+        let newer = (version(&known.region) > version(&self.region)).then(|| Box::new(known.region.clone()));
+        let is_outdated = newer.as_ref().is_some_and(|newer| !self.can_supersede(newer));
         let mut members = known.region.peers.iter().chain(&self.region.peers).map(|member| member.store_id);
         let is_lost = |id: &u64| known.removed_stores.contains(id);
         let is_there = |id: &u64| *id != self.peer.store_id && !is_lost(id);
@@ -75,8 +93,8 @@ impl<E: Engine> Peer<E> {
         // Who was silent may have hung since all had told.
         let told = self.losses.told.take().filter(|_| self.losses.silent.is_empty());
         let (stores, asked) = (known.removed_stores.clone(), self.ticks.now());
-        let losses = Losses { stores, gone: Vec::new(), silent, asked, told };
-        if versions[0] > versions[1] || !members.any(|store_id| is_lost(&store_id)) {
+        let losses = Losses { stores, gone: Vec::new(), silent, asked, told, newer };
+        if is_outdated || !members.any(|store_id| is_lost(&store_id)) {
             return;
         }
         info!(self.logger, "some replicas are lost; querying all stores for newer ones"; "stores" => ?Vec::from_iter(&losses.silent));
@@ -96,6 +114,27 @@ impl<E: Engine> Peer<E> {
         }));
         self.losses = losses;
         self.go_on_if_all_have_answered();
+    }
+
+    /// Whether a newer state of the region has all of this peer's keys, and the cluster can raise a version.
+    fn can_supersede(&self, newer: &Region) -> bool {
+        check_range(newer, &self.region.start_key, &self.region.end_key).is_ok()
+            && self.context.meta.features().require_format(format::THIRD, "merges").is_ok()
+    }
+
+    /// Proposes a version above that of the lost state `newer`; see [`crate::split::with_unseen_version`].
+    fn supersede(&mut self, newer: &Region) {
+        // The log may still hold the missed commands. A frozen source gets its version from its rollback.
+        if self.node.raft.log_term(self.applied_index()) != Some(self.node.raft.term()) || self.is_frozen() {
+            return;
+        }
+        if keyspace::of_region(newer) == keyspace::of_region(&self.region) {
+            self.propose_admin(merge::rollback(0), Waiting::Nobody);
+        } else if assignment::keyspace_for(&self.region).is_ok()
+            && assignment::is_empty(&self.context.engines.kv, &self.region) == Ok(true)
+        {
+            self.propose_admin(assignment::command(), Waiting::Nobody);
+        }
     }
 
     /// The number that a store has to repeat in its answer. Nobody can guess it, not even a store that was asked at the same tick.
@@ -140,7 +179,8 @@ impl<E: Engine> Peer<E> {
             Some((tick, before)) if *before == lost => {
                 if now >= tick + self.context.config.election_ticks as u64 {
                     error!(self.logger, "majority of replicas lost; continuing with the survivors' data"; "lost_peers" => ?lost);
-                    self.node.go_on_without(&lost, losses_known(&self.region));
+                    let newest = self.losses.newer.as_deref().unwrap_or(&self.region);
+                    self.node.go_on_without(&lost, losses_known(newest));
                     // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
                     self.acknowledged = 0;
                 }
@@ -181,9 +221,15 @@ impl<E: Engine> Peer<E> {
 
     /// The leader of a region that has gone on without others removes a member that has no replica. Elsewhere that one will get its snapshot. Called like
     /// [`Peer::leave_joint`].
+    ///
+    /// It supersedes a lost version first: once the region has a quorum again, no peer asks the scheduler for it.
     pub(super) fn remove_gone(&mut self) {
         if !self.is_leader() || !self.node.has_lost_majority() || !self.proposals.changes.is_empty() {
             return;
+        }
+        if let Some(newer) = self.losses.newer.as_ref().filter(|newer| version(newer) > version(&self.region)).cloned()
+        {
+            return self.supersede(&newer);
         }
         let Some(gone) = self.region.peers.iter().find(|member| self.losses.gone.contains(&member.id)) else { return };
         // It may be the last voter.

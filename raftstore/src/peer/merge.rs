@@ -34,7 +34,7 @@ use crate::{
     message::Waiting,
     records::{region_in, region_state},
     refusal::Refusal,
-    region::peer_on_store,
+    region::{has_quorum_without, peer_on_store},
 };
 
 /// Like [`FROZEN`], from a replica that votes for a rollback. With the index 0, it asks the target to give up.
@@ -48,6 +48,8 @@ pub(super) struct Merges {
     frozen: Option<Box<Frozen>>,
     /// The highest index up to which this peer has proposed to compact the log.
     pub(super) compacting_to: u64,
+    /// The highest index of a snapshot that this peer has generated. Its receiver's log begins after it.
+    pub(super) last_snapshot: u64,
     /// The records of the sources that an accepted snapshot absorbs, until the restore begins.
     pub(super) absorbed: Vec<RegionLocalState>,
     /// A command for the target on this store.
@@ -96,13 +98,16 @@ impl<E: Engine> Peer<E> {
         if !region_in(&self.context.engines.kv, target.id).is_ok_and(|here| here.as_ref() == Some(target)) {
             return busy("this store has another state of the target");
         }
-        // An earlier leader's compactions are applied once an entry of this term is.
+        // Any replica may lead next, so each must reach the start of every other's log. Earlier leaders' compactions
+        // and snapshots precede the entries of this term.
         let raft = &self.node.raft;
         let needed = self.merges.compacting_to.max(self.node.store().truncated().index);
+        let reaches_all_logs =
+            |index: u64| index >= needed.max(self.merges.last_snapshot) && raft.log_term(index) == Some(raft.term());
         let is_caught_up = |member: &metapb::Peer| {
             let progress = raft.tracker().get(member.id);
             self.context.living.contains(member.store_id)
-                && progress.is_some_and(|it| it.state == ProgressState::Replicate && it.matched >= needed)
+                && progress.is_some_and(|it| it.state == ProgressState::Replicate && reaches_all_logs(it.matched))
         };
         let mut others = self.region.peers.iter().filter(|member| member.id != self.peer.id);
         if self.damaged || raft.log_term(self.applied_index()) != Some(raft.term()) || !others.all(is_caught_up) {
@@ -176,7 +181,11 @@ impl<E: Engine> Peer<E> {
         if own.state() != PeerState::Merging {
             return Ok(());
         }
-        let here = TargetHere::of(region_state(&kv, target.id)?, &target, self.context.store_id);
+        let here = match TargetHere::of(region_state(&kv, target.id)?, &target, self.context.store_id) {
+            // The target may have lost all its replicas. This store has never confirmed, so there was no commit.
+            TargetHere::Missing if self.node.raft.tracker().needs_all() => TargetHere::MovedOn,
+            here => here,
+        };
         let wants_rollback = here == TargetHere::MovedOn;
         if here != TargetHere::Missing {
             let kind = if wants_rollback { WANTS_ROLLBACK } else { FROZEN };
@@ -231,6 +240,11 @@ impl<E: Engine> Peer<E> {
             return false;
         }
         let Some(target) = self.merges.frozen.as_ref().and_then(|frozen| frozen.target.as_ref()) else { return true };
+        // The commit may be lost with the target's majority, and this region then reopens.
+        let is_lost = |member: &metapb::Peer| known.removed_stores.contains(&member.store_id);
+        if known.heirs.iter().any(|heir| heir.id == target.id && !has_quorum_without(heir, is_lost)) {
+            return false;
+        }
         // A target that is still to apply the commit needs this region's data, and one that has applied it has the data.
         let kv = self.context.engines.kv.snapshot();
         let (Ok(Some(own)), Ok(of_target)) = (region_state(&kv, self.region.id), region_state(&kv, target.id)) else {

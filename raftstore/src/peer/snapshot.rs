@@ -96,6 +96,8 @@ impl<E: Engine> Peer<E> {
 
     /// A worker has generated a snapshot, or has failed to.
     pub(super) fn on_snapshot_generated(&mut self, ticket: &Ticket, snapshot: Option<Box<Snapshot>>) {
+        let index = snapshot.as_ref().map_or(0, |snapshot| SnapshotId::of(self.region.id, snapshot).index);
+        self.merges.last_snapshot = self.merges.last_snapshot.max(index);
         self.node.mut_store().generated(ticket, snapshot);
     }
 

@@ -107,7 +107,10 @@ impl SchedulerLink for Reports {
         if let Some(region) = known.get(&asked.id) {
             let removed_stores = self.removed.lock().unwrap().clone();
             let stores = self.all.lock().unwrap().iter().copied().filter(|id| !removed_stores.contains(id)).collect();
-            let heirs = known.values().filter(|heir| heir.region_epoch.is_some()).cloned().collect();
+            let starts_before_end = |a: &Region, b: &Region| b.end_key.is_empty() || a.start_key < b.end_key;
+            let mut heirs: Vec<_> = known.values().filter(|heir| heir.region_epoch.is_some()).cloned().collect();
+            heirs.retain(|heir| starts_before_end(heir, asked) && starts_before_end(asked, heir));
+            heirs.sort_by(|a, b| a.start_key.cmp(&b.start_key));
             callback(KnownRegion { region: region.clone(), removed_stores, stores, heirs });
         }
     }

@@ -53,7 +53,7 @@ fn the_last_replica_leads_when_it_is_told_that_the_others_are_lost() {
         |conf_ver, version| Region { region_epoch: Some(RegionEpoch { conf_ver, version }), ..known.clone() };
     for (region, removed, why) in [
         (known.clone(), &lost[..1], "another one may be back"),
-        (with_epoch(1, 2), &lost[..], "others may serve a part of its keys"),
+        (Region { start_key: "m".into(), ..with_epoch(1, 2) }, &lost[..], "others may serve a part of its keys"),
     ] {
         tell(&cluster, region, removed);
         cluster.tick(LONG);

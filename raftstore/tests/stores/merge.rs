@@ -32,6 +32,7 @@ use crate::{
     conf_change::{ADD, REMOVE, change, must_change},
     exact_splits::router,
     split::{header_of, parts, split_at, with_config, write},
+    transfer::transfer_to,
 };
 
 /// Two adjacent regions that meet at "m". The same store leads both.
@@ -296,4 +297,70 @@ fn hibernating_regions_merge_and_hibernate_again() {
     pair.cluster.tick(2);
     pair.assert_merged();
     hibernate(&mut pair.cluster);
+}
+
+#[test]
+fn a_source_is_not_resolved_while_it_is_frozen_but_after_the_rollback() {
+    let mut pair = Pair::new(Config::default());
+    let clock = AtomicU64::new(100);
+    let transactions = pair.transactions().with_timestamps(Arc::new(move || clock.fetch_add(1, Ordering::SeqCst)));
+    let resolve = |pair: &mut Pair| {
+        let source = pair.current(pair.source.id);
+        transactions.track_resolved(&[pair.context(&source)]);
+        pair.run(transactions.resolve()).unwrap();
+        transactions.track_resolved(&[pair.context(&source)])
+    };
+    let before = resolve(&mut pair);
+    assert_ne!(before, 0);
+    pair.freeze();
+    assert!(resolve(&mut pair) <= before, "the target may already take writes for these keys");
+    pair.cluster.tick(5 * pair.cluster.config.election_ticks);
+    assert!(resolve(&mut pair) > before);
+}
+
+#[test]
+fn no_lock_is_granted_after_prepare_merge_is_proposed() {
+    let mut pair = Pair::new(Config::default());
+    let (transactions, context) = (pair.transactions(), pair.context(&pair.source));
+    let lock = |key: &'static str| PessimisticLockRequest {
+        mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.into(), ..Default::default() }],
+        primary_lock: "a".into(),
+        start_version: 5,
+        for_update_ts: 5,
+        ..Default::default()
+    };
+    assert_eq!(pair.run(transactions.run(&context, lock("a"), &Unlimited)).region_error, None);
+    // This request takes its snapshot before the merge, and continues during it.
+    let mut late = pin!(transactions.run(&context, lock("b"), &Unlimited));
+    assert!(late.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    pair.cluster.settle();
+
+    pair.cluster.lazy.insert(pair.leader);
+    pair.order(pair.source.id, prepare(pair.target.clone()));
+    assert!(matches!(pair.prepare(), Err(Refusal::ServerIsBusy { .. })), "the scheduler repeats its order");
+    pair.cluster.tick(1);
+    assert!(late.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    pair.cluster.lazy.clear();
+    assert!(pair.run(late).region_error.is_some());
+    pair.heal();
+    pair.assert_merged();
+    let kv = &pair.cluster.store(1).engines.kv;
+    assert_eq!([b"a", b"b"].map(|key| kv.get(Cf::Lock, Key::new(key).encoded()).unwrap().is_some()), [true, false]);
+}
+
+#[test]
+fn every_leader_reports_the_size_of_the_merged_region() {
+    let mut pair = Pair::new(Config { split_check_ticks: 5, region_heartbeat_ticks: 5, ..Config::default() });
+    write(&mut pair.cluster, &pair.source, "b", &"v".repeat(5000)).unwrap();
+    let size_on_next_store = |pair: &mut Pair| {
+        let (id, successor) = (pair.target.id, pair.follower_of(pair.target.id));
+        pair.order(id, transfer_to(successor)).given().unwrap();
+        pair.leader = successor.store_id;
+        pair.cluster.tick(20);
+        let heartbeats = pair.cluster.reports.regions.lock().unwrap();
+        heartbeats.iter().rfind(|it| it.region.as_ref().unwrap().id == id).unwrap().approximate_size
+    };
+    (0..3).for_each(|_| assert!((1..5000).contains(&size_on_next_store(&mut pair))));
+    pair.prepare().unwrap();
+    (0..3).for_each(|_| assert!(size_on_next_store(&mut pair) > 5000));
 }

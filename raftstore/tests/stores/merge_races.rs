@@ -11,12 +11,17 @@ use std::{
 };
 
 use proto::{
+    eraftpb::{ConfChangeType, MessageType},
     kvrpcpb::{Mutation, Op, PrewriteRequest},
-    metapb::Region,
+    metapb::{Peer, Region},
     raft_cmdpb::{AdminRequest, AdminResponse},
     raft_serverpb::{PeerState, RaftMessage},
 };
-use raftstore::{Clock, Config, ReadCommand, Refusal, flashback, merge::prepare, store::give_up};
+use raftstore::{
+    Clock, Config, ReadCommand, Refusal, flashback,
+    merge::prepare,
+    store::{give_up, region_states},
+};
 use storage::raw::Unlimited;
 
 use crate::{
@@ -32,12 +37,12 @@ use crate::{
 };
 
 impl Pair {
-    fn follower(&self) -> u64 {
+    pub(crate) fn follower(&self) -> u64 {
         self.leader % 3 + 1
     }
 
     /// Runs an admin command with the region's current epoch.
-    fn order(&mut self, region_id: u64, request: AdminRequest) -> Answer<AdminResponse> {
+    pub(crate) fn order(&mut self, region_id: u64, request: AdminRequest) -> Answer<AdminResponse> {
         let header = header_of(&self.current(region_id), self.leader);
         let answer = self.cluster.admin(header, request);
         self.cluster.settle();
@@ -45,35 +50,56 @@ impl Pair {
     }
 
     /// Writes a key with the region's current epoch.
-    fn must_write(&mut self, region_id: u64, key: &str) {
+    pub(crate) fn must_write(&mut self, region_id: u64, key: &str) {
         let region = self.current(region_id);
         write(&mut self.cluster, &region, key, "new").unwrap();
     }
 
-    fn split(&mut self, region_id: u64, key: &str) -> [Region; 2] {
+    pub(crate) fn split(&mut self, region_id: u64, key: &str) -> [Region; 2] {
         parts(&self.order(region_id, split_at(&[key]))).try_into().unwrap()
     }
 
     /// The command that discards every entry that the leader has applied.
-    fn compaction(&mut self, region_id: u64) -> AdminRequest {
+    pub(crate) fn compaction(&mut self, region_id: u64) -> AdminRequest {
         self.cluster.tick(1); // refreshes the statuses
         let statuses = router(&self.cluster, self.leader).statuses();
         compact_log(statuses.iter().find(|status| status.region.id == region_id).unwrap().applied)
     }
 
-    fn compact(&mut self, region_id: u64) {
+    pub(crate) fn compact(&mut self, region_id: u64) {
         let request = self.compaction(region_id);
         self.order(region_id, request).given().unwrap();
     }
 
     /// Loses a region's messages to [`Pair::follower`], and no others.
-    fn cut_off(&mut self, region_id: u64) {
+    pub(crate) fn cut_off(&mut self, region_id: u64) {
         let store = self.follower();
         self.cluster.lost = Box::new(move |it| it.region_id == region_id && it.to_peer.unwrap().store_id == store);
     }
 
+    /// Gives the scheduler the regions of the leader's store. It forgets those that are tombstones there.
+    pub(crate) fn tell_scheduler(&mut self) {
+        for record in region_states(&self.cluster.store(self.leader).engines.kv).unwrap() {
+            let (is_gone, region) = (record.state() == PeerState::Tombstone, record.region.unwrap());
+            let region = if is_gone { Region { id: region.id, ..Default::default() } } else { region };
+            self.cluster.reports.known.lock().unwrap().insert(region.id, region);
+        }
+    }
+
+    /// Changes a region's members, and updates [`Pair::source`] and [`Pair::target`].
+    pub(crate) fn change(&mut self, region_id: u64, kind: ConfChangeType, peer: Peer) {
+        self.order(region_id, change(kind, peer)).given().unwrap();
+        self.cluster.tick(6); // a new replica gets its snapshot
+        (self.source, self.target) = (self.current(self.source.id), self.current(self.target.id));
+    }
+
+    /// A region's peer on [`Pair::follower`].
+    pub(crate) fn follower_of(&mut self, region_id: u64) -> Peer {
+        header_of(&self.current(region_id), self.follower()).peer
+    }
+
     /// Delivers all messages for half of a merge's timeout.
-    fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.cluster.lost = Box::new(|_| false);
         self.cluster.tick(2 * self.cluster.config.election_ticks);
     }
@@ -303,23 +329,6 @@ fn late_messages_do_not_revive_an_absorbed_source() {
 }
 
 #[test]
-fn the_survivor_of_a_lost_majority_rolls_the_merge_back() {
-    let mut pair = Pair::new(Config { max_leader_missing_ticks: 60, ..Config::default() });
-    pair.freeze();
-    let known = [pair.source.id, pair.target.id].map(|id| (id, pair.current(id)));
-    pair.cluster.reports.known.lock().unwrap().extend(known);
-    let survivor = pair.follower();
-    for store in (1..=3).filter(|store| *store != survivor) {
-        pair.cluster.crash(store, 0);
-        pair.cluster.reports.removed.lock().unwrap().push(store);
-    }
-    pair.cluster.tick(180); // two queries to the scheduler, and an election
-    pair.leader = survivor;
-    pair.must_write(pair.source.id, "a");
-    pair.must_write(pair.target.id, "x");
-}
-
-#[test]
 fn an_unavailable_source_ends_after_the_merge_and_takes_no_data_with_it() {
     let mut pair = Pair::new(Config { store_heartbeat_ticks: 10, ..Config::default() });
     let (follower, source_id) = (pair.follower(), pair.source.id);
@@ -343,5 +352,19 @@ fn an_unavailable_source_ends_after_the_merge_and_takes_no_data_with_it() {
         assert_eq!(reported(&pair.cluster, follower), damaged);
         assert!(same_data(&mut pair.cluster, pair.leader, follower));
     }
+    pair.assert_merged();
+}
+
+#[test]
+fn a_commit_that_a_leader_transfer_rejects_is_repeated() {
+    let mut pair = Pair::new(Config::default());
+    pair.cluster.lost =
+        Box::new(|it| it.message.as_ref().is_some_and(|it| it.msg_type() == MessageType::MsgTimeoutNow));
+    let successor = pair.follower_of(pair.target.id);
+    pair.order(pair.target.id, transfer_to(successor));
+    pair.prepare().unwrap();
+    pair.cluster.tick(2);
+    assert_eq!(pair.source_states(), [PeerState::Merging; 3]);
+    pair.heal();
     pair.assert_merged();
 }
