@@ -15,6 +15,7 @@ pub mod client;
 #[cfg(feature = "grpc")]
 pub mod codec;
 mod extended;
+pub mod flashback;
 pub mod format;
 pub mod keyspace;
 mod member;

@@ -17,15 +17,26 @@ use proto::{
 use crate::{error::Result, refusal::Refusal};
 
 /// Is the region open to the flashback that began at `start_ts`, or, if that is 0, to everybody?
+/// [`proto::flashback::ANY`] always passes.
 ///
 /// # Errors
 /// [`Refusal::FlashbackInProgress`], [`Refusal::FlashbackNotPrepared`].
 pub fn check(region: &Region, start_ts: u64) -> Result<(), Refusal> {
     let region_id = region.id;
     match (region.is_in_flashback, region.flashback_start_ts) {
+        _ if start_ts == proto::flashback::ANY => Ok(()),
         (true, present) if present != start_ts => Err(Refusal::FlashbackInProgress { region_id, start_ts: present }),
         (false, _) if start_ts != 0 => Err(Refusal::FlashbackNotPrepared { region_id }),
         _ => Ok(()),
+    }
+}
+
+/// Drops the verdict of [`check`] from a peer's admission of a read. The peer's region may lag behind a command whose
+/// client already has the response, so only the region in the read's snapshot decides.
+pub(crate) fn defer(admitted: Result<(), Refusal>) -> Result<(), Refusal> {
+    match admitted {
+        Err(Refusal::FlashbackInProgress { .. } | Refusal::FlashbackNotPrepared { .. }) => Ok(()),
+        admitted => admitted,
     }
 }
 
@@ -66,6 +77,7 @@ mod tests {
         let closed = region_after(&open, &command(Some(7)));
         assert_eq!(closed.region_epoch.unwrap().version, 1);
         assert!(check(&open, 0).is_ok() && check(&closed, 7).is_ok());
+        assert!([&open, &closed].iter().all(|region| check(region, proto::flashback::ANY).is_ok()));
         for other in [0, 8] {
             let refused = check(&closed, other);
             assert!(matches!(refused, Err(Refusal::FlashbackInProgress { region_id: 1, start_ts: 7 })), "{refused:?}");

@@ -54,7 +54,7 @@ pub trait Storage: Clone + Send + Sync + 'static {
     }
 
     /// Returns a handle for the flashback that started at `start_ts`. Only it can read and write the regions that were
-    /// closed for that flashback.
+    /// closed for that flashback. A handle for [`proto::flashback::ANY`] can read and write all regions.
     fn in_flashback(&self, start_ts: u64) -> Self {
         let _ = start_ts;
         self.clone()

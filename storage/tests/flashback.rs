@@ -167,3 +167,16 @@ fn what_cannot_be_taken_back_stays_as_it_is() {
     assert!(fixture.flash_back(4, 10, 11).contains("GC life time"));
     assert_eq!(fixture.records(), (2, 0, 2));
 }
+
+#[test]
+fn a_rollback_record_does_not_stop_a_flashback_and_is_kept() {
+    for rolled_back in [8, 9] {
+        let fixture = Fixture::new();
+        fixture.committed("a", "first", 1, 2);
+        fixture.committed("a", "second", 3, 4);
+        fixture.record("a", WriteKind::Rollback, rolled_back, rolled_back);
+        assert_eq!(fixture.flash_back(2, 7, 8), "");
+        assert_eq!(fixture.seen("a", 8), Some(long("first")));
+        assert!(fixture.txn(rolled_back).own_write(&Key::new(b"a")).unwrap().is_some());
+    }
+}

@@ -125,7 +125,7 @@ impl<E: Engine> Peer<E> {
     }
 
     pub(super) fn on_read(&mut self, command: ReadCommand<E::Snapshot>) {
-        self.admit_read(self.check_data_header(&command.header), command, 0);
+        self.admit_read(flashback::defer(self.check_data_header(&command.header)), command, 0);
     }
 
     /// A read that was checked waits for the next round.

@@ -109,3 +109,19 @@ fn a_write_that_was_let_in_before_does_not_come_behind_the_closing() {
     cluster.settle();
     assert!(matches!(answer.error(), Refusal::EpochNotMatch { .. }));
 }
+
+#[test]
+fn a_lagging_leader_does_not_deny_that_the_region_is_closed() {
+    let mut cluster = Cluster::new(Layout::default());
+    let leader = cluster.elect(None);
+    cluster.must_put("a", "before");
+    cluster.lazy.extend((1..=3).filter(|store| *store != leader));
+    order(&mut cluster, Some(7));
+    cluster.isolated.insert(leader);
+    let lagging = cluster.elect(Some(leader));
+    let read = cluster.read(RequestHeader { flashback: 7, ..cluster.header(lagging) });
+    cluster.settle();
+    cluster.lazy.clear();
+    cluster.settle();
+    assert!(matches!(read.given().err(), Some(Refusal::EpochNotMatch { .. })));
+}

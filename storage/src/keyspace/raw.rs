@@ -4,10 +4,12 @@
 //! the adapter, keys and region bounds are as the client sends them: size limits and checksums count the prefix, but
 //! not the encoding.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use proto::keyspace::Mode;
 use proto::kvrpcpb::Context;
-use proto::{errorpb, metapb};
+use proto::{errorpb, flashback, metapb};
 
 use super::reader::{RawReader, View};
 use super::{Access, check_prefix, check_range, unassigned, v1_write};
@@ -29,6 +31,14 @@ impl<S: Storage> RawKeys<S> {
     /// The wrapped storage.
     pub fn inner(&self) -> &S {
         &self.0
+    }
+
+    /// The storage to read from. API V1 finds nothing in a keyspace's region, even if a flashback has closed it.
+    fn source(&self, ctx: &Context) -> Cow<'_, S> {
+        match matches!(Access::of(ctx), Access::Hidden(_)) {
+            true => Cow::Owned(self.0.in_flashback(flashback::ANY)),
+            false => Cow::Borrowed(&self.0),
+        }
     }
 
     /// Turns the result of a read into what the request may see.
@@ -53,7 +63,7 @@ impl<S: Storage> RawKeys<S> {
 
     /// Handles the changes of an API V1 request in a region of the keyspace `id`, without writing.
     async fn write_hidden(&self, ctx: &Context, id: u32, modifies: &[Modify]) -> Result<()> {
-        let region = self.0.reader(ctx).await?;
+        let region = self.source(ctx).reader(ctx).await?;
         modifies.iter().try_for_each(|modify| check_in_region(&region, ctx, modify))?;
         match modifies.iter().any(|modify| matches!(modify, Modify::Put { .. })) {
             true => Err(v1_write(id)),
@@ -66,12 +76,12 @@ impl<S: Storage> Storage for RawKeys<S> {
     type Reader = RawReader<S::Reader>;
 
     async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        let region = self.0.reader(ctx).await?;
+        let region = self.source(ctx).reader(ctx).await?;
         self.adapt(ctx, region).await
     }
 
     async fn replica_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<Self::Reader>> {
-        let region = self.0.replica_reader(ctx, ts).await?;
+        let region = self.source(ctx).replica_reader(ctx, ts).await?;
         self.adapt(ctx, region).await
     }
 
@@ -95,7 +105,7 @@ impl<S: Storage> Storage for RawKeys<S> {
             Access::V1 => {}
             Access::Keyspace(id) => cas.key = encode_key(id, &cas.key)?,
             Access::Hidden(id) => {
-                Box::pin(self.0.reader(ctx)).await?.check_key(ctx, &cas.key)?;
+                Box::pin(self.source(ctx).reader(ctx)).await?.check_key(ctx, &cas.key)?;
                 return Err(v1_write(id));
             }
             Access::Unassigned => return Err(Box::pin(unassigned(&self.0, ctx)).await),

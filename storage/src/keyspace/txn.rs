@@ -4,6 +4,7 @@
 //! the keyspace. A V1 command in a keyspace's region never reaches the [`TxnStore`], whose latches and in-memory locks
 //! belong to the keyspace there: it is executed on an empty snapshot, and its changes are never written.
 
+use proto::flashback;
 use proto::keyspace::Mode;
 use proto::kvrpcpb::Context;
 
@@ -45,7 +46,9 @@ pub async fn carry_out<S: Storage, C: Chore>(store: &TxnStore<S>, ctx: &Context,
     let checked = match Access::of(ctx) {
         Access::V1 => Ok(()),
         Access::Keyspace(id) => check_region(storage, ctx, id),
-        Access::Hidden(_) => return store.answer(ctx, storage.reader(ctx).await.map(|_| C::Answer::default())),
+        Access::Hidden(_) => {
+            return store.answer(ctx, empty_region(storage, ctx, true).await.map(|_| C::Answer::default()));
+        }
         Access::Unassigned => Err(unassigned(storage, ctx).await),
     };
     match checked {
@@ -97,8 +100,9 @@ async fn run_hidden<S: Storage, C: Command>(
     }
 }
 
-/// The region's bounds without its data, once the storage has accepted `ctx`.
+/// The region's bounds without its data, once the storage has accepted `ctx`. A flashback does not matter to them.
 async fn empty_region<S: Storage>(storage: &S, ctx: &Context, writes: bool) -> Result<RegionReader<Empty>> {
+    let storage = storage.in_flashback(flashback::ANY);
     let stale = if ctx.stale_read && !writes { storage.own_reader(ctx)? } else { None };
     let RegionReader { start_key, end_key, term, .. } = match stale {
         Some(region) => region,

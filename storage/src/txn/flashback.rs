@@ -7,10 +7,11 @@
 //!
 //! No version is taken away. So who reads at an earlier timestamp reads what he has read before, and a flashback can be taken back by another one.
 //!
-//! The first request closes the region to everybody else, the second one does the work and opens it again. Nothing is latched: nobody else is there. For the same
-//! reason there are no readers that a commit timestamp could be too old for, as long as the client takes it from the scheduler when all regions are closed.
+//! The first request closes the region, and the second one does the work and opens it again. The client takes the
+//! commit timestamp when all regions are closed, so no reader has seen the data at that timestamp.
 //!
-//! Transactions that were committed up to the version must not have locks any more, or that is forgotten. The client sees to it first, as before garbage collection.
+//! A store cannot tell whether a lock's transaction has committed in another region. The client therefore resolves the
+//! locks between the two requests, which a closed region permits ([`proto::flashback::LOCK_RESOLVER`]).
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
@@ -52,10 +53,15 @@ impl Chore for FlashbackToVersionRequest {
     async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
         store.check_order(ctx, [self.version, self.start_ts, self.commit_ts]).await?;
         let storage = store.storage.in_flashback(self.start_ts);
+        let bounds = storage.reader(ctx).await.map(|region| (region.start_key, region.end_key))?;
+        // An async commit that arrives after the region has reopened must not commit below the flashback.
+        store.settle_region(ctx.region_id, self.commit_ts).await;
         let steps: [Step<S::Reader>; 2] = [locks_to_remove, versions_to_replace];
         for look in steps {
             let mut next = Some(self.start_key.clone());
             while let Some(from) = next {
+                // Excludes lock resolution, and a duplicate of this request.
+                let latched = store.latches.take_range(bounds.clone()).await;
                 let region = storage.reader(ctx).await?;
                 store.safe_point.check(ctx, Some(self.version))?;
                 let portion = look(&region, &from, &self)?;
@@ -64,8 +70,8 @@ impl Chore for FlashbackToVersionRequest {
                 drop(region);
                 if !portion.changes.is_empty() {
                     // Who waits for a lock finds the region closed, and not his time over.
-                    let released = Box::new(store.waits.release(&portion.changes));
-                    storage.write_holding(&ctx, portion.changes, released).await?;
+                    let held = Box::new((latched, store.waits.release(&portion.changes)));
+                    storage.write_holding(&ctx, portion.changes, held).await?;
                 }
                 next = portion.next;
                 give_way().await;
@@ -168,7 +174,7 @@ fn versions_to_replace<R: Reader>(
 fn replace<R: Reader>(reader: &R, key: &Key, request: &FlashbackToVersionRequest) -> Result<Vec<Modify>> {
     let &FlashbackToVersionRequest { version, start_ts, commit_ts, .. } = request;
     let mut txn = MvccTxn::new(reader, start_ts);
-    match txn.newest_write(key)? {
+    match txn.committed_since(key, version)? {
         Some((_, newest)) if newest.start_ts == start_ts => return Ok(Vec::new()), // the request has come twice
         Some((newest, _)) if newest >= commit_ts => {
             return Err(refusals::abort(format!(
@@ -189,6 +195,7 @@ fn replace<R: Reader>(reader: &R, key: &Key, request: &FlashbackToVersionRequest
             txn.put_value(key, value);
         }
     }
+    write.overlapped_rollback = txn.write_at(key, commit_ts)?.is_some();
     txn.put_write(key, commit_ts, &write);
     Ok(txn.into_changes())
 }

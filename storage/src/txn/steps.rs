@@ -2,10 +2,10 @@
 //!
 //! Nothing here has the command in its type. There are some twenty of them, and each would have a copy of its own.
 
-use std::{future::poll_fn, task::Poll};
+use std::{borrow::Cow, future::poll_fn, task::Poll};
 
 use bytes::Bytes;
-use proto::kvrpcpb::Context;
+use proto::{flashback, kvrpcpb::Context};
 
 use super::{
     Command, TxnStore,
@@ -129,16 +129,16 @@ impl<S: Storage> TxnStore<S> {
         if needs.may_be_lost && self.in_memory_locks.keep(&ctx, &changes) {
             return Ok(());
         }
-        self.storage.write_holding(&ctx, changes, Box::new((promise, latched, released))).await
+        self.storage_for(&ctx, needs).write_holding(&ctx, changes, Box::new((promise, latched, released))).await
     }
 
     /// A snapshot, and the locks that are in no snapshot.
     pub(super) async fn look(&self, ctx: &Context, needs: &Needs) -> Result<(RegionReader<S::Reader>, LockRecords)> {
         let seen = self.in_memory_locks.look(ctx.region_id, &needs.keys);
         let region = match needs.writes {
-            true => self.storage.reader(ctx).await?,
+            true => self.storage_for(ctx, needs).reader(ctx).await?,
             false if ctx.stale_read => self.stale_reader(ctx, needs.settles_ts)?,
-            false => self.storage.replica_reader(ctx, known(needs.settles_ts)).await?,
+            false => self.storage_for(ctx, needs).replica_reader(ctx, known(needs.settles_ts)).await?,
         };
         let locks = seen.in_term(region.term);
         Ok((region, locks))
@@ -162,6 +162,14 @@ impl<S: Storage> TxnStore<S> {
             drop(self.latches.take(in_the_way).await);
         }
         Ok(())
+    }
+
+    /// Admits a flashback's lock resolution to closed regions: commands that read no value and acquire no lock.
+    fn storage_for(&self, ctx: &Context, needs: &Needs) -> Cow<'_, S> {
+        match ctx.request_source == flashback::LOCK_RESOLVER && needs.as_of.is_none() && needs.range.is_none() {
+            true => Cow::Owned(self.storage.in_flashback(flashback::ANY)),
+            false => Cow::Borrowed(&self.storage),
+        }
     }
 
     /// The part of a range that lies in the region. Other regions are none of the command's business.
