@@ -60,6 +60,7 @@ pub struct Sender<C> {
     patience: Duration,
     replica: Replica,
     keyspace: Option<u32>,
+    is_for_flashback: bool,
 }
 
 impl<C> Clone for Sender<C> {
@@ -71,7 +72,14 @@ impl<C> Clone for Sender<C> {
 impl<C: Cluster> Sender<C> {
     /// A sender that knows nothing yet, and gives each call so much time.
     pub fn new(cluster: Arc<C>, patience: Duration) -> Self {
-        Self { cluster, regions: Arc::default(), patience, replica: Replica::Leader, keyspace: None }
+        Self {
+            cluster,
+            regions: Arc::default(),
+            patience,
+            replica: Replica::Leader,
+            keyspace: None,
+            is_for_flashback: false,
+        }
     }
 
     /// The same sender for the keyspace with this id (API V2), or with `None` for the data outside all keyspaces
@@ -98,6 +106,11 @@ impl<C: Cluster> Sender<C> {
     /// The same with another choice for commands that any replica can answer. They say so themselves, by `replica_read` in their context.
     pub(crate) fn reading_from(self, replica: Replica) -> Self {
         Self { replica, ..self }
+    }
+
+    /// The same sender, which can also resolve the locks of regions that a flashback has closed.
+    pub(crate) fn for_flashback(self) -> Self {
+        Self { is_for_flashback: true, ..self }
     }
 
     /// The same sender with another time limit for each call.
@@ -256,6 +269,9 @@ impl<C: Cluster> Sender<C> {
                 return Ok(None);
             }
             (context.api_version, context.keyspace_id) = (ApiVersion::V2 as i32, id);
+        }
+        if self.is_for_flashback {
+            context.request_source = proto::flashback::LOCK_RESOLVER.to_owned();
         }
         (context.is_retry_request, context.cluster_id) = (budget.is_retry, self.cluster.cluster_id());
         Ok(Some((peer, context)))

@@ -1,38 +1,40 @@
 //! Flashback: returns a range of transactional data to what it was at an earlier timestamp, the *version*.
 //!
-//! 1. Resolve the locks in the range, because the stores roll back every lock that they find in step 3.
-//! 2. Close every region of the range. Only then take the commit timestamp.
-//! 3. Each region rewrites what changed after the version, and opens again.
+//! Each call owns one *attempt*, which its start timestamp identifies:
 //!
-//! An interrupted flashback leaves regions closed. Repeating it completes it, and no other one may start before.
-//! Invariant: step 3 visits every region that step 2 may have closed, including parts that split off outside the range.
+//! 1. Record the attempt at the scheduler, and complete an interrupted one that has chosen its commit timestamp.
+//! 2. Close every region of the range.
+//! 3. Resolve the locks in the range. No new one can appear now, and step 5 would roll back any that is left.
+//! 4. Take the commit timestamp, and record it.
+//! 5. Each region rewrites what changed after the version, and opens again.
+//!
+//! Invariants:
+//!
+//! - A region is rewritten only if it has been closed since before the commit timestamp, so no read changes.
+//! - An attempt takes a region over only from an attempt that it replaces. Otherwise it reopens its own regions.
+//! - Success needs evidence for every key: a store's confirmation, or a read at the commit timestamp.
 
-use std::ops::RangeBounds;
+mod record;
+mod regions;
+
+use std::ops::{Bound, RangeBounds};
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_types::text::escape;
-use proto::kvrpcpb::{FlashbackToVersionRequest, PrepareFlashbackToVersionRequest, ScanLockRequest};
+use futures_util::TryStreamExt;
 
+use self::record::Record;
+use self::regions::Closed;
 use super::gc::too_old;
-use super::walk::{RegionWalk, boundaries_of};
 use super::{Maintenance, SafePoints};
+use crate::TxnClient;
+use crate::budget::Reason;
 use crate::error::{Error, Result};
 use crate::scan::Range;
 
-/// The prefix of the service safe point that keeps the version readable.
-const SERVICE: &str = "tinykv_flashback";
 /// How long an operator has to complete an interrupted flashback.
-const SERVICE_TTL: Duration = Duration::from_secs(24 * 3600);
-/// Characters of each bound in the service name.
-const BOUND_CHARS: usize = 100;
-
-/// A region that a flashback has closed.
-struct Closed {
-    id: u64,
-    boundaries: Range,
-    start_ts: u64,
-}
+const RECORD_TTL: Duration = Duration::from_secs(24 * 3600);
 
 impl<C: SafePoints> Maintenance<C> {
     /// Returns a range to what it was at `version`, and returns the timestamp from which that holds. Transactions
@@ -40,7 +42,7 @@ impl<C: SafePoints> Maintenance<C> {
     ///
     /// # Errors
     /// [`Error::Refused`] if the version is too old or in the future, or another flashback is incomplete. After
-    /// [`Error::TimedOut`] regions may be closed: repeat the call.
+    /// [`Error::TimedOut`] or [`Error::Undetermined`], regions may be reverted or closed: repeat the call.
     pub async fn flashback(&self, range: impl RangeBounds<Bytes>, version: u64) -> Result<u64> {
         let Some(range) = Range::of(&range) else {
             return Err(Error::Refused("the range is empty: its start must be before its end".to_owned()));
@@ -52,109 +54,190 @@ impl<C: SafePoints> Maintenance<C> {
         if version == 0 || version >= now {
             return Err(Error::Refused(format!("{version} is not a timestamp in the past; the current one is {now}")));
         }
-        let (service, closed) = (service_name(&range), self.closed_regions().await?);
-        if closed.is_empty() {
-            self.resolve_in(Some(range.clone()), now, Duration::ZERO).await?;
-        } else {
-            self.check_resumes(&closed, &range, version).await?;
+        let (own, span) = (Record::new(&range, version, now), self.sender.txn_layout().places(&range));
+        let mut attempt = Attempt { maintenance: self, range, own, safe_point, span, inherited: Vec::new() };
+        let result = attempt.run().await;
+        if matches!(result, Err(Error::Refused(_) | Error::Undetermined(_))) {
+            // The attempt's own error says more than a failure to wait.
+            let _still_running = attempt.await_successors().await;
         }
-        match self.hold(&service, version, SERVICE_TTL).await {
-            // GC cannot scan the locks of a closed region, so it has not deleted the version.
-            Err(Error::Refused(_)) if !closed.is_empty() => {}
-            held => held?,
-        }
-        let start_ts = self.now().await?;
-        let span = closed.iter().fold(self.boundaries(&range), |span, region| span.hull(&region.boundaries));
-        let (start_key, end_key) = (range.start, range.end);
-        let prepare = PrepareFlashbackToVersionRequest { context: None, start_key, end_key, start_ts, version };
-        let span = self.close_regions(span, &prepare).await?;
-        let commit_ts = self.now().await?;
-        let (start_key, end_key) = (prepare.start_key, prepare.end_key);
-        let request = FlashbackToVersionRequest { context: None, version, start_key, end_key, start_ts, commit_ts };
-        self.rewrite_and_open(span, request).await?;
-        self.release(&service).await?;
-        Ok(commit_ts)
+        result
     }
+}
 
-    fn boundaries(&self, keys: &Range) -> Range {
-        self.sender.txn_layout().places(keys)
-    }
+struct Attempt<'a, C> {
+    maintenance: &'a Maintenance<C>,
+    /// User keys.
+    range: Range,
+    own: Record,
+    safe_point: u64,
+    /// The boundaries of all regions that it may have to open, including parts that split off outside the range.
+    span: Range,
+    /// The start timestamps of the replaced attempts that had regions closed when this one began.
+    inherited: Vec<u64>,
+}
 
-    /// Asks every region's leader, because the scheduler's records may lag.
-    async fn closed_regions(&self) -> Result<Vec<Closed>> {
-        let (mut walk, mut closed) = (RegionWalk::new(&self.sender, self.boundaries(&Range::ALL)), Vec::new());
-        while let Some(region) = walk.next().await? {
-            let request = ScanLockRequest { max_version: u64::MAX, limit: 1, ..Default::default() };
-            let is_closed = |error: &proto::errorpb::Error| error.flashback_in_progress.is_some();
-            let Some((_, error)) = self.sender.attempt_accepting(&region, request, is_closed, walk.budget()).await?
-            else {
-                continue;
-            };
-            if let Some(flashback) = error.and_then(|error| error.flashback_in_progress) {
-                let (id, boundaries) = (region.id(), boundaries_of(&region));
-                closed.push(Closed { id, boundaries, start_ts: flashback.flashback_start_ts });
+impl<C: SafePoints> Attempt<'_, C> {
+    async fn run(&mut self) -> Result<u64> {
+        self.inherit_regions().await?;
+        // Most locks are resolved here, so that the regions are closed only briefly.
+        self.resolve_locks(self.own.start_ts).await?;
+        self.save_record().await?;
+        match self.prepare().await {
+            Err(Error::Refused(reason)) => {
+                self.back_out().await.map_err(unfinished)?;
+                Err(Error::Refused(reason))
             }
-            walk.leave(&region);
+            Err(error) => Err(error),
+            Ok(()) => self.commit().await.map_err(unfinished),
         }
-        Ok(closed)
     }
 
-    /// Refuses any flashback but the interrupted one. A later version or another range would leave part of the data
-    /// rewritten and part not.
-    async fn check_resumes(&self, closed: &[Closed], range: &Range, version: u64) -> Result<()> {
-        let (own, mut held) = (service_name(range), self.gc_state().await?.gc_barriers);
-        held.retain(|service| service.barrier_id.starts_with(SERVICE));
-        let span = self.boundaries(range);
-        let (name, begun, is_same_range) = match held.iter().find(|service| service.barrier_id == own).or(held.first())
-        {
-            Some(service) => (&service.barrier_id, service.barrier_ts, service.barrier_id == own),
-            // Another tool closed the regions, or the service safe point has expired.
-            None => (&own, closed[0].start_ts, closed.iter().all(|region| region.boundaries.overlaps(&span))),
-        };
-        if is_same_range && version <= begun {
-            return Ok(());
+    /// Finds the regions that replaced attempts have left closed. Refuses a new flashback while another is incomplete.
+    async fn inherit_regions(&mut self) -> Result<()> {
+        let mut closed = self.closed_regions(false).await?;
+        // Otherwise an unavailable region outside the range has no reason to delay the flashback.
+        if !closed.is_empty() || !self.records().await?.is_empty() {
+            closed = self.closed_regions(true).await?;
         }
-        let ids: Vec<String> = closed.iter().map(|region| region.id.to_string()).collect();
-        Err(Error::Refused(format!(
-            "a flashback to {begun} is incomplete, and keeps these regions closed: {}. Repeat it first, with that \
-             timestamp or an earlier one, for the same keys (START..END, where an empty bound is left out):{}",
-            ids.join(", "),
-            name.trim_start_matches(SERVICE)
-        )))
-    }
-
-    /// Closes the regions between the boundaries `span`. Returns the boundaries of all regions that may be closed now.
-    async fn close_regions(&self, mut span: Range, request: &PrepareFlashbackToVersionRequest) -> Result<Range> {
-        let mut walk = RegionWalk::new(&self.sender, span.clone());
-        while let Some(region) = walk.next().await? {
-            // A stale region may reach beyond the keyspace.
-            let may_be_closed = boundaries_of(&region).intersection(&self.boundaries(&Range::ALL));
-            span = may_be_closed.iter().fold(span, Range::hull);
-            if let Some(response) = self.sender.attempt(&region, request.clone(), walk.budget()).await? {
-                Error::refused(response.error)?;
-                walk.leave(&region);
+        let records = self.records().await?;
+        for region in &closed {
+            if self.own.replaces(&self.owner(region, &closed, &records), self.safe_point) {
+                self.span = self.span.clone().hull(&region.boundaries);
+                self.inherited.push(region.start_ts);
             }
         }
-        Ok(span)
+        match closed.first().filter(|_| self.inherited.is_empty()) {
+            Some(first) => Err(self.owner(first, &closed, &records).conflict(&closed)),
+            None => Ok(()),
+        }
     }
 
-    /// Sends `request` to every region of `span`. Each one cuts the request's range to its own keys.
-    async fn rewrite_and_open(&self, span: Range, request: FlashbackToVersionRequest) -> Result<()> {
-        let mut walk = RegionWalk::new(&self.sender, span);
-        while let Some(region) = walk.next().await? {
-            // An earlier attempt has opened the region, and its response was lost.
-            let is_open = |error: &proto::errorpb::Error| error.flashback_not_prepared.is_some();
-            let attempt = self.sender.attempt_accepting(&region, request.clone(), is_open, walk.budget());
-            if let Some((response, _)) = attempt.await? {
-                Error::refused(response.error)?;
-                walk.leave(&region);
+    /// Steps 1 to 4. Nothing of this attempt is written yet.
+    async fn prepare(&mut self) -> Result<()> {
+        self.complete_predecessor().await?;
+        self.close_regions().await?;
+        self.resolve_locks(u64::MAX).await?;
+        // An async commit may have taken the scheduler's next timestamp.
+        self.maintenance.now().await?;
+        self.own = self.own.committed_at(self.maintenance.now().await?);
+        self.save_record().await
+    }
+
+    /// Rewrites the rest of an interrupted attempt at its own commit timestamp, so that no snapshot shows half of it.
+    async fn complete_predecessor(&self) -> Result<()> {
+        let newest = self.inherited.iter().copied().max().unwrap_or_default();
+        for record in self.records().await? {
+            if record.commit_ts > 0 && record.start_ts >= newest && self.own.replaces(&record, self.safe_point) {
+                match self.rewrite_and_open(&record, &self.range).await {
+                    // If a store rejects its timestamps, this attempt takes the remaining regions over.
+                    Ok(_) | Err(Error::Refused(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(&self) -> Result<u64> {
+        // Both attempts write their record and then read the other's. So either this one stops here, or its successor
+        // knows the commit timestamp.
+        if self.has_successor().await? {
+            return Err(Error::Refused("a later flashback of the same range has taken over".to_owned()));
+        }
+        let unconfirmed = self.rewrite_and_open(&self.own, &self.range).await?;
+        let verified = self.verify(unconfirmed).await;
+        self.release_records().await?;
+        verified.map(|()| self.own.commit_ts)
+    }
+
+    /// Checks that these keys are the same at the commit timestamp as at the version.
+    async fn verify(&self, parts: Vec<Range>) -> Result<()> {
+        let client = TxnClient::new(self.maintenance.sender.clone());
+        for Range { start, end } in parts {
+            let keys = (Bound::Included(start), if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) });
+            let mut wanted = pin!(client.snapshot_at(self.own.version).scan(keys.clone()));
+            let mut found = pin!(client.snapshot_at(self.own.commit_ts).scan(keys));
+            loop {
+                match (wanted.try_next().await?, found.try_next().await?) {
+                    (None, None) => break,
+                    (wanted, found) if wanted == found => {}
+                    _ => return Err(Error::Refused("another flashback has taken a region over".to_owned())),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reopens the attempt's regions unchanged, so that two flashbacks never block each other.
+    async fn back_out(&self) -> Result<()> {
+        let nothing = Range { start: Bytes::from_static(b"\0"), end: Bytes::from_static(b"\0") };
+        let mut record = self.own.committed_at(self.maintenance.now().await?);
+        // GC may have passed the real version.
+        record.version = record.start_ts - 1;
+        self.rewrite_and_open(&record, &nothing).await?;
+        self.release_records().await
+    }
+
+    /// Keeps callers that retry at once from replacing each other's attempts for ever.
+    async fn await_successors(&self) -> Result<()> {
+        let (sender, mut budget) = (&self.maintenance.sender, self.maintenance.sender.budget());
+        while self.has_successor().await? {
+            budget.wait(&**sender.cluster(), Reason::Lock, "a later flashback is running").await?;
+        }
+        Ok(())
+    }
+
+    async fn has_successor(&self) -> Result<bool> {
+        Ok(self.records().await?.iter().any(|other| other.replaces(&self.own, self.safe_point)))
+    }
+
+    /// The attempt that has closed `region`, which is one of `closed`.
+    fn owner(&self, region: &Closed, closed: &[Closed], records: &[Record]) -> Record {
+        Record::find(records, region.start_ts, &self.own).unwrap_or_else(|| {
+            let is_ours =
+                closed.iter().any(|other| other.start_ts == region.start_ts && self.overlaps(&other.boundaries));
+            Record::missing(region.start_ts, is_ours.then_some(&self.own))
+        })
+    }
+
+    async fn records(&self) -> Result<Vec<Record>> {
+        let barriers = self.maintenance.gc_state().await?.gc_barriers;
+        Ok(barriers.iter().filter_map(|barrier| Record::parse(barrier, &self.range)).collect())
+    }
+
+    async fn save_record(&self) -> Result<()> {
+        match self.maintenance.hold(&self.own.name, self.own.version, RECORD_TTL).await {
+            // GC has announced a later target, but cannot scan the locks of a closed region and so has not reached it.
+            // The stores check the version in any case.
+            Err(Error::Refused(_)) if !self.inherited.is_empty() => {
+                let now = self.maintenance.now().await?;
+                self.maintenance.hold(&self.own.name, now, RECORD_TTL).await.map_err(unfinished)
+            }
+            held => held,
+        }
+    }
+
+    /// Removes the records of this attempt, and of the replaced ones that keep no region closed.
+    async fn release_records(&self) -> Result<()> {
+        let records = self.records().await?;
+        let has_replaced = records.iter().any(|record| self.own.replaces(record, self.safe_point));
+        let closed = if has_replaced { self.closed_regions(true).await? } else { Vec::new() };
+        let owners = Vec::from_iter(closed.iter().map(|region| self.owner(region, &closed, &records).start_ts));
+        for record in &records {
+            let is_obsolete = self.own.replaces(record, self.safe_point) && !owners.contains(&record.start_ts);
+            if is_obsolete || record.start_ts == self.own.start_ts {
+                self.maintenance.release(&record.name).await?;
             }
         }
         Ok(())
     }
 }
 
-fn service_name(range: &Range) -> String {
-    let bound = |key: &Bytes| escape(key).chars().take(BOUND_CHARS).collect::<String>();
-    format!("{SERVICE} {}..{}", bound(&range.start), bound(&range.end))
+/// A rejection that leaves regions closed or partly reverted must not read as if nothing had happened.
+fn unfinished(error: Error) -> Error {
+    match error {
+        Error::Refused(reason) => Error::Undetermined(format!("{reason}; repeat the flashback to complete it")),
+        error => error,
+    }
 }
