@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client_core::feed::{Changes, Feed, Lost};
-use client_core::regions::{Advice, Region};
-use client_core::{Cluster, Error, Result, Sender};
+use client_core::feed::{Changes, Feed};
+use client_core::regions::Region;
+use client_core::{Error, Result, Sender, Unreachable};
 use kv_types::timestamp::timestamp;
 use proto::cdcpb::changedata_client::ChangeDataClient;
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest};
@@ -30,8 +30,6 @@ use crate::feed_hold::FeedHold;
 /// Batches of changes that wait for whoever takes them, and messages that wait to be looked at.
 const BATCHES: usize = 4;
 const MESSAGES: usize = 64;
-/// The longest time before a region is asked again.
-const PAUSE: Duration = Duration::from_millis(200);
 /// A transaction that is open for so long may have lost its client.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The time for one update of the service safe point.
@@ -110,7 +108,7 @@ impl Client {
         let task = tokio::spawn(async move {
             let Some(driver) = driver else { return };
             let run = async {
-                hold.take().await?;
+                hold.take(|| to.is_closed()).await?;
                 tokio::select! {
                     ended = driver.run(&to) => ended,
                     () = hold.follow(progress) => Ok(()),
@@ -146,7 +144,7 @@ struct Driver {
     to_self: mpsc::Sender<Arrival>,
     arrivals: mpsc::Receiver<Arrival>,
     /// Parts of the range whose region is looked for.
-    placing: JoinSet<(Bytes, Arc<Region>)>,
+    placing: JoinSet<(Bytes, Result<Option<Arc<Region>>>)>,
     are_placed: BTreeSet<Bytes>,
     /// Parts that have to wait first.
     pauses: BTreeMap<Bytes, Duration>,
@@ -173,7 +171,7 @@ impl Driver {
                 return Ok(());
             }
             tokio::select! {
-                Some(Ok((start, region))) = self.placing.join_next() => self.subscribe(&start, region),
+                Some(Ok((start, region))) = self.placing.join_next() => self.subscribe(&start, region?),
                 Some(arrival) = self.arrivals.recv() => self.take(arrival)?,
                 Some(_) = self.resolving.join_next() => {}
                 _ = rounds.tick() => self.ask_time(),
@@ -190,25 +188,24 @@ impl Driver {
             let (sender, pause) = (self.sender.clone(), self.pauses.remove(&start));
             self.are_placed.insert(start.clone());
             self.placing.spawn(async move {
-                if let Some(pause) = pause {
+                if let Some(pause) = pause.filter(|pause| !pause.is_zero()) {
                     tokio::time::sleep(pause).await;
                 }
-                loop {
-                    // While nobody can be asked, a feed has nothing else to do.
-                    if let Ok(region) = sender.region_of(&start, &mut sender.budget()).await {
-                        return (start, region);
-                    }
-                }
+                let region = sender.locate_part(&start).await;
+                (start, region)
             });
         }
     }
 
-    fn subscribe(&mut self, start: &Bytes, region: Arc<Region>) {
+    fn subscribe(&mut self, start: &Bytes, region: Option<Arc<Region>>) {
         self.are_placed.remove(start);
-        let Some((store, request)) = self.feed.subscribe(start, region.clone()) else {
-            self.sender.regions().forget(&region);
-            self.pauses.insert(start.clone(), PAUSE);
-            return;
+        let Some(region) = region else { return };
+        let (store, request) = match self.sender.subscribe_part(&mut self.feed, start, region) {
+            Ok(subscription) => subscription,
+            Err(pause) => {
+                self.pauses.insert(start.clone(), pause);
+                return;
+            }
         };
         let stream = self.streams.entry(store).or_insert_with(|| {
             let (requests, queue) = mpsc::unbounded_channel();
@@ -223,34 +220,17 @@ impl Driver {
         match arrival {
             Arrival::Message(message) => {
                 for lost in self.feed.take(message) {
-                    self.learn(lost)?;
+                    self.pauses.insert(lost.start.clone(), self.sender.subscription_ended(lost)?);
                 }
             }
             Arrival::Closed { store, status } => {
-                if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated) {
-                    return Err(Error::Refused(status.message().to_owned()));
-                }
+                let is_final =
+                    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated);
+                let cause = Unreachable { is_final, ..Unreachable::unsent(status.message()) };
                 self.streams.remove(&store);
-                for Lost { start, region, .. } in self.feed.store_lost(store) {
-                    self.sender.regions().store_failed(&region, store, self.sender.cluster().now());
-                    self.pauses.insert(start, PAUSE);
-                }
+                self.pauses.extend(self.sender.stream_failed(&mut self.feed, store, &cause)?);
             }
             Arrival::Time(now) => self.resolve_old_locks(now),
-        }
-        Ok(())
-    }
-
-    /// A store's word about a region is worth as much here as for any other request.
-    fn learn(&mut self, Lost { start, region, store, error, is_final }: Lost) -> Result<()> {
-        if is_final {
-            return Err(Error::Refused(error.message));
-        }
-        let (now, random) = (self.sender.cluster().now(), rand::random());
-        match self.sender.regions().refused(&region, store, error, (now, random)) {
-            Advice::AtOnce => {}
-            Advice::Wait(_) => _ = self.pauses.insert(start, PAUSE.mul_f64(rand::random())),
-            Advice::GiveUp(error) => return Err(error),
         }
         Ok(())
     }

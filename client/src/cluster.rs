@@ -280,7 +280,10 @@ impl Cluster for Stores {
 
     async fn regions_in(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
         let found = self.scheduler.scan_regions(&start, &end, limit).await.map_err(|error| {
-            let is_final = matches!(error, crate::Error::Status { code: tonic::Code::PermissionDenied, .. });
+            let is_final = matches!(
+                error,
+                crate::Error::Status { code: tonic::Code::PermissionDenied, .. } | crate::Error::ClusterMismatch { .. }
+            );
             Unreachable { is_final, ..Unreachable::unsent(error) }
         })?;
         Ok(found.into_iter().filter_map(located).collect())

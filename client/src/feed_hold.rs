@@ -41,11 +41,15 @@ impl FeedHold {
         Ok(self.maintenance.gc_state().await?.gc_barriers.iter().any(|barrier| barrier.barrier_id == self.service))
     }
 
-    /// Takes the hold. An unnamed feed runs without it for now; its stores say if `since` is too old.
-    pub(crate) async fn take(&self) -> Result<()> {
-        match self.hold(self.since).await {
-            Err(refused @ Error::Refused(_)) if self.is_named => Err(refused),
-            _ => Ok(()),
+    /// Takes the hold. A named feed waits for it until it `is_dropped`, because its reader relies on it after a restart.
+    /// An unnamed feed runs without it for now; its stores say if `since` is too old.
+    pub(crate) async fn take(&self, is_dropped: impl Fn() -> bool) -> Result<()> {
+        loop {
+            match self.hold(self.since).await {
+                Err(_) if !self.is_named => return Ok(()),
+                Err(Error::TimedOut { .. }) if !is_dropped() => {}
+                held => return held,
+            }
         }
     }
 

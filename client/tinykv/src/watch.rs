@@ -1,11 +1,12 @@
 //! `watch`: what changes under a prefix, as it is committed.
 
 use std::io::Write;
+use std::ops::Bound;
 
 use bytes::Bytes;
 use clap::Args;
 use client::{CallError, Change, ChangeFeed, Changes, Client, Pair};
-use futures_util::{Stream, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use kv_types::text::escape;
 use kv_types::timestamp::{physical, timestamp};
 use serde::Serialize;
@@ -85,7 +86,8 @@ impl Watch {
         };
         let show = async {
             if self.all {
-                self.show_all(client.transactions().snapshot_at(now).scan(range), now, keyspace_id).await?;
+                let (snapshot, (start, end)) = (client.transactions().snapshot_at(now), range);
+                self.show_all(resuming(start, |from| snapshot.scan((from, end.clone()))), now, keyspace_id).await?;
             }
             self.show(&mut feed, now, keyspace_id).await
         };
@@ -154,6 +156,24 @@ impl Watch {
     }
 }
 
+/// The pairs of `scan` from `start` on. After a temporary error, a new scan continues after the last key.
+fn resuming<S: Stream<Item = Result<Pair, CallError>>>(
+    start: Bound<Bytes>,
+    scan: impl Fn(Bound<Bytes>) -> S,
+) -> impl Stream<Item = Result<Pair, CallError>> {
+    stream::unfold((Box::pin(scan(start.clone())), start, scan), |(mut pairs, from, scan)| async move {
+        loop {
+            match pairs.next().await? {
+                Err(error) if error.is_retryable() => pairs = Box::pin(scan(from.clone())),
+                next => {
+                    let from = next.as_ref().map_or(from, |(key, _)| Bound::Excluded(key.clone()));
+                    return Some((next, (pairs, from, scan)));
+                }
+            }
+        }
+    })
+}
+
 /// A name that an operator can read in `tinykv-ctl gc status`, and type again.
 fn feed_name(text: &str) -> std::result::Result<String, &'static str> {
     let is_valid = (1..=200).contains(&text.len()) && !text.contains(char::is_control);
@@ -186,6 +206,19 @@ impl Moment {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_initial_scan_continues_after_a_timeout() {
+        let scan = |from: Bound<Bytes>| {
+            let (key, error) = match from == Bound::Excluded("a".into()) {
+                false => ("a", CallError::TimedOut { spent: String::new(), last: String::new() }),
+                true => ("b", CallError::Refused(String::new())),
+            };
+            stream::iter([Ok((key.into(), Bytes::new())), Err(error)])
+        };
+        let keys: Vec<_> = resuming(Bound::Unbounded, scan).take(4).map(|pair| Some(pair.ok()?.0)).collect().await;
+        assert_eq!(keys, [Some("a".into()), Some("b".into()), None]);
+    }
 
     #[test]
     fn a_name_is_short_and_printable() {

@@ -96,6 +96,20 @@ impl<H: History> Feeds<H> {
         std::mem::take(&mut self.told)
     }
 
+    /// Passes everything that is to be sent to `send`, which returns false if the client's quota is exhausted. That
+    /// ends the subscription, and nothing after the gap is sent.
+    pub fn deliver(&mut self, mut send: impl FnMut(Told) -> bool) {
+        let mut with_gap = BTreeSet::new();
+        while !self.told.is_empty() {
+            for told in self.take_told() {
+                let (to, is_end) = (told.to, matches!(told.news, News::Ended(_)));
+                if (is_end || !with_gap.contains(&to)) && !send(told) && with_gap.insert(to) {
+                    self.congest(to);
+                }
+            }
+        }
+    }
+
     /// Regions that need not be followed any more.
     pub fn take_abandoned(&mut self) -> BTreeSet<u64> {
         std::mem::take(&mut self.abandoned)
@@ -186,6 +200,15 @@ impl<H: History> Feeds<H> {
             {
                 self.told.push(Told { to: subscription.wanted.address, news: News::Resolved(resolved) });
             }
+        }
+    }
+
+    /// Resolves the subscriptions without keys up to `ts`. They need no confirmation, so a keyspace's region that
+    /// cannot give one does not delay a feed of API V1.
+    pub fn confirm_empty(&mut self, ts: u64) {
+        for subscription in self.subscriptions.values_mut().filter(|subscription| subscription.wanted.is_empty()) {
+            let to = subscription.wanted.address;
+            self.told.extend(subscription.confirm(ts).map(|resolved| Told { to, news: News::Resolved(resolved) }));
         }
     }
 

@@ -17,6 +17,7 @@
 //! | `records.rs` | Decodes the writes of a log entry into transaction records |
 //! | `locks.rs` | The locks of undecided transactions |
 //! | `region.rs` | The requests that a feed makes to a region |
+//! | `request.rs` | Which requests are valid, and which errors are final |
 //! | `errors.rs` | The errors that end a subscription |
 //! | `scan.rs` | The initial scan of a region's existing data |
 //!
@@ -43,10 +44,12 @@ mod feeds;
 mod locks;
 mod records;
 pub mod region;
+mod request;
 mod scan;
 mod subscription;
 
 pub use feeds::{Feeds, News, Told};
 pub use locks::Open;
+pub use request::{Request, check_history};
 pub use scan::{Beginning, Scan, open_locks, size_of_row};
 pub use subscription::{Address, History, Ticket, Versions, Wanted};

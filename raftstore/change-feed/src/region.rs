@@ -1,6 +1,6 @@
 //! What a region is asked for. Its peer answers on the thread that also gives out its events, so an answer has its place among them.
 
-use proto::{cdcpb::Error, keyspace, metapb::RegionEpoch};
+use proto::{cdcpb::Error, flashback, keyspace, metapb::RegionEpoch};
 use raftstore::{ReadCommand, RegionSnapshot, RequestHeader, Router, event::Interest};
 use storage::Engine;
 
@@ -17,13 +17,14 @@ pub fn open<E: Engine>(
     if let Err(refusal) = router.follow(region_id, Interest::Writes) {
         return then(Err(refused(&refusal)));
     }
-    read(router, region_id, epoch, then);
+    read(router, region_id, epoch, flashback::ANY, then);
 }
 
 /// Calls `then` when all events have come that were in the log of the region when this was called; never if this store does not lead it.
+/// Nor while a flashback has closed the region: its commit timestamp may already be taken, and no lock shows that.
 pub fn confirm<E: Engine>(router: &Router<E>, region_id: u64, then: impl FnOnce() + Send + 'static) {
     let epoch = router.meta().lock().region(region_id).and_then(|region| region.region_epoch);
-    read(router, region_id, epoch.unwrap_or_default(), |read| {
+    read(router, region_id, epoch.unwrap_or_default(), 0, |read| {
         if read.is_ok() {
             then();
         }
@@ -35,9 +36,10 @@ fn read<E: Engine>(
     router: &Router<E>,
     region_id: u64,
     epoch: RegionEpoch,
+    flashback: u64,
     then: impl FnOnce(Result<RegionSnapshot<E::Snapshot>, Error>) + Send + 'static,
 ) {
-    let header = RequestHeader { region_id, epoch, ..RequestHeader::default() };
+    let header = RequestHeader { region_id, epoch, flashback, ..RequestHeader::default() };
     let callback = Box::new(move |read: Result<_, _>| then(read.map_err(|refusal| confine(refused(&refusal), epoch))));
     router.read_after_a_round(ReadCommand { header, callback });
 }

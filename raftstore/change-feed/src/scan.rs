@@ -74,7 +74,7 @@ impl Beginning {
 }
 
 /// See the module. It has no hold on the engine between two pieces.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Scan {
     range: (Bytes, Bytes),
     /// The client knows what was committed up to here.
@@ -84,7 +84,7 @@ pub struct Scan {
 }
 
 /// The record that a scan looks at next. All locks come first.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Place {
     Lock(Bytes),
     Write(Bytes),

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use futures_util::Stream;
 use prometheus::IntGauge;
 use proto::cdcpb::{ChangeDataEvent, Event, ResolvedTs};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::Status;
 
 use crate::service::shares::{Client, Shares};
@@ -18,21 +18,26 @@ use crate::stop::StopSignal;
 
 /// Events are joined into messages of about this size.
 const MESSAGE_BYTES: usize = 512 << 10;
-/// Pieces of scans that wait for the client. The scan waits with them.
+/// Bytes of rows that a scan sends together. A large row makes a piece larger.
+pub(super) const PIECE: usize = 256 << 10;
+/// The scanned bytes that may wait for the client, in units of [`PIECE`]. A larger piece waits there alone.
 const SCANNED: usize = 4;
 
 /// See the module.
-pub(super) struct Memory(Shares);
+pub(super) struct Memory {
+    shares: Shares,
+    released: Notify,
+}
 
 impl Memory {
     /// `taken` shows how much of it is taken.
     pub(super) fn new(limit: usize, taken: &IntGauge) -> Arc<Self> {
-        Arc::new(Self(Shares::new(limit, taken.clone())))
+        Arc::new(Self { shares: Shares::new(limit, taken.clone()), released: Notify::new() })
     }
 
     /// `None` if there is no room. What belongs to no client yet counts for nobody's.
     pub(super) fn hold(self: &Arc<Self>, client: Client, bytes: usize) -> Option<Held> {
-        let is_taken = bytes == 0 || self.0.take(client, bytes);
+        let is_taken = bytes == 0 || self.shares.take(client, bytes);
         is_taken.then(|| Held { memory: self.clone(), client, bytes })
     }
 }
@@ -47,9 +52,16 @@ pub(super) struct Held {
 impl Drop for Held {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            self.memory.0.give_back(self.client, self.bytes);
+            self.memory.shares.give_back(self.client, self.bytes);
+            self.memory.released.notify_waiters();
         }
     }
+}
+
+/// The quota for one piece of a scan.
+pub(super) struct Reserved {
+    units: OwnedSemaphorePermit,
+    held: Held,
 }
 
 /// What is sent.
@@ -78,28 +90,47 @@ pub(super) fn open(memory: &Arc<Memory>, client: Client, stop: StopSignal) -> (O
 impl Outlet {
     /// Sends an event that takes so many bytes. False if there is no room for it.
     pub(super) fn send(&self, event: Event, bytes: usize) -> bool {
-        self.send_with(event, bytes, None)
-    }
-
-    fn send_with(&self, event: Event, bytes: usize, scanned: Option<OwnedSemaphorePermit>) -> bool {
         let Some(held) = self.memory.hold(self.client, bytes) else { return false };
         // A client that is gone is closed soon.
-        let _gone = self.parcels.send(Parcel::Event { event: Box::new(event), held, _scanned: scanned });
+        let _gone = self.parcels.send(Parcel::Event { event: Box::new(event), held, _scanned: None });
         true
     }
 
-    /// Waits until the client has read enough of what was scanned for it. `None`: it is gone.
-    pub(super) async fn place(&self) -> Option<OwnedSemaphorePermit> {
+    /// The units and the memory that a piece is charged. Both are capped, so that any row can be sent eventually.
+    fn cost(&self, bytes: usize) -> (u32, usize) {
+        ((bytes / PIECE).clamp(1, SCANNED) as u32, bytes.min(self.memory.shares.largest() / 2))
+    }
+
+    /// Waits until a piece of `bytes` fits, or with 0 until a scan may read its next piece. `None`: the client is gone.
+    pub(super) async fn reserve(&self, bytes: usize) -> Option<Reserved> {
+        let (units, bytes) = self.cost(bytes);
+        let reserve = async {
+            let units = self.scanned.clone().acquire_many_owned(units).await.ok()?;
+            loop {
+                let released = self.memory.released.notified();
+                match self.memory.hold(self.client, bytes) {
+                    Some(held) => return Some(Reserved { units, held }),
+                    None => released.await,
+                }
+            }
+        };
         tokio::select! {
             biased;
             () = self.closed() => None,
-            place = self.scanned.clone().acquire_owned() => place.ok(),
+            reserved = reserve => reserved,
         }
     }
 
-    /// The same for a piece of a scan.
-    pub(super) fn send_scanned(&self, event: Event, bytes: usize, place: OwnedSemaphorePermit) -> bool {
-        self.send_with(event, bytes, Some(place))
+    /// Sends a piece of a scan. False if it needs more than was reserved, and that is not free now.
+    pub(super) fn send_scanned(&self, event: Event, bytes: usize, Reserved { mut units, held }: Reserved) -> bool {
+        let (needed, bytes) = self.cost(bytes);
+        let missing = needed.saturating_sub(units.num_permits() as u32);
+        let Ok(more) = self.scanned.clone().try_acquire_many_owned(missing) else { return false };
+        units.merge(more);
+        let held = if held.bytes >= bytes { Some(held) } else { self.memory.hold(self.client, bytes) };
+        let Some(held) = held else { return false };
+        let _gone = self.parcels.send(Parcel::Event { event: Box::new(event), held, _scanned: Some(units) });
+        true
     }
 
     /// Is the client gone?
@@ -199,14 +230,29 @@ mod tests {
         let (metrics, (_trigger, stop)) = (Metrics::new(), crate::stop::pair());
         let (outlet, mut outflow) = open(&Memory::new(1000, &metrics.feed_bytes), None, stop);
         for piece in 0..SCANNED as u64 {
-            let place = outlet.place().await.unwrap();
+            let place = outlet.reserve(0).await.unwrap();
             assert!(outlet.send_scanned(event(piece), 1, place));
         }
-        assert!(outlet.place().now_or_never().is_none());
+        assert!(outlet.reserve(0).now_or_never().is_none());
         outflow.next().await;
-        let place = outlet.place().await.unwrap();
+        let place = outlet.reserve(0).await.unwrap();
         assert!(outlet.send_scanned(event(9), 1, place));
         drop(outflow);
-        assert!(outlet.is_closed() && outlet.place().await.is_none());
+        assert!(outlet.is_closed() && outlet.reserve(0).await.is_none());
+    }
+
+    #[tokio::test]
+    async fn a_large_piece_waits_for_memory_and_leaves_some_for_new_changes() {
+        let (metrics, (_trigger, stop)) = (Metrics::new(), crate::stop::pair());
+        let (outlet, mut outflow) = open(&Memory::new(16 * PIECE, &metrics.feed_bytes), None, stop);
+        let large = 40 * PIECE;
+        assert!(outlet.send(event(1), 8 * PIECE));
+        assert!(!outlet.send_scanned(event(2), large, outlet.reserve(0).await.unwrap()));
+        let mut waiting = Box::pin(outlet.reserve(large));
+        assert!((&mut waiting).now_or_never().is_none());
+        outflow.next().await;
+        assert!(outlet.send_scanned(event(2), large, waiting.now_or_never().flatten().unwrap()));
+        assert!(outlet.reserve(0).now_or_never().is_none(), "the next piece waits for the client");
+        assert!(outlet.send(event(3), PIECE));
     }
 }

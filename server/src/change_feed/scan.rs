@@ -5,22 +5,18 @@
 
 use std::sync::Arc;
 
-use change_feed::errors::{busy, congested};
-use change_feed::{Address, Beginning, Scan, Ticket, Wanted, size_of_row};
+use change_feed::errors::busy;
+use change_feed::{Address, Beginning, Scan, Ticket, Wanted, check_history, size_of_row};
 use proto::cdcpb::event::Entries;
-use proto::cdcpb::{Compatibility, Error, Event, event};
-use proto::kvrpcpb::Context;
+use proto::cdcpb::{Error, Event, event};
 use raftstore::RegionSnapshot;
 use storage::txn::TxnStore;
 use storage::{Reader, Storage};
 use tokio::sync::Semaphore;
 
 use super::inbox::{Inbox, Input};
-use super::outlet::Outlet;
+use super::outlet::{Outlet, PIECE};
 use crate::blocking::in_pool;
-
-/// Bytes of rows that are sent together.
-const PIECE: usize = 256 << 10;
 
 /// One scan.
 pub(super) struct Task {
@@ -41,13 +37,8 @@ impl Task {
         S: Storage,
     {
         let number = self.ticket.number();
-        let ctx = Context { region_epoch: snapshot.region.region_epoch, ..Default::default() };
-        let done = match store.check_history_in(&ctx, self.since) {
-            // The one error that ends a client's feed for good, and is shown to people.
-            Err(error) => Err(Box::new(Error {
-                compatibility: Some(Compatibility { required_version: error.to_string() }),
-                ..Default::default()
-            })),
+        let done = match check_history(&store, &snapshot.region, self.since) {
+            Err(error) => Err(error),
             Ok(()) => self.send_all(snapshot).await,
         };
         self.inbox.put(match done {
@@ -63,19 +54,21 @@ impl Task {
         let Beginning { range, index, locks } = self.read(move || Beginning::of(&begins, &wanted)).await??;
         self.inbox.put(Input::Begin { number: self.ticket.number(), index, locks });
         let mut scan = Scan::new(range, self.since, self.wanted.old_values);
+        // The size of the next piece, once it is known.
+        let mut bytes = 0;
         while !self.ticket.is_over() {
-            let Some(place) = self.outlet.place().await else { break };
-            let snapshot = snapshot.clone();
-            let read = move || scan.next_rows(&snapshot.snapshot, PIECE).map(|rows| (rows, scan));
+            let Some(reserved) = self.outlet.reserve(bytes).await else { break };
+            let (snapshot, mut rest) = (snapshot.clone(), scan.clone());
+            let read = move || rest.next_rows(&snapshot.snapshot, PIECE).map(|rows| (rows, rest));
             let (entries, rest) = self.read(read).await?.map_err(|error| Box::new(busy(&error)))?;
-            scan = rest;
             if entries.is_empty() {
                 break;
             }
-            let bytes = entries.iter().map(size_of_row).sum();
+            bytes = entries.iter().map(size_of_row).sum();
             let event = Some(event::Event::Entries(Entries { entries }));
-            if !self.outlet.send_scanned(Event { region_id, request_id, index: 0, event }, bytes, place) {
-                return Err(Box::new(congested(region_id)));
+            // A piece that does not fit is read again when it does, so that a waiting scan holds no rows.
+            if self.outlet.send_scanned(Event { region_id, request_id, index: 0, event }, bytes, reserved) {
+                (scan, bytes) = (rest, 0);
             }
         }
         Ok(())

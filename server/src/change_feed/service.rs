@@ -5,13 +5,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use change_feed::Request as Parsed;
 use change_feed::errors::congested;
-use change_feed::{Address, Wanted};
-use proto::cdcpb::change_data_request::{KvApi, Request as Asked};
 use proto::cdcpb::changedata_server::ChangeData;
 use proto::cdcpb::event::Event as What;
-use proto::cdcpb::{ChangeDataRequest, ClusterIdMismatch, Compatibility, Error, Event};
-use proto::kvrpcpb::ExtraOp;
+use proto::cdcpb::{ChangeDataRequest, Event};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::inbox::{Inbox, Input};
@@ -80,43 +78,15 @@ fn look_at(
     place: impl FnOnce() -> Option<Held>,
 ) -> Result<Option<Input>, Box<Event>> {
     let (region_id, request_id) = (request.region_id, request.request_id);
-    let address = Address { stream, request_id, region_id };
     let refused = |error| Err(Box::new(Event { region_id, request_id, index: 0, event: Some(What::Error(error)) }));
-    let theirs = request.header.as_ref().map_or(0, |header| header.cluster_id);
-    if theirs != 0 && theirs != cluster_id {
-        let cluster_id_mismatch = Some(ClusterIdMismatch { current: cluster_id, request: theirs });
-        return refused(Error { cluster_id_mismatch, ..Default::default() });
-    }
-    if let Some(required_version) = unsupported(&request) {
-        return refused(Error { compatibility: Some(Compatibility { required_version }), ..Default::default() });
-    }
-    match request.request {
-        None | Some(Asked::Register(_)) => {}
-        Some(Asked::Deregister(_)) => return Ok(Some(Input::Unsubscribe(address))),
-        Some(Asked::NotifyTxnStatus(_)) => return Ok(None),
-    }
-    let old_values = request.extra_op == ExtraOp::ReadOldValue as i32;
-    let (kv_api, epoch) = (request.kv_api(), request.region_epoch.unwrap_or_default());
-    let wanted =
-        Wanted { address, start: request.start_key, end: request.end_key, old_values }.visible_to(kv_api, epoch);
-    // No history is needed for no keys, whatever the keyspace's GC has removed.
-    let since = if wanted.is_empty() { u64::MAX } else { request.checkpoint_ts };
-    match place() {
-        Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place })),
-        None => refused(congested(region_id)),
-    }
-}
-
-/// Why the store cannot serve the request, if it cannot. `filter_loop` needs nothing: stores accept no write that has a
-/// `txn_source`.
-fn unsupported(request: &ChangeDataRequest) -> Option<String> {
-    match (KvApi::try_from(request.kv_api), ExtraOp::try_from(request.extra_op)) {
-        (Ok(KvApi::RawKv), _) => {
-            Some("change feeds do not support the raw API, whose data has no timestamps".to_owned())
-        }
-        (Err(_), _) => Some(format!("kv_api {} is not supported by this server; use TiDB or TxnKV", request.kv_api)),
-        (_, Err(_)) => Some(format!("extra_op {} is not supported by this server; use ReadOldValue", request.extra_op)),
-        _ => None,
+    match Parsed::parse(request, stream, cluster_id) {
+        Ok(Parsed::Subscribe { wanted, epoch, since }) => match place() {
+            Some(place) => Ok(Some(Input::Subscribe { wanted, epoch, since, place })),
+            None => refused(congested(region_id)),
+        },
+        Ok(Parsed::Unsubscribe(address)) => Ok(Some(Input::Unsubscribe(address))),
+        Ok(_) => Ok(None),
+        Err(error) => refused(*error),
     }
 }
 

@@ -2,13 +2,13 @@
 //!
 //! It waits for nobody: scans have threads of their own, and a client without room is cut off.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use change_feed::{Address, Feeds, News, Told, Versions, Wanted, region, size_of_row};
+use change_feed::{Feeds, News, Told, Versions, Wanted, region, size_of_row};
 use proto::cdcpb::event::{Entries, Event as What};
 use proto::cdcpb::{Event, ResolvedTs};
 use proto::metapb::RegionEpoch;
@@ -63,10 +63,10 @@ pub(crate) fn start<E: Engine, S: Storage>(
     parts.router.subscribers().add(inbox.clone());
     let service = ChangeDataService::new(inbox.clone(), parts.cluster_id, &parts.metrics, stop.clone());
     tokio::spawn(keep_time(parts.store.clone(), inbox.clone(), stop));
-    let (outlets, is_cut_off, resolved) = Default::default();
+    let clients = Clients { outlets: BTreeMap::new(), resolved: BTreeMap::new(), metrics: parts.metrics.clone() };
     let feeds = Feeds::new(Versions(parts.kv.clone()));
     let (runtime, threads) = (Handle::current(), Arc::new(Semaphore::new(SCANS)));
-    let worker = Worker { parts, inbox, feeds, outlets, is_cut_off, resolved, runtime, threads };
+    let worker = Worker { parts, inbox, feeds, clients, runtime, threads };
     let thread = std::thread::Builder::new().name("feeds".to_owned()).spawn(move || worker.run(&inputs))?;
     Ok((service, thread))
 }
@@ -94,11 +94,7 @@ struct Worker<E: Engine, S> {
     parts: Parts<E, S>,
     inbox: Arc<Inbox>,
     feeds: Feeds<Versions<E>>,
-    outlets: BTreeMap<u64, Outlet>,
-    /// Subscriptions that have lost something, and are about to end.
-    is_cut_off: BTreeSet<Address>,
-    /// Regions by stream, request and timestamp, to be told together.
-    resolved: BTreeMap<(u64, u64, u64), Vec<u64>>,
+    clients: Clients,
     runtime: Handle,
     /// Those that scans may have at a time.
     threads: Arc<Semaphore>,
@@ -115,7 +111,8 @@ impl<E: Engine, S: Storage> Worker<E, S> {
                 self.look_at(input);
                 count += 1;
             }
-            self.send_all();
+            self.feeds.deliver(|told| self.clients.send(told));
+            self.clients.send_resolved();
             self.rest();
             if count <= TOGETHER {
                 std::thread::sleep(GATHER);
@@ -125,13 +122,12 @@ impl<E: Engine, S: Storage> Worker<E, S> {
 
     fn look_at(&mut self, input: Input) {
         match input {
-            Input::Opened { stream, outlet } => drop(self.outlets.insert(stream, outlet)),
+            Input::Opened { stream, outlet } => drop(self.clients.outlets.insert(stream, outlet)),
             Input::Subscribe { wanted, epoch, since, place } => self.subscribe(wanted, epoch, since, place),
             Input::Unsubscribe(address) => self.feeds.unsubscribe(address),
             Input::Closed { stream } => {
                 self.feeds.close(stream);
-                self.outlets.remove(&stream);
-                self.is_cut_off.retain(|address| address.stream != stream);
+                self.clients.outlets.remove(&stream);
             }
             Input::Event(event, _held) => self.feeds.take(&event),
             Input::Missed { region_id } => self.feeds.missed(region_id),
@@ -147,9 +143,10 @@ impl<E: Engine, S: Storage> Worker<E, S> {
     fn subscribe(&mut self, wanted: Wanted, epoch: RegionEpoch, since: u64, place: Held) {
         let (stream, region_id) = (wanted.address.stream, wanted.address.region_id);
         // A client that is gone may have left thousands of these.
-        let Some(outlet) = self.outlets.get(&stream).filter(|outlet| !outlet.is_closed()).cloned() else { return };
+        let Some(outlet) = self.clients.outlets.get(&stream).filter(|outlet| !outlet.is_closed()).cloned() else {
+            return;
+        };
         let Some(ticket) = self.feeds.subscribe(wanted.clone(), place) else { return };
-        self.is_cut_off.remove(&wanted.address);
         self.count();
         let task =
             scan::Task { ticket, wanted, since, outlet, inbox: self.inbox.clone(), threads: self.threads.clone() };
@@ -162,61 +159,13 @@ impl<E: Engine, S: Storage> Worker<E, S> {
 
     /// Finds out for all regions whether everything has come that was committed up to `ts`.
     fn round(&mut self, ts: u64) {
+        self.feeds.confirm_empty(ts);
         for region_id in self.feeds.regions() {
             let (inbox, store, router) = (self.inbox.clone(), self.parts.store.clone(), self.parts.router.clone());
             self.runtime.spawn(async move {
                 store.settle_region(region_id, ts).await;
                 region::confirm(&router, region_id, move || inbox.put(Input::Confirmed { region_id, ts }));
             });
-        }
-    }
-
-    fn send_all(&mut self) {
-        loop {
-            let told = self.feeds.take_told();
-            if told.is_empty() {
-                return self.send_resolved();
-            }
-            told.into_iter().for_each(|told| self.send(told));
-        }
-    }
-
-    fn send(&mut self, Told { to, news }: Told) {
-        let Some(outlet) = self.outlets.get(&to.stream).cloned() else { return };
-        let event =
-            |index, event| Event { region_id: to.region_id, request_id: to.request_id, index, event: Some(event) };
-        match news {
-            // What comes behind a gap must not come at all.
-            News::Rows { .. } | News::Resolved(_) if self.is_cut_off.contains(&to) => {}
-            News::Rows { index, rows } => {
-                let (bytes, count) = (rows.iter().map(size_of_row).sum(), rows.len());
-                self.parts.metrics.feed_rows.inc_by(count as u64);
-                if !outlet.send(event(index, What::Entries(Entries { entries: rows })), bytes) {
-                    self.is_cut_off.insert(to);
-                    self.feeds.congest(to);
-                }
-            }
-            News::Resolved(ts) => {
-                self.resolved.entry((to.stream, to.request_id, ts)).or_default().push(to.region_id);
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-                self.parts.metrics.feed_delay.observe(now.saturating_sub(physical(ts)) as f64 / 1000.0);
-            }
-            News::Ended(error) => {
-                self.is_cut_off.remove(&to);
-                self.send_resolved();
-                if error.congested.is_some() {
-                    self.parts.metrics.feeds_congested.inc();
-                }
-                outlet.send(event(0, What::Error(error)), 0);
-            }
-        }
-    }
-
-    fn send_resolved(&mut self) {
-        for ((stream, request_id, ts), regions) in std::mem::take(&mut self.resolved) {
-            if let Some(outlet) = self.outlets.get(&stream) {
-                outlet.send_resolved(ResolvedTs { regions, ts, request_id });
-            }
         }
     }
 
@@ -232,5 +181,50 @@ impl<E: Engine, S: Storage> Worker<E, S> {
     /// Events are told from the first subscription on.
     fn count(&self) {
         self.inbox.set_subscriptions(self.feeds.len());
+    }
+}
+
+/// The open streams.
+struct Clients {
+    outlets: BTreeMap<u64, Outlet>,
+    /// Regions by stream, request and timestamp, to be told together.
+    resolved: BTreeMap<(u64, u64, u64), Vec<u64>>,
+    metrics: Arc<Metrics>,
+}
+
+impl Clients {
+    /// Returns false if rows exceed the client's quota.
+    fn send(&mut self, Told { to, news }: Told) -> bool {
+        let Some(outlet) = self.outlets.get(&to.stream).cloned() else { return true };
+        let event =
+            |index, event| Event { region_id: to.region_id, request_id: to.request_id, index, event: Some(event) };
+        match news {
+            News::Rows { index, rows } => {
+                let (bytes, count) = (rows.iter().map(size_of_row).sum(), rows.len());
+                self.metrics.feed_rows.inc_by(count as u64);
+                return outlet.send(event(index, What::Entries(Entries { entries: rows })), bytes);
+            }
+            News::Resolved(ts) => {
+                self.resolved.entry((to.stream, to.request_id, ts)).or_default().push(to.region_id);
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+                self.metrics.feed_delay.observe(now.saturating_sub(physical(ts)) as f64 / 1000.0);
+            }
+            News::Ended(error) => {
+                self.send_resolved();
+                if error.congested.is_some() {
+                    self.metrics.feeds_congested.inc();
+                }
+                outlet.send(event(0, What::Error(error)), 0);
+            }
+        }
+        true
+    }
+
+    fn send_resolved(&mut self) {
+        for ((stream, request_id, ts), regions) in std::mem::take(&mut self.resolved) {
+            if let Some(outlet) = self.outlets.get(&stream) {
+                outlet.send_resolved(ResolvedTs { regions, ts, request_id });
+            }
+        }
     }
 }

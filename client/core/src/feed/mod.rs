@@ -18,6 +18,7 @@
 //! This file has no socket and no clock. The crate `client` drives it, and a test can do the same.
 
 mod matcher;
+mod recovery;
 #[cfg(test)]
 mod tests;
 
@@ -104,6 +105,8 @@ pub struct Feed {
     /// What has come and is not resolved everywhere.
     changes: BTreeMap<(u64, Bytes), Change>,
     resolved: u64,
+    /// The feed delivers the commits after this timestamp.
+    since: u64,
 }
 
 impl Feed {
@@ -111,7 +114,7 @@ impl Feed {
     pub fn new(cluster_id: u64, (start, end): (Bytes, Bytes), since: u64, old_values: bool) -> Self {
         let parts = BTreeMap::from([(start, Part { end, resolved: since, subscription: None })]);
         let ((requests, changes), layout) = (Default::default(), Layout::transactional(None));
-        Self { cluster_id, layout, old_values, parts, requests, last_request: 0, changes, resolved: since }
+        Self { cluster_id, layout, old_values, parts, requests, last_request: 0, changes, resolved: since, since }
     }
 
     /// The same for a range of users' keys. `None` if there can be no keys in it.
@@ -211,6 +214,8 @@ impl Feed {
         for row in rows {
             subscription.matcher.take(row, &mut changes)?;
         }
+        // A transaction that committed before the feed's start may still have had locks, which are committed now.
+        changes.retain(|change| change.commit_ts > self.since);
         for change in changes {
             assert!(
                 change.commit_ts > self.resolved,
@@ -277,7 +282,9 @@ fn region_error(error: cdcpb::Error) -> (errorpb::Error, bool) {
     }
     if let Some(mismatch) = error.cluster_id_mismatch {
         region.message = format!("the store is of cluster {}", mismatch.current);
-        return (region, true);
+        // The wanted store has left that address.
+        region.store_not_match = Some(errorpb::StoreNotMatch::default());
+        return (region, false);
     }
     region.message = "the subscription was ended".to_owned();
     region.not_leader = error.not_leader;

@@ -100,3 +100,23 @@ fn who_loses_a_store_asks_others_for_all_that_it_had() {
     assert_eq!(feed.store_lost(1).len(), 2);
     assert_eq!(waiting(&feed), ["b", "m"]);
 }
+
+#[test]
+fn a_commit_up_to_the_start_is_dropped_when_its_lock_is_resolved_later() {
+    let mut feed = Feed::new(7, (Bytes::new(), Bytes::new()), 10, false);
+    let id = feed.subscribe(&Bytes::new(), region(2, ("", ""))).unwrap().1.request_id;
+    for (key, commit_ts) in [("before", 9), ("at", 10), ("after", 11)] {
+        let row = |kind| Row { start_ts: 5, commit_ts, r#type: kind as i32, key: key.into(), ..Default::default() };
+        let entries = [LogType::Prewrite, LogType::Commit].map(row).into();
+        assert!(feed.take(event(id, What::Entries(Entries { entries }))).is_empty());
+    }
+    feed.take(resolved(id, 20));
+    assert_eq!(keys(feed.next_changes()), (vec!["after".into()], 20));
+}
+
+#[test]
+fn a_store_of_another_cluster_at_a_stale_address_does_not_end_the_feed() {
+    let (error, is_final) =
+        region_error(cdcpb::Error { cluster_id_mismatch: Some(Default::default()), ..Default::default() });
+    assert!(error.store_not_match.is_some() && !is_final);
+}

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client_core::feed::Feed;
-use client_core::{Maintenance, Pair, RawClient, Sender, TxnClient};
+use client_core::feed::{Feed, Lost};
+use client_core::{Maintenance, Pair, RawClient, Sender, TxnClient, Unreachable};
 use futures_util::TryStreamExt;
 use kv_types::codec::encode_bytes;
 use pollster::block_on;
@@ -226,4 +226,21 @@ fn a_keyspace_that_does_not_exist_is_named_and_gets_no_request() {
     let sender = Sender::new(Arc::new(Model::new()), Duration::from_secs(10)).in_keyspace(Some(9));
     let error = block_on(RawClient::new(sender).get("key")).unwrap_err();
     assert!(error.to_string().contains("region 1 is not assigned to keyspace 9"), "{error}");
+}
+
+#[test]
+fn only_a_final_error_ends_a_feed() {
+    let (sender, start) = (Sender::new(Arc::new(Model::new()), Duration::from_secs(10)), Bytes::new());
+    let feed = &mut Feed::of_range(1, &.., 1, false).unwrap();
+    let subscribe = |feed: &mut Feed| {
+        let region = block_on(sender.locate_part(&start)).unwrap().unwrap();
+        sender.subscribe_part(feed, &start, region).unwrap().0
+    };
+    for is_final in [false, true] {
+        let store = subscribe(feed);
+        let lost = Lost { is_final, ..feed.store_lost(store).remove(0) };
+        assert_eq!(sender.subscription_ended(lost).is_err(), is_final);
+        let (store, cause) = (subscribe(feed), Unreachable { is_final, ..Unreachable::unsent("closed") });
+        assert_eq!(sender.stream_failed(feed, store, &cause).is_err(), is_final);
+    }
 }

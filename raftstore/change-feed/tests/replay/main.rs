@@ -164,3 +164,33 @@ fn an_assignment_ends_subscriptions_and_shows_no_region_to_an_unverified_one() {
     assert!(regions_after(2).is_empty());
     assert_eq!(regions_after(marked_version(2, 7)), [1, 0]);
 }
+
+fn start(world: &mut World, wanted: Wanted) {
+    let ticket = world.feeds.subscribe(wanted, ()).unwrap();
+    world.feeds.begin(ticket.number(), 0, Vec::new());
+    world.feeds.initialized(ticket.number());
+}
+
+#[test]
+fn only_a_subscription_without_keys_is_resolved_without_its_region() {
+    let mut world = World::new();
+    let hidden = everything(1).visible_to(KvApi::TiDb, RegionEpoch { conf_ver: 1, version: marked_version(1, 7) });
+    start(&mut world, hidden.clone());
+    start(&mut world, everything(2));
+    world.feeds.take_told();
+    world.feeds.confirm_empty(50);
+    assert_eq!(world.feeds.take_told(), [Told { to: hidden.address, news: News::Resolved(50) }]);
+}
+
+#[test]
+fn only_the_error_follows_rows_that_were_dropped() {
+    let (mut world, mut sent) = (World::new(), Vec::new());
+    start(&mut world, everything(1));
+    world.feeds.confirm(REGION, 50);
+    world.feeds.deliver(|Told { news, .. }| {
+        let fits = !matches!(news, News::Rows { .. });
+        sent.extend(fits.then_some(news));
+        fits
+    });
+    assert_eq!(sent, [News::Ended(change_feed::errors::congested(REGION))]);
+}

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use change_feed::{Address, Beginning, Feeds, News, Scan, Ticket, Told, Versions, Wanted, region};
+use change_feed::{
+    Address, Beginning, Feeds, News, Request, Scan, Ticket, Told, Versions, Wanted, check_history, region,
+};
 use futures_channel::oneshot;
 use futures_util::future::join_all;
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, Error, Event as Sent, ResolvedTs, event};
@@ -21,6 +23,8 @@ use super::desk::Commands;
 
 /// Rows of a scan that are sent with one fetch.
 const PIECE: usize = 3;
+/// Unfetched messages at which a stream is congested. It stands in for the server's memory quota.
+const BACKLOG: usize = 256;
 
 /// What a client fetches.
 #[derive(Clone)]
@@ -67,6 +71,8 @@ struct Stream {
     messages: Vec<ChangeDataEvent>,
     /// How many of its requests were looked at.
     requests: usize,
+    /// How many of its messages the client has received.
+    fetched: usize,
 }
 
 struct Scanning {
@@ -110,8 +116,10 @@ impl ChangeService {
         }
         self.confirm(commands).await;
         let state = &mut *self.state.borrow_mut();
+        let stream = state.streams.get_mut(&fetch.stream)?;
+        stream.fetched = stream.fetched.max(fetch.from);
         let inputs = std::mem::take(&mut *self.inbox.inputs());
-        inputs.into_iter().for_each(|input| state.look_at(input));
+        inputs.into_iter().for_each(|input| state.look_at(input, commands));
         state.scan();
         state.tell();
         for region in state.feeds.take_abandoned() {
@@ -121,21 +129,24 @@ impl ChangeService {
     }
 
     fn subscribe(&self, stream: u64, request: &ChangeDataRequest) {
-        let ChangeDataRequest { region_id, request_id, start_key, end_key, checkpoint_ts, .. } = request.clone();
-        let address = Address { stream, request_id, region_id };
-        let wanted = Wanted { address, start: start_key, end: end_key, old_values: false };
-        let wanted = wanted.visible_to(request.kv_api(), request.region_epoch.unwrap_or_default());
-        let number = {
-            let state = &mut *self.state.borrow_mut();
-            state.streams.entry(stream).or_default().requests += 1;
-            let Some(ticket) = state.feeds.subscribe(wanted.clone(), ()) else { return };
-            let number = ticket.number();
-            let scanning = Scanning { ticket, wanted, since: checkpoint_ts, scan: None };
-            state.scans.insert(number, scanning);
-            number
+        let ChangeDataRequest { region_id, request_id, .. } = *request;
+        let state = &mut *self.state.borrow_mut();
+        state.streams.entry(stream).or_default().requests += 1;
+        // There is only one simulated cluster.
+        let cluster_id = request.header.as_ref().map_or(0, |header| header.cluster_id);
+        let (wanted, epoch, since) = match Request::parse(request.clone(), stream, cluster_id) {
+            Ok(Request::Subscribe { wanted, epoch, since }) => (wanted, epoch, since),
+            Ok(Request::Unsubscribe(address)) => return state.feeds.unsubscribe(address),
+            Ok(_) => return,
+            Err(error) => {
+                let to = Address { stream, request_id, region_id };
+                return tell(&mut state.streams, Told { to, news: News::Ended(*error) });
+            }
         };
-        self.inbox.is_used.store(true, Ordering::Relaxed);
-        let (inbox, epoch) = (self.inbox.clone(), request.region_epoch.unwrap_or_default());
+        let Some(ticket) = state.feeds.subscribe(wanted.clone(), ()) else { return };
+        let (number, inbox) = (ticket.number(), self.inbox.clone());
+        state.scans.insert(number, Scanning { ticket, wanted, since, scan: None });
+        inbox.is_used.store(true, Ordering::Relaxed);
         region::open(&self.router, region_id, epoch, move |read| inbox.inputs().push_back(Input::Opened(number, read)));
     }
 
@@ -143,6 +154,7 @@ impl ChangeService {
     async fn confirm(&self, commands: &Commands) {
         let regions: Vec<u64> = self.state.borrow().feeds.regions().collect();
         let Ok(ts) = commands.feed_timestamp().await else { return };
+        self.state.borrow_mut().feeds.confirm_empty(ts);
         join_all(regions.into_iter().map(|region| async move {
             commands.settle_region(region, ts).await;
             let (inbox, (done, answer)) = (self.inbox.clone(), oneshot::channel::<()>());
@@ -157,16 +169,17 @@ impl ChangeService {
 }
 
 impl State {
-    fn look_at(&mut self, input: Input) {
+    fn look_at(&mut self, input: Input, commands: &Commands) {
         match input {
             Input::Event(event) => self.feeds.take(&event),
             Input::Confirmed { region, ts } => self.feeds.confirm(region, ts),
             Input::Opened(number, Err(error)) => self.feeds.end(number, error),
             Input::Opened(number, Ok(snapshot)) => {
                 let Some(scanning) = self.scans.get_mut(&number) else { return };
-                match Beginning::of(&snapshot, &scanning.wanted) {
+                let checked = check_history(commands, &snapshot.region, scanning.since);
+                match checked.and_then(|()| Beginning::of(&snapshot, &scanning.wanted)) {
                     Ok(Beginning { range, index, locks }) => {
-                        scanning.scan = Some((Scan::new(range, scanning.since, false), snapshot));
+                        scanning.scan = Some((Scan::new(range, scanning.since, scanning.wanted.old_values), snapshot));
                         self.feeds.begin(number, index, locks);
                     }
                     Err(error) => self.feeds.end(number, *error),
@@ -198,9 +211,17 @@ impl State {
     }
 
     fn tell(&mut self) {
-        for told in self.feeds.take_told() {
-            tell(&mut self.streams, told);
-        }
+        self.feeds.deliver(|told| {
+            let backlog = self
+                .streams
+                .get(&told.to.stream)
+                .map_or(0, |stream| stream.messages.len().saturating_sub(stream.fetched));
+            let fits = backlog < BACKLOG || !matches!(told.news, News::Rows { .. });
+            if fits {
+                tell(&mut self.streams, told);
+            }
+            fits
+        });
     }
 }
 
