@@ -195,7 +195,9 @@ proptest! {
         for key in KEYS {
             let txn = fixture.txn(safe_point);
             let old = (0..=safe_point).filter(|ts| txn.write_at(&Key::new(key.as_bytes()), *ts).unwrap().is_some());
-            prop_assert_eq!(old.count(), usize::from(fixture.read(key, safe_point).is_some()));
+            let at_safe_point = txn.write_at(&Key::new(key.as_bytes()), safe_point).unwrap();
+            let rollbacks = at_safe_point.iter().filter(|write| write.kind() == WriteKind::Rollback).count();
+            prop_assert_eq!(old.count(), usize::from(fixture.read(key, safe_point).is_some()) + rollbacks);
         }
         let records = fixture.records();
         fixture.collect(u64::MAX - 1);

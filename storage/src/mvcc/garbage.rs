@@ -7,10 +7,11 @@
 //! | the newest version, if it says that the key was removed | goes, behind all older ones |
 //! | an older version | goes, with its value |
 //! | a rollback, or a lock that was committed | goes |
+//! | a rollback exactly at the safe point | stays, because that transaction may still send writes |
 //!
 //! What is garbage once stays garbage, and no command depends on it. So removing it needs no latches, and it may be removed twice.
 //!
-//! The rule stands on this: all transactions that began up to the safe point are decided at all of their keys. Whoever moves the safe point sees
+//! The rule stands on this: all transactions that began below the safe point are decided at all of their keys. Whoever moves the safe point sees
 //! to it first, because what has become of a transaction at its primary key is forgotten with the record.
 
 use bytes::Bytes;
@@ -77,6 +78,10 @@ fn sweep_key<C: Cursor>(cursor: &mut C, key: &Key, safe_point: u64, swept: &mut 
         let write = Write::parse(cursor.value())?;
         if ts > safe_point {
             left += 1;
+            swept.leaves_garbage |= write.kind() != WriteKind::Put;
+        } else if ts == safe_point && (write.kind() == WriteKind::Rollback || write.overlapped_rollback) {
+            left += 1;
+            has_version = matches!(write.kind(), WriteKind::Put | WriteKind::Delete);
             swept.leaves_garbage |= write.kind() != WriteKind::Put;
         } else if swept.removed_bytes >= REMOVED {
             return Ok(false);

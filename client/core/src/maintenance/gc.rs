@@ -1,7 +1,8 @@
 //! Advancing the GC safe point, and holding it back. Stores then delete the versions below it by themselves.
 //!
-//! Invariant: the safe point reaches a timestamp only after every lock up to it is resolved. Otherwise GC could delete
-//! the commit record of a primary key that a secondary lock still depends on.
+//! Invariant: the safe point reaches a timestamp only after every lock below it is resolved. Otherwise GC could delete
+//! the commit record of a primary key that a secondary lock still depends on. A transaction that started exactly at the
+//! safe point keeps running, as a barrier there promises.
 //!
 //! Every call applies to the sender's keyspace, or to API V1 data if it has none: a sender cannot see other locks.
 
@@ -103,8 +104,17 @@ impl<C: SafePoints> Maintenance<C> {
     }
 
     async fn advance(&self, target: u64, pause: Duration) -> Result<(u64, usize)> {
-        let locks = self.resolve_locks(.., target, pause).await?;
+        let locks = self.resolve_locks(.., target - 1, pause).await?;
         Ok((self.publish(target).await?, locks))
+    }
+
+    /// Returns a safe point to a scheduler that has forgotten it, as far as the services allow. It resolves no locks,
+    /// so `ts` must have been the safe point before.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`], [`Error::Refused`].
+    pub async fn republish_safe_point(&self, ts: u64) -> Result<()> {
+        self.publish(ts).await.map(drop)
     }
 
     async fn publish(&self, ts: u64) -> Result<u64> {
