@@ -59,7 +59,7 @@ use std::{
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
-use super::{max_ts::MaxTs, refusals};
+use super::{gc::SafePoint, max_ts::MaxTs, refusals};
 use crate::{Error, Result};
 
 /// A timestamp for [`newest_ts`](super::Command::newest_ts), of a field in which `u64::MAX` means the newest data.
@@ -85,6 +85,7 @@ pub struct Concurrency {
     /// Without them nothing is promised.
     timestamps: Option<Arc<dyn Timestamps>>,
     state: Arc<Mutex<State>>,
+    safe_point: SafePoint,
 }
 
 #[derive(Default)]
@@ -105,6 +106,11 @@ pub(super) struct Promise {
 }
 
 impl Concurrency {
+    /// The GC safe points of the store's commands. A replica raises them before it applies a sweep.
+    pub fn safe_point(&self) -> &SafePoint {
+        &self.safe_point
+    }
+
     /// The same with somebody to take timestamps from.
     pub(super) fn with_timestamps(self, timestamps: Arc<dyn Timestamps>) -> Self {
         Self { timestamps: Some(timestamps), ..self }

@@ -6,6 +6,9 @@
 //!
 //! Each keyspace has its own safe point, and a request is checked against that of its region's keyspace. A keyspace
 //! that the scheduler has not listed yet had the safe point 0 at the last poll, so nothing is removed from it.
+//!
+//! A sweep's write [names its safe point](marked_safe_point), so that a replica rejects older reads from the moment at
+//! which it applies the deletions, whatever the scheduler has told it.
 
 use std::{
     collections::BTreeMap,
@@ -23,9 +26,26 @@ use proto::{
 
 use super::{TxnStore, chore::Chore, give_way, refusals};
 use crate::{
-    Result, Storage,
+    Cf, Modify, Result, Storage,
     mvcc::{Swept, sweep},
 };
+
+/// Ends the key of a sweep's marker.
+const MARKER: &[u8] = b"swept";
+
+/// The last change of a sweep: the deletion of a key that cannot exist, made of a swept key, the safe point and
+/// [`MARKER`]. It is in the same region, and has no effect on a release that does not know it.
+fn marker(swept_key: &[u8], safe_point: u64) -> Modify {
+    Modify::Delete { cf: Cf::Default, key: [swept_key, &safe_point.to_be_bytes(), MARKER].concat().into() }
+}
+
+/// The safe point of a sweep, if `change` is its marker.
+pub fn marked_safe_point(change: &Modify) -> Option<u64> {
+    let Modify::Delete { cf: Cf::Default, key } = change else { return None };
+    let (swept_key, safe_point) = key.strip_suffix(MARKER)?.split_last_chunk()?;
+    // A real key has groups of 9 bytes and a timestamp of 8, so none has the length of a marker.
+    (swept_key.len() % 9 == 8).then(|| u64::from_be_bytes(*safe_point))
+}
 
 /// The timestamps from which on everything can be read: one for API V1 data, and one for each keyspace. Clones share
 /// them.
@@ -69,6 +89,14 @@ impl SafePoint {
             raise(&mut keyspaces.told, safe_points);
             keyspaces.suspected = 0;
         });
+    }
+
+    /// Rejects requests below `ts` in a keyspace, or in API V1 data. The scheduler's safe point may still be higher.
+    pub fn reject_below(&self, keyspace: Option<u32>, ts: u64) {
+        match keyspace {
+            None => _ = self.0.told.fetch_max(ts, Ordering::AcqRel),
+            Some(id) => self.change_keyspaces(|keyspaces| raise(&mut keyspaces.told, &[(id, ts)].into())),
+        }
     }
 
     /// The scheduler cannot be asked. Until it can, this is how far others may have removed something, in any keyspace.
@@ -179,8 +207,9 @@ impl<S: Storage> TxnStore<S> {
         let Some(range) = region.clamp(from, b"") else { return Ok(Swept::default()) };
         let mut swept = sweep(&region.reader, range, safe_point)?;
         drop(region);
-        let changes = std::mem::take(&mut swept.changes);
-        if !changes.is_empty() {
+        let mut changes = std::mem::take(&mut swept.changes);
+        if let Some(Modify::Delete { key, .. }) = changes.first() {
+            changes.push(marker(key, safe_point));
             self.storage.write(ctx, changes).await?;
         }
         Ok(swept)

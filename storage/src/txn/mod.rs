@@ -65,6 +65,9 @@ use crate::{
     raw::{Limits, Room},
 };
 
+/// The highest key size limit that a store can be configured with.
+const LONGEST_KEY: usize = 64 << 10;
+
 /// The input of a command, besides its request.
 pub struct Input<'a, R> {
     /// A snapshot that contains every write acknowledged before the command arrived.
@@ -98,6 +101,8 @@ pub trait Command: Clone + Send + Sync + 'static {
     const WRITES: bool;
     /// Whether it only acquires locks whose loss the transaction would detect.
     const MAY_BE_LOST: bool = false;
+    /// Whether it resolves locks. Its keys then come from stored locks, and may exceed the configured size limit.
+    const RESOLVES: bool = false;
 
     /// Takes the context out of the request.
     fn take_context(&mut self) -> Context;
@@ -234,8 +239,9 @@ pub struct TxnStore<S> {
 impl<S: Storage> TxnStore<S> {
     /// Creates the commands over `storage`. Nothing else may read or write transactional data there.
     pub fn new(storage: S, limits: Limits) -> Self {
-        let (latches, waits, safe_point, resolved, orphans) = Default::default();
+        let (latches, waits, resolved, orphans) = Default::default();
         let (in_memory_locks, concurrency) = (storage.in_memory_locks(), storage.concurrency());
+        let safe_point = concurrency.safe_point().clone();
         Self {
             storage,
             limits,
@@ -397,7 +403,11 @@ impl<S: Storage> TxnStore<S> {
     /// Checks the sizes of a command's keys, and collects what the execution steps need to know.
     fn needs<C: Command>(&self, command: &C) -> Result<Needs> {
         let (keys, repeated) = (command.keys(), command.repeated());
-        keys.iter().map(|key| &key[..]).chain([repeated]).try_for_each(|key| self.limits.check_key(key))?;
+        let limit = self.limits.max_key_len;
+        let check = |key: &[u8], max_key_len| Limits { max_key_len, ..self.limits }.check_key(key);
+        let key_limit = if C::RESOLVES { limit.max(LONGEST_KEY) } else { limit };
+        keys.iter().map(|key| &key[..]).chain([repeated]).try_for_each(|key| check(key, key_limit))?;
+        command.secondaries().iter().try_for_each(|key| check(key, limit.min(LONGEST_KEY)))?;
         self.limits.check_value_len(keys.len() * repeated.len())?;
         Ok(Needs::new(command, keys.iter().map(|key| Key::new(key).encoded().clone()).collect()))
     }

@@ -1,5 +1,7 @@
 //! What to do about a lock of another transaction: its primary key tells what has become of it, and whoever finds it decided finishes its work.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use kv_types::timestamp::physical;
 use proto::kvrpcpb::{
@@ -75,13 +77,24 @@ impl<C: Cluster> Sender<C> {
             verify_is_primary: true,
             ..Default::default()
         };
+        let mut visited = BTreeSet::new();
         loop {
-            let status = self.ask_key(&lock.primary_lock, &request, budget).await?;
+            let status = self.ask_key(&request.primary_key, &request, budget).await?;
             if let Some(error) = status.error {
                 // The transaction has chosen another primary key since, and nobody will ever come for this lock.
                 let is_left_over = request.resolving_pessimistic_lock && error.primary_mismatch.is_some();
                 if is_left_over && is_expired(lock, current_ts) {
                     return Ok(Fate::RolledBack);
+                }
+                // A faulty client has named a secondary key as the primary, so that key's own primary decides. In a
+                // cycle none does, and the transaction is rolled back at the key that closes it.
+                let named = error.primary_mismatch.as_ref().and_then(|mismatch| mismatch.lock_info.as_ref());
+                if let Some(named) = named.filter(|_| request.verify_is_primary && is_expired(lock, current_ts)) {
+                    match visited.insert(request.primary_key.clone()) {
+                        true => request.primary_key = named.primary_lock.clone(),
+                        false => (request.verify_is_primary, request.force_sync_commit) = (false, true),
+                    }
+                    continue;
                 }
                 return match error.txn_not_found.is_some() || error.primary_mismatch.is_some() {
                     true => Ok(Fate::Open),

@@ -16,6 +16,7 @@ use crate::{
 impl Command for CheckSecondaryLocksRequest {
     type Answer = CheckSecondaryLocksResponse;
     const WRITES: bool = true;
+    const RESOLVES: bool = true;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()

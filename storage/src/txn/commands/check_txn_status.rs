@@ -28,7 +28,7 @@ use crate::{
     Reader, Result,
     mvcc::{Key, Lock, MvccTxn},
     txn::{
-        Command, Executed, Input,
+        Command, Executed, Input, LONGEST_KEY,
         concurrency::known,
         decide::{self, Fate},
         orphans::Orphans,
@@ -39,6 +39,7 @@ use crate::{
 impl Command for CheckTxnStatusRequest {
     type Answer = CheckTxnStatusResponse;
     const WRITES: bool = true;
+    const RESOLVES: bool = true;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
@@ -68,7 +69,7 @@ impl Command for CheckTxnStatusRequest {
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CheckTxnStatusResponse> {
         let (key, txn) = (Key::new(&self.primary_key), input.txn(self.lock_ts));
         match own_lock(&self, &txn, &key)? {
-            Some(lock) => with_lock(&self, txn, &key, lock),
+            Some(lock) => with_lock(&self, txn, &key, resolvable(lock)),
             None => without_lock(&self, txn, &key),
         }
     }
@@ -76,6 +77,15 @@ impl Command for CheckTxnStatusRequest {
 
 fn own_lock<R: Reader>(request: &CheckTxnStatusRequest, txn: &MvccTxn<'_, R>, key: &Key) -> Result<Option<Lock>> {
     Ok(txn.lock(key)?.filter(|lock| lock.start_ts == request.lock_ts && !is_from_before(lock, request)))
+}
+
+/// Earlier releases stored secondaries that no store can lock or check. Such a transaction is never committed by its
+/// locks, so it expires like one with two-phase commit.
+fn resolvable(lock: Lock) -> Lock {
+    match lock.secondaries.iter().any(|key| key.len() > LONGEST_KEY) {
+        true => Lock { use_async_commit: false, secondaries: Vec::new(), ..lock },
+        false => lock,
+    }
 }
 
 /// Whether the lock was taken as a secondary, when the transaction still had another primary.

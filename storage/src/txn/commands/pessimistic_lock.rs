@@ -235,6 +235,7 @@ fn check_newer<R: Reader>(
 impl Command for PessimisticRollbackRequest {
     type Answer = PessimisticRollbackResponse;
     const WRITES: bool = true;
+    const RESOLVES: bool = true;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
