@@ -14,8 +14,11 @@ pub const SECOND: u32 = 2;
 /// The format that adds region merges.
 pub const THIRD: u32 = 3;
 
+/// The format in which stores keep GC safe points on disk, and send them with sweeps and snapshots.
+pub const FOURTH: u32 = 4;
+
 /// The format of this version.
-pub const CURRENT: u32 = THIRD;
+pub const CURRENT: u32 = FOURTH;
 
 const MARKER: &str = "+format.";
 

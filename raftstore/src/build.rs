@@ -17,6 +17,7 @@ use crate::{
     metrics::Metrics,
     peer::PeerContext,
     poller::{Downstream, PersistRoute, RaftPoller},
+    records::safe_points,
     snapshot::SnapshotStore,
     store::{LivingStores, StoreMachine, bootstrap, load_peers},
     worker::Worker,
@@ -59,6 +60,7 @@ pub fn build<E: Engine, T: Transport>(
     let leases = Arc::new(Leases::new(engines.kv.clone(), metrics.clone()));
     let locks = InMemoryLocks::new(config.lock_memory);
     let (router, ready) = Router::new(Box::new(machine), &config, metrics.clone(), leases.clone(), locks.clone());
+    safe_points::load(&engines.kv, router.concurrency())?;
     let context = Arc::new(PeerContext {
         store_id: ident.store_id,
         engines: engines.clone(),

@@ -9,6 +9,8 @@
 //! | raft, `default` | `02` region id | `raft_serverpb.RaftLocalState` |
 //! | raft, `default` | `03` region id, index | `eraftpb.Entry` |
 //! | both, `raft` and `default` | `05` | the number of the store's last start, 8 bytes |
+//! | kv, `raft` | `06` keyspace id (4 bytes), resolved and requested GC safe point | empty |
+//! | kv, `raft` | `07` | `recoverypb.GcState`, without the safe points |
 //!
 //! Ids and indexes are 8 bytes, big endian, so that their order is the order of the keys.
 
@@ -19,6 +21,10 @@ const STATE: u8 = 0x02;
 const DETAIL: u8 = 0x03;
 const SNAPSHOT: u8 = 0x04;
 const START: u8 = 0x05;
+pub(crate) const SAFE_POINT: u8 = 0x06;
+
+/// Key of the store's copy of the GC barriers, in the kv engine.
+pub(crate) const GC_STATE: &[u8] = &[0x07];
 
 /// Key of the store's identity, in both engines.
 pub const STORE_IDENT: &[u8] = &[IDENT];

@@ -193,6 +193,11 @@ impl<E: Engine> Leases<E> {
         Leases { readable: ArcSwapOption::from_pointee(readable), timing, restart_delay_ticks, metrics }
     }
 
+    /// The KV engine, until the store stops.
+    pub(crate) fn engine(&self) -> Option<E> {
+        self.readable.load().as_ref().map(|readable| readable.kv.clone())
+    }
+
     /// Enables leases for a store with these settings whose tick takes `tick`. Call it before the first tick. Unlike [`Leases::start`], it is
     /// also safe if the store had a longer election timeout before its restart.
     pub fn start_with(&self, clock: Arc<dyn Clock>, config: &Config, tick: Duration) {

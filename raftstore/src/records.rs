@@ -1,5 +1,8 @@
 //! Reads and writes raftstore's own records. [`keys`] lists where they are stored.
 
+pub mod recovery;
+pub mod safe_points;
+
 use bytes::Bytes;
 use prost::Message;
 use proto::{

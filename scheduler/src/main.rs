@@ -10,9 +10,9 @@ use std::process::ExitCode;
 use clap::Parser;
 use logging::Format;
 use prost::Message;
-use proto::recoverypb::RestoreRequest;
+use proto::Extended;
 use scheduler::shell::config::{Flags, Settings};
-use scheduler::shell::{Result, process, restore};
+use scheduler::shell::{Result, process, restore_from};
 
 /// The scheduler (placement driver) of a tinykv-rs cluster.
 #[derive(Parser)]
@@ -55,7 +55,7 @@ fn main() -> ExitCode {
 fn restore_from_stdin(directory: &Path) -> io::Result<()> {
     let mut input = Vec::new();
     io::stdin().read_to_end(&mut input)?;
-    let response = restore(directory, RestoreRequest::decode(input.as_slice())?);
+    let response = restore_from(directory, Extended::decode(input.as_slice())?);
     io::stdout().write_all(&response.encode_to_vec())
 }
 

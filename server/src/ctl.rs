@@ -47,7 +47,7 @@ pub use gc::Collected;
 pub use operators::Order;
 pub use output::{Cell, Output, print_pairs};
 #[cfg(feature = "rocksdb")]
-pub use recover::{recover_scheduler, recover_scheduler_with};
+pub use recover::{rebuild_scheduler, recover_scheduler, recover_scheduler_with};
 pub use regions::SplitAt;
 #[cfg(feature = "rocksdb")]
 pub use stopped::StoppedStore;

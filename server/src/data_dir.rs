@@ -27,9 +27,9 @@ use storage::engine::folder::has_log;
 use crate::{Error, Result};
 
 /// How `KIND` starts; the number is [`proto::format::CURRENT`].
-const FORMAT: &str = "tinykv-data 3";
+const FORMAT: &str = "tinykv-data 4";
 /// The records of earlier formats need no conversion, so only the number changes, in [`DataDir::mark_complete`].
-const EARLIER_FORMATS: [&str; 2] = ["tinykv-data 1", "tinykv-data 2"];
+const EARLIER_FORMATS: [&str; 3] = ["tinykv-data 1", "tinykv-data 2", "tinykv-data 3"];
 
 /// The file that names what is damaged: a table of the kv engine, or [`RAFT_LOG`].
 pub(crate) const NOTE: &str = "DAMAGED";

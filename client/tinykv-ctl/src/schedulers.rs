@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use server::ctl::{Ctl, Output, Result, recover_scheduler_with};
+use server::ctl::{Ctl, Output, Result, rebuild_scheduler};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
@@ -85,6 +85,6 @@ impl Recover {
     /// Needs no scheduler.
     pub async fn run(self) -> Result<Output> {
         let margin = Duration::from_secs(self.timestamp_margin);
-        recover_scheduler_with(&self.data_dir, &self.stores, margin, self.allow_gaps, scheduler::shell::restore).await
+        rebuild_scheduler(&self.data_dir, &self.stores, margin, self.allow_gaps, scheduler::shell::restore_from).await
     }
 }

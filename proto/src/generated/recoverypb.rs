@@ -28,3 +28,43 @@ pub struct RestoreResponse {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
+/// What stores remember of the scheduler's GC state. It extends RestoreRequest and raft_serverpb.RaftSnapshotData.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GcState {
+    #[prost(message, repeated, tag = "100")]
+    pub safe_points: ::prost::alloc::vec::Vec<SafePoint>,
+    /// Whether the safe points also cover what was deleted before data format 4.
+    #[prost(bool, tag = "101")]
+    pub is_complete: bool,
+    #[prost(message, repeated, tag = "102")]
+    pub barriers: ::prost::alloc::vec::Vec<Barrier>,
+    /// The timestamp at which the barriers were copied.
+    #[prost(uint64, tag = "103")]
+    pub copied_at: u64,
+}
+/// The safe points of a keyspace, or of API V1 data if the id is 0xFFFFFFFF.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SafePoint {
+    #[prost(uint32, tag = "1")]
+    pub keyspace_id: u32,
+    /// All older locks are resolved, and older versions may be missing.
+    #[prost(uint64, tag = "2")]
+    pub resolved: u64,
+    /// Older reads are rejected too, but older locks may remain.
+    #[prost(uint64, tag = "3")]
+    pub requested: u64,
+}
+/// A GC barrier or service safe point.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Barrier {
+    #[prost(uint32, tag = "1")]
+    pub keyspace_id: u32,
+    #[prost(bool, tag = "2")]
+    pub is_global: bool,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub ts: u64,
+    #[prost(int64, tag = "5")]
+    pub ttl_seconds: i64,
+}

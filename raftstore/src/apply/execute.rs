@@ -10,7 +10,7 @@ use crate::{
     entry::{self, Body, Command},
     error::{Error, Result},
     event::Interest,
-    records::put_apply_state,
+    records::{put_apply_state, safe_points},
     refusal::Refusal,
 };
 
@@ -61,6 +61,7 @@ impl<E: Engine> ApplyWorker<E> {
 
     fn execute_write(&mut self, region: &mut ApplyRegion, write: Write) -> Result<Option<CasOutcome>> {
         if let Write::Changes(changes) = &write {
+            safe_points::put_swept(&mut self.batch, self.router.concurrency(), &region.region, changes);
             changes.iter().for_each(|change| region.growth.change(change));
         }
         // lab:begin 2B apply::execute_write  hint="plain changes are in self.batch and the result is None; a compare-and-swap returns its outcome; data never reaches the engine without its applied index"

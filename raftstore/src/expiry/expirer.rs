@@ -4,7 +4,10 @@
 //! and after that only when its earliest expiry time has passed. A scan reads the local replica, and wakes a
 //! hibernating region only if it finds an expired key.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
@@ -20,12 +23,13 @@ const WRITE_BYTES: usize = 64 << 10;
 /// More than a delete adds to a write, besides its key.
 const DELETE_OVERHEAD: usize = 32;
 
-/// Deletes the expired raw keys of the regions that a store leads.
+/// Deletes the expired raw keys of the regions that a store leads. Clones share what they know of the regions.
+#[derive(Clone)]
 pub struct Expirer<E: Engine, S> {
     router: Router<E>,
     storage: S,
     write_bytes: usize,
-    scanned: BTreeMap<u64, Scanned>,
+    scanned: Arc<Mutex<BTreeMap<u64, Scanned>>>,
 }
 
 /// What is known of a region after a complete scan.
@@ -75,20 +79,30 @@ struct Page {
 impl<E: Engine, S: Storage> Expirer<E, S> {
     /// `storage` must send its writes to `router`, whose limit on a write is `max_entry_bytes`.
     pub fn new(router: Router<E>, storage: S, max_entry_bytes: usize) -> Self {
-        Self { router, storage, write_bytes: WRITE_BYTES.min(max_entry_bytes / 2), scanned: BTreeMap::new() }
+        Self { router, storage, write_bytes: WRITE_BYTES.min(max_entry_bytes / 2), scanned: Arc::default() }
     }
 
     /// The sweeps that are due at `now`, in Unix seconds. One that is not finished is due again at the next call.
     pub fn due(&mut self, now: u64) -> Vec<Sweep> {
-        let (mut scanned, new) = (std::mem::take(&mut self.scanned), self.router.meta().new_expiries.take());
+        self.due_except(now, &BTreeSet::new())
+    }
+
+    /// Like [`due`](Self::due), while the sweeps of the regions `running` continue.
+    pub fn due_except(&self, now: u64, running: &BTreeSet<u64>) -> Vec<Sweep> {
+        let (mut scanned, new) = (std::mem::take(&mut *self.scanned()), self.router.meta().new_expiries.take());
         let mut due = Vec::new();
         for status in self.router.statuses().into_iter().filter(|status| status.leader == Some(status.peer)) {
             let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
+            if running.contains(&region_id) {
+                // Its sweep may have passed the new keys.
+                self.router.meta().new_expiries.note(region_id, new.get(&region_id).copied());
+                continue;
+            }
             let (term, version) = (status.term, region_epoch.unwrap_or_default().version);
             let known = scanned.remove(&region_id).filter(|known| (known.term, known.version) == (term, version));
             match known.map(|known| earlier(known.earliest, new.get(&region_id).copied())) {
                 Some(earliest) if earliest.is_none_or(|expiry| expiry > now) => {
-                    self.scanned.insert(region_id, Scanned { term, version, earliest });
+                    self.scanned().insert(region_id, Scanned { term, version, earliest });
                 }
                 _ => due.push(Sweep {
                     ctx: Context { region_id, region_epoch, peer: Some(status.peer), term, ..Default::default() },
@@ -119,11 +133,15 @@ impl<E: Engine, S: Storage> Expirer<E, S> {
         let rest = match page.next {
             Some(from) => Some(Sweep { from, ..sweep }),
             None => {
-                self.scanned.insert(sweep.ctx.region_id, sweep.result);
+                self.scanned().insert(sweep.ctx.region_id, sweep.result);
                 None
             }
         };
         Ok(Progress { bytes: page.bytes, expired, rest })
+    }
+
+    fn scanned(&self) -> MutexGuard<'_, BTreeMap<u64, Scanned>> {
+        self.scanned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads as the leader, because the data of a replica that restores a snapshot need not match its applied index.

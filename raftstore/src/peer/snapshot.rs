@@ -161,6 +161,7 @@ impl<E: Engine> Peer<E> {
         self.node.mut_store().begin_restore(id);
         let kv = matches!(source, Origin::Received(_)).then(|| {
             let mut kv = WriteBatch::new();
+            crate::records::safe_points::put_received(&mut kv, &self.context.concurrency, snapshot);
             put_applying(&mut kv, &region, (id.index, id.term), self.node.store().raft_state());
             self.absorb_sources(&mut kv);
             kv

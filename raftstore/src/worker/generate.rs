@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::{
+    Extended,
     eraftpb::{Snapshot, SnapshotMetadata},
     metapb::Region,
     raft_serverpb::{RaftSnapshotData, SnapshotMeta},
@@ -15,6 +16,7 @@ use crate::{
     error::{Error, Result},
     membership::conf_state,
     message::{GenerateTask, PeerMessage},
+    records::safe_points,
     snapshot::SnapshotId,
 };
 
@@ -55,9 +57,10 @@ impl<E: Engine> Worker<E> {
         let file_size = meta.cf_files.iter().map(|file| file.size).sum();
         let metadata =
             SnapshotMetadata { conf_state: Some(conf_state(&task.region)), index: task.index, term: task.term };
-        let data =
+        let extra = safe_points::for_snapshot(&task.snapshot, &task.region)?;
+        let base =
             RaftSnapshotData { region: Some(task.region), file_size, meta: Some(meta), ..RaftSnapshotData::default() };
-        Ok(Snapshot { data: data.encode_to_vec().into(), metadata: Some(metadata) })
+        Ok(Snapshot { data: Extended { base, extra }.encode_to_vec().into(), metadata: Some(metadata) })
     }
 
     fn write_files(&self, id: SnapshotId, task: &GenerateTask<E::Snapshot>) -> Result<SnapshotMeta> {

@@ -160,10 +160,16 @@ impl<E: Engine> Caller<E> {
     fn check_id(&self, id: Option<u32>) -> Result<bool, Status> {
         let found = self.node.with_cluster(|cluster| {
             let keyspace = id.and_then(|id| cluster.keyspace_by_id(id));
-            Ok(keyspace.filter(|keyspace| self.names.contains(&keyspace.name)).map(has_own_gc))
+            let unnamed = id.filter(|id| cluster.keyspace_awaits_restore(*id));
+            Ok((keyspace.filter(|keyspace| self.names.contains(&keyspace.name)).map(has_own_gc), unnamed))
         });
         match found {
-            Ok(found) => found.ok_or_else(|| denied(&self.names, "a request for API V1 or another keyspace")),
+            // It may be the caller's, so the client must retry instead of failing.
+            Ok((_, Some(id))) => Err(Status::unavailable(format!(
+                "keyspace {id} has lost its name, so a certificate cannot be checked against it; run `tinykv-ctl \
+                 keyspace restore {id} NAME`"
+            ))),
+            Ok((found, None)) => found.ok_or_else(|| denied(&self.names, "a request for API V1 or another keyspace")),
             Err(Error::Storage(cause)) => Err(self.node.broken(&cause)),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }

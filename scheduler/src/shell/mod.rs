@@ -47,6 +47,6 @@ mod transport;
 pub use error::{Error, Result};
 pub use node::Identity;
 #[cfg(feature = "rocksdb")]
-pub use restore::restore;
+pub use restore::{restore, restore_from};
 pub use schedule_config::ScheduleConfig;
 pub use server::{ServeOptions, bind, serve};

@@ -4,28 +4,33 @@
 
 use std::path::Path;
 
+use proto::Extended;
 use proto::metapb::Region;
-use proto::recoverypb::{RestoreRequest, RestoreResponse};
+use proto::recoverypb::{GcState, RestoreRequest, RestoreResponse};
 
 use super::data_dir::DataDir;
-use crate::state::{Error, Recovered, recover};
+use crate::state::{Error, recover_from};
+
+/// [`restore_from`] without the stores' GC state, so that no timestamp before the recovery can be read.
+pub fn restore(directory: &Path, request: RestoreRequest) -> RestoreResponse {
+    restore_from(directory, request.into())
+}
 
 /// Restores into `directory`, which must be empty.
-pub fn restore(directory: &Path, request: RestoreRequest) -> RestoreResponse {
+pub fn restore_from(directory: &Path, request: Extended<RestoreRequest, GcState>) -> RestoreResponse {
     match write(directory, request) {
         Ok(regions) => RestoreResponse { regions, error: String::new() },
         Err(error) => RestoreResponse { regions: Vec::new(), error },
     }
 }
 
-fn write(directory: &Path, request: RestoreRequest) -> Result<Vec<Region>, String> {
-    let RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes } = request;
+fn write(directory: &Path, request: Extended<RestoreRequest, GcState>) -> Result<Vec<Region>, String> {
+    let cluster_id = request.base.cluster_id;
     let mut dir = DataDir::open_for_recovery(directory).map_err(|error| error.to_string())?;
     if !dir.is_new() {
         return Err(format!("{} already holds a scheduler's state; use an empty directory", directory.display()));
     }
-    let found = Recovered { cluster_id, largest_id, stores, regions, timestamp_ms };
-    let regions = recover(dir.engine.clone(), found, with_holes).map_err(|error| match error {
+    let regions = recover_from(dir.engine.clone(), request).map_err(|error| match error {
         hole @ Error::RangeNotCovered { .. } => {
             format!("{hole}; add the missing stores to the command, or pass --allow-gaps if they are lost")
         }

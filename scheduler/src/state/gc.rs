@@ -4,21 +4,23 @@
 //!
 //! | timestamp | meaning | raised by |
 //! |---|---|---|
-//! | resolved safe point | stores reject older reads and delete older versions | a caller that resolved the locks |
-//! | GC safe point | older versions may be deleted | also an application |
+//! | resolved safe point | stores delete older versions | a caller that resolved the locks |
+//! | GC safe point | stores reject older reads | also an application |
 //! | txn safe point | no barrier may be older | an application, as the service `gc_worker` |
 //!
 //! Invariants: the first two never decrease, and none passes a barrier. The resolved safe point reaches a timestamp
-//! only after the scope's locks up to it are resolved. The stores' collector never passes an application that manages
+//! only after the scope's locks below it are resolved. The stores' collector never passes an application that manages
 //! GC. Every change is durable before the response is sent.
 //!
 //! - `barriers.rs`: a set of barriers, which are also called service safe points;
 //! - `scope.rs`: the timestamps of one scope;
 //! - `calls.rs`: which scope a request changes, and PD's rules for each call;
+//! - `recovery.rs`: the records of a scheduler that is rebuilt from the stores;
 //! - `views.rs`: the state of a scope as a caller sees it.
 
 mod barriers;
 mod calls;
+mod recovery;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -32,6 +34,7 @@ use storage::Engine;
 pub use self::barriers::ServiceSafePoint;
 use self::barriers::{Barriers, Owner};
 pub use self::calls::{GcCaller, TxnSafePointAdvance};
+pub(super) use self::recovery::put_recovered;
 use self::scope::{Limits, Locks, Scope};
 use super::error::Result;
 use super::records::Records;

@@ -47,7 +47,7 @@ pub use placement::Decision;
 pub use placement::health::{Condition, Problem};
 pub use placement::merge::{DEFAULT_MERGE_SETTINGS, Merge};
 pub use placement::settings::{DEFAULT_SCHEDULE, MANUAL, check_schedule};
-pub use recovery::{Recovered, recover};
+pub use recovery::{Recovered, recover, recover_from};
 pub use region::{Duty, RegionInfo};
 pub use region_tree::{Admission, Admit, RegionTree};
 pub use split_at::SplitProgress;

@@ -1,12 +1,16 @@
 //! A new state from what the stores say, when the disks of the old scheduler are gone.
 //!
-//! Stores know the cluster's id, their regions, and the largest id and the newest timestamp that they have taken. What is lost: settings that clients changed, safe
-//! points of garbage collection and of services, and the names and configs of keyspaces, whose ids the regions' epochs keep.
+//! `docs/operate/scheduler-recovery.md` says for every record whether it is rebuilt, and what its loss means. A test
+//! keeps that list complete.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use proto::featurepb::StoreReport;
 use proto::metapb::{Region, Store};
+use proto::recoverypb::{GcState, RestoreRequest};
+use proto::{Extended, format};
 use storage::{Cf, Durability, Engine, WriteBatch};
 
 use super::error::{Error, Result};
@@ -14,6 +18,10 @@ use super::ids::ID_MARGIN;
 use super::records::{self, Records, key_of, put_message, put_u64};
 use super::region::RegionInfo;
 use super::region_tree::{RegionTree, check_cover};
+
+/// The first id depends on the time, within this range. The ids of an earlier recovery may still be in flight, unknown
+/// to every store, and a fixed margin would allocate them again.
+const ID_SPREAD: u64 = 1_000_000;
 
 /// What the stores have said.
 #[derive(Clone, Debug, Default)]
@@ -30,12 +38,22 @@ pub struct Recovered {
     pub timestamp_ms: u64,
 }
 
+/// [`recover_from`] without the stores' GC state, so that no timestamp before the recovery can be read.
+///
+/// # Errors
+/// Those of [`recover_from`].
+pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Result<Vec<Region>> {
+    let Recovered { cluster_id, largest_id, stores, regions, timestamp_ms } = found;
+    recover_from(engine, RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes }.into())
+}
+
 /// Writes the state into an empty engine, in one step. Returns the regions that it knows now, in key order. Regions have to cover all keys, unless
 /// `with_holes`: what is missing is learnt when its leader reports.
 ///
 /// # Errors
 /// [`Error::RangeNotCovered`] names a hole, [`Error::Overlap`] and [`Error::Moved`] regions that contradict each other. Nothing is written then.
-pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Result<Vec<Region>> {
+pub fn recover_from<E: Engine>(engine: E, request: Extended<RestoreRequest, GcState>) -> Result<Vec<Region>> {
+    let Extended { base: found, extra: gc } = request;
     let records = Records::new(engine);
     if !records.is_empty()? {
         return Err(Error::ForeignData {
@@ -43,12 +61,13 @@ pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Resu
         });
     }
     let regions = newest(found.regions)?;
-    if !with_holes {
+    if !found.with_holes {
         check_cover(&regions.iter().collect::<Vec<_>>())?;
     }
     let mut batch = WriteBatch::new();
     put_u64(&mut batch, records::CLUSTER_ID, found.cluster_id);
-    put_u64(&mut batch, records::ID_WINDOW, found.largest_id.saturating_add(ID_MARGIN));
+    let margin = ID_MARGIN + found.timestamp_ms % ID_SPREAD;
+    put_u64(&mut batch, records::ID_WINDOW, found.largest_id.saturating_add(margin));
     put_u64(&mut batch, records::TSO_WINDOW, found.timestamp_ms);
     batch.put(Cf::Default, records::BOOTSTRAPPED, Bytes::new());
     for store in &found.stores {
@@ -57,8 +76,25 @@ pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Resu
     for region in &regions {
         put_message(&mut batch, key_of(records::REGIONS, region.id()), &region.meta);
     }
+    let keyspaces = regions.iter().filter_map(|region| proto::keyspace::of_region(&region.meta));
+    // Without a record, the format would stay at the first until every store has reported, even one that is down.
+    let proven = gc.is_complete.then_some(format::FOURTH).or(keyspaces.clone().next().map(|_| format::SECOND));
+    if let Some(format) = proven {
+        let with_peers = regions.iter().flat_map(|region| &region.meta.peers).map(|peer| peer.store_id);
+        put_format(&mut batch, format, with_peers.chain(found.stores.iter().map(|store| store.id)).collect());
+    }
+    super::gc::put_recovered(&mut batch, gc, keyspaces, found.timestamp_ms);
     records.commit(batch, Durability::Sync)?;
     Ok(regions.into_iter().map(|region| region.meta).collect())
+}
+
+/// Until a store reports, it counts as holding V1 transactions, which keeps exact splits off.
+fn put_format(batch: &mut WriteBatch, format: u32, stores: BTreeSet<u64>) {
+    put_u64(batch, records::FORMAT, format.into());
+    for store_id in stores {
+        let report = StoreReport { store_id, format, has_v1_transactions: true, ..Default::default() };
+        put_message(batch, key_of(records::STORE_REPORTS, store_id), &report);
+    }
 }
 
 /// The newest state of each region. Seen from the newest on, whatever overlaps what is known is older.

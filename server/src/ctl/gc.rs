@@ -48,6 +48,16 @@ impl Ctl {
         Ok(self.maintenance(pause).await?.collect_garbage(self.ago(keep).await?, pause).await?)
     }
 
+    /// Advances the safe point to `wanted`, as far as services allow.
+    pub(crate) async fn collect_up_to(&self, wanted: u64, pause: Duration) -> Result<Collection> {
+        Ok(self.maintenance(pause).await?.collect_garbage(wanted, pause).await?)
+    }
+
+    /// Returns an earlier safe point to a scheduler that has forgotten it.
+    pub(crate) async fn republish_safe_point(&self, ts: u64) -> Result<()> {
+        Ok(self.client.maintenance().republish_safe_point(ts).await?)
+    }
+
     /// Keeps GC from passing `ts` for `ttl`, and returns `ts`. Without one, it keeps all history that is left.
     ///
     /// # Errors

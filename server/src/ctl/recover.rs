@@ -10,43 +10,31 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use client::SchedulerClient;
+use prost::Message;
 use proto::metapb::{Peer, PeerRole, Region, RegionEpoch, Store};
-use proto::recoverypb::{RestoreRequest, RestoreResponse};
+use proto::recoverypb::{GcState, RestoreRequest, RestoreResponse};
+use raftstore::records::recovery::{Report, Request, combine};
 use storage::hex::unhex;
-use storage::mvcc::physical;
 
 use super::scheduler_program::restore_by_program;
-use super::status_port::read_status;
+use super::status_port::read_status_page;
 use super::{Error, Output, Result, StoppedStore};
-use crate::status::RegionStatus;
+use crate::status::{RegionStatus, StatusPage};
 
-/// What one store knows.
-pub(super) struct Known {
-    pub(super) cluster_id: u64,
-    pub(super) store_id: u64,
-    pub(super) largest_id: u64,
-    pub(super) newest_timestamp: u64,
-    pub(super) regions: Vec<Region>,
-    /// Where it is, if it runs.
-    pub(super) address: Option<(String, String)>,
-    /// Where it has found schedulers.
-    pub(super) schedulers: Vec<String>,
-}
-
-/// [`recover_scheduler_with`], for callers that do not link the `scheduler` crate. It runs `tinykv-scheduler`, which must be
+/// [`rebuild_scheduler`], for callers that do not link the `scheduler` crate. It runs `tinykv-scheduler`, which must be
 /// next to the current executable (or one directory up, as in a cargo target directory) or on the `PATH`.
 ///
 /// # Errors
-/// Those of [`recover_scheduler_with`], or that the program cannot be run.
+/// Those of [`rebuild_scheduler`], or that the program cannot be run.
 pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duration, with_holes: bool) -> Result<Output> {
-    recover_scheduler_with(folder, stores, margin, with_holes, restore_by_program).await
+    rebuild_scheduler(folder, stores, margin, with_holes, restore_by_program).await
 }
 
-/// Writes the state of a scheduler into `folder`, which has to be empty. `stores` are data folders and status ports. Timestamps begin `margin`
-/// behind the clock, or behind the timestamps that the stores have taken if those are newer. `restore` is `scheduler::shell::restore`.
+/// [`rebuild_scheduler`] with `scheduler::shell::restore`, which cannot take the stores' GC state. No timestamp before
+/// the recovery can be read afterwards.
 ///
 /// # Errors
-/// A scheduler that leads, a store that cannot be asked, stores of different clusters, regions that contradict each other or, unless `with_holes`, do not cover all keys.
+/// Those of [`rebuild_scheduler`].
 pub async fn recover_scheduler_with(
     folder: &Path,
     stores: &[String],
@@ -54,26 +42,40 @@ pub async fn recover_scheduler_with(
     with_holes: bool,
     restore: fn(&Path, RestoreRequest) -> RestoreResponse,
 ) -> Result<Output> {
-    let known = stores.iter().map(|store| ask(store)).collect::<Result<Vec<Known>>>()?;
-    let cluster_id = known.first().map_or(0, |first| first.cluster_id);
-    if let Some(other) = known.iter().find(|other| other.cluster_id != cluster_id) {
-        let (store, its) = (other.store_id, other.cluster_id);
-        return Err(Error::Recovery(format!(
-            "store {store} belongs to cluster {its}, but the first store given belongs to cluster {cluster_id}"
-        )));
-    }
-    no_scheduler_leads(cluster_id, known.iter().flat_map(|store| &store.schedulers).collect()).await?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let taken = known.iter().map(|store| physical(store.newest_timestamp)).max().unwrap_or_default();
-    let found = RestoreRequest {
-        cluster_id,
-        largest_id: known.iter().map(|store| store.largest_id.max(store.store_id)).max().unwrap_or_default(),
-        stores: known.iter().filter_map(registered).collect(),
-        regions: known.into_iter().flat_map(|store| store.regions).collect(),
-        timestamp_ms: taken.max(now.as_millis() as u64) + margin.as_millis() as u64,
-        with_holes,
-    };
-    let (ids, stores) = (found.largest_id, stores.len());
+    let request = gather(stores, margin, with_holes).await?.base.into();
+    write(folder, stores.len(), request, |folder, request| restore(folder, request.base))
+}
+
+/// Writes the state of a scheduler into `folder`, which has to be empty. `stores` are data folders and status ports. Timestamps begin `margin`
+/// behind the clock, or behind the timestamps that the stores have taken if those are newer. `restore` is `scheduler::shell::restore_from`.
+///
+/// # Errors
+/// A scheduler that leads, a store that cannot be asked, stores of different clusters, regions that contradict each other or, unless `with_holes`, do not cover all keys.
+pub async fn rebuild_scheduler(
+    folder: &Path,
+    stores: &[String],
+    margin: Duration,
+    with_holes: bool,
+    restore: fn(&Path, Request) -> RestoreResponse,
+) -> Result<Output> {
+    write(folder, stores.len(), gather(stores, margin, with_holes).await?, restore)
+}
+
+async fn gather(stores: &[String], margin: Duration, with_holes: bool) -> Result<Request> {
+    let (reports, schedulers): (Vec<_>, Vec<_>) = stores.iter().map(|store| ask(store)).collect::<Result<_>>()?;
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let request = combine(reports, now_ms, margin.as_millis() as u64, with_holes).map_err(Error::Recovery)?;
+    no_scheduler_leads(request.base.cluster_id, schedulers.iter().flatten().collect()).await?;
+    Ok(request)
+}
+
+fn write(
+    folder: &Path,
+    stores: usize,
+    found: Request,
+    restore: impl FnOnce(&Path, Request) -> RestoreResponse,
+) -> Result<Output> {
+    let (cluster_id, ids, keeps_history) = (found.base.cluster_id, found.base.largest_id, found.extra.is_complete);
     let RestoreResponse { regions, error } = restore(folder, found);
     if !error.is_empty() {
         return Err(Error::Recovery(error));
@@ -91,6 +93,13 @@ pub async fn recover_scheduler_with(
              keyspace restore ID NAME"
         );
     }
+    told += match keeps_history {
+        true => "\nGC barriers are as the stores last copied them. Check them with: tinykv-ctl gc status",
+        false => {
+            "\nThe GC safe points are unknown, so reads at timestamps before the recovery are rejected. Restart change \
+             feeds from the present, and make the next backup a full one."
+        }
+    };
     let facts = vec![("cluster id", cluster_id.into()), ("largest id", ids.into())];
     Ok(Output::Page(vec![("regions", Output::regions(&regions)), ("scheduler", Output::Words(told, facts))]))
 }
@@ -113,38 +122,34 @@ async fn no_scheduler_leads(cluster_id: u64, addresses: BTreeSet<&String>) -> Re
     Ok(())
 }
 
-/// A running store goes on without registering again, so that clients find it at once.
-fn registered(known: &Known) -> Option<Store> {
-    let (address, status_address) = known.address.clone()?;
-    Some(Store { id: known.store_id, address, status_address, ..Default::default() })
-}
-
-fn ask(store: &str) -> Result<Known> {
+/// A store's report, and the addresses at which a running store has found schedulers.
+fn ask(store: &str) -> Result<(Report, Vec<String>)> {
     let path = Path::new(store);
     if path.is_dir() {
-        return Ok(StoppedStore::open(path)?.known()?);
+        return Ok((StoppedStore::open(path)?.report()?, Vec::new()));
     }
     let unreachable = |reason: String| {
         Error::Recovery(format!(
             "{store} is neither a data directory nor the status address of a running store: {reason}"
         ))
     };
-    let report = read_status(store).map_err(|error| unreachable(error.to_string()))?;
+    let StatusPage { report, gc_state } = read_status_page(store).map_err(|error| unreachable(error.to_string()))?;
     if report.store_id == 0 {
         return Err(unreachable("it is a standalone store".to_owned()));
     }
     let regions = report.regions.iter().filter(|region| !region.peers.is_empty()).map(region_of);
-    Ok(Known {
-        cluster_id: report.cluster_id,
-        store_id: report.store_id,
-        largest_id: report.largest_id,
-        newest_timestamp: report.newest_timestamp,
-        regions: regions
-            .collect::<Option<_>>()
-            .ok_or_else(|| unreachable("the region keys in its response are not hexadecimal".to_owned()))?,
-        address: Some((report.addr, store.to_owned())),
-        schedulers: report.schedulers,
-    })
+    let mut known = Report::default();
+    (known.cluster_id, known.store_id) = (report.cluster_id, report.store_id);
+    (known.largest_id, known.newest_timestamp) = (report.largest_id, report.newest_timestamp);
+    known.regions = regions
+        .collect::<Option<_>>()
+        .ok_or_else(|| unreachable("the region keys in its response are not hexadecimal".to_owned()))?;
+    known.gc = unhex(&gc_state)
+        .and_then(|bytes| GcState::decode(&bytes[..]).ok())
+        .ok_or_else(|| unreachable("the GC state in its response cannot be decoded".to_owned()))?;
+    let (address, status_address) = (report.addr, store.to_owned());
+    known.store = Some(Store { id: report.store_id, address, status_address, ..Default::default() });
+    Ok((known, report.schedulers))
 }
 
 fn region_of(status: &RegionStatus) -> Option<Region> {

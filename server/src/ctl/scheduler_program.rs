@@ -7,18 +7,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use prost::Message;
-use proto::recoverypb::{RestoreRequest, RestoreResponse};
+use proto::recoverypb::RestoreResponse;
+use raftstore::records::recovery::Request;
 
 const PROGRAM: &str = "tinykv-scheduler";
 
-pub(super) fn restore_by_program(directory: &Path, request: RestoreRequest) -> RestoreResponse {
+pub(super) fn restore_by_program(directory: &Path, request: Request) -> RestoreResponse {
     run(directory, &request).unwrap_or_else(|error| RestoreResponse {
         regions: Vec::new(),
         error: format!("cannot run {PROGRAM}: {error}; put this release's {PROGRAM} on the PATH, or use `tinykv-ctl scheduler recover`"),
     })
 }
 
-fn run(directory: &Path, request: &RestoreRequest) -> io::Result<RestoreResponse> {
+fn run(directory: &Path, request: &Request) -> io::Result<RestoreResponse> {
     let mut command = Command::new(locate()?);
     command.arg("--restore-into").arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn()?;

@@ -4,12 +4,16 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use crate::status::StatusReport;
+use crate::status::{StatusPage, StatusReport};
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// Answers of this size need no HTTP library: version 1.0 has no pieces, and ends with the connection.
 pub(super) fn read_status(address: &str) -> std::io::Result<StatusReport> {
+    read_status_page(address).map(|page| page.report)
+}
+
+/// Answers of this size need no HTTP library: version 1.0 has no pieces, and ends with the connection.
+pub(super) fn read_status_page(address: &str) -> std::io::Result<StatusPage> {
     let address = address.to_socket_addrs()?.next().ok_or_else(|| std::io::Error::other("no such host"))?;
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
     stream.set_read_timeout(Some(DEADLINE))?;

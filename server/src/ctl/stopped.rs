@@ -9,12 +9,12 @@ use prost::Message;
 use proto::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType};
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest};
-use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState, StoreIdent};
+use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
 use raftstore::keys;
-use raftstore::store::{largest_id_in, region_states};
+use raftstore::records::recovery::Report;
+use raftstore::store::region_states;
 use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions};
 
-use super::recover::Known;
 use super::{Cell, Output, escape};
 use crate::data_dir::{DataDir, Kind};
 use crate::node::starts::Starts;
@@ -108,22 +108,9 @@ impl StoppedStore {
     }
 
     /// What a new scheduler can learn from it.
-    pub(super) fn known(&self) -> Result<Known> {
-        let nobody = || Error::Raftstore("the store has not been assigned an id yet".to_owned());
-        let ident: StoreIdent = self.record(&self.kv, Cf::Raft, keys::STORE_IDENT)?.ok_or_else(nobody)?;
-        let states = self.region_states()?;
-        let has_peer = |state: &RegionLocalState| {
-            matches!(state.state(), PeerState::Normal | PeerState::Applying | PeerState::Merging)
-        };
-        Ok(Known {
-            cluster_id: ident.cluster_id,
-            store_id: ident.store_id,
-            largest_id: states.iter().map(largest_id_in).max().unwrap_or_default(),
-            newest_timestamp: Starts::of(self.folder.path()).newest_timestamp()?,
-            regions: states.into_iter().filter(has_peer).filter_map(|state| state.region).collect(),
-            address: None,
-            schedulers: Vec::new(),
-        })
+    pub(super) fn report(&self) -> Result<Report> {
+        let newest_timestamp = Starts::of(self.folder.path()).newest_timestamp()?;
+        Report::read(&self.kv, newest_timestamp).map_err(|error| Error::Raftstore(error.to_string()))
     }
 
     fn region_states(&self) -> Result<Vec<RegionLocalState>> {

@@ -44,6 +44,10 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
         }
     }
 
+    fn gc_state(&self) -> Option<proto::recoverypb::GcState> {
+        self.router.gc_state().ok()
+    }
+
     fn refresh(&self, metrics: &Metrics) {
         let statuses = self.router.statuses();
         let leads = |status: &&PeerStatus| status.leader.as_ref().is_some_and(|l| l.id == status.peer.id);

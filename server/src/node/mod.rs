@@ -11,7 +11,6 @@ mod catch_up;
 mod deadlocks;
 mod dispatch;
 mod edge;
-mod expiry;
 mod features;
 mod forwarding;
 mod garbage;

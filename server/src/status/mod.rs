@@ -55,6 +55,16 @@ pub struct StatusReport {
     pub regions: Vec<RegionStatus>,
 }
 
+/// The response of `/status`: the report, and the fields that were added after its release.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StatusPage {
+    #[serde(flatten)]
+    pub(crate) report: StatusReport,
+    /// A `recoverypb.GcState` in hexadecimal, for `tinykv-ctl scheduler recover`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) gc_state: String,
+}
+
 /// One peer of `/status`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RegionStatus {
@@ -111,6 +121,10 @@ pub trait StatusSource: Send + Sync + 'static {
     fn report(&self) -> StatusReport;
     /// Brings gauges and copied counters of `metrics` up to date, before they are printed.
     fn refresh(&self, metrics: &Metrics);
+    /// The GC state on the store's disk, if it has one and can read it.
+    fn gc_state(&self) -> Option<proto::recoverypb::GcState> {
+        None
+    }
 }
 
 #[derive(Clone)]
@@ -163,10 +177,11 @@ pub(crate) async fn serve_from_start(
     security.serve_pages(http2, routes.into(), listener, stop).await;
 }
 
-async fn status(State(shared): State<Shared>) -> Result<Json<StatusReport>, Unavailable> {
-    let report = shared.readiness.sources().await?.status.report();
+async fn status(State(shared): State<Shared>) -> Result<Json<StatusPage>, Unavailable> {
+    let Sources { status, .. } = shared.readiness.sources().await?;
+    let gc_state = hex(&prost::Message::encode_to_vec(&status.gc_state().unwrap_or_default()));
     let certificate_seconds_left = shared.certificate_seconds_left();
-    Ok(Json(StatusReport { certificate_seconds_left, ..report }))
+    Ok(Json(StatusPage { report: StatusReport { certificate_seconds_left, ..status.report() }, gc_state }))
 }
 
 /// Clients read `api-version` 2 as "API V1 is rejected". Every store serves API V1 with TTLs, so it is 1 although a

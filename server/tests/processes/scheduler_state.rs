@@ -211,3 +211,32 @@ async fn the_library_recovers_a_scheduler_without_linking_it() {
     cluster.wait_serving(START_BOUND).await;
     read_all(&cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_from_one_running_store_keeps_the_safe_point() {
+    let store_config = Some("[gc]\nlife-time = 0\ninterval = \"100ms\"\n".to_owned());
+    let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
+    let safe_point = async |cluster: &Cluster| {
+        let state = crate::own_client::connect(cluster).await.maintenance().gc_state().await.expect("the GC state");
+        (state.gc_safe_point, state.txn_safe_point)
+    };
+    run(&cluster, &["gc", "run", "--keep", "0s"]);
+    let before = safe_point(&cluster).await;
+    wait_until("the store to save the safe point", START_BOUND, || async {
+        let page = crate::cluster::status::http_get(cluster.status_addr(0), "/status").await?;
+        let page: serde_json::Value = serde_json::from_str(&page).expect("JSON");
+        let bytes = storage::hex::unhex(page["gc_state"].as_str().unwrap_or("")).expect("hexadecimal");
+        let saved: proto::recoverypb::GcState = prost::Message::decode(&bytes[..]).expect("a GC state");
+        if saved.is_complete && !saved.safe_points.is_empty() { Ok(()) } else { Err(format!("{saved:?}")) }
+    })
+    .await;
+
+    cluster.kill_scheduler();
+    let folder = cluster.folder().join("scheduler");
+    std::fs::remove_dir_all(&folder).expect("remove the scheduler's directory");
+    run(&cluster, &["scheduler", "recover", "--data-dir", &folder.display().to_string(), cluster.status_addr(0)]);
+    // A running store would republish the safe point.
+    (0..cluster.len()).for_each(|store| cluster.kill_store(store));
+    cluster.start_scheduler().await;
+    assert_eq!(safe_point(&cluster).await, before);
+}

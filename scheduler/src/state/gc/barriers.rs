@@ -115,16 +115,22 @@ impl Barriers {
         now_seconds: u64,
     ) -> Result<()> {
         self.make_room(records, &barrier.service_id, now_seconds)?;
-        let (mut batch, key) = (WriteBatch::new(), self.key(&barrier.service_id));
-        match self.owner {
-            Owner::Keyspace(keyspace_id) => {
-                put_message(&mut batch, key, &KeyspaceBarrier { keyspace_id, barrier: barrier.clone() });
-            }
-            Owner::Cluster | Owner::Global => put_message(&mut batch, key, &barrier),
-        }
+        let mut batch = WriteBatch::new();
+        self.put_record(&mut batch, &barrier);
         records.commit(batch, Durability::Sync)?;
         self.restore(barrier);
         Ok(())
+    }
+
+    /// Adds a barrier's record to a batch.
+    pub(super) fn put_record(&self, batch: &mut WriteBatch, barrier: &ServiceSafePoint) {
+        let key = self.key(&barrier.service_id);
+        match self.owner {
+            Owner::Keyspace(keyspace_id) => {
+                put_message(batch, key, &KeyspaceBarrier { keyspace_id, barrier: barrier.clone() });
+            }
+            Owner::Cluster | Owner::Global => put_message(batch, key, barrier),
+        }
     }
 
     /// Removes a barrier, and returns it if it existed.

@@ -230,6 +230,12 @@ impl<E: Engine> Cluster<E> {
     }
 
     pub(super) fn gc_limits(&self, keyspace: Option<u32>, now_ms: u64) -> Result<Limits> {
+        if keyspace.is_some_and(|id| self.keyspace_awaits_restore(id)) {
+            // Its lost config decided who may advance it.
+            let safe_point = self.safe_points.scope(keyspace).resolved_safe_point();
+            let ceiling = ServiceSafePoint::forever(b"the keyspace (not restored)", safe_point);
+            return Ok(Limits { now_seconds: now_ms / 1000, ceiling: Some(ceiling) });
+        }
         Ok(match self.has_unified_gc(keyspace)? {
             true => self.safe_points.unified_limits(now_ms / 1000),
             false => self.safe_points.global_limits(now_ms / 1000),

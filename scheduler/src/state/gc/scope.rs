@@ -31,13 +31,13 @@ pub(super) enum Locks {
 
 /// The record of a keyspace's safe points.
 #[derive(Clone, PartialEq, prost::Message)]
-struct KeyspaceSafePoints {
+pub(super) struct KeyspaceSafePoints {
     #[prost(uint32, tag = "1")]
-    keyspace_id: u32,
+    pub(super) keyspace_id: u32,
     #[prost(uint64, tag = "2")]
-    resolved: u64,
+    pub(super) resolved: u64,
     #[prost(uint64, tag = "3")]
-    requested: u64,
+    pub(super) requested: u64,
 }
 
 #[derive(Debug)]

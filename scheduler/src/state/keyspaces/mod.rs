@@ -231,6 +231,12 @@ impl<E: Engine> Cluster<E> {
         self.save_keyspace(record.in_phase(Phase::Created))
     }
 
+    /// Whether a keyspace has lost its name and config, and is neither restored nor archived.
+    pub(crate) fn keyspace_awaits_restore(&self, id: u32) -> bool {
+        let record = self.keyspaces.records.get(&id).filter(|record| record.phase() == Phase::Recovered);
+        record.is_some_and(|record| record.meta.state() == KeyspaceState::Disabled)
+    }
+
     fn visible_record(&self, id: u32) -> KeyspaceResult<Record> {
         let record = self.keyspaces.records.get(&id).filter(|record| record.is_visible());
         record.cloned().ok_or_else(|| KeyspaceError::unknown_id(id))

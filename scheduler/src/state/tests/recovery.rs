@@ -38,6 +38,17 @@ fn the_newest_state_of_each_region_wins_and_the_cluster_goes_on() {
 }
 
 #[test]
+fn two_recoveries_from_the_same_reports_allocate_different_ids() {
+    let first_id = |timestamp_ms| {
+        let engine = MemEngine::new();
+        let found = Recovered { timestamp_ms, ..found(vec![region(1, ("", ""), (1, 1), STORES)]) };
+        recover(engine.clone(), found, false).unwrap();
+        open(&engine).alloc_ids(1).unwrap()
+    };
+    assert!(first_id(7_000_000).abs_diff(first_id(7_001_000)) >= 1000);
+}
+
+#[test]
 fn holes_contradictions_and_folders_in_use_are_refused() {
     let engine = MemEngine::new();
     let half = vec![region(1, ("", "m"), (1, 1), STORES)];
