@@ -49,9 +49,14 @@ impl Disks {
 
     /// Whether the leader on this store cannot commit without a full follower. A store that is not heard is no help.
     pub(crate) fn needs_full_follower(&self, region: &Region, leader: &Peer) -> bool {
+        self.needs_full_among(region, |peer| peer.id != leader.id)
+    }
+
+    /// Like [`Disks::needs_full_follower`], but only the selected peers need space.
+    pub(crate) fn needs_full_among(&self, region: &Region, is_selected: impl Fn(&Peer) -> bool) -> bool {
         let has_space = |peer: &Peer| self.state_of(peer).is_some_and(|state| state != DiskState::Full);
         !self.stores_at(region, DiskState::Full).is_empty()
-            && !is_quorum(region, |peer| peer.id == leader.id || has_space(peer))
+            && !is_quorum(region, |peer| !is_selected(peer) || has_space(peer))
     }
 
     /// Checks that the leader on this store, and a quorum, have space for a write.

@@ -55,7 +55,8 @@ impl<E: Engine> Peer<E> {
             Some(_) => return Ok(request), // from the source on this store
             None => {}
         }
-        if changes_of(&request).is_some() {
+        if let Some(changes) = changes_of(&request) {
+            self.check_space_for_conf_change(changes)?;
             return Ok(request); // check_conf_change validates the changes
         }
         match (request.cmd_type(), &mut request.compact_log) {
@@ -100,6 +101,9 @@ impl<E: Engine> Peer<E> {
         if let Some(index) = self.proposals.changes.overtaking(rule) {
             let reason = format!("region {} has a pending epoch change at index {index}", self.region.id);
             return waiting.refuse(Refusal::ServerIsBusy { reason });
+        }
+        if let Err(refusal) = self.check_space_for_admin() {
+            return waiting.refuse(refusal);
         }
         if !merge::allows(self.prepared_at(), &request) {
             return waiting.refuse(merge::frozen(self.region.id));

@@ -1,13 +1,13 @@
-//! A peer's part in disk admission ([`crate::disk`]): which entries a full follower gets, and when a merge must wait.
+//! A peer's part in disk admission ([`crate::disk`]): which entries a full follower gets, and which commands wait.
 //!
 //! Owner: the peer.
 
 use bytes::Bytes;
-use proto::{eraftpb, raft_serverpb::RaftMessage};
+use proto::{eraftpb, metapb, raft_cmdpb::ChangePeerRequest, raft_serverpb::RaftMessage};
 use storage::Engine;
 
 use super::Peer;
-use crate::{disk::DiskState, envelope::Envelope, refusal::Refusal};
+use crate::{disk::DiskState, envelope::Envelope, membership::region_after, refusal::Refusal};
 
 impl<E: Engine> Peer<E> {
     /// The envelope that marks a message's entries as required, or an empty one.
@@ -32,12 +32,42 @@ impl<E: Engine> Peer<E> {
         fits
     }
 
-    /// A merge needs every replica. With a full one, the source would stay frozen until the merge times out.
-    pub(super) fn check_space_for_merge(&self) -> Result<(), Refusal> {
-        if !self.context.meta.disks.has_full_replica(&self.region) {
+    /// Admits one admin command at a time while the quorum needs a full follower, which may accept none of them.
+    pub(super) fn check_space_for_admin(&self) -> Result<(), Refusal> {
+        let is_pending = !self.proposals.proposed.is_empty();
+        if is_pending && self.context.meta.disks.needs_full_follower(&self.region, &self.peer) {
+            return Err(self.must_wait_for_space("take another command"));
+        }
+        Ok(())
+    }
+
+    /// Rejects a conf change after which the quorum needs a full follower. If it needs one already, a follower that has
+    /// caught up still counts, so that full replicas can be replaced.
+    pub(super) fn check_space_for_conf_change(&self, changes: &[ChangePeerRequest]) -> Result<(), Refusal> {
+        let (disks, raft) = (&self.context.meta.disks, &self.node.raft);
+        if !disks.is_any_short() || changes.is_empty() {
             return Ok(());
         }
-        let reason = format!("region {} cannot merge yet: a replica's disk is full; free disk space", self.region.id);
-        Err(Refusal::ServerIsBusy { reason })
+        let is_needed = disks.needs_full_follower(&self.region, &self.peer);
+        let has_caught_up = |id| raft.tracker().get(id).is_some_and(|progress| progress.matched >= raft.committed());
+        let needs_space = |peer: &metapb::Peer| peer.id != self.peer.id && !(is_needed && has_caught_up(peer.id));
+        if disks.needs_full_among(&region_after(&self.region, changes)?, needs_space) {
+            return Err(self.must_wait_for_space("change its voters"));
+        }
+        Ok(())
+    }
+
+    /// A merge needs every replica. With a full one, the source would stay frozen until the merge times out.
+    pub(super) fn check_space_for_merge(&self) -> Result<(), Refusal> {
+        if self.context.meta.disks.has_full_replica(&self.region) {
+            return Err(self.must_wait_for_space("merge"));
+        }
+        Ok(())
+    }
+
+    fn must_wait_for_space(&self, action: &str) -> Refusal {
+        let id = self.region.id;
+        let reason = format!("region {id} cannot {action} yet: a replica's disk is full; free disk space");
+        Refusal::ServerIsBusy { reason }
     }
 }

@@ -11,6 +11,7 @@ use storage::{Cf, Error, MemEngine, Modify, Reader, Storage};
 
 use crate::{
     common::{Cluster, delete, put},
+    conf_change::{LEARN, REMOVE, ask, change, must_change},
     exact_splits::router,
     merge::Pair,
     split::with_config,
@@ -190,4 +191,32 @@ fn a_frozen_region_thaws_on_full_disks() {
     set_free(&mut pair.cluster, &[1, 2, 3], FULL);
     pair.cluster.tick(100);
     assert_eq!(pair.source_states(), [PeerState::Normal; 3]);
+}
+
+#[test]
+fn a_conf_change_does_not_make_the_quorum_need_a_lagging_full_follower() {
+    let (mut cluster, [leader, lagging, other]) = start(Config::default());
+    set_free(&mut cluster, &[lagging], FULL);
+    cluster.must_put("k", "v");
+    let peers = [lagging, other].map(|store| cluster.header(store).peer);
+    for (free, kind) in [(NORMAL, LEARN), (NORMAL, REMOVE), (FULL, REMOVE)] {
+        set_free(&mut cluster, &[other], free);
+        let response = ask(&mut cluster, change(kind, peers[1]));
+        cluster.settle();
+        assert!(response.error().to_string().contains("disk is full"));
+    }
+    for peer in peers {
+        must_change(&mut cluster, change(REMOVE, peer));
+    }
+    assert_eq!(admitted(&mut cluster, leader), [true; 2]);
+}
+
+#[test]
+fn the_log_does_not_grow_while_full_followers_accept_nothing() {
+    let (mut cluster, [leader, a, b]) = start(Config { log_gc_ticks: 5, log_gc_threshold: 1, ..Config::default() });
+    (0..10).for_each(|_| cluster.must_put("k", "v"));
+    set_free(&mut cluster, &[a, b], 0);
+    cluster.tick(60);
+    let status = &router(&cluster, leader).statuses()[0];
+    assert_eq!(status.last, status.commit + 1);
 }
