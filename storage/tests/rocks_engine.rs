@@ -2,6 +2,8 @@
 
 #![cfg(feature = "rocksdb")]
 
+#[path = "support/low_space.rs"]
+mod low_space;
 #[path = "support/reclaim.rs"]
 mod reclaim;
 #[path = "support/versions.rs"]

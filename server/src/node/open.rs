@@ -15,7 +15,7 @@ use storage::raw::WallClock;
 use storage::{Engine, RocksEngine, RocksOptions};
 
 use super::bootstrap::raftstore_error;
-use super::reclaimer::Reclaimer;
+use super::reclaimer::{Reclaimer, has_space};
 use super::replicated::{self, EngineExtras, Membership};
 use super::{Node, Ports, repair, standalone};
 use crate::clock::SystemClock;
@@ -154,7 +154,8 @@ async fn repaired(dir: DataDir, options: RocksOptions, log: Logger) -> Result<Da
 
 /// Opening replays logs and makes files, which takes a while: not on a thread of the async runtime.
 async fn open_engine(path: std::path::PathBuf, options: RocksOptions) -> Result<RocksEngine> {
-    match tokio::task::spawn_blocking(move || RocksEngine::open(path, options)).await {
+    let open = move || RocksEngine::open_within(&path, &options, &|bytes| has_space(&path, bytes));
+    match tokio::task::spawn_blocking(open).await {
         Ok(opened) => Ok(opened?),
         Err(e) => Err(Error::Raftstore(format!("opening an engine failed: {e}"))),
     }

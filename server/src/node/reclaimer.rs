@@ -2,9 +2,10 @@
 //!
 //! Owner: the thread `reclaim`, which blocks while RocksDB compacts. It starts no step that the disk has no space for.
 
+use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender, TryRecvError};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use slog::{Logger, warn};
 use storage::RocksEngine;
@@ -12,8 +13,8 @@ use storage::RocksEngine;
 use crate::config::Config;
 use crate::{Error, Result};
 
-/// The shortest time between two rounds, which is otherwise `gc.interval`.
-const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// How often compactions are adapted to the free space. Deleted data is compacted every `gc.interval`.
+const TICK: Duration = Duration::from_secs(1);
 
 /// The running thread. Dropping this waits for the end of its current step.
 pub(super) struct Reclaimer(Option<(Sender<()>, JoinHandle<()>)>);
@@ -22,15 +23,23 @@ impl Reclaimer {
     /// # Errors
     /// The thread cannot be started.
     pub(super) fn start(engines: Vec<RocksEngine>, config: &Config, log: &Logger) -> Result<Self> {
-        let (interval, log) = (config.gc.interval.duration().max(MIN_INTERVAL), log.clone());
+        let (interval, log) = (config.gc.interval.duration(), log.clone());
         let (running, stop) = mpsc::channel();
         let run = move || {
-            while stop.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+            let mut last_round = Instant::now();
+            while stop.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                let is_due = last_round.elapsed() >= interval;
                 for engine in &engines {
-                    let may_write = |bytes| stop.try_recv() == Err(TryRecvError::Empty) && has_space(engine, bytes);
-                    if let Err(error) = engine.reclaim_space(&may_write) {
+                    let may_write =
+                        |bytes| stop.try_recv() == Err(TryRecvError::Empty) && has_space(engine.path(), bytes);
+                    let fitted = engine.fit_compactions(&may_write);
+                    let reclaimed = if is_due { engine.reclaim_space(&may_write) } else { Ok(()) };
+                    if let Err(error) = fitted.and(reclaimed) {
                         warn!(log, "cannot reclaim disk space"; "error" => %error);
                     }
+                }
+                if is_due {
+                    last_round = Instant::now();
                 }
             }
         };
@@ -51,6 +60,6 @@ impl Drop for Reclaimer {
 }
 
 /// Whether `bytes` fit twice: they are an estimate, and a compaction that fills the disk stops the store.
-fn has_space(engine: &RocksEngine, bytes: u64) -> bool {
-    rustix::fs::statvfs(engine.path()).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) / 2 >= bytes)
+pub(super) fn has_space(path: &Path, bytes: u64) -> bool {
+    rustix::fs::statvfs(path).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) / 2 >= bytes)
 }

@@ -6,6 +6,8 @@
 mod cursor;
 mod error;
 mod expiry_filter;
+mod levels;
+mod low_space;
 mod open;
 mod options;
 mod prime;
@@ -74,7 +76,7 @@ impl RocksEngine {
     /// Errors: [`Error::Busy`] if another process has it open, [`Error::Corrupted`] if its files are damaged, [`Error::DiskFull`],
     /// [`Error::Io`]. A database that cannot be opened is not changed.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<Self> {
-        open::open(path.as_ref(), &options).map(|inner| Self { inner: Arc::new(inner) })
+        open::open(path.as_ref(), &options, false).map(|inner| Self { inner: Arc::new(inner) })
     }
 
     /// Opens the database in the folder `path` to look at it. Nothing is changed there, and writes fail.

@@ -15,11 +15,12 @@ use crate::{Cf, Error, Result};
 /// RocksDB's name for [`Cf::Default`].
 const VALUES: &str = "values";
 
-pub(super) fn open(path: &Path, options: &RocksOptions) -> Result<Inner> {
+/// With `is_paused`, automatic compactions are disabled.
+pub(super) fn open(path: &Path, options: &RocksOptions, is_paused: bool) -> Result<Inner> {
     std::fs::create_dir_all(path)
         .map_err(|error| Error::Io { message: format!("cannot create directory {}: {error}", path.display()) })?;
     let block_cache = options.block_cache();
-    let descriptors = descriptors(options, &block_cache);
+    let descriptors = descriptors(options, &block_cache, is_paused);
     let database = options.database();
     let no_mark = |error| Error::Io { message: format!("cannot modify directory {}: {error}", path.display()) };
     let was_primed = unmark_primed(path).map_err(no_mark)?;
@@ -43,7 +44,7 @@ pub(super) fn open_read_only(path: &Path, options: &RocksOptions) -> Result<Inne
     let mut database = options.database();
     database.create_if_missing(false);
     let families = DB::list_cf(&database, path).map_err(|error| from_open(path, error))?;
-    let descriptors = descriptors(options, &block_cache);
+    let descriptors = descriptors(options, &block_cache, false);
     let descriptors =
         descriptors.filter(|family| family.name() != VALUES || families.iter().any(|name| name == VALUES));
     let db = DB::open_cf_descriptors_read_only(&database, path, descriptors, false);
@@ -64,8 +65,15 @@ fn opened(db: DB, path: &Path, block_cache: Cache, options: &RocksOptions) -> In
 fn descriptors<'a>(
     options: &'a RocksOptions,
     block_cache: &'a Cache,
+    is_paused: bool,
 ) -> impl Iterator<Item = ColumnFamilyDescriptor> + 'a {
-    let family = move |name: &str, cf| ColumnFamilyDescriptor::new(name, options.column_family(cf, block_cache));
+    let family = move |name: &str, cf| {
+        let mut family = options.column_family(cf, block_cache);
+        if is_paused {
+            family.set_disable_auto_compactions(true);
+        }
+        ColumnFamilyDescriptor::new(name, family)
+    };
     let families = options.column_families.iter().map(move |cf| family(cf.name(), *cf));
     families.chain([family(VALUES, Cf::Default)])
 }

@@ -4,15 +4,17 @@
 //! deletions, and a caller periodically has them flushed and compacted.
 //!
 //! The cost is bounded. A span is compacted at once if it is estimated to free a quarter of the bytes that it reads.
-//! All other spans share an allowance that grows with every call.
+//! All other spans share an allowance that grows with every call. While space is short, `low_space.rs` takes over.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
 use super::error::from_rocks;
-use super::removals::{Removals, Span};
+use super::levels::Table;
+use super::low_space::{Limits, MayWrite};
+use super::removals::{Removals, Span, Spans};
 use super::{BEHIND_ALL_KEYS, RocksEngine};
 use crate::{Cf, Engine, Modify, Result, WriteBatch};
 
@@ -27,22 +29,7 @@ pub(super) struct Reclaim {
     removals: Mutex<Removals>,
     /// The unspent allowance; `None` before the first call. It is locked for a whole call.
     allowance: Mutex<Option<u64>>,
-}
-
-/// An SST file.
-struct Table {
-    start: Bytes,
-    end: Bytes,
-    bytes: u64,
-    level: i32,
-    deletions: u64,
-}
-
-impl Table {
-    fn new(file: LiveFile) -> Self {
-        let (start, end) = (file.start_key.unwrap_or_default().into(), file.end_key.unwrap_or_default().into());
-        Self { start, end, bytes: file.size as u64, level: file.level, deletions: file.num_deletions }
-    }
+    pub limits: Mutex<[Limits; Cf::COUNT]>,
 }
 
 impl RocksEngine {
@@ -50,12 +37,14 @@ impl RocksEngine {
     /// thread that may block for long.
     ///
     /// Before each step it calls `may_write` with the estimated bytes that the step writes. A step that is refused is
-    /// left for a later call.
+    /// left for a later call. The responses also limit automatic compactions, like [`RocksEngine::fit_compactions`].
     ///
     /// # Errors
     /// Those of the database.
     pub fn reclaim_space(&self, may_write: &dyn Fn(u64) -> bool) -> Result<()> {
         let mut allowance = self.inner.reclaim.allowance.lock().unwrap_or_else(PoisonError::into_inner);
+        // Before the flush, after which RocksDB may compact the tombstones by itself.
+        self.update_limits(may_write)?;
         if self.inner.options.damaged || !may_write(self.memory_usage()?.memtables) {
             return Ok(());
         }
@@ -64,25 +53,46 @@ impl RocksEngine {
         }
         let allowance = allowance.get_or_insert(0);
         *allowance += ALLOWANCE;
-        let Removals { families, needs_flush } = std::mem::take(&mut *self.removals());
-        if needs_flush {
+        let mut pending = std::mem::take(&mut *self.removals());
+        let result = self.compact_removals(&mut pending, allowance, may_write);
+        if pending.families.iter().all(Spans::is_empty) {
+            *allowance = 0;
+        }
+        let mut removals = self.removals();
+        removals.needs_flush |= pending.needs_flush;
+        for (cf, spans) in Cf::ALL.into_iter().zip(pending.families) {
+            spans.ranges.into_iter().chain(spans.keys).for_each(|span| removals.add(cf, span));
+        }
+        result
+    }
+
+    /// Leaves in `pending` what is not done, also after an error.
+    fn compact_removals(&self, pending: &mut Removals, allowance: &mut u64, may_write: MayWrite) -> Result<()> {
+        let sequence = self.inner.db.latest_sequence_number();
+        if pending.needs_flush {
             // All column families, because a WAL file stays until none of them needs it.
             self.flush()?;
+            pending.needs_flush = false;
         }
-        let mut is_done = true;
-        for (cf, spans) in Cf::ALL.into_iter().zip(families) {
-            if spans.ranges.is_empty() && spans.keys.is_none() {
+        for cf in Cf::ALL {
+            let spans = &mut pending.families[cf as usize];
+            if spans.is_empty() {
                 continue;
             }
-            for span in join_neighbours(spans.ranges, &self.tables(cf)?).into_iter().chain(spans.keys) {
-                if let Some(rest) = self.compact_span(cf, span, allowance, may_write)? {
-                    self.removals().add(cf, rest);
-                    is_done = false;
+            if self.update_limits(may_write)?[cf as usize].unit.is_some() {
+                // An older snapshot would make the compaction copy the deleted data.
+                let is_pinned = (1..sequence).contains(&self.property(cf, "rocksdb.oldest-snapshot-sequence")?);
+                if !is_pinned && self.compact_tombstones(cf, may_write)? {
+                    *spans = Spans::default();
                 }
+                continue;
             }
-        }
-        if is_done {
-            *allowance = 0;
+            let mut rest = Vec::new();
+            for span in join_neighbours(spans.ranges.clone(), &self.tables(cf)?).into_iter().chain(spans.keys.clone()) {
+                rest.extend(self.compact_span(cf, span, allowance, may_write)?);
+            }
+            *spans = Spans::default();
+            rest.into_iter().for_each(|span| pending.add(cf, span));
         }
         Ok(())
     }
@@ -146,26 +156,33 @@ impl RocksEngine {
             let Some(rest) = allowance.checked_sub(cost) else { return Ok(Some(span)) };
             *allowance = rest;
         }
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        // A file that was only moved to the last level still has its tombstones.
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         for end in step_ends(&tables, &span) {
-            if !may_write(share(bytes_in(&self.tables(cf)?, &span.start, &end), cost - garbage, cost)) {
+            // Without limits, any compaction fits.
+            if self.update_limits(may_write)?[cf as usize].unit.is_some() {
                 return Ok(Some(span));
             }
-            self.inner.db.compact_range_cf_opt(self.inner.handle(cf)?, Some(&span.start), Some(&end), &options);
+            self.compact_keys(cf, &span.start, &end)?;
             span.start = [&end[..], &[0]].concat().into();
         }
         Ok(None)
     }
 
-    fn tables(&self, cf: Cf) -> Result<Vec<Table>> {
+    /// Moves the files with keys from `start` to `end`, both inclusive, to the last level, one level at a time.
+    pub(super) fn compact_keys(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<()> {
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        // A file that was only moved to the last level still has its tombstones.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.inner.db.compact_range_cf_opt(self.inner.handle(cf)?, Some(start), Some(end), &options);
+        Ok(())
+    }
+
+    pub(super) fn tables(&self, cf: Cf) -> Result<Vec<Table>> {
         let files = self.inner.db.live_files().map_err(from_rocks)?;
         Ok(files.into_iter().filter(|file| file.column_family_name == self.inner.name(cf)).map(Table::new).collect())
     }
 
-    fn removals(&self) -> MutexGuard<'_, Removals> {
+    pub(super) fn removals(&self) -> MutexGuard<'_, Removals> {
         self.inner.reclaim.removals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -192,7 +209,7 @@ fn join_neighbours(mut spans: Vec<Span>, tables: &[Table]) -> Vec<Span> {
     joined
 }
 
-/// Divides a span at the files of the last level, which limits the time and the extra disk space of one step.
+/// Divides a span at the files of the last level, so that the caller can stop between the steps.
 fn step_ends(tables: &[Table], span: &Span) -> Vec<Bytes> {
     let last_level = tables.iter().map(|table| table.level).max().filter(|level| *level > 0);
     let is_inside = |table: &&Table| Some(table.level) == last_level && span.start <= table.end && table.end < span.end;

@@ -40,6 +40,12 @@ pub(super) struct Spans {
     pub keys: Option<Span>,
 }
 
+impl Spans {
+    pub fn is_empty(&self) -> bool {
+        self.ranges.is_empty() && self.keys.is_none()
+    }
+}
+
 /// The deletions in a database.
 #[derive(Default)]
 pub(super) struct Removals {
