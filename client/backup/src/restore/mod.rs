@@ -5,6 +5,7 @@
 //! - A marker in the target names the backup and the selection from before the first write until after the last one.
 //! - The marker only permits a resume. The progress comes from comparing the target with the backup, so a stale marker
 //!   can neither skip keys nor overwrite foreign ones.
+//! - A restore whose marker has vanished succeeds only after such a comparison.
 
 mod keyspaces;
 mod selection;
@@ -63,6 +64,7 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let (backup, selection) = (manifest.info(), Selection::new(manifest, options)?);
     let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
     let marker = selection.marker(manifest);
+    let description = format!("backup {} in {destination}", backup.number);
     let is_resumed = target.has_marker(&marker).await?;
     if !is_resumed {
         // Verification may take long, so the likeliest mistake is reported before it.
@@ -80,13 +82,18 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
         units = unfinished(&loader, units, &keyspaces, &mut tally).await?;
     } else {
         check_empty(target, &selection, &keyspaces, work).await?;
-        target.set_marker(&marker, Some(&format!("backup {} in {destination}", backup.number))).await?;
+        target.set_marker(&marker, Some(&description)).await?;
         work.observer.note(&format!("Restoring backup {}: {}", backup.number, selection.scope));
     }
     let is_whole = selection.scope == backup.scope && selection.range == KeyRange::default();
     let expected = (is_whole && !is_resumed).then(|| backup.contents.bytes());
     let written = async {
         tally += write(&loader, units, keyspaces, expected).await?;
+        // Either a concurrent restore has finished, or the scheduler has lost its etcd keys and keyspaces.
+        if !target.has_marker(&marker).await? {
+            target.set_marker(&marker, Some(&description)).await?;
+            check_complete(&loader, &selection, selection.units(&chain, work.sizes.region)).await?;
+        }
         target.set_marker(&marker, None).await
     };
     written.await.map_err(|error| Error::Interrupted(Box::new(error)))?;
@@ -109,6 +116,15 @@ async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &K
         }
     };
     parallel(work.jobs.get(), existing, probe).await.map(drop)
+}
+
+async fn check_complete<T: Target>(loader: &Arc<Loader<T>>, selection: &Selection, units: Vec<Unit>) -> Result<()> {
+    let keyspaces = Keyspaces::find(&loader.target, &selection.keyspaces).await?;
+    if unfinished(loader, units, &keyspaces, &mut Tally::default()).await?.is_empty() {
+        return Ok(());
+    }
+    let reason = "restored keys or keyspaces are missing: the scheduler has lost its state during the restore";
+    Err(Error::Cluster { reason: reason.to_owned(), is_retryable: true })
 }
 
 /// Compares the target with the backup. Returns the units that lack keys, and adds the others to `tally`.

@@ -31,6 +31,8 @@ pub(super) struct Inner {
     pub(super) is_flaky: bool,
     /// Whether garbage collection passes every timestamp during the next scan, as if a hold had expired.
     pub(super) collects_during_scan: bool,
+    /// If set, the markers and this are lost when a keyspace next changes its state, at the end of a restore.
+    pub(super) lost_with_markers: Option<fn(&mut Inner)>,
     requests: u64,
     snapshots: BTreeMap<u64, Data>,
 }
@@ -202,6 +204,10 @@ impl Target for MemoryCluster {
         let keyspace = state.keyspaces.iter_mut().find(|keyspace| keyspace.id == id).unwrap();
         assert_eq!(keyspace.state as u8 + 1, next as u8);
         keyspace.state = next;
+        if let Some(lose) = state.lost_with_markers.take() {
+            state.markers.clear();
+            lose(&mut state);
+        }
         Ok(())
     }
 

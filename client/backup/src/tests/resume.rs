@@ -137,3 +137,26 @@ async fn a_marker_permits_neither_foreign_keys_nor_missing_ones() {
     restore(&target, &destination, &everything()).await.unwrap();
     assert_eq!(target.data(), source.data());
 }
+
+#[tokio::test]
+async fn a_restore_that_loses_its_marker_succeeds_only_if_nothing_else_is_lost() {
+    let (source, (_, destination)) = (sample(), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    type Loss = fn(&mut memory_cluster::Inner);
+    let losses: [(Loss, bool); 3] = [
+        (|_| {}, true),
+        (|state| state.data.retain(|(dataset, _), _| *dataset != ETCD), false),
+        (|state| state.keyspaces.retain(|keyspace| keyspace.id != SHOP), false),
+    ];
+    for (loss, succeeds) in losses {
+        let target = MemoryCluster::new(2);
+        target.state().lost_with_markers = Some(loss);
+        if !succeeds {
+            assert_fails(restore(&target, &destination, &everything()).await, "has lost its state");
+        }
+        restore(&target, &destination, &everything()).await.unwrap();
+        assert_eq!(target.data(), source.data());
+        assert_eq!(target.state().keyspaces.len(), 2);
+        assert!(target.state().markers.is_empty());
+    }
+}
