@@ -17,6 +17,8 @@ use crate::stop::StopSignal;
 const PAUSE: Duration = Duration::from_secs(1);
 /// It rests so many times as long as it has worked.
 const REST: u32 = 20;
+/// How long a round waits for its slowest region. The others have advanced by then.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Works until `stop`, on a thread of its own.
 ///
@@ -27,7 +29,7 @@ pub(super) fn start<S: Storage>(store: TxnStore<S>, stop: StopSignal, log: Logge
     let run = move || {
         runtime.block_on(async {
             tokio::select! {
-                () = run(store, log) => {}
+                () = run(|| store.resolve(), log) => {}
                 () = stop.stopped() => {}
             }
         });
@@ -35,12 +37,44 @@ pub(super) fn start<S: Storage>(store: TxnStore<S>, stop: StopSignal, log: Logge
     std::thread::Builder::new().name("resolve".to_owned()).spawn(run)
 }
 
-async fn run<S: Storage>(store: TxnStore<S>, log: Logger) {
+async fn run<F: Future<Output = storage::Result<()>>>(resolve: impl Fn() -> F, log: Logger) {
     loop {
-        let start = Instant::now();
-        if let Err(error) = store.resolve().await {
-            debug!(log, "cannot advance the resolved timestamp"; "error" => %error);
+        // Waiting is not work: one slow region or an absent scheduler must not lengthen the rest.
+        let (mut round, mut worked) = (Box::pin(resolve()), Duration::ZERO);
+        let measured = std::future::poll_fn(|context| {
+            let start = Instant::now();
+            let poll = round.as_mut().poll(context);
+            worked += start.elapsed();
+            poll
+        });
+        match tokio::time::timeout(ROUND_TIMEOUT, measured).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => debug!(log, "cannot advance the resolved timestamp"; "error" => %error),
+            Err(_) => debug!(log, "the resolved timestamp of some regions did not advance in time"),
         }
-        tokio::time::sleep(PAUSE.max(start.elapsed() * REST)).await;
+        drop(round);
+        tokio::time::sleep(PAUSE.max(worked * REST)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_that_waits_or_hangs_does_not_postpone_the_next() {
+        for (wait, expected) in [(3, 15), (3600, 10)] {
+            let rounds = Cell::new(0);
+            let resolve = || async {
+                rounds.set(rounds.get() + 1);
+                tokio::time::sleep(Duration::from_secs(wait)).await;
+                Err(storage::Error::Stopped)
+            };
+            let resolver = run(resolve, Logger::root(slog::Discard, slog::o!()));
+            tokio::time::timeout(Duration::from_secs(59), resolver).await.unwrap_err();
+            assert_eq!(rounds.get(), expected);
+        }
     }
 }
