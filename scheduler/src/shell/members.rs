@@ -24,8 +24,8 @@ use crate::group::{Identity, Member, Progress, Refused};
 
 /// A change of the members that takes longer is asked for again by whoever wants it. Less than a call of our clients may take.
 const PATIENCE: Duration = Duration::from_millis(2500);
-/// How long a new scheduler looks for those it is to join.
-const JOIN_PATIENCE: Duration = Duration::from_secs(60);
+/// The pause between two attempts to join the group.
+const JOIN_RETRY: Duration = Duration::from_millis(250);
 /// How often a scheduler looks whether the others know it.
 const CHECK: Duration = Duration::from_secs(5);
 
@@ -140,18 +140,29 @@ pub(crate) fn new_id() -> u64 {
 /// Makes a scheduler with an empty disk a member of the group that one of `endpoints` belongs to. Returns the others.
 ///
 /// # Errors
-/// [`Error::Join`]: nobody answers there, or it is refused.
+/// [`Error::Join`]: it is refused, or an endpoint is not a scheduler.
 pub(crate) async fn join_group(
     endpoints: Endpoints,
     member: impl Fn(u64) -> pdpb::Member,
     logger: &Logger,
 ) -> Result<(Identity, Vec<pdpb::Member>)> {
-    let failed = |error: client::Error| Error::Join { reason: error.to_string() };
-    let client = SchedulerClient::connect_within(endpoints, JOIN_PATIENCE, logger.clone()).await.map_err(failed)?;
+    let client = retry_join(logger, || SchedulerClient::connect(endpoints.clone(), logger.clone())).await?;
     let identity = Identity { cluster_id: client.cluster_id(), member_id: new_id() };
     info!(logger, "joining the scheduler group"; "cluster_id" => identity.cluster_id, "member" => identity.member_id);
-    let members = client.join_schedulers(member(identity.member_id), true).await.map_err(failed)?;
+    let member = member(identity.member_id);
+    let members = retry_join(logger, || client.join_schedulers(member.clone(), true)).await?;
     Ok((identity, members))
+}
+
+/// Repeats a step for as long as the group is unreachable, has no leader, or is changing its members.
+async fn retry_join<T, F: Future<Output = client::Result<T>>>(logger: &Logger, step: impl Fn() -> F) -> Result<T> {
+    loop {
+        match step().await {
+            Err(error) if error.is_retryable() => info!(logger, "waiting for the scheduler"; "error" => %error),
+            result => return result.map_err(|error| Error::Join { reason: error.to_string() }),
+        }
+        tokio::time::sleep(JOIN_RETRY).await;
+    }
 }
 
 /// Sees to it that the group knows this member and its address, as long as the process runs.
@@ -186,4 +197,19 @@ async fn tell_others<E: Engine>(node: &Node<E>, others: Endpoints) -> client::Re
     let client = SchedulerClient::unconnected(others, node.cluster_id, node.logger.clone())?;
     // It has been a member since before it got its identity. If it is none now it was removed, and asking as a new one would undo that.
     client.join_schedulers(node.own.clone(), false).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn joining_waits_for_a_silent_group_but_not_for_an_invalid_address() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let logger = Logger::root(slog::Discard, slog::o!());
+        let join = |address: String| join_group(vec![address].into(), |_| pdpb::Member::default(), &logger);
+        let waiting = join(silent.local_addr().unwrap().to_string());
+        assert!(tokio::time::timeout(Duration::from_secs(120), waiting).await.is_err());
+        assert!(matches!(join("no port".to_owned()).await, Err(Error::Join { .. })));
+    }
 }
