@@ -1,24 +1,14 @@
-//! Room on the disk, watched so that a full one ends nothing.
+//! Measures the free disk space and reports it to [`raftstore::disk`], which decides what the store accepts.
 //!
-//! An engine that cannot write its log stops the store, and a store that has stopped frees no room. So a reserve is kept
-//! (`storage.reserve-space`):
-//!
-//! | free | what this store does |
-//! |---|---|
-//! | more than the reserve | everything |
-//! | less | all but writes of new values ([`storage::space`]), which are rejected with `DiskFull` |
-//! | less than a quarter of it | reads; as a follower it takes no entries and no snapshots, and catches up later |
-//!
-//! The reserve is for what goes on meanwhile: deletes are written before they free anything, and so are compactions. Nobody has to start
-//! anything again when there is room.
+//! Owner: one task for each store. A standalone store has no raftstore, so [`Roomy`] checks its writes.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use proto::kvrpcpb;
 use proto::metapb::Peer;
+use raftstore::disk::{DiskState, LocalDisk};
 use slog::{Logger, error, info, warn};
 use storage::txn::concurrency::Concurrency;
 use storage::txn::in_memory_locks::InMemoryLocks;
@@ -30,30 +20,29 @@ use crate::stop::StopSignal;
 /// How often the disk is asked. The reserve has to last for what is written in between.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// The most that has to be free beyond a limit until what was refused is taken again.
-const SLACK: u64 = 64 << 20;
-
-/// How much may still be written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-enum Room {
-    Enough,
-    /// Only what frees room.
-    Low,
-    Gone,
-}
-
 /// What is known of the disk's room. Clones share it.
 #[derive(Clone, Debug)]
 pub struct DiskSpace {
-    room: Arc<AtomicU8>,
+    disk: Arc<LocalDisk>,
     reserve: u64,
 }
 
 impl DiskSpace {
     /// Watches the disk that `folder` is on until `stop`. It has to keep `reserve` bytes free; 0 = it is not watched.
     pub fn watch(folder: &Path, reserve: u64, metrics: Arc<Metrics>, stop: StopSignal, log: &Logger) -> Self {
-        let space = Self { room: Arc::new(AtomicU8::new(Room::Enough as u8)), reserve };
+        Self::report_to(Arc::default(), folder, reserve, metrics, stop, log)
+    }
+
+    /// Like [`DiskSpace::watch`], for the disk of a raftstore.
+    pub(crate) fn report_to(
+        disk: Arc<LocalDisk>,
+        folder: &Path,
+        reserve: u64,
+        metrics: Arc<Metrics>,
+        stop: StopSignal,
+        log: &Logger,
+    ) -> Self {
+        let space = Self { disk, reserve };
         metrics.disk_reserve.set(i64::try_from(reserve).unwrap_or(i64::MAX));
         if reserve > 0 {
             space.look(folder, &metrics, log);
@@ -76,58 +65,26 @@ impl DiskSpace {
             Err(error) => return warn!(log, "cannot read the free disk space"; "error" => %error),
         };
         metrics.disk_free.set(i64::try_from(free).unwrap_or(i64::MAX));
-        let before = self.room();
-        let now = next(before, free, self.reserve);
-        self.room.store(now as u8, Ordering::Relaxed);
+        if let dropped @ 1.. = self.disk.take_dropped() {
+            metrics.raft_dropped.with_label_values(&["disk full"]).inc_by(dropped);
+        }
+        let before = self.disk.state();
+        let now = self.disk.report(free, self.reserve);
         if now == before {
             return;
         }
         match now {
-            Room::Enough => info!(log, "disk space has recovered, accepting writes"; "free_bytes" => free),
-            Room::Low => error!(log, "the disk is almost full, rejecting new values"; "free_bytes" => free,
+            DiskState::Normal => info!(log, "disk space has recovered, accepting writes"; "free_bytes" => free),
+            DiskState::AlmostFull => error!(log, "the disk is almost full, rejecting new values"; "free_bytes" => free,
                 "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
-            Room::Gone => error!(log, "the disk is full, accepting only reads"; "free_bytes" => free,
+            _ => error!(log, "the disk is full, accepting only reads"; "free_bytes" => free,
                 "reserve_bytes" => self.reserve, "data_dir" => %folder.display()),
         }
     }
 
-    fn room(&self) -> Room {
-        match self.room.load(Ordering::Relaxed) {
-            room if room == Room::Enough as u8 => Room::Enough,
-            room if room == Room::Low as u8 => Room::Low,
-            _ => Room::Gone,
-        }
-    }
-
-    /// Whether entries and snapshots of other leaders can be taken.
+    /// Whether the disk is not full, so that followers accept all entries and snapshots.
     pub fn takes_entries(&self) -> bool {
-        self.room() != Room::Gone
-    }
-
-    /// Whether a client's write can be taken.
-    ///
-    /// # Errors
-    /// [`Error::DiskFull`] with the remedy.
-    fn check(&self, adds_data: bool) -> Result<()> {
-        let (limit, remedy) = match self.room() {
-            Room::Low if adds_data => (self.reserve, "delete data or free disk space"),
-            Room::Gone => (self.reserve / 4, "free disk space, or restart it with a lower storage.reserve-space"),
-            Room::Enough | Room::Low => return Ok(()),
-        };
-        Err(Error::DiskFull { message: format!("less than {limit} bytes are free on this store's disk; {remedy}") })
-    }
-}
-
-/// What `free` bytes mean. What was refused is taken again only when a little more than needed is free, or the answers would change with every
-/// compaction.
-fn next(before: Room, free: u64, reserve: u64) -> Room {
-    let is_above = |limit: u64, was_above: bool| free >= if was_above { limit } else { limit + (limit / 8).min(SLACK) };
-    if is_above(reserve, before == Room::Enough) {
-        Room::Enough
-    } else if is_above(reserve / 4, before != Room::Gone) {
-        Room::Low
-    } else {
-        Room::Gone
+        self.disk.state() != DiskState::Full
     }
 }
 
@@ -135,13 +92,19 @@ fn next(before: Room, free: u64, reserve: u64) -> Room {
 #[derive(Clone)]
 pub struct Roomy<S> {
     inner: S,
-    space: DiskSpace,
+    disk: Arc<LocalDisk>,
 }
 
 impl<S: Storage> Roomy<S> {
     /// `inner`, as long as there is room.
     pub fn new(inner: S, space: DiskSpace) -> Self {
-        Self { inner, space }
+        Self { inner, disk: space.disk }
+    }
+
+    /// For a replicated storage, which checks its own writes. Both kinds of store use this type, so that the commands
+    /// are compiled once.
+    pub(crate) fn unchecked(inner: S) -> Self {
+        Self { inner, disk: Arc::default() }
     }
 }
 
@@ -161,11 +124,11 @@ impl<S: Storage> Storage for Roomy<S> {
     }
 
     fn together(&self) -> Self {
-        Self { inner: self.inner.together(), space: self.space.clone() }
+        Self { inner: self.inner.together(), disk: self.disk.clone() }
     }
 
     fn in_flashback(&self, start_ts: u64) -> Self {
-        Self { inner: self.inner.in_flashback(start_ts), space: self.space.clone() }
+        Self { inner: self.inner.in_flashback(start_ts), disk: self.disk.clone() }
     }
 
     async fn close_to_others(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> Result<()> {
@@ -173,12 +136,12 @@ impl<S: Storage> Storage for Roomy<S> {
     }
 
     async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
-        self.space.check(storage::space::adds_data(ctx, &modifies))?;
+        self.disk.check_write(storage::space::adds_data(ctx, &modifies))?;
         self.inner.write_holding(ctx, modifies, held).await
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
-        self.space.check(true)?;
+        self.disk.check_write(true)?;
         self.inner.compare_and_swap(ctx, cas).await
     }
 
@@ -196,33 +159,5 @@ impl<S: Storage> Storage for Roomy<S> {
 
     fn on_damage(&self, region_id: u64, peer: Peer, error: Error) -> Error {
         self.inner.on_damage(region_id, peer, error)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_was_refused_is_taken_again_only_when_there_is_clearly_room() {
-        let rooms = |before, steps: &[u64]| {
-            let mut room = before;
-            steps.iter().map(|free| (room = next(room, *free, 800), room).1).collect::<Vec<_>>()
-        };
-        use Room::{Enough, Gone, Low};
-        assert_eq!(
-            rooms(Enough, &[5000, 800, 799, 850, 899, 900, 800]),
-            [Enough, Enough, Low, Low, Low, Enough, Enough]
-        );
-        assert_eq!(rooms(Enough, &[199, 210, 225, 200, 5000]), [Gone, Gone, Low, Low, Enough]);
-    }
-
-    #[test]
-    fn a_full_disk_takes_what_frees_it_as_long_as_that_can_be_written() {
-        let space = DiskSpace { room: Arc::new(AtomicU8::new(Room::Low as u8)), reserve: 7 };
-        assert!(matches!(space.check(true), Err(Error::DiskFull { message }) if message.contains("less than 7 bytes")));
-        assert!(space.check(false).is_ok() && space.takes_entries());
-        space.room.store(Room::Gone as u8, Ordering::Relaxed);
-        assert!(space.check(false).is_err() && !space.takes_entries());
     }
 }

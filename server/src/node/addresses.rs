@@ -132,9 +132,16 @@ impl StoreAddresses {
     ///
     /// # Errors
     /// The scheduler does not answer, or the file cannot be written.
-    pub(super) async fn refresh(&self) -> Result<()> {
+    async fn refresh(&self) -> Result<()> {
+        self.update(self.shared.scheduler.get_all_stores().await.map_err(super::bootstrap::scheduler_error)?).await
+    }
+
+    /// Keeps the scheduler's list of stores.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub(super) async fn update(&self, stores: Vec<Store>) -> Result<()> {
         let shared = &self.shared;
-        let stores = shared.scheduler.get_all_stores().await.map_err(super::bootstrap::scheduler_error)?;
         let mut next: Known = stores.into_iter().map(place_of).collect();
         let before = shared.known().clone();
         // Stores that have left are not in the list, nor are those that a scheduler with an old backup has forgotten.

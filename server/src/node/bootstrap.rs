@@ -10,7 +10,7 @@ use proto::metapb::{Region, Store, StoreState};
 use proto::raft_serverpb::StoreIdent;
 use raftstore::Engines;
 use raftstore::store::bootstrap::{create_initial_peer, initial_id_count, initial_regions, read_ident, write_ident};
-use slog::{Logger, info};
+use slog::{Logger, info, warn};
 use storage::Engine;
 
 use crate::{Error, Result};
@@ -19,11 +19,29 @@ use crate::{Error, Result};
 const POLL: Duration = Duration::from_millis(50);
 /// How often it says so.
 const POLLS_PER_LINE: u32 = 100;
+/// The pause after a temporary error of the scheduler.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Whether the scheduler may recover from an error. It reports a failure of its own disk as `Internal`.
+pub(super) fn is_temporary(error: &SchedulerError) -> bool {
+    error.is_retryable() || matches!(error, SchedulerError::Status { code: tonic::Code::Internal, .. })
+}
+
+/// Repeats a step of the start-up until it succeeds or the scheduler rejects it.
+pub(super) async fn retry<T, F: Future<Output = client::Result<T>>>(log: &Logger, step: impl Fn() -> F) -> Result<T> {
+    loop {
+        match step().await {
+            Err(error) if is_temporary(&error) => warn!(log, "still waiting for the scheduler"; "error" => %error),
+            result => return result.map_err(scheduler_error),
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
 
 /// The identity in the engines; a new store gets one from the scheduler and writes it, synced, before anything else.
 ///
 /// # Errors
-/// The engines belong to another cluster: nothing is changed. The scheduler or the engines fail.
+/// The engines belong to another cluster: nothing is changed. The scheduler refuses, or the engines fail.
 pub(super) async fn identity<E: Engine>(
     engines: &Engines<E>,
     scheduler: &SchedulerClient,
@@ -36,7 +54,7 @@ pub(super) async fn identity<E: Engine>(
         }
         return Ok(ident);
     }
-    let store_id = scheduler.alloc_id().await.map_err(scheduler_error)?;
+    let store_id = retry(log, || scheduler.alloc_id()).await?;
     let ident = StoreIdent { cluster_id, store_id, ..Default::default() };
     write_ident(engines, &ident).map_err(raftstore_error)?;
     info!(log, "initialised a new store"; "store" => store_id, "cluster" => cluster_id);
@@ -54,7 +72,7 @@ pub(super) fn wrong_cluster(store_id: u64, folder: u64, scheduler: u64) -> Error
 /// Waits until the cluster has its first regions, proposing them once enough stores are there, and makes this store's peers.
 ///
 /// # Errors
-/// The scheduler or the engines fail.
+/// The scheduler refuses, or the engines fail.
 pub(super) async fn first_regions<E: Engine>(
     engines: &Engines<E>,
     store: &Store,
@@ -62,8 +80,8 @@ pub(super) async fn first_regions<E: Engine>(
     log: &Logger,
 ) -> Result<()> {
     let mut polls = 0_u32;
-    while !scheduler.is_bootstrapped().await.map_err(scheduler_error)? {
-        match propose_regions(store, scheduler).await? {
+    while !retry(log, || scheduler.is_bootstrapped()).await? {
+        match propose_regions(store, scheduler, log).await? {
             Proposed::Done => info!(log, "proposed the cluster's initial regions"),
             Proposed::Waiting { stores, needed } => {
                 if polls.is_multiple_of(POLLS_PER_LINE) {
@@ -74,7 +92,7 @@ pub(super) async fn first_regions<E: Engine>(
             }
         }
     }
-    let regions = scheduler.scan_regions(b"", b"", 0).await.map_err(scheduler_error)?;
+    let regions = retry(log, || scheduler.scan_regions(b"", b"", 0)).await?;
     for region in regions.into_iter().filter_map(|region| region.region) {
         if create_initial_peer(engines, store.id, &region).map_err(raftstore_error)? {
             info!(log, "created an initial peer"; "region" => region.id);
@@ -88,9 +106,9 @@ enum Proposed {
     Waiting { stores: usize, needed: usize },
 }
 
-async fn propose_regions(store: &Store, scheduler: &SchedulerClient) -> Result<Proposed> {
-    let needed = scheduler.get_cluster_config().await.map_err(scheduler_error)?.max_peer_count.max(1) as usize;
-    let stores = scheduler.get_all_stores().await.map_err(scheduler_error)?;
+async fn propose_regions(store: &Store, scheduler: &SchedulerClient, log: &Logger) -> Result<Proposed> {
+    let needed = retry(log, || scheduler.get_cluster_config()).await?.max_peer_count.max(1) as usize;
+    let stores = retry(log, || scheduler.get_all_stores()).await?;
     let mut ids: Vec<u64> = stores.iter().filter(|s| s.state == StoreState::Up as i32).map(|s| s.id).collect();
     if ids.len() < needed {
         return Ok(Proposed::Waiting { stores: ids.len(), needed });
@@ -98,13 +116,16 @@ async fn propose_regions(store: &Store, scheduler: &SchedulerClient) -> Result<P
     ids.sort_unstable();
     ids.truncate(needed);
     let count = u32::try_from(initial_id_count(needed)).unwrap_or(u32::MAX);
-    let mut new_ids = scheduler.alloc_ids(count).await.map_err(scheduler_error)?;
+    let mut new_ids = retry(log, || scheduler.alloc_ids(count)).await?;
     let regions: Vec<Region> = initial_regions(&ids, &mut new_ids)
         .ok_or_else(|| Error::Scheduler("allocated fewer ids than requested".to_owned()))?;
-    match scheduler.bootstrap(store.clone(), regions).await {
-        Ok(()) | Err(SchedulerError::AlreadyBootstrapped { .. }) => Ok(Proposed::Done),
-        Err(error) => Err(scheduler_error(error)),
-    }
+    let propose = || async {
+        match scheduler.bootstrap(store.clone(), regions.clone()).await {
+            Ok(()) | Err(SchedulerError::AlreadyBootstrapped { .. }) => Ok(Proposed::Done),
+            Err(error) => Err(error),
+        }
+    };
+    retry(log, propose).await
 }
 
 pub(super) fn scheduler_error(error: SchedulerError) -> Error {

@@ -189,7 +189,7 @@ impl Registration {
             return Ok(());
         }
         match self.register().await {
-            Err(error) if error.is_retryable() => {
+            Err(error) if super::bootstrap::is_temporary(&error) => {
                 warn!(self.log, "the scheduler became unreachable during start-up"; "error" => %error);
                 Ok(())
             }
@@ -290,5 +290,5 @@ fn remedy(store_id: u64) -> String {
 
 /// The start cannot be noted in the data folder, so the scheduler must not hear of it.
 fn unnoted(error: &dyn std::fmt::Display) -> SchedulerError {
-    SchedulerError::Status { method: "PutStore", code: tonic::Code::Internal, message: error.to_string() }
+    SchedulerError::Status { method: "PutStore", code: tonic::Code::FailedPrecondition, message: error.to_string() }
 }

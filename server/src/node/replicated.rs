@@ -106,10 +106,10 @@ pub async fn serve<E: Engine>(
     if addresses.has_joined() {
         registration.renew(scheduler_away).await.map_err(scheduler_error)?;
     } else {
-        registration.register().await.map_err(scheduler_error)?;
+        bootstrap::retry(log, || registration.register()).await?;
         readiness.set_not_ready("starting: a new cluster waits until it has as many stores as max-replicas");
         bootstrap::first_regions(&engines, &registration.store(), &scheduler, log).await?;
-        addresses.refresh().await?;
+        addresses.update(bootstrap::retry(log, || scheduler.get_all_stores()).await?).await?;
     }
 
     readiness.set_not_ready("starting: loading the replicas");
@@ -122,10 +122,10 @@ pub async fn serve<E: Engine>(
 
     let limits = super::standalone::limits(config);
     let (servers, servers_stop) = stop::pair();
-    let storage = &config.storage;
+    let (data_dir, reserve) = (&config.storage.data_dir, config.storage.reserve_space.0);
     let space =
-        DiskSpace::watch(&storage.data_dir, storage.reserve_space.0, metrics.clone(), servers_stop.clone(), log);
-    let storage = Roomy::new(NodeStorage::replicated(router.clone()), space.clone());
+        DiskSpace::report_to(router.disk().clone(), data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
+    let storage = Roomy::unchecked(NodeStorage::replicated(router.clone()));
     let raw = RawCommands::new(storage, limits, Arc::new(SystemClock), ident.cluster_id, metrics.clone())
         .with_max_response_bytes(config.storage.max_response_size.as_usize());
     let inbox = Inbox { identity, router: router.clone(), transport: transport.clone(), space, log: log.clone() };

@@ -36,7 +36,7 @@ pub trait RaftInbox: Send + Sync + 'static {
     }
     /// A snapshot for a peer of this store, with its message. May be dropped, too.
     fn deliver_snapshot(&self, snapshot: ReceivedSnapshot);
-    /// Whether there is room on the disk for entries and snapshots.
+    /// Whether the disk has space for a snapshot's files. Peers decide about entries themselves.
     fn takes_entries(&self) -> bool;
     /// A store has opened a stream to this one: it is alive.
     fn heard_from(&self, store_id: u64);
@@ -173,14 +173,10 @@ impl RaftReceiver {
 
     /// Whether a message may be delivered. Counts one that may not.
     fn accepts(&self, own: Identity, message: &RaftMessage) -> bool {
-        let brings_entries = message.message.as_ref().is_some_and(|message| !message.entries.is_empty());
         let reason = if !is_addressed(message) {
             "malformed"
         } else if message.to_peer.is_some_and(|to| to.store_id != own.store_id) {
             "for another store"
-        } else if brings_entries && !self.inbox.takes_entries() {
-            // As if it was lost on the way: the leader sends it again, until there is room.
-            "disk full"
         } else {
             return true;
         };

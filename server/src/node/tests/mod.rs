@@ -2,6 +2,7 @@
 
 mod keyspaces;
 mod limited;
+mod start_up;
 
 use std::path::Path;
 use std::sync::Arc;
