@@ -4,14 +4,16 @@
 //! - Otherwise on the same store. There the old peer has to go first, so the region gets along with fewer voters for a while. That is done only
 //!   if most of those that are left are healthy; until then the damaged replica keeps its vote.
 //!
-//! The store repeats its report, so nothing has to be remembered here. Operators that people have ordered come first.
+//! The store repeats its report, so nothing has to be remembered here. Operators that people have ordered come first,
+//! unless they depend on the corrupted replica.
 
+use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, PeerRole};
 use storage::Engine;
 
 use super::cluster::Cluster;
 use super::error::Result;
-use super::operators::{Author, OperatorKind};
+use super::operators::{Author, Operator, OperatorKind, Step};
 use super::placement::Decision;
 use super::region::RegionInfo;
 
@@ -49,6 +51,41 @@ impl<E: Engine> Cluster<E> {
             replacements.push(Replacement { region_id, ordered });
         }
         Ok(replacements)
+    }
+
+    /// An operator's next step, unless that relies on a corrupted replica. Such a replica may never vote or catch up
+    /// again, and a running operator would delay its replacement.
+    pub(super) fn step_beside_corruption(&self, operator: &Operator, region: &RegionInfo) -> Step {
+        let is_corrupted = |peer: &Peer| {
+            self.stores.get(peer.store_id).is_ok_and(|store| store.damaged_regions().contains(&region.id()))
+        };
+        let step = operator.next_step(region);
+        let needed_store = match operator.kind {
+            OperatorKind::TransferLeader { store_id }
+            | OperatorKind::AddPeer { store_id, learner: false }
+            | OperatorKind::MovePeer { to: store_id, .. } => Some(store_id),
+            OperatorKind::AddPeer { learner: true, .. }
+            | OperatorKind::RemovePeer { .. }
+            | OperatorKind::ReplacePeer { .. }
+            | OperatorKind::Split => None,
+        };
+        if step != Step::Done
+            && region.meta.peers.iter().any(|it| Some(it.store_id) == needed_store && is_corrupted(it))
+        {
+            return Step::Impossible("the replica on the target store is corrupted; retry after it has been replaced");
+        }
+        // A step with two changes adds a healthy voter for the one that it demotes.
+        if let Step::Change(changes) = &step
+            && let [change] = &changes[..]
+            && change.change_type() != ConfChangeType::AddNode
+            && let Some(leaving) = change.peer.filter(|peer| peer.role() == PeerRole::Voter && !is_corrupted(peer))
+        {
+            let staying = || region.voters().filter(|peer| peer.id != leaving.id);
+            if 2 * staying().filter(|peer| is_corrupted(peer)).count() >= staying().count().max(1) {
+                return Step::Impossible("the quorum would need a corrupted replica; retry after it has been replaced");
+            }
+        }
+        step
     }
 
     /// Are most of the voters healthy that are left when `old` goes?

@@ -131,7 +131,7 @@ impl<E: Engine> Cluster<E> {
             is_resumed: false,
             told: None,
         };
-        let impossible = self.regions().get(region_id).map(|region| operator.next_step(region));
+        let impossible = self.regions().get(region_id).map(|region| self.step_beside_corruption(&operator, region));
         if let Some(Step::Impossible(reason)) = impossible {
             return Err(Error::invalid(format!("region {region_id}: {reason}")));
         }
@@ -209,7 +209,7 @@ impl<E: Engine> Cluster<E> {
         }
         let region = self.regions.get(region_id)?;
         let operator = self.operators.running.get(&region_id)?;
-        let step = operator.next_step(&self.with_lagging(region, StoreInfo::is_silent));
+        let step = self.step_beside_corruption(operator, &self.with_lagging(region, StoreInfo::is_silent));
         if !matches!(step, Step::Transfer(_)) {
             return Some(step);
         }

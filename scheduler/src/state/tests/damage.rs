@@ -94,3 +94,22 @@ fn what_people_have_ordered_comes_first() {
     assert!(ordered(&mut cluster, 3).is_empty());
     assert_eq!(cluster.operator(1).unwrap().kind, wish);
 }
+
+#[test]
+fn no_operator_makes_a_region_depend_on_a_corrupted_replica() {
+    let harmful = [
+        OperatorKind::RemovePeer { store_id: 2 },
+        OperatorKind::AddPeer { store_id: 2, learner: true },
+        OperatorKind::TransferLeader { store_id: 3 },
+    ];
+    for kind in harmful {
+        let (mut cluster, _) = cluster();
+        cluster.add_operator(1, kind, NOW).unwrap();
+        report(&mut cluster, 3, 100, &[1]);
+        let (_, order) = cluster.order_now(1, NOW).unwrap();
+        assert_eq!((order.change_peer, order.transfer_leader), (None, None), "{kind}");
+        let error = cluster.add_operator(1, kind, NOW).unwrap_err().to_string();
+        assert!(error.contains("corrupted"), "{kind}: {error}");
+        assert_eq!(ordered(&mut cluster, 3), [Some(OperatorKind::ReplacePeer { store_id: 3 })], "{kind}");
+    }
+}
