@@ -181,6 +181,14 @@ sim-scheduler: setup-rust ## simulate clusters in which a store stays down and t
 sim-losses: setup-rust ## simulate clusters that permanently lose most of their stores and recover from the rest (SEEDS=0..200)
 	cargo run -p test-raftstore --bin sim -- --majority-loss --seeds $(SEEDS)
 
+.PHONY: sim-all
+sim-all: setup-rust ## simulate all workloads, administrative operations and faults together, a random subset in each seed (SEEDS=0..200)
+	cargo run -p test-raftstore --bin sim -- --all --seeds $(SEEDS)
+
+.PHONY: replay-all
+replay-all: setup-rust ## replay one seed of sim-all, and check that it is deterministic (SEED=7 TRACE=file)
+	cargo run -p test-raftstore --bin sim -- --all --replay $(or $(SEED),$(error SEED is required. Example: make replay-all SEED=7)) $(if $(TRACE),--trace $(TRACE))
+
 .PHONY: replay-txn
 replay-txn: setup-rust ## replay one seed of the transaction simulation, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
 	cargo run -p test-raftstore --bin sim -- --transactions --replay $(or $(SEED),$(error SEED is required. Example: make replay-txn SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))

@@ -13,7 +13,7 @@ use test_raftstore::sim::campaign::{Totals, inspect_seeds, run_seed, run_seeds};
 use test_raftstore::sim::disk::DiskLie;
 use test_raftstore::sim::shrink::shrink;
 use test_raftstore::sim::transactions::CallCounts;
-use test_raftstore::sim::{HarnessLie, Lies, Options, Simulation};
+use test_raftstore::sim::{HarnessLie, Lies, Options, Simulation, swarm};
 use test_raftstore::trace::default_folder;
 
 /// Five stores that are cut off from each other all the time, while nothing else goes wrong. So there are leaders that are deposed, do not know it, and
@@ -58,6 +58,19 @@ fn a_slice_of_every_campaign_is_clean() {
         let totals = run_clean(0..5, &options);
         assert!(totals.seeds == 5 && totals.outcomes.0 > 0, "clients must make progress: {totals:?}");
     }
+}
+
+#[test]
+fn a_slice_of_the_combined_campaign_is_clean() {
+    let coverage = swarm::run_seeds(0..12, 2, &default_folder(), |_, _| {}).unwrap_or_else(|it| panic!("{it}"));
+    let (missing, possible) = (coverage.missing().len(), swarm::Coverage::default().missing().len());
+    assert!(3 * missing < 2 * possible, "a third of the pairs must overlap:\n{coverage}");
+}
+
+#[test]
+fn a_combined_seed_is_deterministic() {
+    let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
+    assert_eq!(digest(), digest());
 }
 
 /// Returns how many merges were committed, and how many were not.

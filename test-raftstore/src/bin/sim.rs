@@ -17,7 +17,9 @@ use test_raftstore::sim::campaign::{Totals, inspect_seeds};
 use test_raftstore::sim::disk::DiskLie;
 use test_raftstore::sim::external::Externals;
 use test_raftstore::sim::shrink::shrink;
-use test_raftstore::sim::{HarnessLie, Options, Simulation};
+use test_raftstore::sim::swarm::{self, Coverage};
+use test_raftstore::sim::transactions::CallCounts;
+use test_raftstore::sim::{HarnessLie, Options, Report, Simulation};
 use test_raftstore::trace::default_folder;
 
 /// A run allocates and frees small things all the time.
@@ -54,6 +56,12 @@ struct Arguments {
     #[arg(long = "majority-loss", alias = "most-are-lost")]
     #[arg(conflicts_with_all = ["transactions", "self_running", "stores", "all_faults", "all_mistakes"])]
     most_are_lost: bool,
+    /// Let each seed draw its own subset of all workloads, administrative operations and faults.
+    ///
+    /// Prints the pairs of them that overlapped. A campaign of 2,000 seeds or more fails if a possible pair never did.
+    #[arg(long, conflicts_with_all = ["transactions", "self_running", "most_are_lost", "merges", "shrink", "only"])]
+    #[arg(conflicts_with_all = ["stores", "fault_seconds", "all_faults", "all_mistakes", "lie"])]
+    all: bool,
     /// Also merge regions.
     #[arg(long)]
     merges: bool,
@@ -134,9 +142,17 @@ fn main() -> ExitCode {
         tell(&mut options, lie);
     }
     match (arguments.replay, arguments.shrink) {
-        (Some(seed), _) => replay(seed, &options, arguments.trace),
+        (Some(seed), _) if arguments.all => {
+            println!("features: {}", swarm::features(seed));
+            replay(seed, || swarm::simulation(seed), arguments.trace)
+        }
+        (Some(seed), _) => replay(seed, || Simulation::new(seed, options.clone()), arguments.trace),
         (None, Some(seed)) => shrink_seed(seed, &options),
-        (None, None) => campaign(arguments.seeds, arguments.threads.map_or_else(all_cores, NonZero::get), &options),
+        (None, None) => campaign(
+            arguments.seeds,
+            arguments.threads.map_or_else(all_cores, NonZero::get),
+            (!arguments.all).then_some(&options),
+        ),
     }
 }
 
@@ -180,14 +196,17 @@ fn tell(options: &mut Options, lie: Lie) {
     }
 }
 
-fn campaign(seeds: Range<u64>, threads: usize, options: &Options) -> ExitCode {
+/// Without `options`, each seed draws its own.
+fn campaign(seeds: Range<u64>, threads: usize, options: Option<&Options>) -> ExitCode {
     println!("running seeds {}..{} on {}", seeds.start, seeds.end, counted(threads, "thread", "threads"));
     let wanted = seeds.end.saturating_sub(seeds.start);
     let started = Instant::now();
     let mut reported = started;
     let mut totals = Totals::default();
     let mut merges = [("prepared", 0), ("committed", 0), ("absorbed by snapshots", 0), ("sources left behind", 0)];
-    let outcome = inspect_seeds(seeds, threads, options, &default_folder(), |report, simulation| {
+    let mut calls = CallCounts::new();
+    let on_clean = |report: &Report, simulation: &Simulation| {
+        simulation.client_calls().into_iter().for_each(|(call, count)| *calls.entry(call).or_default() += count);
         totals.add(report);
         let run = simulation.merge_counters();
         let counts = [run.prepared, run.committed, run.by_snapshot, run.left_behind];
@@ -196,19 +215,45 @@ fn campaign(seeds: Range<u64>, threads: usize, options: &Options) -> ExitCode {
             println!("progress: {} of {wanted} seeds passed after {} s", totals.seeds, started.elapsed().as_secs());
             reported = Instant::now();
         }
-    });
-    match &outcome {
-        Ok(()) => {
+    };
+    let outcome = match options {
+        Some(options) => inspect_seeds(seeds, threads, options, &default_folder(), on_clean).map(|()| None),
+        None => swarm::run_seeds(seeds, threads, &default_folder(), on_clean).map(Some),
+    };
+    let has_passed = match &outcome {
+        Ok(coverage) => {
             print_totals(&totals);
             print_row("merges", &merges);
+            let completed = |call| (call, calls.get(&(call, "ok")).copied().unwrap_or(0));
+            print_row(
+                "maintenance",
+                &["collect_garbage", "flashback", "destroy_range", "backup", "feed"].map(completed),
+            );
+            coverage.as_ref().is_none_or(|coverage| check_coverage(coverage, wanted))
         }
-        Err(failure) => println!("{failure}"),
-    }
+        Err(failure) => {
+            println!("{failure}");
+            false
+        }
+    };
     // The benchmarks read the rate from the last line.
     let seconds = started.elapsed().as_secs_f64().max(0.001);
     let (seed_rate, step_rate) = (totals.seeds as f64 / seconds, totals.steps as f64 / seconds);
     println!("seeds passed: {}, {seed_rate:.1} seeds/s, {step_rate:.0} steps/s", totals.seeds);
-    if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints the pairs that have overlapped. Returns whether they suffice for a campaign of this many seeds.
+fn check_coverage(coverage: &Coverage, seeds: u64) -> bool {
+    println!("{coverage}");
+    let (missing, required_from) = (coverage.missing(), Coverage::SEEDS_FOR_ALL_PAIRS);
+    if seeds < required_from {
+        println!("all pairs are required in a campaign of {required_from} seeds or more");
+    } else if !missing.is_empty() {
+        println!("FAIL sim-all  these pairs never overlapped: {}", missing.join(", "));
+        println!("  check that both features still take effect, or run more seeds");
+    }
+    seeds < required_from || missing.is_empty()
 }
 
 /// Prints what the seeds have exercised, one topic per line.
@@ -253,10 +298,10 @@ fn print_row(topic: &str, counts: &[(&str, u64)]) {
     }
 }
 
-fn replay(seed: u64, options: &Options, file: Option<PathBuf>) -> ExitCode {
-    let mut first = Simulation::new(seed, options.clone());
+fn replay(seed: u64, simulation: impl Fn() -> Simulation, file: Option<PathBuf>) -> ExitCode {
+    let mut first = simulation();
     let outcome = first.run();
-    let mut second = Simulation::new(seed, options.clone());
+    let mut second = simulation();
     let again = second.run();
     let same = first.trace().digest() == second.trace().digest()
         && first.trace().to_json_lines() == second.trace().to_json_lines()

@@ -83,7 +83,8 @@ impl Simulation {
         let loaded = store.running.as_ref().map(|running| running.parts.router.region_ids()).unwrap_or_default();
         for state in store.region_states().iter() {
             let region = state.region.as_ref().map_or(0, |region| region.id);
-            let expected = state.state() != PeerState::Tombstone;
+            let is_given_up = state.state() == PeerState::Unavailable && !store.before_repairs.is_empty();
+            let expected = state.state() != PeerState::Tombstone && !is_given_up;
             if expected != loaded.contains(&region) {
                 let details = format!(
                     "store {id} has region {region} in state {} on disk, but it started peers for regions {loaded:?}",
@@ -217,7 +218,8 @@ impl Simulation {
     }
 
     pub(super) fn on_restart(&mut self, id: u64, incarnation: u64) -> Result<(), Broken> {
-        let is_wanted = |store: &SimStore| store.incarnation == incarnation && store.running.is_none();
+        let is_wanted =
+            |store: &SimStore| store.incarnation == incarnation && store.running.is_none() && !store.is_kept_down;
         if self.is_given_up(id) || !self.stores.get(&id).is_some_and(is_wanted) {
             return Ok(());
         }

@@ -104,7 +104,19 @@ pub fn inspect_seeds(
     threads: usize,
     options: &Options,
     folder: &Path,
-    on_clean: impl FnMut(&Report, &Simulation) + Send,
+    mut on_clean: impl FnMut(&Report, &Simulation) + Send,
+) -> Result<(), Box<Failure>> {
+    let prepare = |seed| (Simulation::new(seed, options.clone()), ());
+    run_each(seeds, threads, folder, prepare, |report, simulation, ()| on_clean(report, simulation))
+}
+
+/// Runs the simulation that `prepare` makes of each seed. Its second result is passed on to `on_clean`.
+pub(super) fn run_each<T>(
+    seeds: Range<u64>,
+    threads: usize,
+    folder: &Path,
+    prepare: impl Fn(u64) -> (Simulation, T) + Sync,
+    on_clean: impl FnMut(&Report, &Simulation, T) + Send,
 ) -> Result<(), Box<Failure>> {
     let next = AtomicU64::new(seeds.start);
     let on_clean = Mutex::new(on_clean);
@@ -116,9 +128,9 @@ pub fn inspect_seeds(
             if seed >= seeds.end || is_over() {
                 return;
             }
-            let mut simulation = Simulation::new(seed, options.clone());
+            let (mut simulation, extra) = prepare(seed);
             match run_and_trace(&mut simulation, folder) {
-                Ok(report) => (lock(&on_clean))(&report, &simulation),
+                Ok(report) => (lock(&on_clean))(&report, &simulation, extra),
                 Err(failure) if !is_over() => *lock(&first_failure) = Some(failure),
                 Err(_) => {}
             }

@@ -8,6 +8,7 @@ use prost::Message;
 use proto::raft_serverpb::RaftLocalState;
 use storage::{Cf, Durability, Engine, Error, MemEngine, Modify, Reader, Result, TableWriter, WriteBatch};
 
+use super::commit_log::CommitLog;
 use super::crash_points::{Description, Disk, INGESTED, Unsynced, Watch, of_batch, of_sync, of_tables};
 use crate::rng::SeededRng;
 
@@ -31,12 +32,14 @@ pub struct SimDisk {
     lie: Option<DiskLie>,
     /// Who numbers the changes of this disk.
     watch: Option<(Watch, Disk)>,
+    /// Where the commits that it stores are recorded.
+    pub(super) commits: Option<CommitLog>,
 }
 
 impl SimDisk {
     /// An empty disk.
     pub fn new(lie: Option<DiskLie>) -> Self {
-        Self { engine: MemEngine::new(), lie, watch: None }
+        Self { engine: MemEngine::new(), lie, watch: None, commits: None }
     }
 
     /// The same disk, watched.
@@ -46,7 +49,7 @@ impl SimDisk {
 
     /// A copy of it as it is now, honest and without faults.
     pub fn copied(&self) -> Self {
-        Self { engine: self.engine.copied(), lie: None, watch: None }
+        Self { engine: self.engine.copied(), lie: None, watch: None, commits: None }
     }
 
     /// The engine behind it.
@@ -62,7 +65,7 @@ impl SimDisk {
 
     /// The power fails. Of the un-synced batches the first `survivors` survive.
     pub(super) fn crash_to(&self, survivors: usize) -> Self {
-        let found = Self { engine: self.engine.crash(survivors), lie: self.lie, watch: self.watch.clone() };
+        let found = Self { engine: self.engine.crash(survivors), ..self.clone() };
         if self.lie == Some(DiskLie::ForgetVote) {
             found.forget_votes();
         }
@@ -161,6 +164,9 @@ impl Engine for SimDisk {
     }
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
+        if let Some(commits) = &self.commits {
+            commits.record(batch.ops(), &self.engine);
+        }
         let Some((watch, disk)) = &self.watch else { return self.write_or_lie(batch, durability) };
         if batch.is_empty() && durability == Durability::Buffered {
             return self.write_or_lie(batch, durability); // changes nothing

@@ -15,6 +15,7 @@ use test_raft::panics::capture;
 
 use super::client::{Client, Workload};
 use super::event::{Event, Queued};
+use super::extension::Extensions;
 use super::external::{External, Externals, Gate};
 use super::finish::{HEALTHY_WORK, Stage};
 use super::key_shapes::KeyShapes;
@@ -104,6 +105,13 @@ pub struct Report {
     pub digest: u64,
 }
 
+/// Who supplies the transactional clients and the administrator of a run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cast {
+    BuiltIn,
+    Extensions,
+}
+
 /// One seed in progress.
 pub struct Simulation {
     pub(super) seed: u64,
@@ -165,6 +173,7 @@ pub struct Simulation {
     pub(super) occasions: Occasions,
     pub(super) key_shapes: Option<KeyShapes>,
     pub(super) merges: Merges,
+    pub(super) extensions: Extensions,
     pub(super) heard: Heard,
     pub(super) timings: Timings,
     pub(super) partitions: Partitions,
@@ -177,6 +186,10 @@ pub struct Simulation {
 impl Simulation {
     /// Prepares a run: draws the cluster, its settings, its clients and its faults.
     pub fn new(seed: u64, options: Options) -> Self {
+        Self::with_cast(seed, options, Cast::BuiltIn)
+    }
+
+    pub(super) fn with_cast(seed: u64, options: Options, cast: Cast) -> Self {
         let mut setup = SeededRng::stream(seed, "setup");
         let stores = options.stores.unwrap_or_else(|| *setup.pick(&[1, 3, 3, 4, 5]).unwrap_or(&3));
         let clients = options.clients.unwrap_or_else(|| setup.within(1..=8));
@@ -223,7 +236,10 @@ impl Simulation {
             stores: Stores::new(),
             config,
             layout,
-            transactions: Transactions::new(seed, options.transactions, &scheduler, &truth),
+            transactions: match cast {
+                Cast::BuiltIn => Transactions::new(seed, options.transactions, &scheduler, &truth),
+                Cast::Extensions => Transactions::for_extensions(seed, &scheduler, &truth),
+            },
             scheduler,
             logger: Logger::root(Discard, o!()),
             view: ClusterView::default(),
@@ -264,6 +280,7 @@ impl Simulation {
             occasions: Occasions::draw(seed, &options),
             key_shapes: None,
             merges: Merges::new(seed),
+            extensions: Extensions::default(),
             heard: Heard::default(),
             timings: Timings::new(seed, &options),
             partitions: Partitions::new(seed, &options, mix, &store_ids),
@@ -283,7 +300,10 @@ impl Simulation {
             simulation.push(at, Event::Fault { number, fault });
         }
         simulation.push(heal_at, Event::Heal);
-        simulation.push(VirtualTime::from_micros(OPERATOR_INTERVAL), Event::Operator);
+        match cast {
+            Cast::BuiltIn => simulation.push(VirtualTime::from_micros(OPERATOR_INTERVAL), Event::Operator),
+            Cast::Extensions => simulation.push(VirtualTime::ZERO, Event::Extensions),
+        }
         if simulation.options.members_change {
             simulation.push(VirtualTime::from_micros(MEMBER_INTERVAL), Event::MemberWish);
         }
@@ -404,7 +424,7 @@ impl Simulation {
         while self.stage != Stage::Done {
             self.run_event()?;
         }
-        Ok(())
+        self.finish_checkers()
     }
 
     /// Runs the next event.
@@ -476,6 +496,7 @@ impl Simulation {
             Event::Heal => self.on_heal(),
             Event::Progress => self.on_progress(),
             Event::Trial => self.on_trial(),
+            Event::Extensions => self.step_extensions(),
         }
     }
 }

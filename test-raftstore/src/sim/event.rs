@@ -145,6 +145,8 @@ pub(super) enum Event {
     Progress,
     /// The requests that test a partial partition advance.
     Trial,
+    /// The workloads and checkers of `extension.rs` get their turn.
+    Extensions,
 }
 
 impl Event {

@@ -116,6 +116,7 @@ impl Simulation {
     }
 
     pub(super) fn on_progress(&mut self) -> Result<(), Broken> {
+        self.step_extensions()?;
         let probe_done =
             self.clients.get(&PROBE).is_some_and(|probe| probe.script.as_ref().is_some_and(VecDeque::is_empty));
         let all_idle = self.clients.values().all(|client| client.current.is_none()) && self.transactions.are_idle();
@@ -163,7 +164,7 @@ impl Simulation {
         if let Some(probe) = self.clients.get_mut(&PROBE) {
             probe.script = Some(script);
         }
-        if self.options.transactions {
+        if self.options.transactions && !self.transactions.desk.has_extensions {
             self.transactions.audit(self.seed);
         }
         self.stage = Stage::Reading;
@@ -185,7 +186,7 @@ impl Simulation {
         if self.stores.values().any(|store| store.running.is_none()) {
             return false;
         }
-        if self.local_reads.held_up > 0 {
+        if self.local_reads.held_up > 0 || self.pending_workloads().next().is_some() {
             return false;
         }
         // A split may wait for ids that got lost; it is given up some ticks later.
@@ -311,10 +312,12 @@ impl Simulation {
         let regions = self.newest_regions();
         let members = self.unsettled_members();
         let too_large = self.too_large_region();
+        let pending: Vec<_> = self.pending_workloads().collect();
         let id = match self.stage {
             // A range that is in no region on any disk has no store to wait for.
             _ if check_cover(&regions).is_err() => "S-COVER",
             _ if regions.iter().any(|region| leaderless(region.id)) => "L-LEADER",
+            _ if !pending.is_empty() => pending[0].0,
             Stage::Settling if self.at_a_transaction() => "T-ANSWER",
             Stage::Draining | Stage::Reading if !self.transactions.are_idle() => "T-PROGRESS",
             Stage::Settling if check_cover(&self.scheduler.regions()).is_err() => "L-REGION-KNOWN",
@@ -330,7 +333,7 @@ impl Simulation {
             false => format!("the faults ended at {healed}; at {now} the run still waits for {goal}\n"),
         };
         details += &self.transactions.describe();
-        if let Some((_, reason)) = members {
+        for (_, reason) in pending.into_iter().chain(members) {
             let _ = writeln!(details, "{reason}");
         }
         if let Some(region) = too_large {

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::keyspace::of_region;
 use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
 use raftstore::region::peer_on_store;
@@ -64,7 +65,10 @@ impl Simulation {
         let regions = self.newest_regions();
         let all: Vec<u64> = self.stores.keys().copied().collect();
         for _ in 0..10 {
-            let mut lost = BTreeSet::new();
+            // Recovery waits for a store with a corrupted replica, until that store is removed too.
+            let is_corrupted =
+                |store: &&SimStore| store.region_states().iter().any(|it| it.state() == PeerState::Unavailable);
+            let mut lost: BTreeSet<u64> = self.stores.values().filter(is_corrupted).map(|store| store.id).collect();
             while 2 * lost.len() < all.len() {
                 lost.extend(self.crash_rng.pick(&all));
             }
@@ -82,11 +86,19 @@ impl Simulation {
     fn has_whole(&self, region: &Region, store: &SimStore) -> bool {
         let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
         let states = store.region_states();
-        let whole = states.iter().filter(|state| state.state() == PeerState::Normal);
+        let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
         let own = whole.filter_map(|state| state.region.as_ref()).find(|own| own.id == region.id);
         let peer = self.view.peers.get(&PeerKey { store: store.id, region: region.id });
         let is_at_rest = peer.is_some_and(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
-        own.is_some_and(|own| version(own) == version(region)) && is_at_rest
+        // Flashbacks and merges that were rolled back change the version, but not the range.
+        let has_same_keys = |own: &Region| match self.transactions.desk.has_extensions {
+            true => {
+                (&own.start_key, &own.end_key, of_region(own))
+                    == (&region.start_key, &region.end_key, of_region(region))
+            }
+            false => version(own) == version(region),
+        };
+        own.is_some_and(has_same_keys) && is_at_rest
     }
 
     fn committed_and_left(&self, lost: &BTreeSet<u64>) -> Left {
@@ -112,6 +124,7 @@ impl Simulation {
     /// All that was seen of the lost ones, and of what they had.
     fn forget_the_past(&mut self) {
         self.clients.clear();
+        self.transactions.tasks.abandon_clients();
         self.outstanding.clear();
         self.answers.take();
         self.invariants.forget_the_past();
@@ -119,6 +132,7 @@ impl Simulation {
         self.region_records = RegionRecords::default();
         self.region_history = RegionHistory::new(false);
         self.graveyard = Graveyard::default();
+        self.merges.forget_the_past();
         self.heard = Heard::default();
         self.stores.values_mut().for_each(|store| store.checked = None);
     }
@@ -143,7 +157,9 @@ impl Simulation {
 
     /// S-LEFT, when all is at rest again.
     pub(super) fn check_left(&self) -> Result<(), Broken> {
-        for (region, (index, term)) in self.left.iter().flatten() {
+        for (region, (index, term)) in
+            self.left.iter().flatten().filter(|(region, _)| !self.merges.is_absorbed(**region))
+        {
             let has = |peer: &PeerView| peer.log.term(*index).map_or(peer.truncated >= *index, |own| own == *term);
             let peers: Vec<&PeerView> = self.view.region(*region).collect();
             if peers.is_empty() || !peers.iter().all(|peer| has(peer)) {

@@ -19,7 +19,7 @@ use raftstore::metrics::Metrics;
 use raftstore::orders::command_of;
 use raftstore::region::contains_key;
 use raftstore::{AdminCommand, keys};
-use scheduler::state::OperatorKind;
+use scheduler::state::{OperatorKind, StoreInfo};
 use storage::{Cf, Reader};
 
 use super::disk::SimDisk;
@@ -29,7 +29,7 @@ use super::external::External;
 use super::finish::Stage;
 use super::operator::OPERATOR;
 use super::partitions::Node;
-use super::records::in_use;
+use super::records::{in_use, of_region};
 use super::region_check::in_short;
 use super::store::SimStore;
 use super::world::CallId;
@@ -263,6 +263,9 @@ impl Simulation {
     /// It has arrived.
     pub(super) fn on_order(&mut self, store: u64, answer: RegionHeartbeatResponse) -> Result<(), Broken> {
         let Some((header, request)) = command_of(answer) else { return Ok(()) };
+        if request.change_peer.is_some() && self.has_unreported_repair(header.region_id) {
+            return Ok(());
+        }
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
         let incarnation = sim_store.incarnation;
         let Some(router) = sim_store.running.as_ref().map(|running| running.parts.router.clone()) else {
@@ -274,6 +277,16 @@ impl Simulation {
         self.outstanding.insert(call, (store, incarnation));
         router.admin(AdminCommand { header, request, callback: self.answers.on_admin(call) });
         self.after_step(store, &[])
+    }
+
+    /// Whether a replica has lost its log, and the scheduler does not know that yet. Removing a voter now can lose the
+    /// majority, which is another simulation's subject.
+    fn has_unreported_repair(&self, region: u64) -> bool {
+        self.stores.values().filter(|store| !store.before_repairs.is_empty()).any(|store| {
+            let is_reported = |it: &StoreInfo| it.damaged_regions().contains(&region);
+            of_region(&store.region_states(), region).is_some_and(|state| state.state() == PeerState::Unavailable)
+                && self.scheduler.call(|it| it.stores().get(store.id).is_ok_and(is_reported)) != Some(true)
+        })
     }
 
     /// Checks tombstones and memberships on a store that has written. Now and then a store that has just written a tombstone crashes

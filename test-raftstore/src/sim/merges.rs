@@ -79,6 +79,12 @@ impl Merges {
         self.absorbed.contains_key(&region_id)
     }
 
+    /// A merge that only lost stores had committed is undone.
+    pub(super) fn forget_the_past(&mut self) {
+        self.absorbed.clear();
+        self.versions.clear();
+    }
+
     /// Checks a store's records. Returns whether one of its replicas has just frozen.
     fn check(&mut self, store: u64, states: &[RegionLocalState]) -> Result<bool, String> {
         let mut has_frozen = false;
@@ -152,9 +158,11 @@ impl Simulation {
     pub(super) fn unfinished_merge(&self) -> Option<(&'static str, String)> {
         let mut frozen = self.merges.frozen.iter().filter(|(store, _)| self.stores.contains_key(store));
         let frozen = frozen.next().map(|(store, region)| format!("region {region} is still frozen on store {store}"));
-        let orphan = self.view.peers.keys().find(|key| self.merges.is_absorbed(key.region));
-        let orphan =
-            orphan.map(|key| format!("store {} still has a peer of absorbed region {}", key.store, key.region));
+        let orphan = self.stores.values().find_map(|store| {
+            let router = &store.running.as_ref()?.parts.router;
+            let region = self.merges.absorbed.keys().find(|region| router.has_peer(**region))?;
+            Some(format!("store {} still has a peer of absorbed region {region}", store.id))
+        });
         frozen.or(orphan).map(|reason| ("L-MERGE", reason))
     }
 }

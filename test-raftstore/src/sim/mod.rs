@@ -46,6 +46,8 @@
 //! | `store.rs`, `disk.rs`, `durable.rs`, `world`, `observe.rs` | one store, its disks, what a crash would leave of them, its surroundings, and a look into it |
 //! | `records.rs` | what a store's disk says of its regions, decoded |
 //! | `campaign.rs` | many seeds |
+//! | `extension.rs` | the traits of workloads and checkers that keep their own state |
+//! | `swarm/`, `commit_log.rs` | the campaign in which all features meet, and its record of the true history |
 //! | `placement_check.rs` | rules for a scheduler that is in charge |
 //! | `partitions/` | cuts between stores, the scheduler and clients, and what must be served during them |
 //! | `timing.rs` | stores with different election timeouts |
@@ -63,11 +65,13 @@ mod by_hand;
 pub mod campaign;
 pub(crate) mod client;
 mod client_check;
+mod commit_log;
 pub mod crash_points;
 pub mod disk;
 mod driver;
 mod durable;
 mod event;
+mod extension;
 mod feed_check;
 mod finish;
 mod forgotten_check;
@@ -106,6 +110,7 @@ mod state_check;
 mod store;
 mod store_clock;
 mod stream_check;
+pub mod swarm;
 mod threads;
 mod timing;
 mod traffic;

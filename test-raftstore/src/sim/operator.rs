@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use proto::metapb::Region;
+use proto::raft_cmdpb::AdminRequest;
 use raftstore::AdminCommand;
 use raftstore::region::contains_key;
 use raftstore::split::bound_for_raw;
@@ -102,16 +103,24 @@ impl Simulation {
         let Some(store) = leader.or_else(|| self.rng.pick(&region.peers).map(|peer| peer.store_id)) else {
             return Ok(());
         };
-        let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
-        let incarnation = sim_store.incarnation;
-        let Some(router) = sim_store.running.as_ref().map(|running| running.parts.router.clone()) else {
+        if self.stores.get(&store).is_none_or(|store| store.running.is_none()) {
             return Ok(());
-        };
+        }
         // The usual rate of occasions keeps stores from being stopped all the time.
         if !is_fast || self.wishes.is_multiple_of(SHAPED_SPEEDUP) {
             self.on_occasion(store, region.id);
         }
         let request = request.unwrap_or_else(|| split_request_at(self.draw_split_keys(&region)));
+        self.send_admin(store, &region, request)
+    }
+
+    /// Gives an admin command to a region's peer on `store`, if that runs. The response is ignored.
+    pub(super) fn send_admin(&mut self, store: u64, region: &Region, request: AdminRequest) -> Result<(), Broken> {
+        let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
+        let incarnation = sim_store.incarnation;
+        let Some(router) = sim_store.running.as_ref().map(|running| running.parts.router.clone()) else {
+            return Ok(());
+        };
         self.operator_calls += 1;
         let call = CallId { client: OPERATOR, call: self.operator_calls };
         match request.splits.as_ref().map(|splits| splits.requests.len() as u64) {
@@ -120,7 +129,7 @@ impl Simulation {
         }
         self.outstanding.insert(call, (store, incarnation));
         let peer = region.peers.iter().find(|peer| peer.store_id == store).copied().unwrap_or_default();
-        router.admin(AdminCommand { header: header(&region, peer), request, callback: self.answers.on_admin(call) });
+        router.admin(AdminCommand { header: header(region, peer), request, callback: self.answers.on_admin(call) });
         self.after_step(store, &[])
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use proto::eraftpb::MessageType;
 use proto::raft_serverpb::{PeerState, RaftMessage};
 use raftstore::Engines;
 use raftstore::store::check_sender;
@@ -13,7 +14,7 @@ use super::event::Event;
 use super::meta_check::check_restoring;
 use super::mistakes::{CLUSTER_ID, ident};
 use super::pollers::Lent;
-use super::records::{Records, in_use};
+use super::records::{Records, in_use, of_region};
 use super::size_check::check_bound;
 use super::store::{Polled, Running, Stores};
 use super::threads::Failed;
@@ -27,7 +28,7 @@ struct Disks<'a>([&'a Stores; 2]);
 impl DiskProbe for Disks<'_> {
     fn durable_entry(&self, store: u64, region: u64, peer: u64, index: u64) -> DurableEntry {
         let store = self.0.iter().find_map(|stores| stores.get(&store));
-        store.map_or(DurableEntry::Missing, |store| store.durable().entry(region, peer, index))
+        store.map_or(DurableEntry::Missing, |store| store.acknowledged_entry(region, peer, index))
     }
 }
 
@@ -214,7 +215,10 @@ impl Simulation {
         }
         let broken = |id, details| Broken { kind: FailureKind::Safety, id, details };
         check_restoring(store, &states).map_err(|details| broken("S-SNAP-RANGE", details))?;
-        let checked = self.region_records.check(store, &in_use(&states));
+        // A neighbour may take over the range of a replica that was given up.
+        let mut intact = in_use(&states);
+        intact.retain(|it| of_region(&states, it.id).is_some_and(|state| state.state() != PeerState::Unavailable));
+        let checked = self.region_records.check(store, &intact);
         checked.map_err(|(id, details)| broken(id, details))?;
         self.region_records.check_boundaries(store, &in_use(&states)).map_err(|(id, details)| broken(id, details))?;
         self.check_merges(store, &states)?;
@@ -262,6 +266,11 @@ impl Simulation {
         }
         if check_sender(&ident(CLUSTER_ID, to), Some(&ident(CLUSTER_ID, from))).is_err() {
             self.note("drop", to, region, vec![("from", from.into()), ("why", "refused".into())]);
+            return Ok(());
+        }
+        let is_append = message.message.as_ref().is_some_and(|inner| inner.msg_type() == MessageType::MsgAppend);
+        if is_append && self.stores.get(&to).is_some_and(|store| store.drops_appends) {
+            self.note("drop", to, region, vec![("from", from.into()), ("why", "loss".into())]);
             return Ok(());
         }
         let Some(running) = self.stores.get_mut(&to).and_then(|store| store.running.as_mut()) else {

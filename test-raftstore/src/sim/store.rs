@@ -39,7 +39,7 @@ use super::waiting_reads::WaitingReads;
 use super::world::{Outbox, SimScheduler};
 use crate::faults::HEALTHY_SYNC;
 use crate::rng::SeededRng;
-use crate::view::{ClusterView, PeerKey};
+use crate::view::{ClusterView, DurableEntry, PeerKey};
 
 /// The stages of a running store.
 pub struct Running {
@@ -100,6 +100,14 @@ pub struct SimStore {
     pub lends_pollers: bool,
     /// What it has sent and the network has not got yet.
     pub outbox: Outbox,
+    /// It is not restarted, even after healing.
+    pub(super) is_kept_down: bool,
+    /// `MsgAppend` does not reach it, while all other messages do.
+    pub(super) drops_appends: bool,
+    /// The free space of its disk, while that is scarce.
+    pub(super) free_bytes: Option<u64>,
+    /// Its disks before each repair of its Raft log. They hold the entries that it had acknowledged.
+    pub(super) before_repairs: Vec<Engines<SimDisk>>,
     /// What its kv disk says of its regions.
     records: RecordCache,
     /// The records that were checked last.
@@ -141,6 +149,10 @@ impl SimStore {
             clock: None,
             lends_pollers: false,
             outbox: Outbox::default(),
+            is_kept_down: false,
+            drops_appends: false,
+            free_bytes: None,
+            before_repairs: Vec::new(),
             records: RecordCache::default(),
             checked: None,
             slept: 0,
@@ -340,6 +352,13 @@ impl SimStore {
             )),
             None => Ok(()),
         }
+    }
+
+    /// What it has made durable at an index of a peer's log, even if that log was corrupted later.
+    pub(super) fn acknowledged_entry(&self, region: u64, peer: u64, index: u64) -> DurableEntry {
+        let disks = [&self.engines].into_iter().chain(self.before_repairs.iter().rev());
+        let mut entries = disks.map(|engines| Durable { store: self.id, engines }.entry(region, peer, index));
+        entries.find(|entry| *entry != DurableEntry::Missing).unwrap_or(DurableEntry::Missing)
     }
 
     /// What a power failure now would leave.

@@ -167,7 +167,8 @@ fn try_bug(tree: &Tree, zoo: &Zoo, patch: &Patch, quick: bool) -> Result<Row> {
     let seeds = runs.then(|| patch.seeds.as_deref().unwrap_or(zoo.seeds));
     if let Some(seeds) = seeds {
         tree.build(zoo.judge, zoo.campaign).map_err(|error| applied.blame(error))?;
-        noticed.campaign = tree.campaign(zoo.campaign, &[zoo.flags, &["--seeds", seeds]].concat())?;
+        let flags = patch.simulation.as_ref().map_or(zoo.flags.to_vec(), |flags| flags.split(' ').collect());
+        noticed.campaign = tree.campaign(zoo.campaign, &[&flags[..], &["--seeds", seeds]].concat())?;
     }
     for tests in &patch.tests {
         if !quick || noticed.is_in_doubt(&patch.rules) {

@@ -5,6 +5,7 @@
 //! Rules: R-COMMIT-TERM
 //! Project: 2b          (optional: its graded tests run, too)
 //! Seeds: 0..2000       (optional: where the campaign's usual range is too short)
+//! Simulation: --all    (optional: flags in place of those of the crate's usual campaign)
 //! Tests: raftstore/stores a_vote_that_comes_before_the_split    (optional, may stand there more than once)
 //!
 //! diff --git …
@@ -29,6 +30,8 @@ pub struct Patch {
     pub rules: Vec<String>,
     /// The project of the lab that it belongs to.
     pub project: Option<String>,
+    /// Flags that select another campaign.
+    pub simulation: Option<String>,
     /// Seeds for the campaign.
     pub seeds: Option<String>,
     /// Tests that notice it.
@@ -89,7 +92,15 @@ fn read(path: PathBuf) -> Result<Patch> {
         return Err(Error::Patch { path, reason });
     }
     let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Patch { name, rules, project: field("Project"), seeds: field("Seeds"), tests, path })
+    Ok(Patch {
+        name,
+        rules,
+        project: field("Project"),
+        simulation: field("Simulation"),
+        seeds: field("Seeds"),
+        tests,
+        path,
+    })
 }
 
 #[cfg(test)]

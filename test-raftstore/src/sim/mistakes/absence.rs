@@ -17,7 +17,7 @@ const SCHEDULERS_PATIENCE: u64 = 20_000_000;
 /// A store that was given up.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Absent {
-    store: u64,
+    pub(super) store: u64,
     until: VirtualTime,
 }
 

@@ -85,6 +85,12 @@ impl Consequences {
     pub fn new(rng: SeededRng) -> Self {
         Self { rng, outsiders: BTreeMap::new(), absent: None, counters: MistakeCounters::default() }
     }
+
+    /// Whether a store is absent, or a second process runs under its id.
+    pub fn involve(&self, store: u64) -> bool {
+        self.absent.is_some_and(|absent| absent.store == store)
+            || self.outsiders.values().any(|outsider| outsider.ident.store_id == store)
+    }
 }
 
 /// How a store names itself.

@@ -33,6 +33,11 @@ impl Simulation {
     pub(super) fn refuse_copy(&mut self, store: u64) -> Result<(), Broken> {
         let now_ms = self.clock.now().as_micros() / 1000;
         self.note("second start", store, 0, Vec::new());
+        // A rebuilt scheduler cannot tell the original from the copy until one of them has registered.
+        if self.scheduler.call(|it| it.stores().get(store).is_ok_and(|known| known.meta.incarnation > 0)) == Some(false)
+        {
+            return Ok(());
+        }
         match self.scheduler.admits_elsewhere(store, now_ms) {
             false => Ok(()),
             true => {

@@ -47,6 +47,8 @@ pub struct Letter {
     /// The region that it is for.
     pub region: u64,
     run: Rc<dyn Fn(Service) -> Work>,
+    /// Lets the sender count the copies that are still in flight.
+    pub(super) token: Option<Arc<()>>,
 }
 
 impl Letter {
@@ -78,7 +80,7 @@ impl Letter {
             let work = work(service);
             Box::pin(async move { Box::new(work.await) as Reply })
         };
-        Self { name, region, run: Rc::new(run) }
+        Self { name, region, run: Rc::new(run), token: None }
     }
 
     /// Asks for changes.
@@ -87,7 +89,7 @@ impl Letter {
             let fetch = fetch.clone();
             Box::pin(async move { Box::new(service.changes.fetch(fetch, &service.commands).await) as Reply })
         };
-        Self { name: "Fetch", region: 0, run: Rc::new(run) }
+        Self { name: "Fetch", region: 0, run: Rc::new(run), token: None }
     }
 
     /// A store does what it says.
@@ -122,6 +124,8 @@ pub enum Wish {
     Pause(u64, oneshot::Sender<()>),
     /// A client's process does something beside its transactions.
     Spawn(u64, Pin<Box<dyn Future<Output = ()> + Send>>),
+    /// A client adds a line to the trace.
+    Log(String),
 }
 
 /// Where the commands of stores leave their wishes. They go from thread to thread in production, so these have to be `Send`.
@@ -227,7 +231,7 @@ pub struct Desk {
     history: RefCell<History>,
     counters: RefCell<TransactionCounters>,
     fed: RefCell<Fed>,
-    pub(super) shares: RefCell<Shares>,
+    pub(in crate::sim) shares: RefCell<Shares>,
     pub(super) gc: GcWorld,
     pub(super) tenants: Tenants,
     calls: RefCell<CallCounts>,
@@ -237,9 +241,21 @@ pub struct Desk {
     last_sent: RefCell<BTreeMap<u64, (&'static str, u64)>>,
     /// No more transactions are to be begun.
     is_closed: Cell<bool>,
+    /// Extensions run the clients, the stores' GC and expiry jobs, and the check of the history. The safe points are
+    /// then those of the run's scheduler instead of `gc`, and may pass running transactions.
+    pub(in crate::sim) has_extensions: bool,
 }
 
 impl Desk {
+    pub(super) fn for_extensions() -> Self {
+        Self { has_extensions: true, ..Self::default() }
+    }
+
+    /// Adds a line to the trace.
+    pub(in crate::sim) fn log(&self, line: String) {
+        self.wish(Wish::Log(line));
+    }
+
     /// Leaves a wish.
     pub fn wish(&self, wish: Wish) {
         if let Wish::Send { client, letter, .. } = &wish {

@@ -83,7 +83,7 @@ impl Simulation {
             TransactionEvent::GiveUp { call } => drop(self.transactions.calls.remove(&call)),
             TransactionEvent::Timestamp(client) => {
                 let now_ms = self.clock.now().as_micros() / 1000;
-                let ts = self.transactions.next_timestamp(now_ms, self.stage == Stage::Faults);
+                let ts = self.transactions.next_timestamp(now_ms, self.has_delays());
                 let delay = self.transactions.rng.within(20..=1_000);
                 self.push_transaction(delay, TransactionEvent::Timestamped(ts, client));
             }
@@ -93,10 +93,14 @@ impl Simulation {
         Ok(())
     }
 
+    fn has_delays(&self) -> bool {
+        self.stage == Stage::Faults && self.transactions.has_delays
+    }
+
     /// How long something takes. While there are faults a process may stand still, or the scheduler be away, for longer than anybody leads.
     fn draw_wait(&mut self, usual: RangeInclusive<u64>) -> u64 {
-        let rng = &mut self.transactions.rng;
-        let stands_still = self.stage == Stage::Faults && rng.chance(3);
+        let (has_delays, rng) = (self.has_delays(), &mut self.transactions.rng);
+        let stands_still = has_delays && rng.chance(3);
         rng.within(if stands_still { 0..=LONGEST_STANDSTILL } else { usual })
     }
 
@@ -111,7 +115,9 @@ impl Simulation {
             }
         };
         // In production a store learns a safe point well before any store deletes below it.
-        if let Some((_, service)) = store.and_then(|store| self.transactions.services.get(&store)) {
+        if let Some((_, service)) = store.and_then(|store| self.transactions.services.get(&store))
+            && !self.transactions.desk.has_extensions
+        {
             self.transactions.desk.gc.tell(service.commands.safe_point());
         }
         self.transactions.desk.history().forget_before(self.transactions.desk.gc.safe_point());
@@ -150,45 +156,52 @@ impl Simulation {
             }
             Wish::Pause(micros, client) => self.push_transaction(micros, TransactionEvent::Paused(client)),
             Wish::Spawn(client, work) => self.transactions.tasks.spawn(Owner::Client(client), work),
+            Wish::Log(line) => self.note("program", 0, 0, vec![("what", line.into())]),
         }
     }
 
     /// When a message arrives: once as a rule; while there are faults also twice, or much later, or never.
     fn draw_arrivals(&mut self) -> Vec<u64> {
-        let rng = &mut self.transactions.rng;
+        let (has_delays, rng) = (self.has_delays(), &mut self.transactions.rng);
         if self.stage != Stage::Faults {
             return vec![rng.within(50..=1_000)];
         }
         let copies = if rng.chance(self.client_loss_permille) { 0 } else { 1 + usize::from(rng.chance(40)) };
         let delay = |rng: &mut crate::rng::SeededRng| {
-            if rng.chance(30) { rng.within(1_000..=1_000_000) } else { rng.within(50..=1_000) }
+            if has_delays && rng.chance(30) { rng.within(1_000..=1_000_000) } else { rng.within(50..=1_000) }
         };
         (0..copies).map(|_| delay(rng)).collect()
     }
 
+    /// The services of a store's present life; `None` while it is down.
+    pub(in crate::sim) fn service_of(&mut self, store: u64) -> Option<Service> {
+        let (sim_store, transactions) = (self.stores.get(&store)?, &mut self.transactions);
+        let (incarnation, router) = (sim_store.incarnation, &sim_store.running.as_ref()?.parts.router);
+        if let Some((_, service)) = transactions.services.get(&store).filter(|(life, _)| *life == incarnation) {
+            return Some(service.clone());
+        }
+        let outside = Arc::new(transactions.desk.stores.clone());
+        let commands = TxnStore::new(raftstore::RaftStorage::new(router.clone()), Limits::default());
+        let commands = commands.with_timestamps(outside.clone()).with_waiting(outside, LockWaits::default());
+        if transactions.desk.has_extensions {
+            commands.safe_point().suspect(u64::MAX); // Until its GC job has started.
+        }
+        let changes = Rc::new(ChangeService::new(router.clone(), sim_store.engines.kv.clone()));
+        let service = Service { commands, changes };
+        transactions.services.insert(store, (incarnation, service.clone()));
+        Some(service)
+    }
+
     /// A command reaches its store, which works on it from now on.
     fn on_command(&mut self, call: u64, store: u64, letter: Letter) {
-        let Some(sim_store) = self.stores.get(&store) else { return };
-        let incarnation = sim_store.incarnation;
-        let Some(running) = &sim_store.running else {
+        let Some(incarnation) = self.stores.get(&store).map(|store| store.incarnation) else { return };
+        let Some(service) = self.service_of(store) else {
             // The connection is refused.
             self.transactions.calls.remove(&call);
             return;
         };
-        let (router, kv) = (running.parts.router.clone(), sim_store.engines.kv.clone());
         self.note("txn arrive", store, letter.region, vec![("call", call.into()), ("what", letter.name.into())]);
         let transactions = &mut self.transactions;
-        let service = match transactions.services.get(&store) {
-            Some((life, service)) if *life == incarnation => service.clone(),
-            _ => {
-                let outside = Arc::new(transactions.desk.stores.clone());
-                let commands = TxnStore::new(raftstore::RaftStorage::new(router.clone()), Limits::default());
-                let commands = commands.with_timestamps(outside.clone()).with_waiting(outside, LockWaits::default());
-                let service = Service { commands, changes: Rc::new(ChangeService::new(router, kv)) };
-                transactions.services.insert(store, (incarnation, service.clone()));
-                service
-            }
-        };
         // What a thread does once a second in production.
         if transactions.rng.chance(50) {
             let service = service.clone();

@@ -65,6 +65,13 @@ impl Transactions {
     /// What became of the clients, if the history keeps all rules.
     fn check(&self) -> Result<TransactionCounters, Violation> {
         let history = self.desk.history();
+        let ended = |fate: fn(&Fate) -> bool| history.transactions().filter(|txn| txn.told.iter().any(fate)).count();
+        let committed = ended(|fate| matches!(fate, Fate::Committed(_))) as u64;
+        let rolled_back = ended(|fate| *fate == Fate::RolledBack) as u64;
+        let counters = TransactionCounters { committed, rolled_back, ..*self.desk.counters() };
+        if self.desk.has_extensions {
+            return Ok(counters);
+        }
         check(&history)?;
         let skewed = self.workload.check(&history)?;
         for _ in 0..super::sharing::check(&history, &self.desk.shares.borrow())? {
@@ -72,10 +79,7 @@ impl Transactions {
         }
         let fed = self.desk.fed();
         fed.check(&history)?;
-        let ended = |fate: fn(&Fate) -> bool| history.transactions().filter(|txn| txn.told.iter().any(fate)).count();
-        let committed = ended(|fate| matches!(fate, Fate::Committed(_))) as u64;
-        let rolled_back = ended(|fate| *fate == Fate::RolledBack) as u64;
-        Ok(TransactionCounters { committed, rolled_back, skewed, fed: fed.count(), ..*self.desk.counters() })
+        Ok(TransactionCounters { skewed, fed: fed.count(), ..counters })
     }
 }
 

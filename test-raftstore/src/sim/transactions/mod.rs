@@ -19,22 +19,22 @@
 //! | `finish.rs` | the last questions and checks |
 
 mod changes;
-mod desk;
+pub(super) mod desk;
 mod events;
 mod finish;
 mod future;
 mod locks;
-mod own_client;
+pub(super) mod own_client;
 mod pipelined;
-mod port;
-mod queries;
+pub(super) mod port;
+pub(super) mod queries;
 mod reads;
 mod requests;
-mod sharing;
-mod subscriber;
+pub(super) mod sharing;
+pub(super) mod subscriber;
 pub mod tasks;
 mod transaction;
-mod workload;
+pub(super) mod workload;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -69,9 +69,9 @@ const AUDITOR: u64 = 0;
 /// See the module.
 pub struct Transactions {
     rng: SeededRng,
-    tasks: Tasks,
-    desk: Rc<Desk>,
-    workload: Rc<Workload>,
+    pub(super) tasks: Tasks,
+    pub(super) desk: Rc<Desk>,
+    pub(super) workload: Rc<Workload>,
     scheduler: Arc<SimScheduler>,
     oracle: TimestampOracle<MemEngine>,
     /// The disk of the scheduler, as far as timestamps are concerned.
@@ -83,6 +83,8 @@ pub struct Transactions {
     services: BTreeMap<u64, (u64, Service)>,
     /// Region boundaries among the keys of programs that a test has added.
     extra_split_keys: Vec<Bytes>,
+    /// Whether processes pause, requests are late and timestamps jump during the faults.
+    pub(super) has_delays: bool,
 }
 
 impl Transactions {
@@ -101,6 +103,7 @@ impl Transactions {
             last_call: 0,
             services: BTreeMap::new(),
             extra_split_keys: Vec::new(),
+            has_delays: true,
             rng,
         };
         let clients = if are_wanted { transactions.rng.within(2..=8) } else { 0 };
@@ -120,6 +123,11 @@ impl Transactions {
             transactions.start_operators(seed, clients, has_feed, clock);
         }
         transactions
+    }
+
+    /// No clients, for a run whose extensions start their own.
+    pub(super) fn for_extensions(seed: u64, scheduler: &Arc<SimScheduler>, clock: &Arc<AtomicU64>) -> Self {
+        Self { desk: Rc::new(Desk::for_extensions()), ..Self::new(seed, false, scheduler, clock) }
     }
 
     /// Some runs also have a raw client, up to two garbage collectors, an operator who flashes back and destroys keys, and
@@ -161,7 +169,7 @@ impl Transactions {
         all
     }
 
-    fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
+    pub(super) fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
         let rng = SeededRng::stream(seed, &format!("own client {client}"));
         Process::new(client, rng, (&self.desk, &self.scheduler, clock), death_permille)
     }
@@ -181,7 +189,7 @@ impl Transactions {
     }
 
     /// A timestamp for somebody who asks now. Now and then the scheduler has just been started again, and is ahead of its clock.
-    fn next_timestamp(&mut self, now_ms: u64, may_restart: bool) -> u64 {
+    pub(super) fn next_timestamp(&mut self, now_ms: u64, may_restart: bool) -> u64 {
         if may_restart && self.rng.chance(1) {
             self.oracle = load_oracle(&self.oracle_disk);
         }
@@ -189,7 +197,12 @@ impl Transactions {
         compose(ts.physical as u64, ts.logical as u64)
     }
 
-    fn port(&self, client: u64, death_permille: u32, seed: u64) -> Port {
+    /// Timestamps continue from the window on a rebuilt scheduler's disk.
+    pub(super) fn restart_oracle(&mut self, disk: MemEngine) {
+        (self.oracle, self.oracle_disk) = (load_oracle(&disk), disk);
+    }
+
+    pub(super) fn port(&self, client: u64, death_permille: u32, seed: u64) -> Port {
         let rng = SeededRng::stream(seed, &format!("transactions of {client}"));
         Port::new(client, rng, self.desk.clone(), self.scheduler.clone(), death_permille)
     }

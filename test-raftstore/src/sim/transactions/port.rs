@@ -40,6 +40,8 @@ pub struct Port {
     pub client: u64,
     /// Its random choices.
     pub rng: SeededRng,
+    /// The start timestamp of its latest transaction.
+    pub(super) start_ts: u64,
     desk: Rc<Desk>,
     scheduler: Arc<SimScheduler>,
     regions: RegionCache,
@@ -50,7 +52,7 @@ pub struct Port {
 impl Port {
     /// A client that knows nothing yet.
     pub fn new(client: u64, rng: SeededRng, desk: Rc<Desk>, scheduler: Arc<SimScheduler>, death_permille: u32) -> Self {
-        Self { client, rng, desk, scheduler, regions: RegionCache::default(), death_permille }
+        Self { client, rng, start_ts: 0, desk, scheduler, regions: RegionCache::default(), death_permille }
     }
 
     /// What it shares with others.
@@ -164,6 +166,10 @@ impl Port {
         let answer = answer.await.ok().map(|answer| {
             *answer.downcast::<C::Answer>().unwrap_or_else(|_| panic!("invariant: a command has one type of answer"))
         });
+        // A store may reject such a read in many forms. The own client's programs check those.
+        if !C::WRITES && self.start_ts < self.scheduler.highest_safe_point(None) {
+            return Err(Stop::Aborted);
+        }
         match answer.as_ref().map(C::Answer::region_error) {
             Some(None) if replica_read => {
                 self.desk.counters().elsewhere += 1;

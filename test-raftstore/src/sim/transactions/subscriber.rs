@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client_core::feed::{Change, Changes, Feed, Lost};
-use client_core::{Cluster, Sender};
+use client_core::feed::{Change, Changes, Feed};
+use client_core::{Cluster, Error, Sender, Unreachable};
 use proto::cdcpb::ChangeDataEvent;
 
 use super::changes::Fetch;
@@ -17,7 +17,7 @@ use super::compose;
 use super::desk::{Desk, Letter};
 use super::own_client::{World, is_archived};
 use crate::rng::SeededRng;
-use crate::show::Show;
+use crate::show::{Show, outcome};
 use crate::snapshot_isolation::{Fate, History, Violation, broken};
 
 /// How long he looks for a region before he does something else.
@@ -120,8 +120,7 @@ impl Subscriber {
         let (mut until, mut last_stream) = (None, 0);
         loop {
             let since = self.desk.fed().resolved;
-            let mut feed = Feed::new(0, (Bytes::new(), Bytes::new()), since, false);
-            let mut streams = BTreeMap::new();
+            let mut connection = Connection::new(Feed::new(0, (Bytes::new(), Bytes::new()), since, false));
             // In the end he lives: who begins anew all the time never gets to the end of what was there before.
             while until.is_some() || !self.rng.chance(self.death_permille) {
                 if until.is_none() && self.desk.is_closed() {
@@ -130,55 +129,65 @@ impl Subscriber {
                 if until.is_some_and(|until| self.desk.fed().resolved >= until) {
                     return;
                 }
-                subscribe(&sender, &mut feed, &mut streams, &mut last_stream).await;
-                for store in streams.keys().copied().collect::<BTreeSet<u64>>() {
-                    self.fetch(store, &sender, &mut feed, &mut streams).await;
-                }
-                while let Some(news) = feed.next_changes() {
+                let polled = connection.poll(&sender, &mut last_stream).await;
+                self.desk.require("A-FINAL", polled.is_ok(), || format!("the feed has ended: {}", outcome(&polled)));
+                while let Some(news) = connection.feed.next_changes() {
                     self.desk.fed().take(news);
                 }
-                self.clean_up(&sender, &feed).await;
+                connection.resolve_old_locks(&sender).await;
                 self.world.sleep(Duration::from_micros(self.rng.within(1_000..=LONGEST_PAUSE))).await;
             }
         }
     }
+}
 
-    /// Takes what a store has to say. Without an answer its stream is gone.
-    async fn fetch(&mut self, store: u64, sender: &Sender<World>, feed: &mut Feed, streams: &mut BTreeMap<u64, Fetch>) {
-        let Some(fetch) = streams.get_mut(&store) else { return };
-        let answer = self.world.post(store, Letter::for_changes(fetch.clone())).await;
+/// A feed with its streams to the stores.
+pub(in crate::sim) struct Connection {
+    pub(in crate::sim) feed: Feed,
+    streams: BTreeMap<u64, Fetch>,
+}
+
+impl Connection {
+    pub(in crate::sim) fn new(feed: Feed) -> Self {
+        Self { feed, streams: BTreeMap::new() }
+    }
+
+    /// Subscribes to the parts that wait, and fetches from every store once. An error ends the feed.
+    /// New streams get the ids after `last_stream`.
+    pub(in crate::sim) async fn poll(&mut self, sender: &Sender<World>, last_stream: &mut u64) -> Result<(), Error> {
+        for start in self.feed.waiting().cloned().collect::<Vec<_>>() {
+            let Some(region) = sender.locate_part(&start).await? else { continue };
+            let Ok((store, request)) = sender.subscribe_part(&mut self.feed, &start, region) else { continue };
+            let stream = self.streams.entry(store).or_insert_with(|| {
+                *last_stream += 1;
+                Fetch { stream: *last_stream, is_new: true, requests: Vec::new(), from: 0 }
+            });
+            stream.requests.push(request);
+        }
+        for store in self.streams.keys().copied().collect::<BTreeSet<u64>>() {
+            self.fetch(store, sender).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes a store's messages. Without a response its stream is gone.
+    async fn fetch(&mut self, store: u64, sender: &Sender<World>) -> Result<(), Error> {
+        let (Some(fetch), world) = (self.streams.get_mut(&store), sender.cluster()) else { return Ok(()) };
+        let answer = world.post(store, Letter::for_changes(fetch.clone())).await;
         let messages =
             answer.and_then(|reply| reply.downcast::<Option<Vec<ChangeDataEvent>>>().ok()).and_then(|it| *it);
         let Some(messages) = messages else {
-            streams.remove(&store);
-            for lost in feed.store_lost(store) {
-                sender.regions().store_failed(&lost.region, store, sender.cluster().now());
-            }
-            return;
+            self.streams.remove(&store);
+            return sender.stream_failed(&mut self.feed, store, &Unreachable::unsent("no response")).map(drop);
         };
         (fetch.is_new, fetch.from) = (false, fetch.from + messages.len());
-        for Lost { region, store, error, .. } in messages.into_iter().flat_map(|message| feed.take(message)) {
-            let moment = (self.world.now(), self.world.random());
-            sender.regions().refused(&region, store, error, moment);
-        }
+        let mut ended = messages.into_iter().flat_map(|message| self.feed.take(message));
+        ended.try_for_each(|lost| sender.subscription_ended(lost).map(drop))
     }
 
     /// Resolves the locks of old transactions, whose clients may be gone.
-    async fn clean_up(&self, sender: &Sender<World>, feed: &Feed) {
-        let Ok(now) = self.world.timestamp().await else { return };
-        sender.resolve_abandoned(feed.locks_before(now.saturating_sub(compose(LONG_OPEN, 0))), now).await;
-    }
-}
-
-/// Looks for the regions of all parts that wait.
-async fn subscribe(sender: &Sender<World>, feed: &mut Feed, streams: &mut BTreeMap<u64, Fetch>, last_stream: &mut u64) {
-    for start in feed.waiting().cloned().collect::<Vec<_>>() {
-        let Ok(region) = sender.region_of(&start, &mut sender.budget()).await else { continue };
-        let Some((store, request)) = feed.subscribe(&start, region) else { continue };
-        let stream = streams.entry(store).or_insert_with(|| {
-            *last_stream += 1;
-            Fetch { stream: *last_stream, is_new: true, requests: Vec::new(), from: 0 }
-        });
-        stream.requests.push(request);
+    pub(in crate::sim) async fn resolve_old_locks(&self, sender: &Sender<World>) {
+        let Ok(now) = sender.cluster().timestamp().await else { return };
+        sender.resolve_abandoned(self.feed.locks_before(now.saturating_sub(compose(LONG_OPEN, 0))), now).await;
     }
 }

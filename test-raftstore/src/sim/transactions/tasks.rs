@@ -89,6 +89,11 @@ impl Tasks {
         self.tasks.remove(&task);
     }
 
+    /// The processes of all clients are gone.
+    pub(in crate::sim) fn abandon_clients(&mut self) {
+        self.tasks.retain(|_, task| !matches!(task.owner, Owner::Client(_)));
+    }
+
     /// A task goes on until it has to wait.
     pub fn poll(&mut self, id: TaskId) {
         let Some(mut task) = self.tasks.remove(&id) else { return };

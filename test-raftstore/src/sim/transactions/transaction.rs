@@ -45,6 +45,7 @@ impl<'a> Transaction<'a> {
         }
         let began = port.history().stamp();
         let start_ts = port.timestamp().await?;
+        port.start_ts = start_ts;
         port.history().begin(Record { client: port.client, start_ts, began, ..Record::default() });
         let ttl = *port.rng.pick(&[5, 50, 200, 1_000]).unwrap_or(&200);
         let min_commit_ts = if port.rng.chance(500) { start_ts + 1 } else { 0 };

@@ -1,5 +1,7 @@
 //! The scheduler: its real state machine, behind a post box.
 
+mod administration;
+
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
@@ -68,13 +70,19 @@ struct SchedulerState {
     /// Stores tell once more what they have told when the scheduler is back. Only one that was set back, or has to tell two processes apart, needs it.
     asks_again: bool,
     exact_splits: bool,
+    /// Its disk is gone, and it stays away until it is rebuilt.
+    is_lost: bool,
+    /// How often it has started on an old or a rebuilt disk.
+    resets: u64,
+    /// The highest GC safe point that API V1 and each keyspace have had.
+    highest_safe_points: BTreeMap<Option<u32>, u64>,
 }
 
 impl SchedulerState {
     /// A store has started, or the scheduler does not know yet that it has.
     fn register(&mut self, store_id: u64, now_ms: u64) -> scheduler::state::Result<()> {
         let incarnation = self.starts.get(&store_id).copied().unwrap_or_default();
-        if self.cluster.cluster_format() == proto::format::CURRENT {
+        if self.cluster.cluster_format() > proto::format::FIRST {
             self.report_format(store_id)?;
         }
         self.cluster.start_store(&Store { incarnation, ..store(store_id) }, now_ms)
@@ -82,6 +90,20 @@ impl SchedulerState {
 
     fn report_format(&mut self, store_id: u64) -> scheduler::state::Result<()> {
         self.cluster.report_store(StoreReport { store_id, format: proto::format::CURRENT, ..Default::default() })
+    }
+
+    /// Starts on an old or a rebuilt disk, with the same settings.
+    fn start_on(&mut self, disk: MemEngine) {
+        let (max_peer_count, schedule) = (self.cluster.config().max_peer_count, *self.cluster.schedule());
+        let options = Options { new_cluster_id: None, max_peer_count, schedule };
+        self.cluster = Cluster::open(disk.clone(), options).expect("invariant: a copy can be opened");
+        (self.disk, self.is_away) = (disk, false);
+        self.resets += 1;
+    }
+
+    fn report_formats(&mut self) {
+        let stores: Vec<u64> = self.cluster.stores().iter().map(|store| store.meta.id).collect();
+        stores.into_iter().try_for_each(|id| self.report_format(id)).expect("invariant: memory does not fail");
     }
 
     /// As a store reports: if the scheduler does not know its start, it registers again.
@@ -162,6 +184,9 @@ impl SimScheduler {
             reported: BTreeMap::new(),
             asks_again: false,
             exact_splits: false,
+            is_lost: false,
+            resets: 0,
+            highest_safe_points: BTreeMap::new(),
         };
         (Self { state: Mutex::new(state), admits: true }, regions)
     }
@@ -257,8 +282,7 @@ impl SimScheduler {
         if state.is_away {
             return;
         }
-        let stores: Vec<u64> = state.cluster.stores().iter().map(|store| store.meta.id).collect();
-        stores.into_iter().try_for_each(|id| state.report_format(id)).expect("invariant: memory does not fail");
+        state.report_formats();
         // A rejection shows in that the keyspace has no id.
         let _ = state.cluster.create_keyspace(NewKeyspace::named(name), now_ms);
     }
@@ -355,15 +379,11 @@ impl SimScheduler {
     /// false if it runs.
     pub fn start_on_copy(&self) -> bool {
         let mut state = lock(&self.state);
-        if !state.is_away {
+        if !state.is_away || state.is_lost {
             return false;
         }
-        state.disk = state.copy.copied();
-        let max_peer_count = state.cluster.config().max_peer_count;
-        let schedule = *state.cluster.schedule();
-        let options = Options { new_cluster_id: None, max_peer_count, schedule };
-        state.cluster = Cluster::open(state.disk.clone(), options).expect("invariant: a copy can be opened");
-        state.is_away = false;
+        let copy = state.copy.copied();
+        state.start_on(copy);
         true
     }
 

@@ -86,6 +86,7 @@ const TELL = {
   'scheduler starts': () => 'the scheduler restarts from an old backup',
   'deliver from outside': one => `receives ${one.type || 'a message'} in term ${one.term} from a second process with store id ${one.from}`,
   'trial call': one => `a client sends a write and a read of ${one.what}`,
+  program: one => one.what,
   'txn call': one => `client ${one.client} sends ${one.what} as request ${one.call}`,
   'txn arrive': one => `receives request ${one.call}: ${one.what}`,
   'txn answer': one => `the response to request ${one.call} reaches its client`,
@@ -98,7 +99,7 @@ const COMMON = new Set(['id', 'cause', 'step', 'vtime', 'store', 'region', 'kind
 const list = one => Object.entries(one).filter(([name]) => !COMMON.has(name)).map(([name, value]) => ` ${name} ${value}`).join(',');
 
 /** The kinds whose sentence includes the field `what`. In any other event, that field is the whole sentence. */
-const QUOTES_WHAT = new Set(['send', 'invoke', 'complete', 'asked', 'fault', 'mail', 'mail arrives', 'operator', 'exodus', 'trial call', 'txn call', 'txn arrive', 'ordered']);
+const QUOTES_WHAT = new Set(['send', 'invoke', 'complete', 'asked', 'fault', 'mail', 'mail arrives', 'operator', 'exodus', 'trial call', 'txn call', 'txn arrive', 'ordered', 'program']);
 
 /** An event in words. */
 function words(one) {

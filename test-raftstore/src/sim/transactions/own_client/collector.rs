@@ -134,8 +134,7 @@ async fn hold_workload(process: &Process, port: &mut Port, service: &str) -> boo
         port.ask_primary(&lock, 0, u64::MAX, true).await.expect("the collector's port does not die");
     }
     desk.gc.held.set(oldest.max(desk.gc.held.get()));
-    // One below, because a transaction that began at the safe point is rolled back.
-    let held = Maintenance::new(process.sender.clone()).hold(service, oldest.saturating_sub(1), Duration::MAX).await;
+    let held = Maintenance::new(process.sender.clone()).hold(service, oldest, Duration::MAX).await;
     process.count("hold", &held);
     held.is_ok()
 }

@@ -18,7 +18,7 @@ use crate::show::Show;
 /// No other key of a run begins with this byte. The keys differ in the next one, so regions can split between them.
 const PREFIX: u8 = b'~';
 /// The end of every raw key of the own client.
-pub(super) const SUFFIX: &[u8] = b" of the own client";
+pub(in crate::sim) const SUFFIX: &[u8] = b" of the own client";
 const KEYS: u8 = 5;
 
 pub(in crate::sim::transactions) fn own_raw_keys() -> impl Iterator<Item = Bytes> {
@@ -50,7 +50,7 @@ pub(in crate::sim::transactions) async fn use_raw_keys(process: Process) {
 }
 
 /// The same with other keys, which are sorted and have no others between them. In the end it reads them all.
-pub(super) async fn use_and_read_back(process: Process, keys: Vec<Bytes>) {
+pub(in crate::sim) async fn use_and_read_back(process: Process, keys: Vec<Bytes>) {
     let mut model = Model::run(process, keys.clone()).await;
     let found: BTreeMap<Bytes, Bytes> = loop {
         match RawClient::new(model.process.sender.clone()).batch_get(keys.clone()).await {
@@ -220,9 +220,10 @@ impl Model {
         result.ok()
     }
 
-    /// In a keyspace the program is alone, so its ranges may be unbounded.
+    /// Where the program is alone in a keyspace, its ranges may be unbounded.
     fn draw_range(&mut self) -> (Bound<Bytes>, Bound<Bytes>) {
-        let (is_alone, rng) = (self.process.sender.keyspace().is_some(), &mut self.process.rng);
+        let is_alone = self.process.sender.keyspace().is_some() && !self.process.desk.has_extensions;
+        let rng = &mut self.process.rng;
         let bounds: [Bound<Bytes>; 2] = draw_range(rng, &self.keys).into();
         bounds.map(|bound| if is_alone && rng.chance(300) { Bound::Unbounded } else { bound }).into()
     }

@@ -22,9 +22,9 @@ macro_rules! respond {
     };
 }
 
-/// Serves a raw request. The clock stands still, so nothing expires.
-pub(super) async fn serve<S: Storage>(storage: S, ctx: &Context, request: Outgoing) -> Incoming {
-    let raw = RawStore::new(RawKeys::new(storage), Limits::default(), Arc::new(|| 1));
+/// Serves a raw request. `now` is the Unix time in seconds.
+pub(super) async fn serve<S: Storage>(storage: S, ctx: &Context, request: Outgoing, now: u64) -> Incoming {
+    let raw = RawStore::new(RawKeys::new(storage), Limits::default(), Arc::new(move || now));
     let request = match request {
         Outgoing::Batched(request) => request,
         Outgoing::Swap(swap) => {
@@ -80,6 +80,10 @@ fn pairs(found: Vec<Pair>) -> Vec<KvPair> {
 fn region_error(error: Error) -> errorpb::Error {
     match error {
         Error::Region(error) => *error,
+        Error::DiskFull { message } => {
+            let disk_full = Some(errorpb::DiskFull { reason: message.clone(), ..Default::default() });
+            errorpb::Error { message, disk_full, ..Default::default() }
+        }
         error => {
             let undetermined_result = Some(errorpb::UndeterminedResult { message: error.to_string() });
             errorpb::Error { message: error.to_string(), undetermined_result, ..Default::default() }

@@ -34,7 +34,7 @@ use super::raw_store;
 const CALLER: GcCaller = GcCaller::Maintenance;
 
 /// The simulation as a client sees it. All of it stays on one thread, whatever the client's code asks for.
-pub(in crate::sim::transactions) struct World {
+pub(in crate::sim) struct World {
     client: u64,
     desk: SendWrapper<Rc<Desk>>,
     scheduler: Arc<SimScheduler>,
@@ -43,6 +43,7 @@ pub(in crate::sim::transactions) struct World {
     random: AtomicU64,
     is_dead: Arc<AtomicBool>,
     unanswered: AtomicU64,
+    in_flight: Arc<()>,
 }
 
 /// Someone who waits for the world.
@@ -52,7 +53,7 @@ fn waits<T: 'static>(answer: impl Future<Output = T> + 'static) -> impl Future<O
 
 impl World {
     /// What `client` sees of it.
-    pub(in crate::sim::transactions) fn new(
+    pub(in crate::sim) fn new(
         client: u64,
         desk: &Rc<Desk>,
         scheduler: &Arc<SimScheduler>,
@@ -60,8 +61,17 @@ impl World {
         random: u64,
     ) -> Self {
         let (desk, random) = (SendWrapper::new(desk.clone()), AtomicU64::new(random));
-        let (is_dead, unanswered) = Default::default();
-        Self { client, desk, scheduler: scheduler.clone(), clock: clock.clone(), random, is_dead, unanswered }
+        let (is_dead, unanswered, in_flight) = Default::default();
+        Self {
+            client,
+            desk,
+            scheduler: scheduler.clone(),
+            clock: clock.clone(),
+            random,
+            is_dead,
+            unanswered,
+            in_flight,
+        }
     }
 
     /// Kills the process, and returns the world of its next life.
@@ -71,11 +81,16 @@ impl World {
     }
 
     /// The number of requests that got no response.
-    pub(super) fn unanswered(&self) -> u64 {
+    pub(in crate::sim) fn unanswered(&self) -> u64 {
         self.unanswered.load(Ordering::Relaxed)
     }
 
-    pub(super) fn scheduler(&self) -> &SimScheduler {
+    /// Whether a copy of a request is still in the network, or a store works on one.
+    pub(in crate::sim) fn has_requests_in_flight(&self) -> bool {
+        Arc::strong_count(&self.in_flight) > 1
+    }
+
+    pub(in crate::sim) fn scheduler(&self) -> &SimScheduler {
         &self.scheduler
     }
 
@@ -89,9 +104,10 @@ impl World {
     pub(in crate::sim::transactions) fn post(
         &self,
         store: u64,
-        letter: Letter,
+        mut letter: Letter,
     ) -> impl Future<Output = Option<Reply>> + 'static {
         let (reply, answer) = oneshot::channel::<Reply>();
+        letter.token = Some(self.in_flight.clone());
         self.desk.wish(Wish::Send { client: self.client, store, letter, reply });
         async move { answer.await.ok() }
     }
@@ -106,11 +122,14 @@ impl World {
     /// first copy that arrives is served.
     fn ask_raw(&self, store: u64, ctx: Context, request: Outgoing) -> Pending {
         let (region, request) = (ctx.region_id, Cell::new(Some((ctx, request))));
+        // Without an expiry job, the clock stands still.
+        let clock = self.desk.has_extensions.then(|| self.clock.clone());
         let serve = move |service: Service| {
+            let now = clock.as_ref().map_or(1, |micros| micros.load(Ordering::Relaxed) / 1_000_000);
             let request = request.take();
             async move {
                 let (ctx, request) = request?;
-                Some(raw_store::serve(service.commands.storage().clone(), &ctx, request).await)
+                Some(raw_store::serve(service.commands.storage().clone(), &ctx, request, now).await)
             }
         };
         let reply = self.post(store, Letter::for_work("RawRequest", region, serve));
@@ -153,6 +172,15 @@ fn decline_some_loads(mut request: Outgoing) -> Outgoing {
     request
 }
 
+/// With the production TTL, the locks of one killed client would block the shared keys for most of a run.
+fn shorten_lock_ttl(request: &mut Outgoing) {
+    match request {
+        Outgoing::Batched(Request::Prewrite(prewrite)) => prewrite.lock_ttl /= 10,
+        Outgoing::Batched(Request::PessimisticLock(lock)) => lock.lock_ttl /= 10,
+        _ => {}
+    }
+}
+
 macro_rules! ask {
     ($world:ident, $store:ident, $ctx:ident, $command:expr; $($letter:path: $($name:ident),+);+) => {
         match $command {
@@ -193,7 +221,11 @@ impl Cluster for World {
 
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
         let ctx = call.take_context();
-        let answer = waits(ask!(self, store, ctx, decline_some_loads(call.into_outgoing());
+        let mut request = decline_some_loads(call.into_outgoing());
+        if self.desk.has_extensions {
+            shorten_lock_ttl(&mut request);
+        }
+        let answer = waits(ask!(self, store, ctx, request;
             command: Get, BatchGet, Scan, Prewrite, Commit, BatchRollback, PessimisticLock, PessimisticRollback,
                 TxnHeartBeat, CheckTxnStatus, CheckSecondaryLocks, ResolveLock, ScanLock, DeleteRange;
             chore: PrepareFlashbackToVersion, FlashbackToVersion));
@@ -247,12 +279,16 @@ impl Cluster for World {
 
 impl World {
     /// A request to the scheduler's safe points. It takes time, and its response may be lost.
-    async fn at_scheduler<T>(
+    pub(in crate::sim) async fn at_scheduler<T>(
         &self,
         request: impl FnOnce(&mut scheduler::state::Cluster<MemEngine>, u64) -> scheduler::state::Result<T>,
     ) -> Result<T, Unreachable> {
         self.sleep(Duration::from_micros(self.random() % 2_000)).await;
-        let response = request(&mut self.desk.gc.scheduler(), self.now().as_millis() as u64);
+        let now_ms = self.now().as_millis() as u64;
+        let response = match self.desk.has_extensions {
+            true => self.scheduler.call(|scheduler| request(scheduler, now_ms)).ok_or_else(lost)?,
+            false => request(&mut self.desk.gc.scheduler(), now_ms),
+        };
         let response = response.map_err(|error| Unreachable { is_final: true, ..Unreachable::unsent(error) })?;
         self.sleep(Duration::from_micros(self.random() % 2_000)).await;
         if self.random().is_multiple_of(30) { Err(lost()) } else { Ok(response) }
@@ -261,6 +297,9 @@ impl World {
 
 impl SafePoints for World {
     async fn gc_state(&self) -> Result<pdpb::GcState, Unreachable> {
+        if self.desk.has_extensions {
+            return self.at_scheduler(|scheduler, now_ms| scheduler.gc_state_in(None, CALLER, now_ms)).await;
+        }
         let state = self.at_scheduler(|scheduler, now_ms| Ok(scheduler.gc_state(now_ms))).await?;
         let barriers = state.services.iter().map(|service| pdpb::GcBarrierInfo {
             barrier_id: String::from_utf8_lossy(&service.service_id).into_owned(),

@@ -1,0 +1,80 @@
+//! Every MVCC commit record that any store has applied, including those that GC has deleted since.
+//!
+//! Owner: the KV disks of a run, which report each batch. A store applies only committed Raft entries, so the log is
+//! the true history unless a majority of a region's replicas is lost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use storage::mvcc::{Key, Write, WriteKind, split_versioned};
+use storage::{Cf, Modify, Reader};
+
+/// A put or a delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Version {
+    pub(super) start_ts: u64,
+    pub(super) value: Option<Bytes>,
+}
+
+/// The contents of a [`CommitLog`]. Keys are encoded like region boundaries.
+#[derive(Default)]
+pub(super) struct Commits {
+    /// By key and commit timestamp.
+    versions: BTreeMap<Bytes, BTreeMap<u64, Version>>,
+    /// The commit timestamps of each start timestamp.
+    pub(super) commit_ts: BTreeMap<u64, BTreeSet<u64>>,
+}
+
+impl Commits {
+    /// The versions of a key with their commit timestamps, oldest first.
+    pub(super) fn versions(&self, key: &Bytes) -> impl DoubleEndedIterator<Item = (u64, &Version)> + use<'_> {
+        self.versions.get(key).into_iter().flatten().map(|(commit_ts, version)| (*commit_ts, version))
+    }
+
+    /// What a read at `ts` must return.
+    pub(super) fn value_at(&self, key: &Bytes, ts: u64) -> Option<Bytes> {
+        self.versions.get(key)?.range(..=ts).next_back()?.1.value.clone()
+    }
+}
+
+/// Clones share the log.
+#[derive(Clone, Default)]
+pub(super) struct CommitLog(Arc<Mutex<Commits>>);
+
+impl CommitLog {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Commits> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the commits of a batch that is about to be written to `engine`.
+    pub(super) fn record(&self, batch: &[Modify], engine: &impl Reader) {
+        for (stored_key, record) in puts(batch, Cf::Write) {
+            let (key, commit_ts) = split_versioned(stored_key).expect("invariant: a commit record has a timestamp");
+            let (key, write) = (Key::from_encoded(key), Write::parse(record).expect("invariant: stores write records"));
+            let (mut commits, start_ts) = (self.lock(), write.start_ts);
+            if write.kind() != WriteKind::Rollback {
+                commits.commit_ts.entry(start_ts).or_default().insert(commit_ts);
+            }
+            let value = match write.kind() {
+                WriteKind::Put => write.short_value.or_else(|| long_value(&key.at(start_ts), batch, engine)),
+                WriteKind::Delete => None,
+                WriteKind::Lock | WriteKind::Rollback => continue,
+            };
+            let versions = commits.versions.entry(key.encoded().clone()).or_default();
+            versions.entry(commit_ts).or_insert(Version { start_ts, value });
+        }
+    }
+}
+
+fn puts(batch: &[Modify], wanted: Cf) -> impl DoubleEndedIterator<Item = (&Bytes, &Bytes)> {
+    batch.iter().filter_map(move |op| match op {
+        Modify::Put { cf, key, value } if *cf == wanted => Some((key, value)),
+        _ => None,
+    })
+}
+
+fn long_value(key: &Bytes, batch: &[Modify], engine: &impl Reader) -> Option<Bytes> {
+    let in_batch = puts(batch, Cf::Default).rfind(|(written, _)| *written == key).map(|(_, value)| value.clone());
+    in_batch.or_else(|| engine.get(Cf::Default, key).ok()?)
+}

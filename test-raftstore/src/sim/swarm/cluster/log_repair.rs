@@ -1,0 +1,79 @@
+//! A store crashes, finds its Raft log corrupted, and begins a new one. Crashes interrupt the repair.
+//!
+//! Only a store whose replicas can all be replaced is hit: losing any other log is a majority loss.
+//! Invariant L-REPAIR: after healing, every replica that was given up is replaced or removed.
+
+use std::collections::BTreeSet;
+
+use proto::raft_serverpb::PeerState;
+use raftstore::Engines;
+use raftstore::store::repair::reset_log;
+use storage::engine::mem::MemFault;
+
+use super::{Pace, is_dispensable, note, replicas_in};
+use crate::rng::SeededRng;
+use crate::sim::disk::SimDisk;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::extension::Workload;
+use crate::sim::finish::Stage;
+use crate::sim::stages::is_injected;
+use crate::sim::store::SimStore;
+use crate::verdict::FailureKind;
+
+pub(super) struct LogRepair(pub(super) Pace);
+
+impl LogRepair {
+    fn draw_victim(&mut self, sim: &Simulation) -> Option<u64> {
+        let stores = match self.0.is_due(sim) {
+            true => sim.stores.keys().copied().collect(),
+            // Merges are short, and a random moment would rarely hit one.
+            false if sim.stage == Stage::Faults && self.0.rng.chance(100) => {
+                replicas_in(sim, PeerState::Merging).into_iter().map(|(store, _)| store).collect()
+            }
+            false => Vec::new(),
+        };
+        let store = *self.0.rng.pick(&stores)?;
+        let is_settled = sim.stores.values().all(|store| store.running.is_some())
+            && sim.view.peers.values().all(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
+        (is_settled && is_dispensable(sim, store)).then_some(store)
+    }
+}
+
+impl Workload for LogRepair {
+    fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
+        let Some(id) = self.draw_victim(sim) else { return Ok(()) };
+        note(sim, id, "corrupt_log", format!("store {id} crashes, and its Raft log is corrupted"));
+        sim.crash(BTreeSet::from([id]), self.0.rng.within(10_000..=500_000))?;
+        let store = sim.stores.get_mut(&id).expect("invariant: the victim is a store of the run");
+        repair(store, &mut self.0.rng).map_err(|error| {
+            let details = format!("store {id} cannot repair its Raft log: {error}");
+            Broken { kind: FailureKind::Contract, id: "RESTART", details }
+        })
+    }
+
+    fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
+        let (store, region) = replicas_in(sim, PeerState::Unavailable).pop()?;
+        Some(("L-REPAIR", format!("store {store} still has an unavailable replica of region {region}")))
+    }
+}
+
+fn repair(store: &mut SimStore, rng: &mut SeededRng) -> raftstore::Result<()> {
+    store.before_repairs.push(Engines { kv: store.engines.kv.copied(), raft: store.engines.raft.copied() });
+    loop {
+        store.engines.kv.engine().faults().clear();
+        store.engines.raft = SimDisk::new(None);
+        match rng.below(6) {
+            0 => store.engines.raft.engine().faults().fail_next(MemFault::Io, 1),
+            1 => store.engines.kv.engine().faults().set_free_bytes(Some(rng.below(300))),
+            _ => {}
+        }
+        match reset_log(&store.engines.kv, || Ok(store.engines.raft.clone())) {
+            Err(error) if !is_injected(&error) => return Err(error),
+            // A crash before the repair is marked as done repeats it, too.
+            Ok(()) if rng.chance(800) => break,
+            _ => store.crash(rng),
+        }
+    }
+    store.engines.kv.engine().faults().clear();
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! The workloads that act on stores and the scheduler directly, instead of through a client.
+
+mod full_disks;
+mod jobs;
+mod log_repair;
+mod merges;
+mod outage;
+mod scheduler_recovery;
+mod scheduling;
+
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+
+use proto::raft_serverpb::PeerState;
+
+use super::features::Feature;
+use super::run::Run;
+use crate::clock::VirtualTime;
+use crate::rng::SeededRng;
+use crate::sim::driver::Simulation;
+use crate::sim::extension::Workload;
+use crate::sim::finish::Stage;
+
+/// The workloads of a seed.
+pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Workload>> {
+    let seed = sim.seed;
+    let pace = |feature: Feature, millis| Pace::new(SeededRng::stream(seed, feature.name()), millis);
+    let mut all: Vec<Box<dyn Workload>> =
+        vec![Box::new(scheduling::Scheduling::new(sim, run)), Box::new(jobs::Jobs::new(seed, run))];
+    let split_millis = if run.features.has(Feature::Merges) { 400 } else { 900 };
+    for feature in run.features.iter() {
+        all.push(match feature {
+            Feature::Splits => Box::new(merges::Splits(run.clone(), pace(feature, 20..=split_millis))),
+            Feature::Merges => Box::new(merges::Merges::new(pace(feature, 10..=200))),
+            Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
+            Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
+            Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 2_000..=8_000))),
+            Feature::FullDisks => Box::new(full_disks::FullDisks::new(pace(feature, 100..=1_500))),
+            _ => continue,
+        });
+    }
+    all
+}
+
+/// Random moments of the fault phase.
+struct Pace {
+    rng: SeededRng,
+    /// The time between two of them.
+    millis: RangeInclusive<u64>,
+    next: VirtualTime,
+}
+
+impl Pace {
+    fn new(mut rng: SeededRng, millis: RangeInclusive<u64>) -> Self {
+        Self { next: VirtualTime::from_millis(rng.within(millis.clone())), rng, millis }
+    }
+
+    fn is_due(&mut self, sim: &Simulation) -> bool {
+        let is_due = sim.stage == Stage::Faults && sim.clock.now() >= self.next;
+        if is_due {
+            self.next = sim.clock.now() + 1_000 * self.rng.within(self.millis.clone());
+        }
+        is_due
+    }
+}
+
+fn now_ms(sim: &Simulation) -> u64 {
+    sim.clock.now().as_micros() / 1_000
+}
+
+/// Adds a line to the trace.
+fn note(sim: &mut Simulation, store: u64, what: &'static str, how: String) {
+    sim.note("fault", store, 0, vec![("what", what.into()), ("how", how.into())]);
+}
+
+/// The stores that have a replica in this state, each with that replica's region.
+fn replicas_in(sim: &Simulation, wanted: PeerState) -> Vec<(u64, u64)> {
+    let mut found = Vec::new();
+    for store in sim.stores.values() {
+        let states = store.region_states();
+        let regions = states.iter().filter(|state| state.state() == wanted).filter_map(|state| state.region.as_ref());
+        found.extend(regions.map(|region| (store.id, region.id)));
+    }
+    found
+}
+
+/// Whether every configuration that a running replica uses has a quorum of intact replicas without `store`.
+fn is_dispensable(sim: &Simulation, store: u64) -> bool {
+    let corrupted = replicas_in(sim, PeerState::Unavailable);
+    let has_quorum = |region: u64, voters: &Vec<u64>| {
+        let stores = voters.iter().filter_map(|voter| sim.view.stores.get(&(region, *voter)));
+        let intact = stores.filter(|it| **it != store && corrupted.iter().all(|(other, _)| other != *it));
+        voters.is_empty() || 2 * intact.count() > voters.len()
+    };
+    let has_other_replica =
+        |region: u64| sim.view.region(region).any(|peer| peer.key.store != store && peer.applied > 0);
+    sim.view.peers.values().all(|peer| peer.voters.iter().all(|voters| has_quorum(peer.key.region, voters)))
+        && sim.newest_regions().iter().all(|region| has_other_replica(region.id))
+}

@@ -1,0 +1,97 @@
+//! Samples which features are in progress on each region.
+//!
+//! A program counts while it has a call in flight for keys of the region. Everything else is read from the state of
+//! the region's replicas, so a feature that was drawn but never took effect does not count. Message loss and
+//! delays last for the whole fault phase.
+
+use std::rc::Rc;
+
+use proto::metapb::Region;
+use proto::raft_serverpb::PeerState;
+
+use super::features::Feature;
+use super::run::Run;
+use crate::faults::HEALTHY_SYNC;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::extension::Checker;
+use crate::sim::finish::Stage;
+use crate::sim::records::of_region;
+use crate::sim::store::SimStore;
+
+pub(super) struct Overlaps {
+    run: Rc<Run>,
+    /// Each region, and what was in progress on it at the last turn of the fault phase.
+    last: Vec<(Region, Vec<Feature>)>,
+}
+
+impl Overlaps {
+    pub(super) fn new(run: &Rc<Run>) -> Self {
+        Self { run: run.clone(), last: Vec::new() }
+    }
+
+    fn record(&self, features: &[Feature]) {
+        let mut pairs = self.run.pairs.borrow_mut();
+        for (position, one) in features.iter().enumerate() {
+            pairs.extend(features[..position].iter().map(|other| (*one.min(other), *one.max(other))));
+        }
+    }
+
+    fn in_progress(&self, sim: &Simulation, region: &Region) -> Vec<Feature> {
+        let stores: Vec<&SimStore> = region.peers.iter().filter_map(|peer| sim.stores.get(&peer.store_id)).collect();
+        let any = |holds: &dyn Fn(&SimStore) -> bool| stores.iter().any(|store| holds(store));
+        let has_state =
+            |state| any(&|store| of_region(&store.region_states(), region.id).is_some_and(|it| it.state() == state));
+        let states = [
+            (Feature::Keyspaces, proto::keyspace::of_region(region).is_some()),
+            (Feature::Splits, is_splitting(sim, region.id)),
+            (Feature::Merges, has_state(PeerState::Merging)),
+            (Feature::ConfChanges, sim.scheduler.running_operator(region.id).is_some()),
+            (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
+            (Feature::LogRepair, has_state(PeerState::Unavailable)),
+            (Feature::Crashes, any(&|store| store.running.is_none() && !store.is_kept_down)),
+            (Feature::StoreOutage, any(&|store| self.run.outage.get() == Some(store.id))),
+            (Feature::Partitions, any(&|from| any(&|to| sim.network.is_cut(from.id, to.id)))),
+            (Feature::LossyNetwork, sim.client_loss_permille > 0),
+            (Feature::Delays, sim.transactions.has_delays),
+            (Feature::SlowDisks, any(&|store| store.sync_micros > HEALTHY_SYNC)),
+            (Feature::FailingDisks, any(&|store| store.running.as_ref().is_some_and(|it| it.failing))),
+            (Feature::FullDisks, any(&|store| store.free_bytes.is_some())),
+            (Feature::AdminErrors, any(&|store| sim.consequences.involve(store.id))),
+        ];
+        let mut features = self.run.calls_in(region);
+        features.extend(states.into_iter().filter_map(|(feature, is_on)| is_on.then_some(feature)));
+        features
+    }
+}
+
+/// Whether one replica has applied a split that another has not.
+fn is_splitting(sim: &Simulation, region: u64) -> bool {
+    let peers = || sim.view.region(region).filter(|peer| peer.applied > 0);
+    let (Some(old), Some(new)) = (peers().min_by_key(|it| it.applied), peers().max_by_key(|it| it.applied)) else {
+        return false;
+    };
+    new.range.0 > old.range.0 || (!new.range.1.is_empty() && (old.range.1.is_empty() || new.range.1 < old.range.1))
+}
+
+impl Checker for Overlaps {
+    fn observe(&mut self, sim: &Simulation) -> Result<(), Broken> {
+        let last = std::mem::take(&mut self.last);
+        if sim.stage != Stage::Faults {
+            // The loss ends the fault phase, and interrupts whatever was in progress.
+            for (region, mut features) in last {
+                let lost = region.peers.iter().filter(|peer| sim.lost.contains_key(&peer.store_id)).count();
+                features.extend((2 * lost >= region.peers.len()).then_some(Feature::MajorityLoss));
+                self.record(&features);
+            }
+            return Ok(());
+        }
+        for region in sim.scheduler.regions() {
+            let features = self.in_progress(sim, &region);
+            if last.iter().all(|(_, recorded)| *recorded != features) {
+                self.record(&features);
+            }
+            self.last.push((region, features));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,65 @@
+//! Transactions of every kind on the shared keys, and reads of their past from any replica.
+//!
+//! The programs only record what they are told. `history_check.rs` judges it.
+
+use bytes::Bytes;
+use client_core::Result;
+
+use super::Client;
+use crate::sim::transactions::own_client::program;
+use crate::sim::transactions::port::Stop;
+use crate::sim::transactions::queries::row_of;
+use crate::snapshot_isolation::time;
+
+/// One transaction of the project's client: optimistic or pessimistic, with two-phase, one-phase or async commit.
+pub(super) async fn with_client(client: &mut Client) {
+    client.process.pause(40_000).await;
+    let mut keys = client.draw_keys();
+    let (_call, death) = (client.begin_call(&keys), client.process.draw_death());
+    let work = async {
+        if client.process.rng.chance(400) {
+            return program::run(&mut client.process, &keys).await;
+        }
+        client.process.rng.shuffle(&mut keys);
+        keys.truncate(3);
+        let _recorded = write(client, &keys).await;
+    };
+    // A process that ends right after its commit leaves its secondary locks behind.
+    if death.cuts_short(work).await.is_none() || client.process.rng.chance(100) {
+        client.process.restart();
+    }
+}
+
+/// Writes a new value to all `keys` in one transaction. Returns the value.
+pub(super) async fn write(client: &mut Client, keys: &[Bytes]) -> Result<Bytes> {
+    let process = &mut client.process;
+    let mut txn = program::begin(process).await.expect("invariant: the simulated timestamp oracle does not fail");
+    let (start_ts, width) = (txn.start_ts(), if process.rng.chance(200) { 300 } else { 0 });
+    let value = row_of(format!("0@{:.<width$}", time(start_ts)));
+    for key in keys {
+        if let Err(error) = txn.put(key.clone(), value.clone()).await {
+            txn.rollback().await;
+            return Err(error);
+        }
+        process.desk.history().of(start_ts).writes.insert(key.clone(), Some(value.clone()));
+    }
+    program::commit(process, txn).await.map(|_| value)
+}
+
+/// One transaction as the official clients run it, which adds pipelining, shared locks and coprocessor queries.
+pub(super) async fn with_protocol(client: &mut Client) {
+    client.process.pause(20_000).await;
+    let _call = client.begin_call(&client.run.keys);
+    let (port, workload) = &mut client.protocol;
+    if workload.run_one(port).await == Err(Stop::Died) {
+        port.start_again();
+    }
+}
+
+/// Reads at a past timestamp. Each start of the process chooses between leader, follower and stale reads.
+pub(super) async fn read_the_past(client: &mut Client) {
+    client.process.pause(80_000).await;
+    let (keys, ts) = (client.draw_keys(), client.draw_timestamp().await);
+    let _call = client.begin_call(&keys);
+    let _recorded = client.attempt("past read", async |client| client.read(&keys, ts).await).await;
+}
