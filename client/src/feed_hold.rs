@@ -41,7 +41,7 @@ impl FeedHold {
         Ok(self.maintenance.gc_state().await?.gc_barriers.iter().any(|barrier| barrier.barrier_id == self.service))
     }
 
-    /// Takes the hold. A named feed waits for it until it `is_dropped`, because its reader relies on it after a restart.
+    /// Takes the hold. A named feed waits for it until it `is_dropped`, because its reader needs it to resume.
     /// An unnamed feed runs without it for now; its stores say if `since` is too old.
     pub(crate) async fn take(&self, is_dropped: impl Fn() -> bool) -> Result<()> {
         loop {
