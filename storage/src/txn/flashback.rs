@@ -54,8 +54,6 @@ impl Chore for FlashbackToVersionRequest {
         store.check_order(ctx, [self.version, self.start_ts, self.commit_ts]).await?;
         let storage = store.storage.in_flashback(self.start_ts);
         let bounds = storage.reader(ctx).await.map(|region| (region.start_key, region.end_key))?;
-        // An async commit that arrives after the region has reopened must not commit below the flashback.
-        store.settle_region(ctx.region_id, self.commit_ts).await;
         let steps: [Step<S::Reader>; 2] = [locks_to_remove, versions_to_replace];
         for look in steps {
             let mut next = Some(self.start_key.clone());

@@ -249,7 +249,7 @@ fn shared_locks_do_not_stop_a_flashback() {
 #[test]
 fn a_late_async_commit_does_not_commit_below_a_flashback() {
     let case = Case::new();
-    // The store takes a timestamp for its first async commit in a region.
+    // From now on, only a new epoch makes the store refresh its max_ts.
     commit_and_die(&case, Commit::Async, ["a", "b"]);
     let late = PrewriteRequest { use_async_commit: true, ..prewrite("aa", "aa", "4", case.now()) };
     let reverted_at = case.flashback(RANGE, case.versions[0]).finish().unwrap();
