@@ -5,7 +5,7 @@
 //! | both | `01` | `raft_serverpb.StoreIdent` |
 //! | kv, `raft` | `02` region id | `raft_serverpb.RegionLocalState` |
 //! | kv, `raft` | `03` region id | `raft_serverpb.RaftApplyState` |
-//! | kv, `raft` | `04` region id | `raft_serverpb.RaftLocalState`, while a snapshot is being restored |
+//! | kv, `raft` | `04` region id | `raft_serverpb.RaftLocalState`, during a restore or after an uninitialised vote |
 //! | raft, `default` | `02` region id | `raft_serverpb.RaftLocalState` |
 //! | raft, `default` | `03` region id, index | `eraftpb.Entry` |
 //! | both, `raft` and `default` | `05` | the number of the store's last start, 8 bytes |

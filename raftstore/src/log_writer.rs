@@ -20,6 +20,7 @@ use crate::{
     message::PeerMessage,
     metrics::Metrics,
     records::{clear_log, clear_region},
+    store::copy_uninitialized_vote,
 };
 
 /// The stage that persists `Ready`s.
@@ -105,6 +106,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
             }
             persisted.insert(task.region_id, task.ready);
             messages.extend(task.messages);
+            copy_uninitialized_vote(&mut kv, task.region_id, task.raft_state);
         }
         for (region_id, state) in raft_states {
             batch.put(Cf::Default, keys::raft_state(region_id), state.encode_to_vec());

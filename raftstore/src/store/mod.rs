@@ -20,6 +20,7 @@ pub(crate) use contact::Contact;
 pub(crate) use load::load_peers;
 pub use machine::StoreMachine;
 pub use neighbours::LivingStores;
+pub(crate) use new_log::copy_uninitialized_vote;
 pub use new_log::{begin_new_log, check_new_log};
 pub use out_of_order::give_up;
 pub use sender::check_sender;

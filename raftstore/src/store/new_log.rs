@@ -15,13 +15,13 @@ use proto::{
     metapb::Region,
     raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, StoreIdent},
 };
-use storage::{Cf, Durability, Engine, WriteBatch};
+use storage::{Cf, Cursor, Durability, Engine, WriteBatch};
 
 use crate::{
     env::Engines,
     error::{Error, Result},
     keys,
-    records::{applied_to, put_apply_state, put_region, read, region_states},
+    records::{applied_to, decode, put_apply_state, put_region, read, region_states},
     region::has_quorum_without,
 };
 
@@ -45,6 +45,7 @@ pub fn begin_new_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
     let (mut raft, mut kv) = (WriteBatch::new(), WriteBatch::new());
     let ident = engines.kv.get(Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
     raft.put(Cf::Default, keys::STORE_IDENT, ident);
+    restore_uninitialized_votes(&engines.kv, &mut raft)?;
     for region in &alone {
         let apply: RaftApplyState = read(&engines.kv, Cf::Raft, &keys::apply_state(region.id))?.unwrap_or_default();
         let (index, term) = (apply.applied_index, apply.truncated_state.unwrap_or_default().term + TERMS_AHEAD);
@@ -57,6 +58,30 @@ pub fn begin_new_log<E: Engine>(engines: &Engines<E>) -> Result<()> {
     }
     engines.kv.write(kv, Durability::Sync)?;
     Ok(engines.raft.write(raft, Durability::Sync)?)
+}
+
+/// Copies the vote of an uninitialised peer to the KV engine. Such a peer has no region state through which a new log
+/// could give it up, so it would be created again and vote a second time.
+pub(crate) fn copy_uninitialized_vote(kv: &mut WriteBatch, region_id: u64, state: Option<RaftLocalState>) {
+    if let Some(state) = state.filter(|state| state.last_index == 0 && state.hard_state.is_some_and(|it| it.vote != 0))
+    {
+        kv.put(Cf::Raft, keys::snapshot_raft_state(region_id), state.encode_to_vec());
+    }
+}
+
+/// Adds those copies to the new log. One that has outlived its peer only withholds a vote in an old term.
+fn restore_uninitialized_votes<E: Engine>(kv: &E, raft: &mut WriteBatch) -> Result<()> {
+    let (start, end) = (keys::snapshot_raft_state(0), keys::snapshot_raft_state(u64::MAX));
+    let mut copies = kv.cursor(Cf::Raft, Some(&start), Some(&end))?;
+    copies.seek_to_first();
+    while copies.valid() {
+        let state: RaftLocalState = decode(copies.value().to_vec().into(), copies.key())?;
+        if let (0, Some(region_id)) = (state.last_index, copies.key().last_chunk()) {
+            raft.put(Cf::Default, keys::raft_state(u64::from_be_bytes(*region_id)), state.encode_to_vec());
+        }
+        copies.next();
+    }
+    Ok(copies.status()?)
 }
 
 /// The replicas that others can replace, and those without others.

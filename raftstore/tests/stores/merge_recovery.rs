@@ -1,10 +1,13 @@
 //! Log repair and the loss of a majority, during or after merges and other commands that raise a region's version.
 
+use std::{cell::Cell, rc::Rc};
+
 use proto::{
+    eraftpb::{Message, MessageType},
     format,
     keyspace::{self, Mode},
     metapb::{Peer, Region},
-    raft_serverpb::PeerState,
+    raft_serverpb::{PeerState, RaftMessage},
 };
 use raftstore::{
     assignment, flashback,
@@ -220,4 +223,42 @@ fn a_sole_frozen_source_finishes_its_merge_with_a_new_log() {
     repair_log(&mut pair, leader);
     pair.cluster.tick(3 * pair.cluster.config.election_ticks);
     pair.must_write(pair.target.id, "a");
+}
+
+#[test]
+fn an_uninitialised_peer_keeps_its_vote_with_a_new_log() {
+    let mut pair = pair();
+    let voter = Peer { id: 9000, store_id: pair.cluster.add_store(), ..Default::default() };
+    let is_granted = |pair: &mut Pair, store: u64, term: u64| {
+        let response = Rc::new(Cell::new(None));
+        let seen = response.clone();
+        pair.cluster.lost = Box::new(move |it| {
+            let vote = it
+                .message
+                .as_ref()
+                .filter(|it| it.from == voter.id && it.msg_type() == MessageType::MsgRequestVoteResponse);
+            vote.inspect(|vote| seen.set(Some(!vote.reject))).is_some()
+        });
+        let (from, msg_type) = (header_of(&pair.source, store).peer, MessageType::MsgRequestVote as i32);
+        let message =
+            Message { msg_type, from: from.id, to: voter.id, term, index: 9, log_term: 6, ..Default::default() };
+        // A restarted peer ignores the first request, because it may have followed a leader.
+        for _ in 0..2 {
+            router(&pair.cluster, voter.store_id).raft_message(RaftMessage {
+                region_id: pair.source.id,
+                region_epoch: pair.source.region_epoch,
+                from_peer: Some(from),
+                to_peer: Some(voter),
+                message: Some(message.clone()),
+                ..Default::default()
+            });
+            pair.cluster.tick(2 * pair.cluster.config.election_ticks);
+        }
+        response.get()
+    };
+    assert_eq!(is_granted(&mut pair, 1, 20), Some(true));
+    pair.cluster.crash(voter.store_id, 0);
+    repair_log(&mut pair, voter.store_id);
+    assert_eq!(is_granted(&mut pair, 2, 20), Some(false));
+    assert_eq!(is_granted(&mut pair, 2, 21), Some(true));
 }
