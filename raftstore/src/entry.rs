@@ -4,6 +4,8 @@
 //! replica that skips an entry is none. Therefore it is also asked before: an entry that comes from another store and that nobody could apply is not
 //! taken in, or it would end one store after the other.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use bytes::Bytes;
 use prost::Message as _;
 use proto::{
@@ -64,7 +66,7 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
             Ok(command) => (command, None),
             Err(error) => return Err(format!("cannot decode the command: {error}")),
         },
-        _ => {
+        EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
             membership::decode(entry).map(|(command, raft)| (command, Some(raft))).map_err(|error| error.to_string())?
         }
     };
@@ -125,7 +127,16 @@ fn rule_of(admin: &AdminRequest) -> Result<EpochRule, String> {
         AdminCmdType::ChangePeer | AdminCmdType::ChangePeerV2 => true,
         AdminCmdType::PrepareFlashback => admin.prepare_flashback.is_some(),
         AdminCmdType::FinishFlashback => admin.finish_flashback.is_some(),
-        _ => assignment::is_command(admin) || merge::Step::of(admin).is_some(),
+        AdminCmdType::PrepareMerge | AdminCmdType::CommitMerge | AdminCmdType::RollbackMerge => {
+            merge::Step::of(admin).is_some()
+        }
+        AdminCmdType::InvalidAdmin => assignment::is_command(admin),
+        AdminCmdType::Split
+        | AdminCmdType::TransferLeader
+        | AdminCmdType::ComputeHash
+        | AdminCmdType::VerifyHash
+        | AdminCmdType::BatchSwitchWitness
+        | AdminCmdType::UpdateGcPeer => false,
     };
     let rule = EpochRule::of_admin(admin).filter(|_| is_whole);
     rule.ok_or_else(|| format!("admin command {} cannot be applied", admin.cmd_type))

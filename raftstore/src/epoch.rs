@@ -43,6 +43,7 @@ impl EpochRule {
         EpochRule { checks_version: true, checks_conf_ver: false, moves_version: false, moves_conf_ver: false };
 
     /// The row of an admin command; `None` for one that this version does not know.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn of_admin(request: &AdminRequest) -> Option<EpochRule> {
         let nothing = EpochRule::default();
         let split = EpochRule { checks_version: true, checks_conf_ver: true, moves_version: true, ..nothing };
@@ -57,7 +58,11 @@ impl EpochRule {
             AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback => {
                 Some(EpochRule { checks_version: true, moves_version: true, ..nothing })
             }
-            _ => assignment::is_command(request).then_some(split),
+            AdminCmdType::InvalidAdmin => assignment::is_command(request).then_some(split),
+            AdminCmdType::ComputeHash
+            | AdminCmdType::VerifyHash
+            | AdminCmdType::BatchSwitchWitness
+            | AdminCmdType::UpdateGcPeer => None,
         }
     }
 

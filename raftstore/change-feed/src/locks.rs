@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
-use storage::mvcc::{Lock, LockKind};
+use storage::mvcc::Lock;
 
 /// What a subscription remembers of a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Open {
 impl Open {
     /// `None` if nothing will be committed that the lock stands for.
     pub fn of(lock: &Lock) -> Option<Self> {
-        let writes = matches!(lock.kind(), LockKind::Put | LockKind::Delete);
+        let writes = lock.changes_value();
         writes.then(|| Self { start_ts: lock.start_ts, earliest: lock.start_ts.max(lock.min_commit_ts) })
     }
 }

@@ -1,5 +1,7 @@
 //! What a region holds when a subscription begins: the locks, and what was committed since the client has last heard.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use bytes::Bytes;
 use proto::cdcpb::{
     Error,
@@ -173,8 +175,9 @@ impl Scan {
             }
             let write = Write::parse(cursor.value())?;
             cursor.next();
-            if matches!(write.kind(), WriteKind::Put | WriteKind::Delete) {
-                piece.push(self.committed(snapshot, &key, commit_ts, write)?);
+            match write.kind() {
+                WriteKind::Put | WriteKind::Delete => piece.push(self.committed(snapshot, &key, commit_ts, write)?),
+                WriteKind::Lock | WriteKind::Rollback => {}
             }
         }
         cursor.status()?;
@@ -185,7 +188,7 @@ impl Scan {
         let txn = MvccTxn::new(snapshot, lock.start_ts);
         let value = match lock.kind() {
             LockKind::Put => txn.value_at(key, lock.start_ts, lock.short_value.clone())?,
-            _ => Bytes::new(),
+            LockKind::Delete | LockKind::Lock | LockKind::Pessimistic => Bytes::new(),
         };
         let old_value = self.old_value(snapshot, key, lock.start_ts.max(lock.for_update_ts))?;
         prewrite(key, lock, value, old_value)

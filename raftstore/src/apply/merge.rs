@@ -3,6 +3,8 @@
 //! Each command is one synced batch. `CommitMerge` writes the target's new range and the source's tombstone together,
 //! so after any crash each key belongs to exactly one region.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use std::sync::Arc;
 
 use proto::{
@@ -86,17 +88,21 @@ impl<E: Engine> ApplyWorker<E> {
     /// Destroys a region's peer if it is the source of a merge. Returns false for any other.
     pub(super) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
         let Some(record) = region_state(&self.kv, region_id)? else { return Ok(false) };
-        if merge::is_absorbed(&record) {
-            self.regions.remove(&region_id);
-            self.batch.delete(Cf::Raft, keys::apply_state(region_id));
-            self.flush()?;
-            let events = vec![Event { region_id, index: 0, term: 0, what: What::Removed }];
-            self.buried.push((region_id, Applied { index: 0, events, growth: Growth::default() }));
-        } else if record.state() == PeerState::Merging {
-            let frozen = self.take(region_id)?.expect("invariant: only a tombstone cannot be loaded");
-            self.bury(frozen, (0, 0))?;
-        } else {
-            return Ok(false);
+        match record.state() {
+            PeerState::Tombstone if merge::is_absorbed(&record) => {
+                self.regions.remove(&region_id);
+                self.batch.delete(Cf::Raft, keys::apply_state(region_id));
+                self.flush()?;
+                let events = vec![Event { region_id, index: 0, term: 0, what: What::Removed }];
+                self.buried.push((region_id, Applied { index: 0, events, growth: Growth::default() }));
+            }
+            PeerState::Merging => {
+                let frozen = self.take(region_id)?.expect("invariant: only a tombstone cannot be loaded");
+                self.bury(frozen, (0, 0))?;
+            }
+            PeerState::Normal | PeerState::Applying | PeerState::Unavailable | PeerState::Tombstone => {
+                return Ok(false);
+            }
         }
         Ok(true)
     }

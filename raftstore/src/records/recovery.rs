@@ -3,6 +3,8 @@
 //! Runs on the caller's thread, and only reads. Invariant: no id, timestamp or safe point of the result is below that
 //! of any report.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use proto::{
     Extended,
     metapb::{Region, Store},

@@ -31,6 +31,7 @@ use crate::{
 };
 
 /// Loads all peers and hands them to the router.
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 pub(crate) fn load_peers<E: Engine>(
     context: &Arc<PeerContext<E>>,
     snapshots: &SnapshotStore,

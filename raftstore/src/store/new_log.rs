@@ -9,6 +9,8 @@
 //! Owner: whoever has the engines while the store is stopped. Invariant (WRITE-ORDER): the new log gets the store's
 //! identity last, so no store starts in between. After a crash the work is repeated with an empty Raft engine.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use prost::Message;
 use proto::{
     eraftpb::HardState,

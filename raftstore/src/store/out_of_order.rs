@@ -10,6 +10,8 @@
 //! store's regions, although that waits for the disk: the range of the replica is not on the map, so neighbours may have taken parts of it, and
 //! what is removed must not be taken meanwhile.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use proto::{
     metapb::Region,
     raft_serverpb::{PeerState, RegionLocalState},
@@ -28,7 +30,10 @@ use crate::{
 
 /// The record of a region whose replica here is out of order, if there is no peer of it.
 pub(super) fn is_out_of_order(record: Option<&RegionLocalState>) -> bool {
-    record.is_some_and(|record| matches!(record.state(), PeerState::Applying | PeerState::Unavailable))
+    record.is_some_and(|record| match record.state() {
+        PeerState::Applying | PeerState::Unavailable => true,
+        PeerState::Normal | PeerState::Merging | PeerState::Tombstone => false,
+    })
 }
 
 /// Notes, durably, that the data or the log of these regions is not whole on this store. To be called while no store works with the engine.

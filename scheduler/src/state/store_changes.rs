@@ -1,5 +1,7 @@
 //! What stores register as, what people say of them, and how they are taken out.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use proto::metapb::{self, Leadership, Store, StoreLabel, StoreState};
 use storage::{Durability, Engine, WriteBatch};
 

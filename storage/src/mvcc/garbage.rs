@@ -14,6 +14,8 @@
 //! The rule stands on this: all transactions that began below the safe point are decided at all of their keys. Whoever moves the safe point sees
 //! to it first, because what has become of a transaction at its primary key is forgotten with the record.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use bytes::Bytes;
 
 use super::{Key, Write, WriteKind, split_versioned};
@@ -89,7 +91,9 @@ fn sweep_key<C: Cursor>(cursor: &mut C, key: &Key, safe_point: u64, swept: &mut 
             match write.kind() {
                 WriteKind::Put if !has_version => (left, has_version) = (left + 1, true),
                 WriteKind::Delete if !has_version => (removal, has_version) = (Some(ts), true),
-                _ => swept.remove(key, ts, &write),
+                WriteKind::Put | WriteKind::Delete | WriteKind::Lock | WriteKind::Rollback => {
+                    swept.remove(key, ts, &write)
+                }
             }
         }
         cursor.next();

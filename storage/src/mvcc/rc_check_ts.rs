@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use proto::kvrpcpb::{KeyError, WriteConflict, write_conflict::Reason};
 
-use super::{Key, Lock, LockKind, MvccTxn, View};
+use super::{Key, Lock, MvccTxn, View};
 use crate::{Error, Reader, Result};
 
 impl View {
@@ -22,7 +22,7 @@ impl View {
 
     /// The part of the check that concerns the key's lock.
     pub(super) fn check_lock(&self, user_key: &[u8], lock: &Lock) -> Result<()> {
-        if self.rejects_newer && matches!(lock.kind(), LockKind::Put | LockKind::Delete) && !self.knows(lock.start_ts) {
+        if self.rejects_newer && lock.changes_value() && !self.knows(lock.start_ts) {
             let primary = lock.primary.clone();
             let newer = WriteConflict { conflict_ts: lock.start_ts, primary, ..Default::default() };
             return Err(self.conflict(user_key, newer));

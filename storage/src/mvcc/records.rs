@@ -1,5 +1,7 @@
 //! The two records of a transaction on a key: a lock while it is undecided, and a write record afterwards.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -89,6 +91,14 @@ impl Lock {
     /// Whether this is a pessimistic lock, which has not been prewritten yet.
     pub fn is_pessimistic(&self) -> bool {
         self.kind() == LockKind::Pessimistic
+    }
+
+    /// Whether a commit of this lock would change the key's value.
+    pub fn changes_value(&self) -> bool {
+        match self.kind() {
+            LockKind::Put | LockKind::Delete => true,
+            LockKind::Lock | LockKind::Pessimistic => false,
+        }
     }
 
     /// Whether the TTL has expired at `current_ts`. Only the physical parts of the timestamps count. At `u64::MAX`,

@@ -25,10 +25,7 @@ use futures_util::future::join_all;
 use proto::kvrpcpb::Context;
 
 use super::{TxnStore, commands::visit_locks, refusals};
-use crate::{
-    RegionReader, Result, Storage,
-    mvcc::{LockKind, LockRecords},
-};
+use crate::{RegionReader, Result, Storage, mvcc::LockRecords};
 
 /// A region that nobody has read for so many rounds is not looked after any more.
 const ROUNDS: u32 = 60;
@@ -154,7 +151,7 @@ impl<S: Storage> TxnStore<S> {
         self.settle_region(ctx.region_id, ts).await;
         let (region, mut resolved) = (self.storage.replica_reader(ctx, ts).await?, ts);
         visit_locks((&region, &LockRecords::new()), (b"", b""), |_, lock| {
-            if !matches!(lock.kind(), LockKind::Lock | LockKind::Pessimistic) {
+            if lock.changes_value() {
                 resolved = resolved.min(lock.start_ts.max(lock.min_commit_ts).saturating_sub(1));
             }
             Ok(true)

@@ -5,6 +5,8 @@
 //! Invariants: a record is never deleted, so no id is used twice. A keyspace is visible only once both ranges are
 //! assigned. An id that a region's mark names always has an entry, even if the scheduler lost its records.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 mod creation;
 mod error;
 mod orders;
@@ -62,7 +64,10 @@ impl Record {
     }
 
     fn is_visible(&self) -> bool {
-        matches!(self.phase(), Phase::Created | Phase::Recovered)
+        match self.phase() {
+            Phase::Created | Phase::Recovered => true,
+            Phase::Splitting | Phase::Assigning | Phase::Abandoned => false,
+        }
     }
 
     /// It has its own GC, so that the cluster's safe point removes no version that its lost config would have kept.
@@ -117,7 +122,7 @@ impl Keyspaces {
         }
         match record.phase() {
             Phase::Splitting | Phase::Assigning => self.creating.insert(id),
-            _ => self.creating.remove(&id),
+            Phase::Created | Phase::Abandoned | Phase::Recovered => self.creating.remove(&id),
         };
         self.revision += 1;
         self.changed_at.insert(id, self.revision);

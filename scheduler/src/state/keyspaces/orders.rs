@@ -96,7 +96,8 @@ impl Keyspaces {
                 }
                 last.0 == version
             }
-            _ => self.ordered.assignments.get(&(id, mode)) == Some(&region.epoch()),
+            Phase::Splitting | Phase::Assigning => self.ordered.assignments.get(&(id, mode)) == Some(&region.epoch()),
+            Phase::Abandoned | Phase::Recovered => false,
         };
         is_due.then(|| SplitRegion { policy: ASSIGN_POLICY, keys: Vec::new() })
     }

@@ -1,5 +1,7 @@
 //! The cluster as decisions see it: the regions, and of each store how it is and what it will carry when everything that is under way is done.
 
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -42,10 +44,10 @@ impl Health {
     fn of(store: &StoreInfo, max_down_ms: u64) -> Self {
         match store.meta.node_state() {
             NodeState::Removed => Self::Gone,
-            _ if store.is_down(max_down_ms) => Self::Down,
+            NodeState::Preparing | NodeState::Serving | NodeState::Removing if store.is_down(max_down_ms) => Self::Down,
             NodeState::Removing => Self::Leaving,
-            _ if !store.may_lead() => Self::Silent,
-            _ => Self::Up,
+            NodeState::Preparing | NodeState::Serving if !store.may_lead() => Self::Silent,
+            NodeState::Preparing | NodeState::Serving => Self::Up,
         }
     }
 }
