@@ -271,6 +271,14 @@ fn a_v1_transaction_whose_primary_key_is_in_a_keyspace_counts_as_rolled_back() {
 }
 
 #[test]
+fn a_v1_raw_key_between_the_next_prefix_and_its_encoding_is_rejected_with_that_bound() {
+    let (store, key) = (Store::new(), Bytes::from_static(b"r\0\0\x08\0"));
+    let reason = r#"sorts before "r\x00\x00\x08\x00\x00\x00\x00\xfb", where the regions of keyspace 7 end"#;
+    assert_rejected(store.put(&v1(HIGH), key.clone()), reason);
+    assert_rejected(block_on(store.raw.compare_and_swap(&v1(HIGH), "", key, "w".into(), None, 0)), reason);
+}
+
+#[test]
 fn v2_keys_must_be_in_the_keyspace_and_in_the_range_of_their_kind() {
     let store = Store::new();
     let elsewhere = Bytes::copy_from_slice(&Mode::Txn.prefix(ID + 1));

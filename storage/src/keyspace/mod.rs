@@ -95,6 +95,21 @@ fn v1_write(id: u32) -> Error {
     Error::Keyspace { message }
 }
 
+/// Like [`v1_write`], for a raw key. A keyspace ends at the *encoded* prefix of the next id, and V1 raw keys are not
+/// encoded, so the first few keys with that prefix are in its last region too.
+fn v1_raw_write(id: u32, key: &[u8]) -> Error {
+    let Some(mode) = Mode::ALL.into_iter().find(|mode| key.starts_with(&mode.prefix(id + 1))) else {
+        return v1_write(id);
+    };
+    let message = format!(
+        "API V1 cannot write the raw key \"{}\", because it sorts before \"{}\", where the regions of keyspace {id} \
+         end; use another key",
+        key.escape_ascii(),
+        mode.bounds(id).1.escape_ascii()
+    );
+    Error::Keyspace { message }
+}
+
 /// Checks that `key` has the prefix of this mode in the keyspace `id`.
 fn check_prefix(mode: Mode, id: u32, key: &[u8]) -> crate::Result<()> {
     if key.starts_with(&mode.prefix(id)) {

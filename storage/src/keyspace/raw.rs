@@ -12,7 +12,7 @@ use proto::kvrpcpb::Context;
 use proto::{errorpb, flashback, metapb};
 
 use super::reader::{RawReader, View};
-use super::{Access, check_prefix, check_range, unassigned, v1_write};
+use super::{Access, check_prefix, check_range, unassigned, v1_raw_write};
 use crate::codec::{decode_bytes_exact, encode_bytes};
 use crate::txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks};
 use crate::{CasOutcome, CompareAndSwap, Error, Features, Held, Modify, Reader, RegionReader, Result, Storage};
@@ -65,9 +65,9 @@ impl<S: Storage> RawKeys<S> {
     async fn write_hidden(&self, ctx: &Context, id: u32, modifies: &[Modify]) -> Result<()> {
         let region = self.source(ctx).reader(ctx).await?;
         modifies.iter().try_for_each(|modify| check_in_region(&region, ctx, modify))?;
-        match modifies.iter().any(|modify| matches!(modify, Modify::Put { .. })) {
-            true => Err(v1_write(id)),
-            false => Ok(()),
+        match modifies.iter().find(|modify| matches!(modify, Modify::Put { .. })) {
+            Some(put) => Err(v1_raw_write(id, put.key())),
+            None => Ok(()),
         }
     }
 }
@@ -106,7 +106,7 @@ impl<S: Storage> Storage for RawKeys<S> {
             Access::Keyspace(id) => cas.key = encode_key(id, &cas.key)?,
             Access::Hidden(id) => {
                 Box::pin(self.source(ctx).reader(ctx)).await?.check_key(ctx, &cas.key)?;
-                return Err(v1_write(id));
+                return Err(v1_raw_write(id, &cas.key));
             }
             Access::Unassigned => return Err(Box::pin(unassigned(&self.0, ctx)).await),
         }
