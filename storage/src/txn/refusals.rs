@@ -59,15 +59,17 @@ pub(super) fn locked(lock: LockInfo) -> Error {
     refuse(KeyError { locked: Some(lock), ..Default::default() })
 }
 
-/// The transaction's wait would close a cycle. `circle` ends with that wait. The client rolls the transaction back.
-pub(super) fn deadlock(circle: Vec<WaitForEntry>) -> Error {
-    let last = circle.last().cloned().unwrap_or_default();
+/// The transaction's wait would close a cycle. `circle` ends with that wait. The wait before it is for the
+/// `deadlock_key`, which this transaction holds: if the current statement locked it, client-go retries only that.
+pub(super) fn deadlock(mut circle: Vec<WaitForEntry>) -> Error {
+    circle.iter_mut().for_each(|wait| wait.key_hash = farmhash::fingerprint64(&wait.key));
+    let [wanted, held] = [0, 1].map(|back| circle.iter().nth_back(back).cloned().unwrap_or_default());
     let deadlock = Deadlock {
-        lock_ts: last.wait_for_txn,
-        lock_key: last.key.clone(),
-        deadlock_key: last.key,
+        lock_ts: wanted.wait_for_txn,
+        lock_key: wanted.key,
+        deadlock_key: held.key,
+        deadlock_key_hash: held.key_hash,
         wait_chain: circle,
-        ..Default::default()
     };
     refuse(KeyError { deadlock: Some(deadlock), ..Default::default() })
 }
