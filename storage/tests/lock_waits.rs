@@ -227,6 +227,8 @@ fn of_a_deadlock_the_youngest_is_told_at_once() {
         run(&world, tasks.collect());
         let [(2, Some(deadlock))] = &found.borrow()[..] else { panic!("the youngest alone gives up: {found:?}") };
         assert_eq!((deadlock.lock_ts, &deadlock.lock_key[..]), (starts[0], &b"a"[..]));
+        // The key that the victim holds, with the hash that client-go computes for it.
+        assert_eq!((&deadlock.deadlock_key[..], deadlock.deadlock_key_hash), (&b"c"[..], 0x9ea1_18a9_e0cb_7b28));
         let chain: Vec<_> = deadlock.wait_chain.iter().map(|wait| (wait.txn, wait.wait_for_txn)).collect();
         assert_eq!(chain, [(starts[0], starts[1]), (starts[1], starts[2]), (starts[2], starts[0])]);
         assert!(world.time.now() < 100_000, "{}", world.time.now());
@@ -470,7 +472,61 @@ fn shared_requests_go_on_when_the_writer_gives_up() {
         }),
     ];
     run(&world, tasks);
-    assert!((50_000..60_000).contains(&world.time.now()), "{}", world.time.now());
+    assert!((550_000..580_000).contains(&world.time.now()), "after its reservation: {}", world.time.now());
+}
+
+/// The holders overlap, and each asks again as soon as it has released the key. The writer's requests time out, and it
+/// is absent for a while after each.
+#[test]
+fn a_writer_keeps_its_precedence_over_shared_requests_between_its_retries() {
+    for holders in [1, 6] {
+        let (world, locked_at) = (&World::new(), &Cell::new(None));
+        let goes_on = move || locked_at.get().is_none() && world.time.now() < 5_000_000;
+        let mut tasks: Vec<Task<'_>> = vec![Box::pin(async move {
+            let writer = world.tick();
+            while goes_on() {
+                world.time.sleep_micros(30_000).await;
+                let request = PessimisticLockRequest { wait_timeout: 100, ..lock("k", writer, world.tick()) };
+                if world.run(request).await.errors.is_empty() {
+                    locked_at.set(Some(world.time.now()));
+                }
+            }
+            world.roll_back("k", writer).await;
+        })];
+        for holder in 0..holders {
+            tasks.push(Box::pin(async move {
+                while goes_on() {
+                    let start = world.tick();
+                    assert_eq!(world.run(share("k", start)).await.errors, []);
+                    if goes_on() {
+                        world.time.sleep_micros(800_000 - holder * 100_000).await;
+                    }
+                    world.roll_back("k", start).await;
+                }
+            }));
+        }
+        run(world, tasks);
+        assert!(locked_at.get().is_some_and(|at| at < 900_000), "{holders} holders: {locked_at:?}");
+        assert!(world.time.now() < 1_000_000, "the reservation ends with the writer's success");
+    }
+}
+
+#[test]
+fn a_free_key_is_reserved_only_against_younger_transactions_and_only_briefly() {
+    let world = World::new();
+    let [holder, older, writer, younger] = [(); 4].map(|()| world.tick());
+    let task: Task<'_> = Box::pin(async {
+        let brief = async |request| world.run(PessimisticLockRequest { wait_timeout: 50, ..request }).await.errors;
+        assert_eq!(brief(share("k", holder)).await, []);
+        assert!(brief(lock("k", writer, writer)).await[0].locked.is_some());
+        assert_eq!(brief(share("k", holder)).await, [], "a holder may ask again");
+        world.roll_back("k", holder).await;
+        assert!(brief(share("k", younger)).await[0].conflict.is_some());
+        assert_eq!(brief(share("k", older)).await, []);
+        world.roll_back("k", older).await;
+        assert_eq!(world.run(share("k", younger)).await.errors, []);
+    });
+    run(&world, vec![task]);
 }
 
 #[test]

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use pollster::block_on;
+use proto::keyspace::marked_version;
 use proto::kvrpcpb::{Context, GetResponse, Op, PessimisticLockRequest, PrewriteRequest};
+use proto::metapb::{Region, RegionEpoch};
 use storage::raw::Limits;
 use storage::txn::concurrency::Concurrency;
 use storage::txn::{Command, Executed, Input, TxnStore};
@@ -67,11 +69,15 @@ impl Store {
 
     /// Commits in one phase, and returns the commit timestamp.
     fn commit(&self, start_version: u64) -> u64 {
+        self.commit_in(&Context::default(), start_version)
+    }
+
+    fn commit_in(&self, ctx: &Context, start_version: u64) -> u64 {
         let key = start_version.to_string();
         let (mutations, primary_lock) = (vec![mutation(Op::Put, &key, "v")], key.into());
         let request =
             PrewriteRequest { mutations, primary_lock, start_version, try_one_pc: true, ..Default::default() };
-        self.run(request).one_pc_commit_ts
+        block_on(self.commands.run(ctx, request, &Unlimited)).one_pc_commit_ts
     }
 
     #[track_caller]
@@ -142,4 +148,26 @@ fn a_pessimistic_lock_cannot_demand_a_commit_in_the_future() {
     let (start_version, min_commit_ts) = (store.tick(0), at_ms(2 * HOUR));
     let lock = PessimisticLockRequest { mutations, start_version, min_commit_ts, ..Default::default() };
     assert!(store.run(lock).errors.pop().is_some_and(|error| error.abort.contains("from the future")));
+}
+
+#[test]
+fn a_read_within_the_tolerance_moves_only_the_commits_of_its_keyspace() {
+    let contexts = [(1, 1), (2, marked_version(1, 0)), (3, marked_version(1, 7))].map(|(region_id, version)| Context {
+        region_id,
+        region_epoch: Some(RegionEpoch { conf_ver: 1, version }),
+        ..Default::default()
+    });
+    for (reader, on_replica) in contexts.iter().flat_map(|ctx| [(ctx, false), (ctx, true)]) {
+        let store = Store::new();
+        let ahead = store.tick(0) + at_ms(2900);
+        let region = Region { id: reader.region_id, region_epoch: reader.region_epoch, ..Default::default() };
+        match on_replica {
+            true => assert!(store.commands.storage().1.read_on_replica(&region, ahead)),
+            false => assert_eq!(block_on(store.commands.run(reader, Query(ahead), &Unlimited)).error, None),
+        }
+        for writer in &contexts {
+            let commit_ts = store.commit_in(writer, store.tick(0));
+            assert_eq!(commit_ts, if writer == reader { ahead + 1 } else { store.tick(0) }, "{writer:?}");
+        }
+    }
 }

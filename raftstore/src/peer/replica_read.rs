@@ -26,7 +26,7 @@
 //! - While a snapshot of raft replaces the data there is nothing to be read.
 
 use bytes::Bytes;
-use proto::eraftpb::Message;
+use proto::{eraftpb::Message, keyspace};
 use storage::Engine;
 
 use super::Peer;
@@ -60,13 +60,15 @@ impl<E: Engine> Peer<E> {
     pub(super) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
         match self.is_leader() {
             true => self.on_read(command),
-            false => self.admit_read(self.check_replica(&command.header), command, ts),
+            false => self.admit_read(self.check_replica(&command.header, ts), command, ts),
         }
     }
 
-    fn check_replica(&self, header: &RequestHeader) -> Result<(), Refusal> {
+    fn check_replica(&self, header: &RequestHeader, ts: u64) -> Result<(), Refusal> {
         self.check_address(header)?;
-        if self.damaged { Err(self.not_leader()) } else { Ok(()) }
+        // The timestamp would raise the `max_ts` of the region's keyspace before the epoch is checked.
+        let is_foreign = ts > 0 && keyspace::of_epoch(Some(header.epoch)) != keyspace::of_region(&self.region);
+        if self.damaged || is_foreign { Err(self.not_leader()) } else { Ok(()) }
     }
 
     /// A follower asks its leader what its readers have to see.
@@ -76,7 +78,7 @@ impl<E: Engine> Peer<E> {
         }
         let question = message.entries.first().and_then(|entry| Question::decode(&entry.data));
         let ts = question.map_or(0, |question| question.ts);
-        if ts > 0 && !self.context.concurrency.read_elsewhere(self.region.id, ts) {
+        if ts > 0 && !self.context.concurrency.read_on_replica(&self.region, ts) {
             if self.reads.questions.len() < MAX_QUESTIONS {
                 self.reads.questions.push(message);
             }

@@ -132,3 +132,15 @@ fn a_follower_without_a_leader_says_so_in_the_end() {
     cluster.tick(cluster.config.read_wait_ticks as usize + 1);
     assert!(matches!(answer.error(), Refusal::NotLeader { .. }), "not even if it leads, as store {leader} did");
 }
+
+#[test]
+fn a_timestamp_from_another_keyspace_does_not_reach_the_leader() {
+    let (mut cluster, _, follower, _) = cluster();
+    let (answer, mut header) = (Answer::<RegionSnapshot<Snapshot>>::default(), cluster.header(follower));
+    header.epoch.version = proto::keyspace::marked_version(header.epoch.version, 7);
+    let callback = answer.callback(cluster.open.add(follower));
+    cluster.store(follower).parts.as_ref().unwrap().router.read_replica(ReadCommand { header, callback }, 100);
+    cluster.settle();
+    // After a read round, the error would be `EpochNotMatch`.
+    assert!(matches!(answer.take(), Some(Err(Refusal::NotLeader { .. }))));
+}

@@ -4,7 +4,7 @@
 //! timestamp comes from the scheduler after all keys are locked: an earlier reader has a smaller one, a later reader meets the locks. A
 //! promise has to give readers the same: **what was read at a timestamp stays as it was read.** The store remembers for that, in memory:
 //!
-//! - `max_ts`, the newest timestamp at which anything was read here. A promise is larger.
+//! - `max_ts`, the newest timestamp at which anything of the same keyspace was read here. A promise is larger.
 //! - The promises that are under way: keys whose lock, or version, the storage does not have yet.
 //!
 //! # Readers and prewrites of one key
@@ -23,7 +23,7 @@
 //! # Readers of other replicas
 //!
 //! Who reads a follower's data leaves no trace there that a prewrite would find. So the follower tells the leader the timestamp when it asks up to where
-//! it has to have applied the log, and the leader takes the reader's step in its place ([`Concurrency::read_elsewhere`]): it raises `max_ts`, and gives
+//! it has to have applied the log, and the leader takes the reader's step in its place ([`Concurrency::read_on_replica`]): it raises `max_ts`, and gives
 //! the place in the log only when the promises that were under way, and are not larger, are decided. The follower's snapshot has their writes then.
 //!
 //! # Other leaders
@@ -57,9 +57,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use proto::kvrpcpb::Context;
+use proto::{kvrpcpb::Context, metapb::Region};
 
-use super::{gc::SafePoint, max_ts::MaxTs, refusals};
+use super::{
+    gc::SafePoint,
+    max_ts::{MaxTs, Scope},
+    refusals,
+};
 use crate::{Error, Result};
 
 /// A timestamp for [`newest_ts`](super::Command::newest_ts), of a field in which `u64::MAX` means the newest data.
@@ -158,9 +162,16 @@ impl Concurrency {
 
     /// The reader's step, for `keys`, or for all keys of the region that it `covers` if none are named. Returns those whose latches it has to
     /// wait for.
-    pub(super) fn read(&self, ts: u64, region_id: u64, keys: &[Bytes], covers: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
+    pub(super) fn read(
+        &self,
+        scope: Scope,
+        ts: u64,
+        region_id: u64,
+        keys: &[Bytes],
+        covers: impl Fn(&[u8]) -> bool,
+    ) -> Vec<Bytes> {
         let mut state = self.state();
-        state.max_ts.read_at(ts);
+        state.max_ts.read_at(scope, ts);
         let is_visible = |(region, promised): &(u64, u64)| *region == region_id && *promised <= ts;
         if state.under_way.is_empty() {
             Vec::new()
@@ -174,8 +185,13 @@ impl Concurrency {
 
     /// The reader's step for a region that this store leads, and somebody reads at `ts` elsewhere. False if he has to wait: this is to be asked again
     /// until it is true, when the storage has what was promised.
+    pub fn read_on_replica(&self, region: &Region, ts: u64) -> bool {
+        self.read(Scope::of(region.region_epoch), ts, region.id, &[], |_| true).is_empty()
+    }
+
+    /// Like [`read_on_replica`](Self::read_on_replica), but raises the `max_ts` of every keyspace.
     pub fn read_elsewhere(&self, region_id: u64, ts: u64) -> bool {
-        self.read(ts, region_id, &[], |_| true).is_empty()
+        self.read(Scope::Store, ts, region_id, &[], |_| true).is_empty()
     }
 
     /// The step of a prewrite whose snapshot of `term` was taken, and whose keys are latched. `least` is what the transaction itself
@@ -191,13 +207,13 @@ impl Concurrency {
             return Ok(None);
         }
         let leads = (term, ctx.region_epoch.unwrap_or_default().version);
-        let is_current = |state: &State| state.led.get(&ctx.region_id) == Some(&leads) && state.max_ts.get().is_some();
+        let is_current = |state: &State| state.led.get(&ctx.region_id) == Some(&leads) && state.max_ts.is_known();
         if !is_current(&self.state()) {
             self.new_timestamp().await?;
             self.state().led.insert(ctx.region_id, leads);
         }
         let mut state = self.state();
-        let Some(max_ts) = state.max_ts.get() else { return Ok(None) };
+        let Some(max_ts) = state.max_ts.get(Scope::of(ctx.region_epoch)) else { return Ok(None) };
         let ts = least.max(max_ts + 1);
         state.under_way.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
         Ok(Some(Promise { ts, keys: keys.to_vec(), concurrency: self.clone() }))

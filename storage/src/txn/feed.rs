@@ -4,7 +4,7 @@
 //! first, then the promises that are under way, and only then it asks up to where the log goes. Of each transaction that is committed up to the
 //! timestamp, the log then has the versions, or still the locks.
 
-use super::TxnStore;
+use super::{TxnStore, max_ts::Scope};
 use crate::{Result, Storage};
 
 impl<S: Storage> TxnStore<S> {
@@ -18,7 +18,7 @@ impl<S: Storage> TxnStore<S> {
 
     /// Waits for the transactions of a region that were promised to be committed up to `ts`. What they write has its place in the log then.
     pub async fn settle_region(&self, region_id: u64, ts: u64) {
-        let in_the_way = self.concurrency.read(ts, region_id, &[], |_| true);
+        let in_the_way = self.concurrency.read(Scope::Store, ts, region_id, &[], |_| true);
         if !in_the_way.is_empty() {
             drop(self.latches.take(in_the_way).await);
         }

@@ -18,6 +18,7 @@
 //! Whoever takes the lock next is waited for by all who stay in the queue. If they wait for each other, the youngest gives up ([`super::wait_graph`]).
 //!
 //! A request waits for every holder of a shared lock. Shared requests wait while an exclusive one does, and retry together when none is left.
+//! Between two requests of a writer, its reservation holds them back (`reservations.rs`).
 //!
 //! Waiting parks no thread: a request is a future, and time comes through a [`Timer`].
 
@@ -32,14 +33,17 @@ use std::{
 use bytes::Bytes;
 use proto::{deadlock::WaitForEntry, kvrpcpb::LockInfo};
 
-use super::wait_graph::{Victim, WaitGraph};
+use super::{
+    reservations::Reservations,
+    wait_graph::{Victim, WaitGraph},
+};
 use crate::{
     Cf, Modify,
     mvcc::{Key, LockRecord, Write, WriteKind, split_versioned},
 };
 
 /// Milliseconds for which the key is left to the client that was told to come.
-const WAKE_UP_DELAY: u64 = 20;
+pub(super) const WAKE_UP_DELAY: u64 = 20;
 
 /// The longest `resource_group_tag` that a wait keeps, in bytes.
 const LONGEST_TAG: usize = 1024;
@@ -62,6 +66,7 @@ pub type OnChange = Arc<dyn Fn() + Send + Sync>;
 pub struct LockWaits {
     state: Arc<Mutex<State>>,
     on_change: Option<OnChange>,
+    pub(super) reservations: Reservations,
 }
 
 #[derive(Default)]
@@ -172,10 +177,13 @@ impl LockWaits {
             holders => holders.iter().map(|holder| holder.lock_version).collect(),
         };
         let key = Key::new(&lock.key).encoded().clone();
+        let is_reserved = is_shared && self.reservations.oldest_writer(&lock.key).is_some();
         let mut state = self.state();
+        // If the writer does not come back, nothing else would wake this request.
+        let call = if is_reserved && !state.has_exclusive_waiter(&key) { Call::Soon } else { Call::Wait };
         state.last += 1;
         let place = (txn, state.last);
-        let waiting = Waiting { request, owners: owners.clone(), is_shared, seen, call: Call::Wait, waker: None };
+        let waiting = Waiting { request, owners: owners.clone(), is_shared, seen, call, waker: None };
         state.queues.entry(key.clone()).or_default().insert(place, waiting);
         owners.into_iter().for_each(|owner| state.wait_for(&key, place, owner));
         drop(state);

@@ -33,6 +33,7 @@ pub mod lock_waits;
 mod max_ts;
 pub mod orphans;
 mod refusals;
+mod reservations;
 mod shared_locks;
 pub mod stale;
 mod steps;
@@ -296,7 +297,7 @@ impl<S: Storage> TxnStore<S> {
             true => self.run_for_locks(ctx, &command, room).await,
             false => match (command.patience(), &self.timer) {
                 (Some(patience), Some(timer)) => self.run_patiently(ctx, &command, room, patience, &**timer).await,
-                _ => self.run_once(ctx, command, room, &mut |_| {}).await,
+                _ => self.run_once(ctx, command, room, &mut |_, _| {}).await,
             },
         };
         match (ran, rejection) {
@@ -327,25 +328,40 @@ impl<S: Storage> TxnStore<S> {
     ) -> Result<C::Answer> {
         let mut waiting = Waiting::new(patience, timer, command.reports_wake_up());
         let is_shared = !command.shared_keys().is_empty();
-        loop {
+        let result = loop {
             let mut next = None;
-            let mut in_the_way =
-                |lock: &LockInfo| next = Some(self.waits.enter(patience, lock, is_shared, &ctx.resource_group_tag));
+            let mut in_the_way = |lock: &LockInfo, is_lock_shared: bool| {
+                if is_lock_shared && !is_shared {
+                    self.waits.reservations.reserve(&lock.key, patience, timer);
+                }
+                next = Some(self.waits.enter(patience, lock, is_shared, &ctx.resource_group_tag));
+            };
             let ran = self.run_once(ctx, command.clone(), room, &mut in_the_way).await;
-            let Some(waiter) = next else { return ran };
-            if !waiting.turn(waiter).await? {
-                return ran;
+            let has_yielded = ran.as_ref().is_err_and(shared_locks::has_yielded);
+            let retries = match next {
+                Some(waiter) => waiting.turn(waiter).await,
+                None => Ok(has_yielded && waiting.pause().await),
+            };
+            match retries {
+                Ok(true) => {}
+                Ok(false) => break ran,
+                Err(error) => break Err(error),
             }
+        };
+        if !result.as_ref().is_err_and(shared_locks::is_retried) {
+            self.waits.reservations.cancel(patience.txn, command.keys());
         }
+        result
     }
 
-    /// Runs a command once. If a lock blocks it, calls `in_the_way` with that lock while the keys are still latched.
+    /// Runs a command once. If a lock blocks it, calls `in_the_way` with that lock and whether it is shared, while the
+    /// keys are still latched.
     async fn run_once<C: Command>(
         &self,
         ctx: &Context,
         mut command: C,
         room: &dyn Room,
-        in_the_way: &mut (dyn FnMut(&LockInfo) + Send),
+        in_the_way: &mut (dyn FnMut(&LockInfo, bool) + Send),
     ) -> Result<C::Answer> {
         let needs = self.needs(&command)?;
         let mut entered = self.enter(ctx, &needs, &|key| command.covers(key)).await?;
@@ -360,7 +376,7 @@ impl<S: Storage> TxnStore<S> {
         if let Err(Error::Key(refusal)) = &executed
             && let Some(lock) = &refusal.locked
         {
-            in_the_way(lock);
+            in_the_way(lock, C::WRITES && txn.shared_lock(&Key::new(&lock.key))?.is_some());
         }
         let (answer, changes) = executed?;
         self.leave(ctx, &needs, entered, changes).await?;
@@ -376,7 +392,7 @@ impl<S: Storage> TxnStore<S> {
             if !keys.is_empty()
                 && let Some(portion) = command.narrowed(keys)
             {
-                self.run_once(ctx, portion, room, &mut |_| {}).await?;
+                self.run_once(ctx, portion, room, &mut |_, _| {}).await?;
             }
             match rest {
                 Some(rest) => from = rest,

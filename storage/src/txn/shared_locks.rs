@@ -13,7 +13,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use proto::kvrpcpb::{LockInfo, Mutation, Op};
 
-use super::{Input, lock_waits::LockWaits, refusals};
+use super::{
+    Input,
+    lock_waits::{LockWaits, Written},
+    refusals,
+};
 use crate::{
     Cf, Error, Modify, Reader, Result,
     mvcc::{Key, Lock, LockRecord, LockRecords, MvccTxn},
@@ -44,18 +48,34 @@ pub(super) fn admit(record: &LockRecord, start_ts: u64, mutation: &Mutation) -> 
     }
 }
 
-/// Keeps new holders away from keys that an exclusive request waits for, so that the holders drain.
+/// Keeps new holders away from keys that a writer waits for, so that the holders drain. The free key then goes to the
+/// older transaction, so that writers do not starve shared requests either.
 pub(super) fn yield_to_writers<R: Reader>(txn: &MvccTxn<'_, R>, user_keys: &[Bytes], waits: &LockWaits) -> Result<()> {
     for user_key in user_keys {
-        let key = Key::new(user_key);
-        if waits.has_exclusive_waiter(&key)
-            && let Some(record) = txn.shared_lock(&key)?
-            && record.holder(txn.start_ts()).is_none()
+        let (key, writer) = (Key::new(user_key), waits.reservations.oldest_writer(user_key));
+        if let Some(record) = txn.shared_lock(&key)? {
+            if (writer.is_some() || waits.has_exclusive_waiter(&key)) && record.holder(txn.start_ts()).is_none() {
+                return Err(blocked(&record, user_key));
+            }
+        } else if let Some(start_ts) = writer.filter(|writer| *writer < txn.start_ts())
+            && txn.lock(&key)?.is_none()
         {
-            return Err(blocked(&record, user_key));
+            // There is no lock to report. A conflict makes a client retry.
+            let pending = Written { start_ts, commit_ts: 0 };
+            return Err(refusals::written_meanwhile(txn.start_ts(), user_key.clone(), pending));
         }
     }
     Ok(())
+}
+
+/// Whether an attempt failed because [`yield_to_writers`] left a free key to a writer.
+pub(super) fn has_yielded(error: &Error) -> bool {
+    matches!(error, Error::Key(error) if error.conflict.as_ref().is_some_and(|it| it.conflict_commit_ts == 0))
+}
+
+/// Whether the client repeats a lock request after this error, and so still needs its reservations.
+pub(super) fn is_retried(error: &Error) -> bool {
+    !matches!(error, Error::Key(error) if error.locked.is_none() && error.conflict.is_none())
 }
 
 /// A shared prewrite needs the transaction's lock, and a holder of a shared lock can prewrite nothing else.

@@ -12,7 +12,8 @@ use super::{
     commands::visit_locks,
     concurrency::{Promise, known},
     latches::Latched,
-    lock_waits::{Patience, Sleep, Timer, Turn, Waiter, Written},
+    lock_waits::{Patience, Sleep, Timer, Turn, WAKE_UP_DELAY, Waiter, Written},
+    max_ts::Scope,
     refusals,
 };
 use crate::{
@@ -155,9 +156,8 @@ impl<S: Storage> TxnStore<S> {
         if ts == 0 || ts == u64::MAX {
             return Ok(());
         }
-        let in_the_way = self
-            .concurrency
-            .read(ts, ctx.region_id, &needs.keys, |key| Key::from_encoded(key).to_user().is_ok_and(|key| covers(&key)));
+        let covers = |key: &[u8]| Key::from_encoded(key).to_user().is_ok_and(|key| covers(&key));
+        let in_the_way = self.concurrency.read(Scope::of(ctx.region_epoch), ts, ctx.region_id, &needs.keys, covers);
         if !needs.writes && !in_the_way.is_empty() {
             drop(self.latches.take(in_the_way).await);
         }
@@ -239,6 +239,17 @@ impl<'a> Waiting<'a> {
             Turn::Deadlock(circle) => return Err(refusals::deadlock(circle)),
         }
         Ok(true)
+    }
+
+    /// Waits briefly outside any queue. Returns whether to try again: false if the request has timed out.
+    pub async fn pause(&mut self) -> bool {
+        self.place = None;
+        let mut delay = self.timer.sleep(WAKE_UP_DELAY);
+        poll_fn(|context| match self.limit.as_mut().poll(context) {
+            Poll::Ready(()) => Poll::Ready(false),
+            Poll::Pending => delay.as_mut().poll(context).map(|()| true),
+        })
+        .await
     }
 }
 
