@@ -89,6 +89,52 @@ async fn a_limited_client_can_do_everything_in_its_keyspace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_names_of_other_scopes_barriers_are_hidden() {
+    let (cluster, shop, bank) = start(&[("gc_management_type", "keyspace_level")]).await;
+    make::make_for_keyspaces(cluster.directory.path(), &["bank"], 1).unwrap();
+    let header =
+        |caller: &str| Some(RequestHeader { cluster_id: 7, caller_component: caller.into(), ..Default::default() });
+    let scope = |keyspace_id| Some(KeyspaceScope { keyspace_id });
+    let now = async || cluster.admin.transactions().snapshot().await.unwrap().ts();
+    let (barrier_ts, later) = (now().await, now().await);
+    cluster.admin.maintenance().hold("secret", barrier_ts, PATIENCE).await.unwrap();
+    let global =
+        SetGlobalGcBarrierRequest { header: header(""), barrier_id: "secret".into(), barrier_ts, ttl_seconds: 600 };
+    call(&cluster.channel("client", &cluster.scheduler).await, "/pdpb.PD/SetGlobalGCBarrier", global).await.unwrap();
+
+    let state = |id, caller: &str, include_global_gc_barriers| GetGcStateRequest {
+        header: header(caller),
+        keyspace_scope: scope(id),
+        include_global_gc_barriers,
+        ..Default::default()
+    };
+    let advance = AdvanceTxnSafePointRequest { header: header(""), keyspace_scope: scope(shop), target: later };
+    let service = UpdateServiceSafePointV2Request {
+        header: header(""),
+        keyspace_id: shop,
+        service_id: "gc_worker".into(),
+        safe_point: later,
+        ttl: i64::MAX,
+        ..Default::default()
+    };
+    for (for_shop, for_bank, is_limited) in [("client", "client", false), (SHOP, "keyspace-bank", true)] {
+        let own_gc = &cluster.channel(for_shop, &cluster.scheduler).await;
+        let unified = &cluster.channel(for_bank, &cluster.scheduler).await;
+        for response in [
+            call(unified, "/pdpb.PD/GetGCState", state(bank, "", false)).await,
+            call(own_gc, "/pdpb.PD/GetGCState", state(shop, "", true)).await,
+            call(own_gc, "/pdpb.PD/GetGCState", state(shop, proto::GC_CALLER_COMPONENT, false)).await,
+            call(own_gc, "/pdpb.PD/AdvanceTxnSafePoint", advance.clone()).await,
+            call(own_gc, "/pdpb.PD/UpdateServiceSafePointV2", service.clone()).await,
+        ] {
+            let text = response.unwrap().escape_ascii().to_string();
+            assert_eq!((text.contains("secret"), text.contains("(hidden)")), (!is_limited, is_limited), "{text}");
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_store_denies_everything_outside_the_keyspaces() {
     const GET: &str = "/tikvpb.Tikv/RawGet";
     const BATCH: &str = "/tikvpb.Tikv/BatchCommands";
