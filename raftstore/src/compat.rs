@@ -30,6 +30,15 @@ impl Error {
         false
     }
 
+    /// The same outcome for another client whose write is in the same entry.
+    ///
+    /// # Panics
+    /// Always, as it did for these variants: an error that is local to the store is never the outcome of an entry.
+    #[deprecated(note = "the outcome of an entry is a `Refusal`")]
+    pub fn for_another_client(&self) -> Error {
+        panic!("invariant R-APPLY-SAME: an entry ended with a local error: {self}")
+    }
+
     /// The region error for a client. Always `None`: the error is local to the store.
     #[deprecated(note = "request errors are `Refusal`s; use `Refusal::to_region_error`")]
     pub fn to_region_error(&self) -> Option<errorpb::Error> {

@@ -129,7 +129,7 @@ impl Drop for OwnedFiles {
 /// Files and tables without an owner, for somebody who has the time to remove them.
 pub struct Garbage {
     place: Arc<Place>,
-    names: Vec<String>,
+    pub(super) names: Vec<String>,
 }
 
 impl Garbage {

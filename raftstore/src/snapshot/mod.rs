@@ -26,6 +26,7 @@
 //! | `ticket.rs` | Cancelling a generation |
 //! | `recover.rs` | Finishing an interrupted restore at startup |
 
+mod compat;
 mod dir;
 mod files;
 mod mem;
@@ -46,6 +47,7 @@ use proto::{
     raft_serverpb::{RaftSnapshotData, SnapshotMeta},
 };
 
+pub use compat::Origin;
 pub use dir::{DurableFile, SnapshotDir};
 pub use files::Garbage;
 pub use mem::MemDir;

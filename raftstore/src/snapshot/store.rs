@@ -43,7 +43,7 @@ struct Offer {
 /// See the module. Clones are handles to the same files.
 #[derive(Clone)]
 pub struct SnapshotStore {
-    place: Arc<Place>,
+    pub(super) place: Arc<Place>,
     offers: Arc<Mutex<BTreeMap<SnapshotId, Offer>>>,
 }
 
@@ -125,7 +125,7 @@ impl SnapshotStore {
     }
 
     /// The column families of finished tables, if the meta file and all the tables that it names are in order.
-    fn whole_tables(&self, name: &str, file: &str) -> Result<Option<Vec<Cf>>> {
+    pub(super) fn whole_tables(&self, name: &str, file: &str) -> Result<Option<Vec<Cf>>> {
         let mut bytes = Vec::new();
         let read = self.place.dir.open(file).and_then(|mut file| file.read_to_end(&mut bytes));
         read.map_err(|error| {

@@ -10,7 +10,7 @@ use proto::{
 };
 use storage::{Cf, Cursor, Engine, MemEngine, Reader, TableWriter};
 
-use super::{MemDir, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotSink, SnapshotStore, decode_data};
+use super::{MemDir, Origin, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotSink, SnapshotStore, decode_data};
 use crate::error::Error;
 
 const ID: SnapshotId = SnapshotId { region_id: 7, term: 3, index: 42 };
@@ -301,4 +301,19 @@ fn a_start_removes_what_earlier_lives_have_left() {
     assert_eq!(found.kv.table_names().unwrap(), ["aside-1"], "that is not ours");
     // A crash could bring the removed files back.
     assert!(send_whole(&store, &store).tables.name().ends_with("_19"), "names are not used again");
+}
+
+#[test]
+#[allow(deprecated)]
+fn the_released_methods_find_a_snapshot_by_its_id() {
+    let (from, disk) = (Disk::default().store(), Disk::default());
+    let meta = build(&from);
+    assert_eq!(from.meta(Origin::Generated, ID).unwrap(), meta);
+    drop(send(&from, &disk.store(), |_, _| ()).unwrap());
+    let restarted = disk.store();
+    assert_eq!(restarted.collect_at_start(|id| id == ID).unwrap(), 0);
+    assert_eq!(restarted.meta(Origin::Received, ID).unwrap(), meta);
+    assert_eq!(restarted.verify(ID).unwrap().1, [Cf::Default, Cf::Write]);
+    restarted.collect_at_start(|_| false).unwrap();
+    assert!(disk.is_empty() && matches!(restarted.verify(ID), Err(Error::SnapshotIo(_))));
 }

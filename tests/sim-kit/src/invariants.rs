@@ -8,6 +8,10 @@ use std::collections::BTreeMap;
 pub use raft_rules::Violation;
 use raft_rules::{Entry, Look, Node, Numbers, Rules, Said, Voters};
 
+pub use crate::compat::{
+    BoundTransfer, CommitOwnTerm, CommitQuorum, ElectionSafety, IndexOrder, Invariant, LeaderAppendOnly,
+    LeaderCompleteness, LogMatching, Monotone, OneChange, OneVote, QuietTransfer, StateMachineSafety,
+};
 use crate::view::{ClusterView, DiskProbe, PeerKey, PeerRole, PeerView};
 
 /// What the rules remember of each region.
@@ -38,9 +42,7 @@ impl Invariants {
         for peer in changed.iter().filter_map(|key| view.peers.get(key)) {
             let group = self.regions.entry(peer.key.region).or_default();
             let seen = group.before.insert(peer.peer, (peer.numbers(), peer.ticks));
-            let (before, ticks) = seen.unwrap_or_default();
-            let ticks = peer.ticks.saturating_sub(ticks);
-            let look = Seen { peer, before, ticks, view, disks };
+            let look = Seen::since(seen, peer, view, disks);
             group.rules.look(&look).map_err(|violation| in_region(peer.key.region, violation))?;
         }
         Ok(())
@@ -94,12 +96,25 @@ impl Node for PeerView {
 }
 
 /// A peer that a step has changed.
-struct Seen<'a> {
+pub(crate) struct Seen<'a> {
     peer: &'a PeerView,
     before: Numbers,
     ticks: u64,
     view: &'a ClusterView,
     disks: &'a dyn DiskProbe,
+}
+
+impl<'a> Seen<'a> {
+    /// `last` is the peer's state and tick count at its previous check.
+    pub(crate) fn since(
+        last: Option<(Numbers, u64)>,
+        peer: &'a PeerView,
+        view: &'a ClusterView,
+        disks: &'a dyn DiskProbe,
+    ) -> Self {
+        let (before, ticks) = last.unwrap_or_default();
+        Self { peer, before, ticks: peer.ticks.saturating_sub(ticks), view, disks }
+    }
 }
 
 impl Look for Seen<'_> {

@@ -19,6 +19,7 @@
 
 pub mod beliefs;
 pub mod clock;
+mod compat;
 pub mod events;
 pub mod external;
 pub mod faults;
