@@ -14,7 +14,7 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
-readonly RELEASES=(97be2a8 a417eff)
+readonly RELEASES=(97be2a8 a417eff aacd2bc2)
 readonly EXCEPTIONS=tests/released/api-exceptions.txt
 # Each version reads only a few versions of rustdoc's JSON format, so a new Rust release can require a newer one.
 readonly TOOL_VERSION=0.51.0

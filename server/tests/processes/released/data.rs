@@ -1,6 +1,8 @@
 //! Data directories written by a release open with today's programs, hold exactly what was written, and accept writes.
+//! Its backups can be restored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use serde::Deserialize;
 use storage::hex::hex;
 
 use super::{read, record};
+use crate::cluster::process::program;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, status};
 use crate::own_client::connect;
@@ -24,6 +27,9 @@ type Pairs = BTreeMap<String, String>;
 struct Expected {
     raw: Pairs,
     txn: Pairs,
+    /// Raw keys with a TTL.
+    expiring: Option<Vec<String>>,
+    gc: Option<Gc>,
     /// Keys that are still locked.
     locks: Vec<String>,
     history: Option<History>,
@@ -41,6 +47,13 @@ struct Expected {
 struct Keyspace {
     raw: Pairs,
     txn: Pairs,
+}
+
+/// The GC state of the data outside all keyspaces.
+#[derive(Debug, Deserialize, PartialEq)]
+struct Gc {
+    safe_point: u64,
+    barriers: BTreeSet<String>,
 }
 
 /// The transactional data at an earlier timestamp.
@@ -71,6 +84,33 @@ async fn data_of_format_3_opens() {
     opens("format-3").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_aacd2bc2_opens() {
+    opens("aacd2bc2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_backup_of_aacd2bc2_restores() {
+    let directory = tempfile::tempdir().expect("a directory");
+    extract(&record("aacd2bc2/backup.tar.xz"), directory.path());
+    let chain: [Expected; 3] = serde_json::from_str(&read(&directory.path().join("expected.json"))).expect("JSON");
+    let tinykv = |arguments: &[&str]| {
+        let output = Command::new(program("tinykv")).args(arguments).arg(directory.path().join("chain")).output();
+        let output = output.expect("run tinykv");
+        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    };
+    tinykv(&["backup", "--verify"]);
+    for (number, expected) in ["1", "2", "3"].into_iter().zip(chain) {
+        let cluster = Cluster::start().await;
+        tinykv(&["--scheduler", cluster.scheduler_addr(), "restore", "--backup", number]);
+        compare(&cluster, &connect(&cluster).await, &expected).await;
+        for (keyspace, property) in [("shop", "keyspace_level"), ("old", "disabled")] {
+            let shown = look(&cluster, &["keyspace", "show", keyspace]).to_string();
+            assert!(shown.to_lowercase().contains(property), "{shown}");
+        }
+    }
+}
+
 async fn opens(release: &str) {
     // Garbage collection would resolve the old locks and remove the old versions before the test sees them.
     let store_config = Some("[gc]\nkeep = \"0s\"\n".to_owned());
@@ -96,11 +136,15 @@ async fn opens(release: &str) {
     compare(&cluster, &connect(&cluster).await, &expected).await;
 }
 
-fn unpack(release: &str, cluster: &Cluster) -> Expected {
-    let (archive, directory) = (record(release).join("data.tar.xz"), cluster.folder());
+fn extract(archive: &Path, directory: &Path) {
     let mut tar = Command::new("tar");
-    tar.args(["--strip-components=1", "--no-same-owner", "-xJf"]).arg(&archive).arg("-C").arg(directory);
+    tar.args(["--strip-components=1", "--no-same-owner", "-xJf"]).arg(archive).arg("-C").arg(directory);
     assert!(tar.status().expect("run tar").success(), "cannot unpack {}", archive.display());
+}
+
+fn unpack(release: &str, cluster: &Cluster) -> Expected {
+    let directory = cluster.folder();
+    extract(&record(release).join("data.tar.xz"), directory);
     std::fs::rename(directory.join("scheduler-0"), directory.join("scheduler")).expect("the scheduler's directory");
     let expected: Expected = serde_json::from_str(&read(&directory.join("expected.json"))).expect("expected.json");
     assert!(!expected.raw.is_empty() && expected.newest > 0, "expected.json lists no data");
@@ -115,6 +159,16 @@ async fn start(cluster: &mut Cluster) {
 
 async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
     assert_eq!(as_text(client.raw().scan(..).try_collect().await.expect("raw scan")), expected.raw, "raw data");
+    if let Some(expiring) = &expected.expiring {
+        let entries: Vec<_> = client.raw().scan_with_ttl(..).try_collect().await.expect("raw scan");
+        let keys: Vec<_> = entries.into_iter().filter(|entry| entry.ttl > 0).map(|entry| entry.key).collect();
+        assert_eq!(&keys, expiring, "keys with a TTL");
+    }
+    if let Some(gc) = &expected.gc {
+        let state = client.maintenance().gc_state().await.expect("the GC state");
+        let barriers = state.gc_barriers.into_iter().map(|barrier| barrier.barrier_id).collect();
+        assert_eq!(&Gc { safe_point: state.gc_safe_point, barriers }, gc);
+    }
 
     let snapshot = client.transactions().snapshot().await.expect("a timestamp");
     assert!(snapshot.ts() > expected.newest, "timestamps must not go back");

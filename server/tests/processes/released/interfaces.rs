@@ -9,16 +9,24 @@ use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
 
 const NONE: [&str; 0] = [];
 /// Make targets that `make handout` removes from the students' tree.
-const NOT_IN_HANDOUT: [&str; 9] = [
+const NOT_IN_HANDOUT: [&str; 17] = [
     "bench-raft",
     "blank",
+    "check-api",
     "check-blanks",
+    "check-design",
     "check-grading",
+    "check-mutation",
     "check-plain",
+    "dist",
     "handout",
+    "install",
     "interop",
     "interop-replay",
     "mutants",
+    "test-design-%",
+    "test-dist",
+    "uninstall",
 ];
 
 /// The lines of a list, split into words.
@@ -99,6 +107,7 @@ async fn routes_and_metrics_are_served() {
     let cluster = Cluster::start().await;
     let located = cluster.locate(b"a").await;
     let address = |process: &str| if process == "store" { cluster.status_addr(0) } else { cluster.scheduler_addr() };
+    wait_until("the store to be ready", START_BOUND, || http_get(cluster.status_addr(0), "/ready")).await;
     let mut missing = Vec::new();
     for entry in entries("routes.txt") {
         let path = entry[1].replace("{store}", &located.leader.store_id.to_string());

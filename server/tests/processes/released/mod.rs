@@ -8,7 +8,7 @@ mod rolling;
 
 use std::path::{Path, PathBuf};
 
-const RELEASES: [&str; 2] = ["97be2a8", "a417eff"];
+const RELEASES: [&str; 3] = ["97be2a8", "a417eff", "aacd2bc2"];
 
 /// Configuration keys that have a new name: the program, the released name, and the name that `--print-config` prints.
 pub const RENAMED_KEYS: [(&str, &str, &str); 4] = [

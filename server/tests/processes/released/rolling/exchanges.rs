@@ -9,7 +9,7 @@ use storage::codec::encode_bytes;
 
 use super::load::Load;
 use super::workers::only_undetermined;
-use super::{BOUND, Version, bank, store_id};
+use super::{BOUND, Release, Version, bank, store_id};
 use crate::cluster::Cluster;
 use crate::cluster::rpc::Located;
 use crate::cluster::wait::wait_until;
@@ -18,25 +18,28 @@ const DEADLOCK_KEYS: [&str; 2] = ["lock/a", "lock/z"];
 const GARBAGE_KEY: &str = "garbage";
 const GC_SERVICE: &str = "upgrade-test";
 
-fn ctl_of(turn: usize) -> Version {
-    if turn.is_multiple_of(2) { Version::Released } else { Version::Current }
+fn ctl_of(release: Release, turn: usize) -> Version {
+    if turn.is_multiple_of(2) { Version::Released(release) } else { Version::Current }
 }
 
 /// Gives the keys of the deadlock regions of their own.
-pub async fn prepare(cluster: &Cluster) {
+pub async fn prepare(release: Release, cluster: &Cluster) {
     for key in DEADLOCK_KEYS {
-        split(cluster, Version::Released, key).await;
+        split(cluster, Version::Released(release), key).await;
     }
 }
 
 /// Runs the exchanges of one state of the upgrade.
-pub async fn run_all(cluster: &Cluster, client: &Client, load: &Load, step: usize) {
+pub async fn run_all(release: Release, cluster: &Cluster, client: &Client, load: &Load, step: usize) {
     for (turn, (from, to)) in [(0, 2), (2, 0)].into_iter().enumerate() {
-        let (ctl, key) = (ctl_of(step + turn), bank::account((2 * step + turn + 1) as u64));
+        let (ctl, key) = (ctl_of(release, step + turn), bank::account((2 * step + turn + 1) as u64));
         lead(cluster, ctl, &key, from).await;
         split(cluster, ctl, &key).await;
         replace_peer(cluster, ctl, &key, from, to).await;
         lead(cluster, ctl, &key, to).await;
+        if release.format >= proto::format::THIRD {
+            split_and_merge(cluster, ctl, &key, from).await;
+        }
         // The leader of the first region detects deadlocks.
         for (key, store) in [("a", from), (DEADLOCK_KEYS[0], from), (DEADLOCK_KEYS[1], to)] {
             lead(cluster, ctl, key, store).await;
@@ -80,6 +83,22 @@ async fn split(cluster: &Cluster, ctl: Version, key: &str) {
         match cluster.locate(&boundary).await.region.start_key == boundary {
             true => Ok(()),
             false => Err(ctl.try_ctl(cluster, &["region", "split", "--txn", key]).await?),
+        }
+    })
+    .await;
+}
+
+/// Splits the region of `key` after that key, has store `from` lead the right part, and merges it back.
+async fn split_and_merge(cluster: &Cluster, ctl: Version, key: &str, from: usize) {
+    let next = format!("{key}+");
+    split(cluster, ctl, &next).await;
+    lead(cluster, ctl, &next, from).await;
+    wait_until(&format!("a merge at {next}"), BOUND, || async {
+        let source = cluster.locate(&encode_bytes(next.as_bytes())).await.region.id;
+        let target = cluster.locate(&encode_bytes(key.as_bytes())).await.region.id;
+        match source == target {
+            true => Ok(()),
+            false => Err(ctl.try_ctl(cluster, &["region", "merge", &source.to_string(), &target.to_string()]).await?),
         }
     })
     .await;
@@ -151,14 +170,14 @@ impl Garbage {
     }
 
     /// Advances the safe point exactly to the hold, and waits until the stores have deleted the old versions.
-    pub async fn collect(self, cluster: &Cluster, client: &Client, step: usize) {
+    pub async fn collect(self, release: Release, cluster: &Cluster, client: &Client, step: usize) {
         // The change feed moves its own hold only every few seconds.
         wait_until("the change feed to release the old versions", BOUND, || async {
             let holds = client.maintenance().gc_state().await.map_err(|error| error.to_string())?.gc_barriers;
             if holds.iter().all(|hold| hold.barrier_ts >= self.0) { Ok(()) } else { Err(format!("{holds:?}")) }
         })
         .await;
-        ctl_of(step).ctl(cluster, &["gc", "run", "--keep", "0s"]).await;
+        ctl_of(release, step).ctl(cluster, &["gc", "run", "--keep", "0s"]).await;
         assert_eq!(client.maintenance().gc_state().await.expect("the GC state").gc_safe_point, self.0);
         wait_until("GC to delete the old versions", BOUND, || async {
             let writes = client.mvcc_info(GARBAGE_KEY.into()).await.map_err(|error| error.to_string())?.writes;

@@ -1,4 +1,4 @@
-//! The features of format 2 during and after an upgrade, and what `tinykv-ctl status` says meanwhile.
+//! The features of each data format during and after an upgrade, and what `tinykv-ctl status` says meanwhile.
 
 use client::Client;
 use proto::featurepb::ExactSplits;
@@ -6,7 +6,7 @@ use proto::format;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest};
 use storage::codec::encode_bytes;
 
-use super::{BOUND, Version, exchanges, options, store_id};
+use super::{BOUND, Release, Version, exchanges, options, store_id};
 use crate::cluster::versions::Member;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, rpc};
@@ -56,8 +56,8 @@ pub async fn wait_for_no_problem(cluster: &Cluster) {
     .await;
 }
 
-/// Checks a cluster in which some members run the release.
-pub async fn assert_off(cluster: &Cluster, client: &Client) {
+/// Checks a cluster in which some members run the release: it has exactly the features of that release.
+pub async fn assert_off(release: Release, cluster: &Cluster, client: &Client) {
     let (mut stores, mut schedulers) = (Vec::new(), 0);
     for member in cluster.members().into_iter().filter(|member| !cluster.is_current(*member)) {
         match member {
@@ -75,6 +75,8 @@ pub async fn assert_off(cluster: &Cluster, client: &Client) {
     };
     match cluster.is_current(Member::Scheduler(cluster.leading_scheduler().await)) {
         true => wait_for_status(cluster, &format!("{stores:?} and {schedulers} schedulers"), names_them).await,
+        // To this leader, every member supports the newest format.
+        false if release.format > format::FIRST => {}
         // The leadership may move to an upgraded scheduler at any time.
         false => {
             let is_right = |status: &str| status.contains("leader runs an earlier release") || names_them(status);
@@ -82,6 +84,11 @@ pub async fn assert_off(cluster: &Cluster, client: &Client) {
         }
     }
 
+    if release.format > format::FIRST {
+        assert_second_format_works(cluster, client, &format!("mixed-{}-{schedulers}", stores.len())).await;
+        assert_eq!(client.scheduler().get_features().await.expect("the features").format, release.format);
+        return;
+    }
     // Even the operator's request does not start exact splits. A released leader rejects it.
     let features = match client.scheduler().set_exact_splits(ExactSplits::On).await {
         Ok(features) => features,
@@ -108,9 +115,13 @@ pub async fn wait_for_current_format(client: &Client) {
 pub async fn assert_on(cluster: &Cluster, client: &Client) {
     wait_for_no_problem(cluster).await;
     wait_for_current_format(client).await;
+    assert_second_format_works(cluster, client, "late").await;
+}
+
+async fn assert_second_format_works(cluster: &Cluster, client: &Client, new_keyspace: &str) {
     assert!(client.scheduler().set_exact_splits(ExactSplits::On).await.expect("the setting").exact_splits);
-    Version::Current.ctl(cluster, &["keyspace", "create", "late"]).await;
-    let keyspace = client.in_keyspace("late").await.expect("the keyspace").raw();
+    Version::Current.ctl(cluster, &["keyspace", "create", new_keyspace]).await;
+    let keyspace = client.in_keyspace(new_keyspace).await.expect("the keyspace").raw();
     keyspace.put("key", "value").await.expect("put");
     assert_eq!(keyspace.get("key").await.expect("get"), Some("value".into()));
     wait_until("a shared lock", BOUND, || async {

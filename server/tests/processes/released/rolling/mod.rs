@@ -1,6 +1,6 @@
-//! A rolling upgrade from the real programs of a417eff, as `docs/operate/upgrade.md` describes it.
+//! A rolling upgrade from the real programs of each release, as `docs/operate/upgrade.md` describes it.
 //!
-//! `TINYKV_RELEASED_PROGRAMS` names the directory with those programs; `scripts/released.sh` builds them.
+//! `TINYKV_RELEASED_PROGRAMS` has a directory with the programs of each; `scripts/released.sh` builds them.
 
 mod bank;
 mod exchanges;
@@ -30,16 +30,24 @@ const BOUND: Duration = Duration::from_secs(120);
 const STORE_CONFIG: &str = "[raftstore]\nstore-heartbeat = \"1s\"\nlog-gc-interval = \"1s\"\nhibernate-after = \"1s\"\n\
                             [gc]\ninterval = \"300ms\"\n";
 
+/// A release from which a cluster can be upgraded while it serves.
+#[derive(Clone, Copy, Debug)]
+struct Release {
+    commit: &'static str,
+    /// The newest data format that it supports.
+    format: u32,
+}
+
 #[derive(Clone, Copy, Debug)]
 enum Version {
-    Released,
+    Released(Release),
     Current,
 }
 
 impl Version {
     fn program(self, name: &str) -> PathBuf {
         match self {
-            Self::Released => released_programs().join(name),
+            Self::Released(release) => released_programs(release).join(name),
             Self::Current => program(name),
         }
     }
@@ -60,11 +68,11 @@ impl Version {
     }
 }
 
-fn released_programs() -> PathBuf {
+fn released_programs(release: Release) -> PathBuf {
     let directory = std::env::var_os("TINYKV_RELEASED_PROGRAMS");
     let directory = directory.expect("TINYKV_RELEASED_PROGRAMS is not set; run `make test-all PARTS=upgrade`");
     // A relative path starts at the root of the repository.
-    let directory = super::root().join(directory);
+    let directory = super::root().join(directory).join(release.commit);
     assert!(
         directory.join("tinykv-server").exists(),
         "{} has no programs; run scripts/released.sh",
@@ -133,10 +141,10 @@ async fn let_the_majority_lead(cluster: &mut Cluster) {
 }
 
 /// Upgrades the members under load, in the order that `arrange` gives them. Returns the upgraded cluster.
-async fn roll(schedulers: usize, arrange: fn(&mut [Member])) -> Cluster {
-    let mut cluster = Cluster::start_from(&released_programs(), options(schedulers)).await;
+async fn roll(release: Release, schedulers: usize, arrange: fn(&mut [Member])) -> Cluster {
+    let mut cluster = Cluster::start_from(&released_programs(release), options(schedulers)).await;
     let client = connect(&cluster).await;
-    exchanges::prepare(&cluster).await;
+    exchanges::prepare(release, &cluster).await;
     let load = Load::start(&cluster).await;
     load.wait_for_progress().await;
 
@@ -148,10 +156,10 @@ async fn roll(schedulers: usize, arrange: fn(&mut [Member])) -> Cluster {
         upgrade(&mut cluster, *member).await;
         let_the_majority_lead(&mut cluster).await;
         load.wait_for_progress().await;
-        exchanges::run_all(&cluster, &client, &load, step).await;
-        garbage.collect(&cluster, &client, step).await;
+        exchanges::run_all(release, &cluster, &client, &load, step).await;
+        garbage.collect(release, &cluster, &client, step).await;
         match step + 1 < members.len() {
-            true => features::assert_off(&cluster, &client).await,
+            true => features::assert_off(release, &cluster, &client).await,
             false => features::assert_on(&cluster, &client).await,
         }
         cluster.assert_running();
@@ -173,17 +181,39 @@ async fn assert_equal_replicas(mut cluster: Cluster) {
     assert!(crate::cluster::engine::assert_equal_data(&cluster) > 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn schedulers_first() {
-    assert_equal_replicas(roll(3, |_| {}).await).await;
+/// Defines the tests of one release.
+macro_rules! upgrades {
+    ($module:ident, $release:expr) => {
+        mod $module {
+            use super::*;
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn schedulers_first() {
+                assert_equal_replicas(roll($release, 3, |_| {}).await).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn stores_first() {
+                assert_equal_replicas(roll($release, 3, |members| members.rotate_left(3)).await).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn a_single_scheduler_between_the_stores() {
+                assert_equal_replicas(roll($release, 1, |members| members.swap(0, 1)).await).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn a_released_program_cannot_return_after_the_upgrade() {
+                way_back::is_closed_after_the_upgrade($release).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn before_the_format_rises_a_member_goes_back_as_a_new_one() {
+                way_back::is_open_before_the_format_rises($release).await;
+            }
+        }
+    };
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn stores_first() {
-    assert_equal_replicas(roll(3, |members| members.rotate_left(3)).await).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_single_scheduler_between_the_stores() {
-    assert_equal_replicas(roll(1, |members| members.swap(0, 1)).await).await;
-}
+upgrades!(from_a417eff, Release { commit: "a417eff", format: 1 });
+upgrades!(from_aacd2bc2, Release { commit: "aacd2bc2", format: 3 });

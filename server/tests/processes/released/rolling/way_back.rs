@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use proto::format::{CURRENT, FIRST};
+
 use super::features::{wait_for_current_format, wait_for_no_problem};
-use super::{BOUND, Version, connect, exchanges, options, released_programs, start, stop, store_id, upgrade};
+use super::{BOUND, Release, Version, connect, exchanges, options, released_programs, start, stop, store_id, upgrade};
 use crate::cluster::process::Process;
 use crate::cluster::versions::Member;
 use crate::cluster::wait::wait_until;
@@ -25,7 +27,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Runs the released program in the place of a stopped member, and checks that it fails with these words.
-async fn assert_refused(cluster: &Cluster, member: Member, directory: &Path, words: &str) {
+async fn assert_refused(release: Release, cluster: &Cluster, member: Member, directory: &Path, words: &str) {
     let (name, mut arguments) = match member {
         Member::Scheduler(number) => ("tinykv-scheduler", cluster.scheduler_args(number)),
         Member::Store(number) => ("tinykv-server", cluster.store_args(number)),
@@ -40,7 +42,7 @@ async fn assert_refused(cluster: &Cluster, member: Member, directory: &Path, wor
         set("--addr", crate::cluster::ports::free_address());
     }
     let log = tempfile::NamedTempFile::new_in(cluster.folder()).expect("a log file");
-    let mut process = Process::spawn(name, &Version::Released.program(name), &arguments, log.path());
+    let mut process = Process::spawn(name, &Version::Released(release).program(name), &arguments, log.path());
     let output = wait_until(&format!("the released {name} to refuse {}", directory.display()), BOUND, || {
         let (status, output) = (process.exit_status(), std::fs::read_to_string(log.path()).expect("read the log"));
         async move { if status.is_some_and(|status| !status.success()) { Ok(output) } else { Err(output) } }
@@ -49,9 +51,8 @@ async fn assert_refused(cluster: &Cluster, member: Member, directory: &Path, wor
     assert!(output.contains(words), "{output}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_released_program_cannot_return_after_the_upgrade() {
-    let mut cluster = Cluster::start_from(&released_programs(), options(3)).await;
+pub async fn is_closed_after_the_upgrade(release: Release) {
+    let mut cluster = Cluster::start_from(&released_programs(release), options(3)).await;
     let (client, folder) = (connect(&cluster).await, cluster.folder().to_owned());
     let old_copy = |member| folder.join(format!("copy of {member:?}"));
     client.raw().put("key", "value").await.expect("put");
@@ -67,16 +68,19 @@ async fn a_released_program_cannot_return_after_the_upgrade() {
     wait_for_current_format(&client).await;
 
     let empty = cluster.folder().join("empty");
-    let too_old = "supports data format 1, but the cluster has format 3";
-    for (member, about_upgraded, about_copy) in [
-        (STORE, "this version does not know; use the version that wrote it", "was copied"),
-        (SCHEDULER, "its format is 2, this program writes 1", too_old),
-    ] {
+    let too_old = &format!("supports data format {}, but the cluster has format {CURRENT}", release.format)[..];
+    let (about_store, about_scheduler) = match release.format {
+        FIRST => ("this version does not know; use the version that wrote it", "this program writes 1"),
+        _ => ("a newer version", "a newer release"),
+    };
+    for (member, about_upgraded, about_copy) in
+        [(STORE, about_store, "was copied"), (SCHEDULER, about_scheduler, too_old)]
+    {
         stop(&mut cluster, member).await;
-        assert_refused(&cluster, member, &directory_of(&cluster, member), about_upgraded).await;
-        assert_refused(&cluster, member, &empty, too_old).await;
+        assert_refused(release, &cluster, member, &directory_of(&cluster, member), about_upgraded).await;
+        assert_refused(release, &cluster, member, &empty, too_old).await;
         std::fs::remove_dir_all(&empty).expect("remove the directory");
-        assert_refused(&cluster, member, &old_copy(member), about_copy).await;
+        assert_refused(release, &cluster, member, &old_copy(member), about_copy).await;
         start(&mut cluster, member).await;
     }
     exchanges::lead(&cluster, Version::Current, "key", 2).await;
@@ -84,11 +88,10 @@ async fn a_released_program_cannot_return_after_the_upgrade() {
     wait_for_no_problem(&cluster).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn before_the_format_rises_a_member_goes_back_as_a_new_one() {
+pub async fn is_open_before_the_format_rises(release: Release) {
     // The scheduler has to rebuild replicas.
     let options = Options { scheduler_args: Vec::new(), ..options(3) };
-    let mut cluster = Cluster::start_from(&released_programs(), options).await;
+    let mut cluster = Cluster::start_from(&released_programs(release), options).await;
     let client = connect(&cluster).await;
     client.raw().put("key", "value").await.expect("put");
     // An upgraded scheduler leads, and sends its state to the released one.
@@ -106,10 +109,10 @@ async fn before_the_format_rises_a_member_goes_back_as_a_new_one() {
         stop(&mut cluster, member).await;
         Version::Current.ctl(&cluster, &removal).await;
         std::fs::remove_dir_all(directory_of(&cluster, member)).expect("remove the directory");
-        cluster.set_programs(member, Some(&released_programs()));
+        cluster.set_programs(member, Some(&released_programs(release)));
         start(&mut cluster, member).await;
     }
-    exchanges::lead(&cluster, Version::Released, "key", 2).await;
+    exchanges::lead(&cluster, Version::Released(release), "key", 2).await;
     assert_eq!(client.raw().get("key").await.expect("get"), Some("value".into()));
 
     // The released scheduler counts for the quorum.
