@@ -19,8 +19,8 @@
 //! A peer that has missed a split does not go on: others may serve a part of its keys, and who has such a part says so. When a snapshot takes that part
 //! from it, its store sets the pairs aside, as they may be the last ones.
 //!
-//! Merges, flashbacks and assignments raise the version without taking keys from the region. A peer that has missed only
-//! those continues, and its leader raises the version, because the scheduler and clients ignore an older one.
+//! Merges, flashbacks and assignments raise the version without taking keys from the region. A peer that has missed
+//! only those continues, and its leader raises the version, because the scheduler and clients ignore an older one.
 
 use std::{
     collections::BTreeSet,

@@ -240,9 +240,9 @@ impl<E: Engine> Peer<E> {
             return false;
         }
         let Some(target) = self.merges.frozen.as_ref().and_then(|frozen| frozen.target.as_ref()) else { return true };
-        // The commit may be lost with the target's majority, and this region then reopens.
+        // If an heir has lost its majority, this may be the last replica of its keys, and the region then reopens.
         let is_lost = |member: &metapb::Peer| known.removed_stores.contains(&member.store_id);
-        if known.heirs.iter().any(|heir| heir.id == target.id && !has_quorum_without(heir, is_lost)) {
+        if known.heirs.iter().any(|heir| !has_quorum_without(heir, is_lost)) {
             return false;
         }
         // A target that is still to apply the commit needs this region's data, and one that has applied it has the data.

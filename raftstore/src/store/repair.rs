@@ -1,7 +1,9 @@
 //! Decides how a store with a corrupted engine is repaired. The driver supplies the files and engines.
 //!
-//! Owner: the driver, while the store is stopped. It records durably that a repair is due, and repeats the repair before
-//! each start until it has succeeded. Invariant: a replica that has lost data or its log, and has peers, never runs again.
+//! Owner: the driver, while the store is stopped. It records durably that a repair is due, and repeats the repair
+//! before each start until it has succeeded.
+//!
+//! Invariant: a replica that has lost data or its log, and has peers, never runs again.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 

@@ -97,12 +97,21 @@ fn a_survivor_that_missed_prepare_merge_continues() {
 #[test]
 fn a_survivor_that_missed_the_commit_reopens_both_regions() {
     // The source may ask the scheduler when the target has already recovered.
-    for head_start in [0, LEADER_MISSING / 2, LEADER_MISSING - 10] {
+    for (head_start, splits_again) in [
+        (0, false),
+        (LEADER_MISSING - 10, false),
+        (LEADER_MISSING / 2, false),
+        (LEADER_MISSING - 10, true),
+        (LEADER_MISSING / 2, true),
+    ] {
         let mut pair = pair();
         pair.cut_off(pair.target.id);
         pair.cluster.tick(head_start);
         pair.prepare().unwrap();
         pair.must_write(pair.target.id, "b");
+        if splits_again {
+            pair.split(pair.target.id, "m");
+        }
         assert_both_recover(pair);
     }
 }

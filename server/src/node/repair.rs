@@ -71,8 +71,9 @@ fn renew_log(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
         let raftstore::Error::Corrupted(cause) = error else { return raftstore_error(error) };
         let store = dir.owner().map_or(0, |owner| owner.store_id);
         let reason = format!(
-            "its Raft log is corrupted and cannot be reset: {cause}. Nothing was changed. To continue with the other \
-             replicas' data, remove the store (tinykv-ctl store remove {store} --force --accept-loss)"
+            "its Raft log is corrupted and cannot be reset: {cause}. Nothing was changed. Keep this directory: it may \
+             hold the only copy of some regions. If other stores have the data of all its regions, remove the store \
+             (tinykv-ctl store remove {store} --force --accept-loss)"
         );
         Error::DataDir { path: dir.path().to_path_buf(), reason }
     })
