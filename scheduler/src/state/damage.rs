@@ -60,7 +60,14 @@ impl<E: Engine> Cluster<E> {
             self.stores.get(peer.store_id).is_ok_and(|store| store.damaged_regions().contains(&region.id()))
         };
         let step = operator.next_step(region);
+        // After a majority loss, a corrupted replica may be all that is left.
+        if !region.has_majority(|store_id| self.stores.get_live(store_id).is_ok()) {
+            return step;
+        }
+        let is_healthy = |peer: &Peer| !is_corrupted(peer) && self.stores.get_live(peer.store_id).is_ok();
         let needed_store = match operator.kind {
+            // The scheduler's own transfers time out within seconds.
+            OperatorKind::TransferLeader { .. } if operator.author != Author::People => None,
             OperatorKind::TransferLeader { store_id }
             | OperatorKind::AddPeer { store_id, learner: false }
             | OperatorKind::MovePeer { to: store_id, .. } => Some(store_id),
@@ -78,7 +85,7 @@ impl<E: Engine> Cluster<E> {
         if let Step::Change(changes) = &step
             && let [change] = &changes[..]
             && change.change_type() != ConfChangeType::AddNode
-            && let Some(leaving) = change.peer.filter(|peer| peer.role() == PeerRole::Voter && !is_corrupted(peer))
+            && let Some(leaving) = change.peer.filter(|peer| peer.role() == PeerRole::Voter && is_healthy(peer))
         {
             let staying = || region.voters().filter(|peer| peer.id != leaving.id);
             if 2 * staying().filter(|peer| is_corrupted(peer)).count() >= staying().count().max(1) {

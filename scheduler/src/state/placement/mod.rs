@@ -88,11 +88,16 @@ impl<E: Engine> Cluster<E> {
         self.operators.has_news = false;
         self.give_up_hopeless(now_ms);
         self.bury_empty_stores()?;
-        let decisions = self.decide();
-        for decision in &decisions {
-            self.start_operator(decision.clone(), Vec::new(), now_ms)?;
+        let mut started = Vec::new();
+        for decision in self.decide() {
+            match self.start_operator(decision.clone(), Vec::new(), now_ms) {
+                Ok(_) => started.push(decision),
+                // A region with a corrupted replica must not delay the others.
+                Err(super::Error::InvalidRequest { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
-        Ok(decisions)
+        Ok(started)
     }
 
     /// Has an operator ended since the last look? Then there may be more to do.

@@ -113,3 +113,18 @@ fn no_operator_makes_a_region_depend_on_a_corrupted_replica() {
         assert_eq!(ordered(&mut cluster, 3), [Some(OperatorKind::ReplacePeer { store_id: 3 })], "{kind}");
     }
 }
+
+#[test]
+fn a_region_that_waits_for_its_corrupted_replica_delays_no_other() {
+    let (mut cluster, _) = cluster();
+    let other = RegionInfo { term: 6, ..led(first_regions().remove(1)) };
+    cluster.region_heartbeat(heartbeat(&other)).unwrap();
+    cluster.put_schedule(crate::state::DEFAULT_SCHEDULE).unwrap();
+    // Both regions now have a surplus follower, without which region 1 would need its corrupted leader.
+    let mut config = cluster.config();
+    config.max_peer_count = 2;
+    cluster.put_config(config).unwrap();
+    report(&mut cluster, 1, 100, &[1]);
+    let started = Vec::from_iter(cluster.look_around(NOW).unwrap().iter().map(|decision| decision.region_id));
+    assert_eq!(started, [other.id()]);
+}
