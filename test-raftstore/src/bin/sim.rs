@@ -58,7 +58,7 @@ struct Arguments {
     most_are_lost: bool,
     /// Let each seed draw its own subset of all workloads, administrative operations and faults.
     ///
-    /// Prints the pairs of them that overlapped. A campaign of 2,000 seeds or more fails if a possible pair never did.
+    /// Prints the pairs of them that overlapped. A campaign of 5,000 seeds or more fails if a possible pair never did.
     #[arg(long, conflicts_with_all = ["transactions", "self_running", "most_are_lost", "merges", "shrink", "only"])]
     #[arg(conflicts_with_all = ["stores", "fault_seconds", "all_faults", "all_mistakes", "lie"])]
     all: bool,

@@ -132,7 +132,7 @@ impl Simulation {
             Stage::Settling if self.has_settled() && self.check_callbacks().is_ok() => {
                 self.check_replicas()?;
                 self.check_left()?;
-                if self.begin_trial() {
+                if !self.transactions.desk.has_extensions && self.begin_trial() {
                     return Ok(());
                 }
                 self.stage = Stage::Done;

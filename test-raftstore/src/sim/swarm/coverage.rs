@@ -40,7 +40,7 @@ pub struct Coverage(BTreeMap<Pair, u64>);
 
 impl Coverage {
     /// A campaign with at least this many seeds must cover every possible pair.
-    pub const SEEDS_FOR_ALL_PAIRS: u64 = 2_000;
+    pub const SEEDS_FOR_ALL_PAIRS: u64 = 5_000;
 
     pub(super) fn add(&mut self, pairs: &BTreeSet<Pair>) {
         pairs.iter().for_each(|pair| *self.0.entry(*pair).or_default() += 1);

@@ -69,7 +69,7 @@ pub fn run_seeds(
 fn prepare(seed: u64) -> (Simulation, Rc<Run>) {
     let (features, mut rng) = (Features::draw(seed), SeededRng::stream(seed, "swarm"));
     let mut sim = Simulation::with_cast(seed, draw_options(seed, features, &mut rng), Cast::Extensions);
-    if !features.has(Feature::Splits) || rng.chance(700) {
+    if !features.has(Feature::Splits) || rng.chance(850) {
         sim.config.split = SplitLimits::default();
     }
     if rng.chance(500) {

@@ -4,6 +4,7 @@
 //! the region's replicas, so a feature that was drawn but never took effect does not count. Message loss and
 //! delays last for the whole fault phase.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use proto::metapb::Region;
@@ -22,11 +23,13 @@ pub(super) struct Overlaps {
     run: Rc<Run>,
     /// Each region, and what was in progress on it at the last turn of the fault phase.
     last: Vec<(Region, Vec<Feature>)>,
+    /// The store and incarnation of each process that a disk error has stopped.
+    failed: BTreeSet<(u64, u64)>,
 }
 
 impl Overlaps {
     pub(super) fn new(run: &Rc<Run>) -> Self {
-        Self { run: run.clone(), last: Vec::new() }
+        Self { run: run.clone(), last: Vec::new(), failed: BTreeSet::new() }
     }
 
     fn record(&self, features: &[Feature]) {
@@ -41,6 +44,7 @@ impl Overlaps {
         let any = |holds: &dyn Fn(&SimStore) -> bool| stores.iter().any(|store| holds(store));
         let has_state =
             |state| any(&|store| of_region(&store.region_states(), region.id).is_some_and(|it| it.state() == state));
+        let has_failed = |store: &SimStore| self.failed.contains(&(store.id, store.incarnation));
         let states = [
             (Feature::Keyspaces, proto::keyspace::of_region(region).is_some()),
             (Feature::Splits, is_splitting(sim, region.id)),
@@ -48,13 +52,13 @@ impl Overlaps {
             (Feature::ConfChanges, sim.scheduler.running_operator(region.id).is_some()),
             (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
             (Feature::LogRepair, has_state(PeerState::Unavailable)),
-            (Feature::Crashes, any(&|store| store.running.is_none() && !store.is_kept_down)),
+            (Feature::Crashes, any(&|store| store.running.is_none() && !store.is_kept_down && !has_failed(store))),
             (Feature::StoreOutage, any(&|store| self.run.outage.get() == Some(store.id))),
             (Feature::Partitions, any(&|from| any(&|to| sim.network.is_cut(from.id, to.id)))),
             (Feature::LossyNetwork, sim.client_loss_permille > 0),
             (Feature::Delays, sim.transactions.has_delays),
             (Feature::SlowDisks, any(&|store| store.sync_micros > HEALTHY_SYNC)),
-            (Feature::FailingDisks, any(&|store| store.running.as_ref().is_some_and(|it| it.failing))),
+            (Feature::FailingDisks, any(&has_failed)),
             (Feature::FullDisks, any(&|store| store.free_bytes.is_some())),
             (Feature::AdminErrors, any(&|store| sim.consequences.involve(store.id))),
         ];
@@ -85,6 +89,8 @@ impl Checker for Overlaps {
             }
             return Ok(());
         }
+        let failing = sim.stores.values().filter(|store| store.running.as_ref().is_some_and(|it| it.failing));
+        self.failed.extend(failing.map(|store| (store.id, store.incarnation)));
         for region in sim.scheduler.regions() {
             let features = self.in_progress(sim, &region);
             if last.iter().all(|(_, recorded)| *recorded != features) {

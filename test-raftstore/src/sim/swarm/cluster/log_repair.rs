@@ -45,6 +45,13 @@ impl Workload for LogRepair {
         note(sim, id, "corrupt_log", format!("store {id} crashes, and its Raft log is corrupted"));
         sim.crash(BTreeSet::from([id]), self.0.rng.within(10_000..=500_000))?;
         let store = sim.stores.get_mut(&id).expect("invariant: the victim is a store of the run");
+        // An uninitialised peer keeps its vote, but may return to the term of that vote: it has acknowledged nothing.
+        let initialised = BTreeSet::from_iter(store.regions().iter().map(|region| region.id));
+        let loses_term =
+            |region| store.durable().hard_state(region).is_some_and(|state| state.term > 0 && state.vote == 0);
+        if sim.view.stores.keys().any(|(region, _)| !initialised.contains(region) && loses_term(*region)) {
+            sim.invariants.forget_the_past();
+        }
         repair(store, &mut self.0.rng).map_err(|error| {
             let details = format!("store {id} cannot repair its Raft log: {error}");
             Broken { kind: FailureKind::Contract, id: "RESTART", details }

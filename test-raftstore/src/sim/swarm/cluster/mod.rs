@@ -34,7 +34,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::Merges => Box::new(merges::Merges::new(pace(feature, 10..=200))),
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
-            Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 2_000..=8_000))),
+            Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 1_500..=6_000))),
             Feature::FullDisks => Box::new(full_disks::FullDisks::new(pace(feature, 100..=1_500))),
             _ => continue,
         });

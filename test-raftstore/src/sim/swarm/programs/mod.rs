@@ -24,7 +24,7 @@ use crate::sim::extension::Workload;
 use crate::sim::transactions::tasks::Owner;
 
 /// The programs have the client ids from 1 to below this one.
-pub(super) const CLIENTS: u64 = 24;
+pub(super) const CLIENTS: u64 = 28;
 
 pub(super) struct Programs {
     run: Rc<Run>,

@@ -12,7 +12,7 @@ use super::Client;
 use crate::show::Show;
 
 pub(super) async fn fill_and_delete(client: &mut Client) {
-    client.process.pause(500_000).await;
+    client.process.pause(300_000).await;
     let keys = private_keys(client.process.client, client.round);
     for key in &keys {
         // One key in each transaction, so that no lock depends on a commit record that is deleted.
@@ -24,7 +24,9 @@ pub(super) async fn fill_and_delete(client: &mut Client) {
         client.process.pause(50_000).await;
     }
     let call = client.begin_call(&keys);
-    client.repeat("destroy_range", async |client| client.maintenance().destroy_range(span(&keys)).await).await;
+    for _ in 0..client.process.rng.within(1..=4) {
+        client.repeat("destroy_range", async |client| client.maintenance().destroy_range(span(&keys)).await).await;
+    }
     drop(call);
     let scan = async |client: &mut Client| {
         client.process.transactions().snapshot().await?.scan(span(&keys)).try_collect::<Vec<Pair>>().await
