@@ -46,11 +46,13 @@ pub async fn recover_scheduler_with(
     write(folder, stores.len(), request, |folder, request| restore(folder, request.base))
 }
 
-/// Writes the state of a scheduler into `folder`, which has to be empty. `stores` are data folders and status ports. Timestamps begin `margin`
-/// behind the clock, or behind the timestamps that the stores have taken if those are newer. `restore` is `scheduler::shell::restore_from`.
+/// Writes a scheduler's state into the empty directory `folder`. `stores` are data directories and status addresses.
+/// Timestamps start `margin` above both the clock and the stores' newest timestamp. `restore` is
+/// `scheduler::shell::restore_from`.
 ///
 /// # Errors
-/// A scheduler that leads, a store that cannot be asked, stores of different clusters, regions that contradict each other or, unless `with_holes`, do not cover all keys.
+/// A scheduler still leads, a store cannot be read, or the stores belong to different clusters. Or the regions
+/// contradict each other or, unless `with_holes`, do not cover all keys.
 pub async fn rebuild_scheduler(
     folder: &Path,
     stores: &[String],

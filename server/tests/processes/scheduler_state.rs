@@ -240,3 +240,19 @@ async fn a_recovery_from_one_running_store_keeps_the_safe_point() {
     cluster.start_scheduler().await;
     assert_eq!(safe_point(&cluster).await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_store_of_format_4_rebuilds_the_gc_state() {
+    const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/format-4/data.tar.xz");
+    const SAFE_POINT: u64 = 471_444_448_717_570_048;
+    let mut cluster = Cluster::prepare(Options::default());
+    let mut tar = std::process::Command::new("tar");
+    tar.args(["--strip-components=1", "--no-same-owner", "-xJf", ARCHIVE, "-C"]).arg(cluster.folder());
+    assert!(tar.status().expect("run tar").success(), "cannot unpack {ARCHIVE}");
+    let [directory, store] = ["scheduler", "store-0"].map(|name| cluster.folder().join(name).display().to_string());
+    run(&cluster, &["scheduler", "recover", "--data-dir", &directory, &store]);
+    cluster.start_scheduler().await;
+    let state = crate::own_client::connect(&cluster).await.maintenance().gc_state().await.expect("the GC state");
+    assert_eq!([state.gc_safe_point, state.txn_safe_point], [SAFE_POINT; 2]);
+    assert_eq!(Vec::from_iter(state.gc_barriers.into_iter().map(|barrier| barrier.barrier_id)), ["job"]);
+}

@@ -2,6 +2,7 @@
 
 mod keyspaces;
 mod limited;
+mod recovered;
 mod start_up;
 
 use std::path::Path;

@@ -85,6 +85,11 @@ async fn data_of_format_3_opens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn data_of_format_4_opens() {
+    opens("format-4").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn data_of_aacd2bc2_opens() {
     opens("aacd2bc2").await;
 }
