@@ -3,10 +3,9 @@
 //! The store that leads the first region collects. Two may do so at once after a leader change, which is harmless.
 //! Invariant: API V1 data and the keyspaces are collected side by side, so one that is slow or fails delays no other.
 
-use std::{cell::RefCell, collections::BTreeMap};
+use std::{cell::RefCell, time::Duration};
 
 use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint};
-use proto::keyspace::NULL_ID;
 use slog::{debug, info};
 use storage::{Engine, Storage, mvcc::physical};
 
@@ -54,17 +53,12 @@ impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
     /// Corrects a scheduler that was restored from an old backup, or rebuilt without this store.
     pub(crate) async fn keep_republishing(&self) {
         loop {
-            let stored = self.router.gc_state().into_iter().flat_map(|state| state.safe_points);
-            let stored: BTreeMap<u32, u64> = stored.map(|scope| (scope.keyspace_id, scope.resolved)).collect();
-            for scope in self.scopes().await {
-                if let Some(&ts) = stored.get(&scope.keyspace.unwrap_or(NULL_ID))
-                    && ts > scope.safe_point
-                    && let Err(error) = self.host.republish(scope.keyspace, ts).await
-                {
+            self.host.sleep(self.settings.interval.min(Duration::from_secs(1))).await;
+            for (keyspace, ts) in self.forgotten.take() {
+                if let Err(error) = self.host.republish(keyspace, ts).await {
                     debug!(self.log, "cannot republish the GC safe point"; "error" => error);
                 }
             }
-            self.host.sleep(self.settings.interval).await;
         }
     }
 

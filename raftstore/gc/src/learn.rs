@@ -87,6 +87,7 @@ impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
         self.store.safe_point().advance(learned.cluster);
         self.store.safe_point().advance_keyspaces(&learned.keyspaces);
         let saved = self.router.gc_state().and_then(|stored| {
+            self.forgotten.set(forgotten(&stored, &listed));
             let is_complete = stored.is_complete || learned.is_complete;
             self.router.save_gc_state(GcState { is_complete, copied_at, ..copy(listed) })
         });
@@ -95,6 +96,16 @@ impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
         }
         Some(learned)
     }
+}
+
+/// The stored safe points that are above the listed ones.
+fn forgotten(stored: &GcState, listed: &GetAllKeyspacesGcStatesResponse) -> Vec<(Option<u32>, u64)> {
+    let stored: BTreeMap<_, _> = stored.safe_points.iter().map(|scope| (scope.keyspace_id, scope.resolved)).collect();
+    let above = |scope: ScopeSafePoint| {
+        let ts = *stored.get(&scope.keyspace.unwrap_or(NULL_ID))?;
+        (ts > scope.safe_point).then_some((scope.keyspace, ts))
+    };
+    listed.gc_states.iter().map(ScopeSafePoint::of).filter_map(above).collect()
 }
 
 /// The safe points and barriers of a response.

@@ -19,7 +19,7 @@ mod jobs;
 mod learn;
 mod sweep;
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use client_core::maintenance::Collection;
 use futures_util::future::{join, join5};
@@ -130,7 +130,7 @@ pub async fn run<H: Host, S: Storage, E: Engine>(
     log: Logger,
 ) {
     suspect(host, &store, settings);
-    let rounds = Rounds { host, store, router, settings, log };
+    let rounds = Rounds { host, store, router, settings, log, forgotten: Cell::default() };
     let (learned, on_learned) = futures_channel::mpsc::channel(0);
     let advancing = join(rounds.keep_advancing(), rounds.keep_advancing_keyspaces());
     let (learning, sweeping) = (rounds.keep_learning(learned), rounds.keep_sweeping(on_learned));
@@ -150,6 +150,8 @@ struct Rounds<'a, H, S, E: Engine> {
     router: Router<E>,
     settings: Settings,
     log: Logger,
+    /// The stored safe points that were above the scheduler's at the last poll.
+    forgotten: Cell<Vec<(Option<u32>, u64)>>,
 }
 
 impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {

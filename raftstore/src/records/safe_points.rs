@@ -44,7 +44,7 @@ impl<E: Engine> Router<E> {
         for old in &stored {
             match unsaved.get(&old.keyspace_id) == Some(old) {
                 true => _ = unsaved.remove(&old.keyspace_id),
-                false => _ = batch.delete(Cf::Raft, key(old)),
+                false => batch.delete(Cf::Raft, key(old)),
             }
         }
         unsaved.values().for_each(|safe_point| put(&mut batch, self.concurrency(), safe_point));

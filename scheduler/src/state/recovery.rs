@@ -38,13 +38,14 @@ pub struct Recovered {
     pub timestamp_ms: u64,
 }
 
-/// [`recover_from`] without the stores' GC state, so that no timestamp before the recovery can be read.
+/// [`recover_from`] without the stores' GC state. The barriers are lost, and the safe points are 0 until stores of
+/// format 4 republish them.
 ///
 /// # Errors
 /// Those of [`recover_from`].
 pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Result<Vec<Region>> {
     let Recovered { cluster_id, largest_id, stores, regions, timestamp_ms } = found;
-    recover_from(engine, RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes }.into())
+    write(engine, RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes }, None)
 }
 
 /// Writes the state into an empty engine, in one step. Returns the regions that it knows now, in key order. Regions have to cover all keys, unless
@@ -53,7 +54,10 @@ pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Resu
 /// # Errors
 /// [`Error::RangeNotCovered`] names a hole, [`Error::Overlap`] and [`Error::Moved`] regions that contradict each other. Nothing is written then.
 pub fn recover_from<E: Engine>(engine: E, request: Extended<RestoreRequest, GcState>) -> Result<Vec<Region>> {
-    let Extended { base: found, extra: gc } = request;
+    write(engine, request.base, Some(request.extra))
+}
+
+fn write<E: Engine>(engine: E, found: RestoreRequest, gc: Option<GcState>) -> Result<Vec<Region>> {
     let records = Records::new(engine);
     if !records.is_empty()? {
         return Err(Error::ForeignData {
@@ -78,12 +82,15 @@ pub fn recover_from<E: Engine>(engine: E, request: Extended<RestoreRequest, GcSt
     }
     let keyspaces = regions.iter().filter_map(|region| proto::keyspace::of_region(&region.meta));
     // Without a record, the format would stay at the first until every store has reported, even one that is down.
-    let proven = gc.is_complete.then_some(format::FOURTH).or(keyspaces.clone().next().map(|_| format::SECOND));
+    let is_complete = gc.as_ref().is_some_and(|gc| gc.is_complete);
+    let proven = is_complete.then_some(format::FOURTH).or(keyspaces.clone().next().map(|_| format::SECOND));
     if let Some(format) = proven {
         let with_peers = regions.iter().flat_map(|region| &region.meta.peers).map(|peer| peer.store_id);
         put_format(&mut batch, format, with_peers.chain(found.stores.iter().map(|store| store.id)).collect());
     }
-    super::gc::put_recovered(&mut batch, gc, keyspaces, found.timestamp_ms);
+    if let Some(gc) = gc {
+        super::gc::put_recovered(&mut batch, gc, keyspaces, found.timestamp_ms);
+    }
     records.commit(batch, Durability::Sync)?;
     Ok(regions.into_iter().map(|region| region.meta).collect())
 }

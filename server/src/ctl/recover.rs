@@ -30,8 +30,8 @@ pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duratio
     rebuild_scheduler(folder, stores, margin, with_holes, restore_by_program).await
 }
 
-/// [`rebuild_scheduler`] with `scheduler::shell::restore`, which cannot take the stores' GC state. No timestamp before
-/// the recovery can be read afterwards.
+/// [`rebuild_scheduler`] with `scheduler::shell::restore`, which cannot take the stores' GC state. The barriers are
+/// lost, and reads of history that only an earlier release has swept are not rejected. Prefer [`rebuild_scheduler`].
 ///
 /// # Errors
 /// Those of [`rebuild_scheduler`].
@@ -42,8 +42,9 @@ pub async fn recover_scheduler_with(
     with_holes: bool,
     restore: fn(&Path, RestoreRequest) -> RestoreResponse,
 ) -> Result<Output> {
-    let request = gather(stores, margin, with_holes).await?.base.into();
-    write(folder, stores.len(), request, |folder, request| restore(folder, request.base))
+    let request = gather(stores, margin, with_holes).await?;
+    let gc_note = "GC barriers are lost. Set them again.";
+    write(folder, stores.len(), request, gc_note, |folder, request| restore(folder, request.base))
 }
 
 /// Writes a scheduler's state into the empty directory `folder`. `stores` are data directories and status addresses.
@@ -60,7 +61,15 @@ pub async fn rebuild_scheduler(
     with_holes: bool,
     restore: fn(&Path, Request) -> RestoreResponse,
 ) -> Result<Output> {
-    write(folder, stores.len(), gather(stores, margin, with_holes).await?, restore)
+    let request = gather(stores, margin, with_holes).await?;
+    let gc_note = match request.extra.is_complete {
+        true => "GC barriers are as the stores last copied them. Check them with: tinykv-ctl gc status",
+        false => {
+            "The GC safe points are unknown, so reads at timestamps before the recovery are rejected. Restart change \
+             feeds from the present, and make the next backup a full one."
+        }
+    };
+    write(folder, stores.len(), request, gc_note, restore)
 }
 
 async fn gather(stores: &[String], margin: Duration, with_holes: bool) -> Result<Request> {
@@ -75,9 +84,10 @@ fn write(
     folder: &Path,
     stores: usize,
     found: Request,
+    gc_note: &str,
     restore: impl FnOnce(&Path, Request) -> RestoreResponse,
 ) -> Result<Output> {
-    let (cluster_id, ids, keeps_history) = (found.base.cluster_id, found.base.largest_id, found.extra.is_complete);
+    let (cluster_id, ids) = (found.base.cluster_id, found.base.largest_id);
     let RestoreResponse { regions, error } = restore(folder, found);
     if !error.is_empty() {
         return Err(Error::Recovery(error));
@@ -95,13 +105,7 @@ fn write(
              keyspace restore ID NAME"
         );
     }
-    told += match keeps_history {
-        true => "\nGC barriers are as the stores last copied them. Check them with: tinykv-ctl gc status",
-        false => {
-            "\nThe GC safe points are unknown, so reads at timestamps before the recovery are rejected. Restart change \
-             feeds from the present, and make the next backup a full one."
-        }
-    };
+    told += &format!("\n{gc_note}");
     let facts = vec![("cluster id", cluster_id.into()), ("largest id", ids.into())];
     Ok(Output::Page(vec![("regions", Output::regions(&regions)), ("scheduler", Output::Words(told, facts))]))
 }
@@ -135,9 +139,15 @@ fn ask(store: &str) -> Result<(Report, Vec<String>)> {
             "{store} is neither a data directory nor the status address of a running store: {reason}"
         ))
     };
-    let StatusPage { report, gc_state } = read_status_page(store).map_err(|error| unreachable(error.to_string()))?;
+    let StatusPage { report, gc_state, gc_state_error } =
+        read_status_page(store).map_err(|error| unreachable(error.to_string()))?;
     if report.store_id == 0 {
         return Err(unreachable("it is a standalone store".to_owned()));
+    }
+    if let Some(error) = gc_state_error {
+        return Err(Error::Recovery(format!(
+            "{store} cannot read its GC state: {error}; try again, or stop the store and name its data directory"
+        )));
     }
     let regions = report.regions.iter().filter(|region| !region.peers.is_empty()).map(region_of);
     let mut known = Report::default();

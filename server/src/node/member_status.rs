@@ -44,8 +44,8 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
         }
     }
 
-    fn gc_state(&self) -> Option<proto::recoverypb::GcState> {
-        self.router.gc_state().ok()
+    fn gc_state(&self) -> Result<proto::recoverypb::GcState, String> {
+        self.router.gc_state().map_err(|error| error.to_string())
     }
 
     fn refresh(&self, metrics: &Metrics) {

@@ -63,6 +63,9 @@ pub(crate) struct StatusPage {
     /// A `recoverypb.GcState` in hexadecimal, for `tinykv-ctl scheduler recover`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) gc_state: String,
+    /// Why the store cannot read it. A recovery must not take that for a store without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) gc_state_error: Option<String>,
 }
 
 /// One peer of `/status`.
@@ -121,9 +124,9 @@ pub trait StatusSource: Send + Sync + 'static {
     fn report(&self) -> StatusReport;
     /// Brings gauges and copied counters of `metrics` up to date, before they are printed.
     fn refresh(&self, metrics: &Metrics);
-    /// The GC state on the store's disk, if it has one and can read it.
-    fn gc_state(&self) -> Option<proto::recoverypb::GcState> {
-        None
+    /// The GC state on the store's disk, or why it cannot be read.
+    fn gc_state(&self) -> Result<proto::recoverypb::GcState, String> {
+        Ok(Default::default())
     }
 }
 
@@ -179,9 +182,16 @@ pub(crate) async fn serve_from_start(
 
 async fn status(State(shared): State<Shared>) -> Result<Json<StatusPage>, Unavailable> {
     let Sources { status, .. } = shared.readiness.sources().await?;
-    let gc_state = hex(&prost::Message::encode_to_vec(&status.gc_state().unwrap_or_default()));
+    let (gc_state, gc_state_error) = match status.gc_state() {
+        Ok(state) => (hex(&prost::Message::encode_to_vec(&state)), None),
+        Err(error) => (String::new(), Some(error)),
+    };
     let certificate_seconds_left = shared.certificate_seconds_left();
-    Ok(Json(StatusPage { report: StatusReport { certificate_seconds_left, ..status.report() }, gc_state }))
+    Ok(Json(StatusPage {
+        report: StatusReport { certificate_seconds_left, ..status.report() },
+        gc_state,
+        gc_state_error,
+    }))
 }
 
 /// Clients read `api-version` 2 as "API V1 is rejected". Every store serves API V1 with TTLs, so it is 1 although a

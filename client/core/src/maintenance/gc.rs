@@ -22,7 +22,7 @@ const COLLECTOR_TTL: Duration = Duration::from_secs(3600);
 
 /// The scheduler's safe points.
 pub trait SafePoints: Cluster {
-    /// The safe point of API V1 data, and the service safe points. `gc_safe_point` is the one that stores apply.
+    /// The safe point of API V1 data, and the service safe points. `gc_safe_point` is the one that stores sweep to.
     /// `txn_safe_point` is higher while an application has asked for more, and those locks are not resolved yet.
     fn gc_state(&self) -> impl Future<Output = Result<GcState, Unreachable>> + Send;
 

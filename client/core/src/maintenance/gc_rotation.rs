@@ -18,7 +18,7 @@ pub struct ScopeSafePoint {
     pub keyspace: Option<u32>,
     /// Whether it is a keyspace that follows the cluster's safe point.
     pub is_unified: bool,
-    /// The safe point that stores apply. All locks below it are resolved.
+    /// The safe point that stores sweep to. All locks below it are resolved.
     pub safe_point: u64,
     /// The safe point that an application has set, or that a keyspace with unified GC has to follow.
     pub target: u64,

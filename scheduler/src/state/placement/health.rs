@@ -185,7 +185,8 @@ impl<E: Engine> Cluster<E> {
                 true => {
                     "keyspaces, exact splits, shared locks and pipelined transactions are off. So are region merges"
                 }
-                false => "region merges are off",
+                false if self.cluster_format() < proto::format::THIRD => "region merges are off",
+                false => "a scheduler recovery would discard all history",
             };
             problems.push(wrong(
                 format!("The upgrade is incomplete: {features}."),

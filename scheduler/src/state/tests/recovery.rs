@@ -33,6 +33,7 @@ fn the_newest_state_of_each_region_wins_and_the_cluster_goes_on() {
     assert!(cluster.is_bootstrapped() && cluster.cluster_id() == CLUSTER_ID);
     assert_eq!(cluster.regions().iter().map(|region| region.meta.clone()).collect::<Vec<_>>(), expected);
     assert!(cluster.alloc_ids(1).unwrap() > 500);
+    assert_eq!(cluster.txn_safe_point(None, 1).unwrap(), 0, "a caller without GC state discards no history");
     let mut oracle = TimestampOracle::load(engine).unwrap();
     assert!(oracle.generate(1, 1).unwrap().physical >= 7_000_000);
 }
