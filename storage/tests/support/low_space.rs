@@ -28,7 +28,7 @@ fn options() -> RocksOptions {
 
 /// An engine with all its data in `files` files of the last level.
 fn filled(directory: &TempDir, files: u32) -> RocksEngine {
-    let engine = RocksEngine::open(directory.path(), options()).unwrap();
+    let engine = RocksEngine::open_within(directory.path(), &options(), &|_| true).unwrap();
     for file in 0..files {
         let keys = file * KEYS / files..(file + 1) * KEYS / files;
         write(&engine, |batch| keys.for_each(|n| batch.put(Cf::Raw, key(n), vec![1; VALUE_BYTES as usize])));
@@ -132,4 +132,17 @@ fn a_deleted_file_needs_no_space_unless_a_snapshot_keeps_its_data() {
     drop(snapshot);
     engine.reclaim_space(&fits).unwrap();
     assert_eq!(stored_percent(&engine), 0);
+}
+
+#[test]
+fn a_refused_round_leaves_no_limits_on_an_engine_that_is_not_fitted() {
+    let directory = TempDir::new().unwrap();
+    drop(filled(&directory, 1));
+    let engine = RocksEngine::open(directory.path(), options()).unwrap();
+    let base_level = || engine.property(Cf::Raw, "rocksdb.base-level").unwrap();
+    let unlimited = base_level();
+    engine.reclaim_space(&|_| false).unwrap();
+    assert_eq!(base_level(), unlimited);
+    engine.fit_compactions(&|_| false).unwrap();
+    assert!(base_level() < unlimited);
 }

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError};
 
 use super::error::from_rocks;
@@ -48,6 +49,7 @@ impl RocksEngine {
     pub fn open_within(path: &Path, options: &RocksOptions, may_write: &dyn Fn(u64) -> bool) -> Result<Self> {
         let mut inner = open::open(path, options, true)?;
         inner.reclaim.limits = [Limits { unit: None, is_paused: true }; Cf::COUNT].into();
+        inner.reclaim.is_fitted = true.into();
         let engine = Self { inner: Arc::new(inner) };
         engine.update_limits(may_write)?;
         Ok(engine)
@@ -59,6 +61,7 @@ impl RocksEngine {
     /// # Errors
     /// Those of the database.
     pub fn fit_compactions(&self, may_write: &dyn Fn(u64) -> bool) -> Result<()> {
+        self.inner.reclaim.is_fitted.store(true, Relaxed);
         for (cf, limits) in Cf::ALL.into_iter().zip(self.update_limits(may_write)?) {
             let Some(unit) = limits.unit else { continue };
             let levels = self.levels(cf, 2 * unit)?;
@@ -72,6 +75,14 @@ impl RocksEngine {
             if let Some(table) = due.find(|table| may_write(levels.largest_input_on_path(table, 2 * unit))) {
                 self.compact_keys(cf, &table.start, &table.start)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Lifts the limits, unless [`RocksEngine::fit_compactions`] is in use and will do so later.
+    pub(super) fn lift_unattended_limits(&self) -> Result<()> {
+        if !self.inner.reclaim.is_fitted.load(Relaxed) {
+            self.update_limits(&|_| true)?;
         }
         Ok(())
     }

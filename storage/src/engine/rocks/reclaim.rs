@@ -6,6 +6,7 @@
 //! The cost is bounded. A span is compacted at once if it is estimated to free a quarter of the bytes that it reads.
 //! All other spans share an allowance that grows with every call. While space is short, `low_space.rs` takes over.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ pub(super) struct Reclaim {
     /// The unspent allowance; `None` before the first call. It is locked for a whole call.
     allowance: Mutex<Option<u64>>,
     pub limits: Mutex<[Limits; Cf::COUNT]>,
+    /// Whether the owner calls [`RocksEngine::fit_compactions`], which lifts the limits when space returns.
+    pub is_fitted: AtomicBool,
 }
 
 impl RocksEngine {
@@ -37,11 +40,16 @@ impl RocksEngine {
     /// thread that may block for long.
     ///
     /// Before each step it calls `may_write` with the estimated bytes that the step writes. A step that is refused is
-    /// left for a later call. The responses also limit automatic compactions, like [`RocksEngine::fit_compactions`].
+    /// left for a later call. During the call, the responses also limit automatic compactions.
     ///
     /// # Errors
     /// Those of the database.
     pub fn reclaim_space(&self, may_write: &dyn Fn(u64) -> bool) -> Result<()> {
+        let result = self.reclaim_round(may_write);
+        result.and(self.lift_unattended_limits())
+    }
+
+    fn reclaim_round(&self, may_write: MayWrite) -> Result<()> {
         let mut allowance = self.inner.reclaim.allowance.lock().unwrap_or_else(PoisonError::into_inner);
         // Before the flush, after which RocksDB may compact the tombstones by itself.
         self.update_limits(may_write)?;
