@@ -24,6 +24,8 @@ pub(crate) struct Disks {
     /// By store id. A store that is not heard has no entry.
     others: Mutex<BTreeMap<u64, DiskState>>,
     is_other_short: AtomicBool,
+    /// By region: the followers that do not respond to the leader here, although their stores may be heard.
+    silent: Mutex<BTreeMap<u64, Vec<u64>>>,
 }
 
 impl Disks {
@@ -37,6 +39,14 @@ impl Disks {
         self.is_other_short.store(others.values().any(|state| *state != DiskState::Normal), Ordering::Relaxed);
     }
 
+    /// Records the followers that cannot help a region's quorum.
+    pub(crate) fn set_silent(&self, region_id: u64, peer_ids: Vec<u64>) {
+        match peer_ids.is_empty() {
+            true => self.silent().remove(&region_id),
+            false => self.silent().insert(region_id, peer_ids),
+        };
+    }
+
     /// Whether any known disk is short of space.
     pub(crate) fn is_any_short(&self) -> bool {
         self.is_other_short.load(Ordering::Relaxed) || self.local.state() != DiskState::Normal
@@ -47,16 +57,20 @@ impl Disks {
         self.local.state() == DiskState::Full || !self.stores_at(region, DiskState::Full).is_empty()
     }
 
-    /// Whether the leader on this store cannot commit without a full follower. A store that is not heard is no help.
+    /// Whether the leader on this store cannot commit without a full follower. A silent follower is no help.
     pub(crate) fn needs_full_follower(&self, region: &Region, leader: &Peer) -> bool {
-        self.needs_full_among(region, |peer| peer.id != leader.id)
+        self.needs_full_except(region, leader, |_| false)
     }
 
-    /// Like [`Disks::needs_full_follower`], but only the selected peers need space.
-    pub(crate) fn needs_full_among(&self, region: &Region, is_selected: impl Fn(&Peer) -> bool) -> bool {
-        let has_space = |peer: &Peer| self.state_of(peer).is_some_and(|state| state != DiskState::Full);
-        !self.stores_at(region, DiskState::Full).is_empty()
-            && !is_quorum(region, |peer| !is_selected(peer) || has_space(peer))
+    /// Like [`Disks::needs_full_follower`], but the exempt peers, by id, count even if they are full.
+    pub(crate) fn needs_full_except(&self, region: &Region, leader: &Peer, is_exempt: impl Fn(u64) -> bool) -> bool {
+        if self.stores_at(region, DiskState::Full).is_empty() {
+            return false;
+        }
+        let silent = self.silent().get(&region.id).cloned().unwrap_or_default();
+        let counts =
+            |peer: &Peer| self.state_of(peer).is_some_and(|state| state != DiskState::Full || is_exempt(peer.id));
+        !is_quorum(region, |peer| peer.id == leader.id || (counts(peer) && !silent.contains(&peer.id)))
     }
 
     /// Checks that the leader on this store, and a quorum, have space for a write.
@@ -81,6 +95,10 @@ impl Disks {
 
     fn state_of(&self, peer: &Peer) -> Option<DiskState> {
         self.others().get(&peer.store_id).copied()
+    }
+
+    fn silent(&self) -> MutexGuard<'_, BTreeMap<u64, Vec<u64>>> {
+        self.silent.lock().expect("invariant: the lock is not poisoned")
     }
 
     fn others(&self) -> MutexGuard<'_, BTreeMap<u64, DiskState>> {

@@ -99,6 +99,7 @@ impl<E: Engine> Peer<E> {
             silent_successor: None,
             damaged: false,
             acknowledged: 0,
+            silent_ticks: Vec::new(),
             lagging: Vec::new(),
             traffic: Traffic::default(),
             crowded_until: 0,

@@ -3,7 +3,7 @@
 //! Owner: the peer.
 
 use bytes::Bytes;
-use proto::{eraftpb, metapb, raft_cmdpb::ChangePeerRequest, raft_serverpb::RaftMessage};
+use proto::{eraftpb, raft_cmdpb::ChangePeerRequest, raft_serverpb::RaftMessage};
 use storage::Engine;
 
 use super::Peer;
@@ -15,9 +15,28 @@ impl<E: Engine> Peer<E> {
         let (disks, raft) = (&self.context.meta.disks, &self.node.raft);
         let is_required = !message.entries.is_empty()
             && disks.is_any_short()
-            && raft.committed() < raft.last_index()
-            && disks.needs_full_follower(&self.region, &self.peer);
+            && disks.needs_full_except(&self.region, &self.peer, |id| self.has_replicated(id, raft.last_index()));
         if is_required { Envelope { is_required, ..Envelope::default() }.to_bytes() } else { Bytes::new() }
+    }
+
+    fn has_replicated(&self, peer_id: u64, index: u64) -> bool {
+        self.node.raft.tracker().get(peer_id).is_some_and(|progress| progress.matched >= index)
+    }
+
+    /// Publishes the followers that have not responded for two election timeouts, such as a corrupted replica on a
+    /// running store. Called at every tick.
+    pub(super) fn track_silent_followers(&mut self) {
+        let (disks, before) = (&self.context.meta.disks, std::mem::take(&mut self.silent_ticks));
+        if self.is_leader() && disks.is_any_short() && disks.has_full_replica(&self.region) {
+            let ticks_of = |id| before.iter().find(|(other, _)| *other == id).map_or(0, |(_, ticks)| *ticks);
+            let inactive = self.node.raft.tracker().iter().filter(|(_, progress)| !progress.recent_active);
+            self.silent_ticks = inactive.map(|(id, _)| (id, ticks_of(id) + 1)).collect();
+        } else if before.is_empty() {
+            return;
+        }
+        let timeout = 2 * self.context.config.election_ticks as u64;
+        let silent = self.silent_ticks.iter().filter(|(_, ticks)| *ticks >= timeout);
+        disks.set_silent(self.region.id, silent.map(|(id, _)| *id).collect());
     }
 
     /// Whether the disk has space for a received message. Raft treats any other as lost, and sends it again.
@@ -49,9 +68,8 @@ impl<E: Engine> Peer<E> {
             return Ok(());
         }
         let is_needed = disks.needs_full_follower(&self.region, &self.peer);
-        let has_caught_up = |id| raft.tracker().get(id).is_some_and(|progress| progress.matched >= raft.committed());
-        let needs_space = |peer: &metapb::Peer| peer.id != self.peer.id && !(is_needed && has_caught_up(peer.id));
-        if disks.needs_full_among(&region_after(&self.region, changes)?, needs_space) {
+        let is_exempt = |id| is_needed && self.has_replicated(id, raft.committed());
+        if disks.needs_full_except(&region_after(&self.region, changes)?, &self.peer, is_exempt) {
             return Err(self.must_wait_for_space("change its voters"));
         }
         Ok(())

@@ -153,6 +153,8 @@ pub struct Peer<E: Engine> {
     acknowledged: u64,
     /// The peers that were last reported to the scheduler as lagging.
     lagging: Vec<u64>,
+    /// While a replica is full: for how many ticks each follower has not responded.
+    silent_ticks: Vec<(u64, u64)>,
     traffic: Traffic,
     ticks: Ticks,
     /// The tick until which [`Peer::is_crowded`] is true.
@@ -348,6 +350,7 @@ impl<E: Engine> Peer<E> {
                     self.leave_joint();
                     self.remove_gone();
                     self.tick_merge();
+                    self.track_silent_followers();
                     self.check_size_after_burst(effects);
                     self.continue_hand_over();
                     self.leave_if_cut_off();

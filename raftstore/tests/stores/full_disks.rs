@@ -220,3 +220,20 @@ fn the_log_does_not_grow_while_full_followers_accept_nothing() {
     let status = &router(&cluster, leader).statuses()[0];
     assert_eq!(status.last, status.commit + 1);
 }
+
+#[test]
+fn a_full_follower_catches_up_so_that_a_silent_one_can_be_removed() {
+    for is_store_heard in [false, true] {
+        let (mut cluster, [leader, full, silent]) = start(Config::default());
+        set_free(&mut cluster, &[full], FULL);
+        cluster.must_put("k", "v");
+        cluster.lost = Box::new(move |message| {
+            message.from_peer.unwrap().store_id == silent && (message.region_id != 0 || !is_store_heard)
+        });
+        cluster.tick(50);
+        assert_eq!(admitted(&mut cluster, leader), [false; 2]);
+        assert!(has(&mut cluster, full, "k"));
+        let peer = cluster.header(silent).peer;
+        must_change(&mut cluster, change(REMOVE, peer));
+    }
+}
