@@ -16,7 +16,7 @@ use client_core::regions::Region;
 use client_core::{Error, Result, Sender, Unreachable};
 use kv_types::timestamp::timestamp;
 use proto::cdcpb::changedata_client::ChangeDataClient;
-use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest};
+use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, event};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::MissedTickBehavior;
@@ -279,9 +279,19 @@ async fn receive(
     request.metadata_mut().insert("features", MetadataValue::from_static("stream-multiplexing"));
     let mut messages = client.event_feed_v2(request).await?.into_inner();
     while let Some(message) = messages.message().await? {
+        let is_foreign = is_from_another_cluster(&message);
         if to.send(Arrival::Message(message)).await.is_err() {
             break; // nobody wants to know any more
         }
+        // That store keeps the stream open, but only a new stream can reach the wanted store at its new address.
+        if is_foreign {
+            return Err(Status::unavailable("a store of another cluster has taken the address"));
+        }
     }
     Ok(())
+}
+
+fn is_from_another_cluster(message: &ChangeDataEvent) -> bool {
+    let mut events = message.events.iter().map(|event| &event.event);
+    events.any(|event| matches!(event, Some(event::Event::Error(error)) if error.cluster_id_mismatch.is_some()))
 }
