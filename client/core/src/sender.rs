@@ -291,6 +291,14 @@ impl<C: Cluster> Sender<C> {
                     self.regions.confirm(region, self.cluster.now());
                     return Ok(Some(answer));
                 };
+                // Waiting cannot help, because the flashback itself keeps the region closed.
+                if self.is_for_flashback && error.flashback_in_progress.is_some() {
+                    let (store, region) = (peer.store_id, region.id());
+                    return Err(Error::Refused(format!(
+                        "store {store} cannot resolve a lock in the closed region {region}; stop the writers or finish \
+                         the upgrade"
+                    )));
+                }
                 if error.store_not_match.is_some() {
                     self.cluster.is_elsewhere(peer.store_id);
                 }

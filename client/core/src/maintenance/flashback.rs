@@ -13,6 +13,7 @@
 //! - A region is rewritten only if it has been closed since before the commit timestamp, so no read changes.
 //! - An attempt takes a region over only from an attempt that it replaces. Otherwise it reopens its own regions.
 //! - Success needs evidence for every key: a store's confirmation, or a read at the commit timestamp.
+//! - While the range may be partly reverted, a record holds GC. Only success removes the record of another attempt.
 
 mod record;
 mod regions;
@@ -47,7 +48,9 @@ impl<C: SafePoints> Maintenance<C> {
         let Some(range) = Range::of(&range) else {
             return Err(Error::Refused("the range is empty: its start must be before its end".to_owned()));
         };
-        let (now, safe_point) = (self.now().await?, self.gc_state().await?.gc_safe_point);
+        let (now, gc) = (self.now().await?, self.gc_state().await?);
+        // Stores also reject a version below the requested safe point, which GC cannot reach while a region is closed.
+        let safe_point = gc.gc_safe_point.max(gc.txn_safe_point);
         if version < safe_point {
             return Err(too_old(version, safe_point));
         }
@@ -81,12 +84,18 @@ impl<C: SafePoints> Attempt<'_, C> {
     async fn run(&mut self) -> Result<u64> {
         self.inherit_regions().await?;
         // Most locks are resolved here, so that the regions are closed only briefly.
-        self.resolve_locks(self.own.start_ts).await?;
+        let resolved = self.resolve_locks(self.own.start_ts).await;
+        let rejection = match resolved {
+            Ok(()) => None,
+            // An inherited region may hide a primary lock. It must open, or every repetition would fail here.
+            Err(error @ Error::Refused(_)) if !self.inherited.is_empty() => Some(error),
+            Err(error) => return Err(error),
+        };
         self.save_record().await?;
-        match self.prepare().await {
-            Err(Error::Refused(reason)) => {
+        match self.prepare(rejection).await {
+            Err(error @ Error::Refused(_)) => {
                 self.back_out().await.map_err(unfinished)?;
-                Err(Error::Refused(reason))
+                Err(if self.inherited.is_empty() { error } else { unfinished(error) })
             }
             Err(error) => Err(error),
             Ok(()) => self.commit().await.map_err(unfinished),
@@ -113,10 +122,11 @@ impl<C: SafePoints> Attempt<'_, C> {
         }
     }
 
-    /// Steps 1 to 4. Nothing of this attempt is written yet.
-    async fn prepare(&mut self) -> Result<()> {
+    /// Steps 1 to 4. Nothing of this attempt is written yet. With a `rejection`, it only takes the regions over.
+    async fn prepare(&mut self, rejection: Option<Error>) -> Result<()> {
         self.complete_predecessor().await?;
         self.close_regions().await?;
+        rejection.map_or(Ok(()), Err)?;
         self.resolve_locks(u64::MAX).await?;
         // An async commit may have taken the scheduler's next timestamp.
         self.maintenance.now().await?;
@@ -146,9 +156,9 @@ impl<C: SafePoints> Attempt<'_, C> {
             return Err(Error::Refused("a later flashback of the same range has taken over".to_owned()));
         }
         let unconfirmed = self.rewrite_and_open(&self.own, &self.range).await?;
-        let verified = self.verify(unconfirmed).await;
+        self.verify(unconfirmed).await?;
         self.release_records().await?;
-        verified.map(|()| self.own.commit_ts)
+        Ok(self.own.commit_ts)
     }
 
     /// Checks that these keys are the same at the commit timestamp as at the version.
@@ -169,14 +179,23 @@ impl<C: SafePoints> Attempt<'_, C> {
         Ok(())
     }
 
-    /// Reopens the attempt's regions unchanged, so that two flashbacks never block each other.
+    /// Reopens the attempt's regions unchanged, so that two flashbacks never block each other. That includes the
+    /// inherited ones, which may be partly reverted, so a record of the version stays for the repetition.
     async fn back_out(&self) -> Result<()> {
         let nothing = Range { start: Bytes::from_static(b"\0"), end: Bytes::from_static(b"\0") };
         let mut record = self.own.committed_at(self.maintenance.now().await?);
         // GC may have passed the real version.
         record.version = record.start_ts - 1;
         self.rewrite_and_open(&record, &nothing).await?;
-        self.release_records().await
+        let records = self.records().await?;
+        let holds_version =
+            |other: &Record| other.version == self.own.version && self.own.replaces(other, self.safe_point);
+        if self.inherited.is_empty() || records.iter().any(holds_version) {
+            for own in records.iter().filter(|record| record.start_ts == self.own.start_ts) {
+                self.maintenance.release(&own.name).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps callers that retry at once from replacing each other's attempts for ever.

@@ -1,6 +1,7 @@
 //! A flashback is right whatever happens between two of its requests: it dies, a transaction commits, a region splits,
 //! a response is lost, or another flashback runs. Each test tries every step.
 
+mod unfinished;
 mod world;
 
 use std::pin::Pin;
@@ -97,6 +98,11 @@ impl Case {
         keys.iter().map(get).map(|found| found.value.first().map_or('?', |byte| char::from(*byte))).collect()
     }
 
+    /// Whether a record keeps GC from passing the first version.
+    fn holds_version(&self) -> bool {
+        self.world.state().barriers.values().any(|ts| *ts == self.versions[0])
+    }
+
     fn assert_finished(&self) {
         let state = self.world.state();
         assert!(state.regions.iter().all(|region| !region.is_in_flashback), "{:?}", state.regions);
@@ -113,10 +119,14 @@ impl Case {
 }
 
 /// Calls `test` with a flashback of [`RANGE`] to "1" that has made 0, 1, 2, ... steps, and at last all of them.
-fn at_every_step(mut test: impl FnMut(&Case, Flashback)) {
+fn at_every_step(test: impl FnMut(&Case, Flashback)) {
+    at_every_step_of(RANGE, test);
+}
+
+fn at_every_step_of(range: Keys, mut test: impl FnMut(&Case, Flashback)) {
     for steps in 0.. {
         let case = Case::new();
-        let mut flashback = case.flashback(RANGE, case.versions[0]);
+        let mut flashback = case.flashback(range, case.versions[0]);
         flashback.advance(steps);
         let is_last = flashback.result.is_some();
         println!("after {steps} steps");
@@ -141,6 +151,22 @@ fn a_lost_response_a_split_or_a_lagging_leader_does_not_change_the_result() {
             fault(&mut case.world.state());
             assert_eq!(case.read(&KEYS, flashback.finish().unwrap()), "1113");
         });
+    }
+}
+
+/// The first part has no transactional key, so a walk over keys would skip it.
+#[test]
+fn both_parts_of_a_split_at_the_empty_key_open_again() {
+    for (range, is_repeated) in [RANGE, ("", "e")].into_iter().flat_map(|range| [(range, false), (range, true)]) {
+        let mut closed_parts = 0;
+        at_every_step_of(range, |case, flashback| {
+            case.world.state().split("");
+            closed_parts += usize::from(case.world.state().regions[0].is_in_flashback);
+            let flashback = if is_repeated { case.flashback(range, case.versions[0]) } else { flashback };
+            assert_eq!(case.read(&KEYS, flashback.finish().unwrap()), "1113");
+            assert!(!case.world.state().regions[0].is_in_flashback);
+        });
+        assert!(closed_parts > 0);
     }
 }
 
@@ -288,7 +314,11 @@ fn a_region_that_another_tool_has_reopened_is_not_reported_as_reverted() {
         block_on(case.world.store.storage().close_to_others(&ctx, None)).unwrap();
         match flashback.finish() {
             Ok(ts) => assert_eq!(case.read(&KEYS, ts), "1113"),
-            Err(Error::Undetermined(_)) => failures += 1,
+            Err(Error::Undetermined(_)) => {
+                failures += 1;
+                assert!(case.holds_version());
+                assert_eq!(case.read(&KEYS, case.flashback(RANGE, case.versions[0]).finish().unwrap()), "1113");
+            }
             Err(error) => panic!("{error}"),
         }
     });

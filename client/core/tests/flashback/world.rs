@@ -31,10 +31,14 @@ pub struct State {
     pub regions: Vec<Region>,
     pub barriers: BTreeMap<String, u64>,
     pub safe_point: u64,
+    /// A safe point whose locks are not resolved yet.
+    pub requested_safe_point: u64,
     /// The next response of a store is lost.
     pub loses_response: bool,
     /// Closed regions admit no lock resolution, as in earlier releases.
     pub is_released: bool,
+    /// The same for one region.
+    pub released_region: Option<u64>,
     /// The next request of a flashback meets a leader that does not know yet that its region is closed.
     pub lags: bool,
     timestamp: u64,
@@ -87,7 +91,8 @@ impl Regions {
     fn admit(&self, ctx: &Context) -> storage::Result<Region> {
         let (mut state, mut error) = (self.state.lock().unwrap(), errorpb::Error::default());
         let region = state.region(ctx)?.clone();
-        let caller = if self.flashback == flashback::ANY && state.is_released { 0 } else { self.flashback };
+        let is_released = state.is_released || state.released_region == Some(region.id);
+        let caller = if self.flashback == flashback::ANY && is_released { 0 } else { self.flashback };
         let lags = ![0, flashback::ANY].contains(&caller) && std::mem::take(&mut state.lags);
         match if lags { 0 } else { region.flashback_start_ts } {
             owner if [owner, flashback::ANY].contains(&caller) => return Ok(region),
@@ -246,7 +251,8 @@ impl SafePoints for World {
         let state = self.state();
         let barrier = |(barrier_id, barrier_ts)| GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds: 1 };
         let gc_barriers = state.barriers.clone().into_iter().map(barrier).collect();
-        Ok(GcState { gc_safe_point: state.safe_point, gc_barriers, ..Default::default() })
+        let txn_safe_point = state.safe_point.max(state.requested_safe_point);
+        Ok(GcState { gc_safe_point: state.safe_point, txn_safe_point, gc_barriers, ..Default::default() })
     }
 
     async fn advance_safe_point(&self, ts: u64) -> Result<u64, Unreachable> {

@@ -1,0 +1,86 @@
+//! A flashback that cannot finish says so, keeps its version readable, and lets a repetition finish.
+
+use client_core::Error;
+use pollster::block_on;
+use storage::Storage;
+
+use crate::{Case, Commit, KEYS, RANGE, at_every_step, commit_and_die};
+
+#[test]
+fn backing_out_of_inherited_regions_keeps_the_version() {
+    for loses_record in [false, true] {
+        let case = Case::new();
+        // Each closes one region and dies. The first also needs the region of the second.
+        let mut both =
+            [RANGE, ("d", "z")].map(|range| case.flashback(range, case.versions[usize::from(range != RANGE)]));
+        for (index, flashback) in both.iter_mut().enumerate() {
+            while case.world.state().barriers.len() == index && flashback.result.is_none() {
+                flashback.advance(1);
+            }
+        }
+        for (index, flashback) in both.iter_mut().enumerate() {
+            while !case.world.state().regions[index].is_in_flashback && flashback.result.is_none() {
+                flashback.advance(1);
+            }
+        }
+        case.world.state().barriers.retain(|_, ts| !loses_record || *ts != case.versions[0]);
+
+        let result = case.flashback(RANGE, case.versions[0]).finish();
+        assert!(matches!(result, Err(Error::Undetermined(_))), "{result:?}");
+        assert!(case.holds_version());
+        assert_eq!(case.world.state().barriers.len(), 2, "one record for each flashback");
+
+        assert_eq!(case.read(&KEYS, case.flashback(("d", "z"), case.versions[1]).finish().unwrap()), "3322");
+        assert_eq!(case.read(&KEYS, case.flashback(RANGE, case.versions[0]).finish().unwrap()), "1112");
+        case.assert_finished();
+    }
+}
+
+#[test]
+fn a_rejected_repetition_keeps_the_version_although_no_region_was_closed() {
+    let case = Case::new();
+    // The record of an earlier release, whose regions have been opened.
+    case.world.state().barriers.insert("tinykv_flashback a..e".to_owned(), case.versions[0]);
+    let mut flashback = case.flashback(RANGE, case.versions[0]);
+    while !case.world.state().regions[0].is_in_flashback && flashback.result.is_none() {
+        flashback.advance(1);
+    }
+    let (later, ctx) = (case.now(), case.world.state().context("d"));
+    case.world.state().barriers.insert(format!("tinykv_flashback d..z (to 9, start {later}, commit 0, range 1)"), 9);
+    block_on(case.world.store.storage().close_to_others(&ctx, Some(later))).unwrap();
+    assert!(matches!(flashback.finish(), Err(Error::Refused(_))));
+    assert!(case.holds_version());
+}
+
+#[test]
+fn a_later_version_is_accepted_once_a_requested_safe_point_has_passed_the_first() {
+    at_every_step(|case, _interrupted| {
+        case.world.state().requested_safe_point = case.versions[1];
+        case.world.store.safe_point().advance(case.versions[1]);
+        let result = case.flashback(RANGE, case.versions[0]).finish();
+        assert!(matches!(&result, Err(Error::Refused(reason)) if reason.contains("safe point")), "{result:?}");
+        assert_eq!(case.read(&KEYS, case.flashback(RANGE, case.versions[1]).finish().unwrap()), "2223");
+    });
+}
+
+#[test]
+fn a_primary_in_a_closed_region_of_an_earlier_release_costs_one_repetition() {
+    let (keys, mut failures) = (["a", "d"], 0);
+    for more_steps in 0..12 {
+        at_every_step(|case, mut first| {
+            case.world.state().released_region = Some(1);
+            let is_open = !case.read(&keys, case.now()).contains('?');
+            let commit_ts = is_open.then(|| commit_and_die(case, Commit::TwoPhase, keys));
+            first.advance(more_steps);
+            let reverted_at = case.flashback(RANGE, case.versions[0]).finish().unwrap_or_else(|error| {
+                assert!(matches!(&error, Error::Undetermined(reason) if reason.contains("upgrade")), "{error}");
+                assert!(case.holds_version());
+                failures += 1;
+                case.flashback(RANGE, case.versions[0]).finish().unwrap()
+            });
+            assert_eq!(case.read(&KEYS, reverted_at), "1113");
+            assert!(commit_ts.is_none_or(|ts| case.read(&keys, ts) == "44"));
+        });
+    }
+    assert!(failures > 0);
+}
