@@ -31,7 +31,8 @@ impl<E: Engine> Peer<E> {
             let ticks_of = |id| before.iter().find(|(other, _)| *other == id).map_or(0, |(_, ticks)| *ticks);
             let inactive = self.node.raft.tracker().iter().filter(|(_, progress)| !progress.recent_active);
             self.silent_ticks = inactive.map(|(id, _)| (id, ticks_of(id) + 1)).collect();
-        } else if before.is_empty() {
+        } else if before.is_empty() && self.ticks.now() > 1 {
+            // The first tick removes what an earlier peer of the region has published.
             return;
         }
         let timeout = 2 * self.context.config.election_ticks as u64;
