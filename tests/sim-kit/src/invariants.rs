@@ -53,6 +53,11 @@ impl Invariants {
         self.regions.values_mut().for_each(|group| group.rules = Rules::default());
     }
 
+    /// Like [`forget_the_past`](Self::forget_the_past), for one region.
+    pub fn forget_region(&mut self, region: u64) {
+        self.regions.entry(region).and_modify(|group| group.rules = Rules::default());
+    }
+
     /// Checks what a message of a peer promises.
     ///
     /// # Errors

@@ -49,8 +49,10 @@ impl Workload for LogRepair {
         let initialised = BTreeSet::from_iter(store.regions().iter().map(|region| region.id));
         let loses_term =
             |region| store.durable().hard_state(region).is_some_and(|state| state.term > 0 && state.vote == 0);
-        if sim.view.stores.keys().any(|(region, _)| !initialised.contains(region) && loses_term(*region)) {
-            sim.invariants.forget_the_past();
+        for (region, _) in
+            sim.view.stores.keys().filter(|(region, _)| !initialised.contains(region) && loses_term(*region))
+        {
+            sim.invariants.forget_region(*region);
         }
         repair(store, &mut self.0.rng).map_err(|error| {
             let details = format!("store {id} cannot repair its Raft log: {error}");
