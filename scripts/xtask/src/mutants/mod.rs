@@ -250,7 +250,11 @@ mod tests {
     /// Names of the functions of a crate.
     fn functions(package: &str) -> Vec<String> {
         let files = crate::tree::files().unwrap();
-        let directory = ZOOS.iter().find(|zoo| zoo.package == package).map_or(package, |zoo| zoo.directory);
+        let is_manifest = |file: &&String| {
+            let text = || std::fs::read_to_string(crate::tree::root().join(file)).unwrap();
+            file.ends_with("/Cargo.toml") && text().contains(&format!("[package]\nname = \"{package}\""))
+        };
+        let directory = files.iter().find(is_manifest).expect(package).trim_end_matches("/Cargo.toml");
         let sources = files.iter().filter(|file| file.starts_with(&format!("{directory}/")) && file.ends_with(".rs"));
         let texts = sources.map(|file| std::fs::read_to_string(crate::tree::root().join(file)).unwrap());
         let name = |line: &str| Some(line.split_once("fn ")?.1.split_once('(')?.0.to_owned());
