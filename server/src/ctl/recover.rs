@@ -43,7 +43,8 @@ pub async fn recover_scheduler_with(
     restore: fn(&Path, RestoreRequest) -> RestoreResponse,
 ) -> Result<Output> {
     let request = gather(stores, margin, with_holes).await?;
-    let gc_note = "GC barriers are lost. Set them again.";
+    let gc_note = "GC barriers and safe points are lost. Set the barriers again, and do not read or flash back to a \
+                   timestamp before the recovery.";
     write(folder, stores.len(), request, gc_note, |folder, request| restore(folder, request.base))
 }
 

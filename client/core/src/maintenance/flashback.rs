@@ -13,7 +13,8 @@
 //! - A region is rewritten only if it has been closed since before the commit timestamp, so no read changes.
 //! - An attempt takes a region over only from an attempt that it replaces. Otherwise it reopens its own regions.
 //! - Success needs evidence for every key: a store's confirmation, or a read at the commit timestamp.
-//! - While the range may be partly reverted, a record holds GC. Only success removes the record of another attempt.
+//! - While the range may be partly reverted, a record holds GC, unless the scheduler loses it. Only success removes
+//!   the record of another attempt.
 
 mod record;
 mod regions;
