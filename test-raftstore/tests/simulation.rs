@@ -68,6 +68,11 @@ fn a_slice_of_the_combined_campaign_is_clean() {
 }
 
 #[test]
+fn a_replacement_starts_over_if_its_new_learner_loses_its_log() {
+    swarm::simulation(100_259).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

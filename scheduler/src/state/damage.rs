@@ -13,9 +13,12 @@ use storage::Engine;
 
 use super::cluster::Cluster;
 use super::error::Result;
-use super::operators::{Author, Operator, OperatorKind, Step};
+use super::operators::{Author, Operator, OperatorKind, Step, lags};
 use super::placement::Decision;
 use super::region::RegionInfo;
+
+/// For this long after a replacement has begun, a store's report may still refer to the old peer.
+const STALE_REPORT_MS: u64 = 30_000;
 
 /// What is done about a damaged replica.
 #[derive(Debug, PartialEq)]
@@ -35,10 +38,11 @@ impl<E: Engine> Cluster<E> {
         let damaged = self.stores.get(store_id)?.damaged_regions().to_vec();
         let mut replacements = Vec::new();
         for region_id in damaged {
-            let Some(region) = self.regions.get(region_id).filter(|_| !self.operators.is_running(region_id)) else {
-                continue;
-            };
+            let Some(region) = self.regions.get(region_id) else { continue };
             let Some(old) = region.meta.peers.iter().find(|peer| peer.store_id == store_id) else { continue };
+            if self.operators.is_running(region_id) && !self.is_failed_replacement(region, old, now_ms) {
+                continue;
+            }
             let ordered = match self.view().place_for(region, Some(store_id)) {
                 Some(to) => Some(OperatorKind::MovePeer { from: store_id, to: to.id }),
                 None => self.can_do_without(region, old, now_ms).then_some(OperatorKind::ReplacePeer { store_id }),
@@ -51,6 +55,17 @@ impl<E: Engine> Cluster<E> {
             replacements.push(Replacement { region_id, ordered });
         }
         Ok(replacements)
+    }
+
+    /// Whether a peer that is reported as corrupted is the new learner of the running replacement, which would wait for
+    /// it in vain. Reports name only the region, and a wrong guess only replaces a learner.
+    fn is_failed_replacement(&self, region: &RegionInfo, peer: &Peer, now_ms: u64) -> bool {
+        let is_awaited = |operator: &Operator| {
+            operator.kind == OperatorKind::ReplacePeer { store_id: peer.store_id }
+                && operator.old_peer != peer.id
+                && operator.duration_ms(now_ms) >= STALE_REPORT_MS
+        };
+        peer.role() == PeerRole::Learner && lags(region, peer) && self.operator(region.id()).is_some_and(is_awaited)
     }
 
     /// An operator's next step, unless that relies on a corrupted replica. Such a replica may never vote or catch up

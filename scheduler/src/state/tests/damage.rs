@@ -49,6 +49,26 @@ fn with_three_stores_the_replica_makes_room_on_its_own() {
 }
 
 #[test]
+fn a_replacement_starts_over_if_its_new_learner_stays_corrupted() {
+    let (mut cluster, mut info) = cluster();
+    let mut replacements_at = |info: &RegionInfo, now_ms| {
+        cluster.region_heartbeat(heartbeat(info)).unwrap();
+        for (store_id, damaged_regions_id) in [(1, vec![]), (2, vec![]), (3, vec![1])] {
+            cluster.store_heartbeat(StoreStats { store_id, damaged_regions_id, ..Default::default() }, now_ms).unwrap();
+        }
+        cluster.replace_damaged(3, now_ms).unwrap().iter().filter(|it| it.ordered.is_some()).count()
+    };
+    assert_eq!(replacements_at(&info, NOW), 1);
+    info.meta.peers[2].id = 900;
+    info.meta.peers[2].set_role(proto::metapb::PeerRole::Learner);
+    info.meta.region_epoch.as_mut().unwrap().conf_ver += 2;
+    info.pending_peers = [info.meta.peers[2]].into();
+    assert_eq!(replacements_at(&info, NOW + 1_000), 0, "the report may refer to the old peer");
+    assert_eq!(replacements_at(&info, NOW + 30_000), 1);
+    assert_eq!(replacements_at(&info, NOW + 90_000), 0, "this learner is being removed already");
+}
+
+#[test]
 fn another_store_with_room_is_better() {
     let (mut cluster, _) = cluster();
     for id in [4, 5] {
