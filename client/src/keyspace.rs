@@ -55,7 +55,11 @@ fn usable_id(name: &str, loaded: Result<KeyspaceMeta>) -> Result<u32> {
             }
         },
         Err(Error::Refused { kind: kind @ ErrorType::EntryNotFound, .. }) => {
-            (kind, format!("keyspace {name:?} does not exist; create it with `tinykv-ctl keyspace create {name}`"))
+            let message = format!(
+                "keyspace {name:?} does not exist; if `tinykv-ctl keyspace list` shows it as recovered-ID, run \
+                 `tinykv-ctl keyspace restore ID {name}`; otherwise create it with `tinykv-ctl keyspace create {name}`"
+            );
+            (kind, message)
         }
         Err(Error::Status { code: tonic::Code::Unimplemented, .. }) => {
             (ErrorType::Unknown, "this scheduler has no keyspaces; upgrade the cluster, or use no keyspace".to_owned())
@@ -78,7 +82,7 @@ mod tests {
             (in_state(KeyspaceState::Disabled as i32), "`tinykv-ctl keyspace enable shop`"),
             (in_state(KeyspaceState::Archived as i32), "is archived and cannot be enabled"),
             (in_state(99), "is in an unknown state"),
-            (Err(missing), "`tinykv-ctl keyspace create shop`"),
+            (Err(missing), "restore ID shop`; otherwise create it with `tinykv-ctl keyspace create shop`"),
             (Err(Error::from_status(METHOD, &tonic::Status::unimplemented(""))), "upgrade the cluster"),
         ] {
             let error = usable_id("shop", loaded).unwrap_err();

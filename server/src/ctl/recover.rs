@@ -95,15 +95,15 @@ fn write(
     }
     let mut told = format!(
         "recovered cluster {cluster_id} (regions: {}, stores: {stores}); ids up to {ids} are in use\n\
-         Start the scheduler with: tinykv-scheduler --data-dir {}",
+         Start the scheduler with: tinykv-scheduler --data-dir {} --addr OLD_ADDRESS --max-replicas OLD_COUNT",
         regions.len(),
         folder.display()
     );
     let keyspaces: BTreeSet<u32> = regions.iter().filter_map(proto::keyspace::of_region).collect();
     if !keyspaces.is_empty() {
         told += &format!(
-            "\nThe keyspaces with the ids {keyspaces:?} have lost their names. Then name each one with: tinykv-ctl \
-             keyspace restore ID NAME"
+            "\nThe keyspaces with the ids {keyspaces:?} have lost their names and configs. Do not create them again. \
+             Once the scheduler runs, use: tinykv-ctl keyspace restore ID NAME [--config KEY=VALUE]"
         );
     }
     told += &format!("\n{gc_note}");
