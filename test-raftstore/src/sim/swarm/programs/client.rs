@@ -89,7 +89,7 @@ impl Client {
         self.world().timestamp().await.expect("invariant: the simulated timestamp oracle does not fail")
     }
 
-    /// A timestamp in the past: often exactly that of a transaction or a safe point, and sometimes one that GC has passed.
+    /// A past timestamp: often exactly that of a transaction or a safe point, and sometimes one that GC has passed.
     pub(super) async fn draw_timestamp(&mut self) -> u64 {
         let (now, safe_point) = (self.now().await, self.safe_point());
         let Process { desk, rng, .. } = &mut self.process;
