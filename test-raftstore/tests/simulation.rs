@@ -73,6 +73,11 @@ fn a_replacement_starts_over_if_its_new_learner_loses_its_log() {
 }
 
 #[test]
+fn a_flashback_that_gc_overtakes_leaves_no_hold() {
+    swarm::simulation(100_566).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

@@ -49,9 +49,7 @@ impl<C: SafePoints> Maintenance<C> {
         let Some(range) = Range::of(&range) else {
             return Err(Error::Refused("the range is empty: its start must be before its end".to_owned()));
         };
-        let (now, gc) = (self.now().await?, self.gc_state().await?);
-        // Stores also reject a version below the requested safe point, which GC cannot reach while a region is closed.
-        let safe_point = gc.gc_safe_point.max(gc.txn_safe_point);
+        let (now, safe_point) = (self.now().await?, self.oldest_version().await?);
         if version < safe_point {
             return Err(too_old(version, safe_point));
         }
@@ -66,6 +64,11 @@ impl<C: SafePoints> Maintenance<C> {
             let _still_running = attempt.await_successors().await;
         }
         result
+    }
+
+    /// Stores also reject a version below the requested safe point, which GC cannot reach while a region is closed.
+    async fn oldest_version(&self) -> Result<u64> {
+        self.gc_state().await.map(|gc| gc.gc_safe_point.max(gc.txn_safe_point))
     }
 }
 
@@ -181,7 +184,7 @@ impl<C: SafePoints> Attempt<'_, C> {
     }
 
     /// Reopens the attempt's regions unchanged, so that two flashbacks never block each other. That includes the
-    /// inherited ones, which may be partly reverted, so a record of the version stays for the repetition.
+    /// inherited ones, which may be partly reverted, so a record stays if a repetition can still use the version.
     async fn back_out(&self) -> Result<()> {
         let nothing = Range { start: Bytes::from_static(b"\0"), end: Bytes::from_static(b"\0") };
         let mut record = self.own.committed_at(self.maintenance.now().await?);
@@ -191,7 +194,10 @@ impl<C: SafePoints> Attempt<'_, C> {
         let records = self.records().await?;
         let holds_version =
             |other: &Record| other.version == self.own.version && self.own.replaces(other, self.safe_point);
-        if self.inherited.is_empty() || records.iter().any(holds_version) {
+        if self.inherited.is_empty()
+            || records.iter().any(holds_version)
+            || self.own.version < self.maintenance.oldest_version().await?
+        {
             for own in records.iter().filter(|record| record.start_ts == self.own.start_ts) {
                 self.maintenance.release(&own.name).await?;
             }
@@ -228,9 +234,13 @@ impl<C: SafePoints> Attempt<'_, C> {
 
     async fn save_record(&self) -> Result<()> {
         match self.maintenance.hold(&self.own.name, self.own.version, RECORD_TTL).await {
-            // GC has announced a later target, but cannot scan the locks of a closed region and so has not reached it.
-            // The stores check the version in any case.
+            // GC has announced a later target. It cannot scan the locks of a closed region, so it has reached the
+            // target only if the inherited regions have opened meanwhile. The stores check the version in any case.
             Err(Error::Refused(_)) if !self.inherited.is_empty() => {
+                let safe_point = self.maintenance.oldest_version().await?;
+                if self.own.version < safe_point {
+                    return Err(too_old(self.own.version, safe_point));
+                }
                 let now = self.maintenance.now().await?;
                 self.maintenance.hold(&self.own.name, now, RECORD_TTL).await.map_err(unfinished)
             }
