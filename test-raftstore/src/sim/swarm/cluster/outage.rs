@@ -61,8 +61,11 @@ impl Outage {
         let leads = |&(store, region): &(u64, u64)| {
             sim.view.peers.get(&PeerKey { store, region }).is_some_and(|peer| peer.role == PeerRole::Leader)
         };
-        let (store, _) = replicas_in(sim, PeerState::Merging).into_iter().find(leads)?;
-        self.failures.rng.chance(50).then_some(store)
+        let (store, region) = replicas_in(sim, PeerState::Merging).into_iter().find(leads)?;
+        // A seed has few outages. They are best spent where one survivor's log ends before another's begins.
+        let survivors = || sim.view.region(region).filter(|peer| peer.key.store != store && peer.applied > 0);
+        let has_gap = survivors().any(|behind| survivors().any(|ahead| behind.last < ahead.truncated));
+        (self.failures.rng.chance(50) || has_gap).then_some(store)
     }
 }
 
