@@ -78,6 +78,11 @@ fn a_flashback_that_gc_overtakes_leaves_no_hold() {
 }
 
 #[test]
+fn a_survivor_continues_after_a_leading_learner_applies_its_own_removal() {
+    swarm::simulation(200_569).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

@@ -51,6 +51,10 @@ pub(super) fn on_raft_message<E: Engine>(
         }
         record = out_of_order::end(old, context, &mut meta)?;
     }
+    if let Some(response) = record.as_ref().and_then(Tombstone::of_state).and_then(|it| it.answer_stale_check(&message))
+    {
+        return Ok(Some(response));
+    }
     let is_full = meta.uninitialized_count() >= context.config.max_uninitialized_peers;
     if is_full && record.is_none() && meta.overlapping(&message.start_key, &message.end_key).next().is_none() {
         router.metrics().messages_dropped.inc();
