@@ -6,7 +6,7 @@
 //! | do not exist | continues from its applied state |
 //! | exist, but form no quorum | is needed and must not vote, so the store does not start |
 //!
-//! Owner: whoever has the engines while the store is stopped. Invariant (WRITE-ORDER): the new log gets the store's
+//! Owner: the start-up code, before the store runs. Invariant (WRITE-ORDER): the new log gets the store's
 //! identity last, so no store starts in between. After a crash the work is repeated with an empty Raft engine.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]

@@ -46,7 +46,8 @@ impl Tombstone {
     }
 
     /// Responds to a member's stale-peer check as to a pre-vote. After a majority loss a learner can lead and apply its
-    /// own removal, and no follower would request its vote.
+    /// own removal, and no follower would request its vote. It is kept out of [`Tombstone::answer`], because that
+    /// exercise does not cover disaster recovery.
     pub(super) fn answer_stale_check(&self, message: &RaftMessage) -> Option<RaftMessage> {
         message.extra_msg.as_ref().filter(|extra| extra.r#type() == ExtraMessageType::MsgCheckStalePeer)?;
         let (msg_type, term) = (MessageType::MsgRequestPreVote as i32, self.removed_by.1 + 1);

@@ -5,16 +5,17 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use proto::{kvrpcpb, raft_serverpb::PeerState};
+use proto::{kvrpcpb, metapb::Peer, raft_serverpb::PeerState};
 use raftstore::{Config, RaftStorage, Refusal};
 use storage::{Cf, Error, MemEngine, Modify, Reader, Storage};
 
 use crate::{
     common::{Cluster, delete, put},
-    conf_change::{LEARN, REMOVE, ask, change, must_change},
+    conf_change::{ADD, LEARN, REMOVE, ask, change, must_change},
     exact_splits::router,
     merge::Pair,
     split::with_config,
+    transfer::transfer_to,
 };
 
 const RESERVE: u64 = 1 << 20;
@@ -236,4 +237,36 @@ fn a_full_follower_catches_up_so_that_a_silent_one_can_be_removed() {
         let peer = cluster.header(silent).peer;
         must_change(&mut cluster, change(REMOVE, peer));
     }
+}
+
+#[test]
+fn a_new_peer_does_not_inherit_the_silent_followers_of_a_destroyed_one() {
+    let (mut cluster, [first, full, silent]) = start(Config::default());
+    let transfer = |cluster: &mut Cluster, peer: Peer| {
+        ask(cluster, transfer_to(peer));
+        cluster.settle();
+        assert_eq!(cluster.leader(), Some(peer.store_id));
+    };
+    set_free(&mut cluster, &[full], FULL);
+    cluster.lost = Box::new(move |message| message.from_peer.unwrap().store_id == silent && message.region_id != 0);
+    cluster.tick(50);
+
+    // The first leader is destroyed before its next tick, which would clear the list.
+    cluster.lost = Box::new(|_| false);
+    report(&cluster, &[full], NORMAL);
+    for _ in 0..2 * cluster.config.heartbeat_ticks {
+        cluster.tick_store(full);
+        cluster.settle();
+    }
+    let [old, successor] = [first, silent].map(|store| cluster.header(store).peer);
+    transfer(&mut cluster, successor);
+    must_change(&mut cluster, change(REMOVE, old));
+
+    let new = Peer { id: 1000, ..old };
+    must_change(&mut cluster, change(LEARN, new));
+    cluster.tick(20);
+    cluster.regions[0] = must_change(&mut cluster, change(ADD, new));
+    set_free(&mut cluster, &[full], FULL);
+    transfer(&mut cluster, new);
+    assert_eq!(admitted(&mut cluster, first), [true; 2]);
 }

@@ -1,4 +1,4 @@
-//! What becomes of a store with a damaged engine. This module handles the files; [`raftstore::store::repair`] decides.
+//! Repairs a store with a corrupted engine. This module handles the files; [`raftstore::store::repair`] decides.
 //!
 //! **A table file of the kv engine.** Newer data may hide the damage for long, but when RocksDB comes upon it while it merges tables, it refuses all
 //! writes from then on. The store cannot go on like that, and need not wait for anybody: it lets others lead, stops, and its process begins anew

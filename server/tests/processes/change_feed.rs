@@ -24,7 +24,7 @@ use crate::splits::run;
 
 const KEYS: usize = 60;
 
-async fn connect(cluster: &Cluster) -> Client {
+pub(crate) async fn connect(cluster: &Cluster) -> Client {
     let addresses = cluster.scheduler_addrs();
     Client::connect(addresses, Logger::root(Discard, o!())).await.expect("a scheduler answers")
 }

@@ -1,6 +1,7 @@
 //! Which process is which store: copies of a data folder, stores that move, and folders that were emptied.
 
 use crate::bad_start::{folder, run_to_end};
+use crate::change_feed::{Replica, connect};
 use crate::cluster::process::{Process, server_binary};
 use crate::cluster::status::{http_get, positions};
 use crate::cluster::wait::wait_until;
@@ -276,4 +277,24 @@ async fn a_store_whose_folder_is_taken_away_says_so_and_ends() {
     cluster.start_store(1);
     cluster.wait_serving(START_BOUND).await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"2".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
+    let single = || Options { stores: 1, scheduler_args: vec!["--max-replicas=1".to_owned()], ..options() };
+    let mut cluster = Cluster::start_with(single()).await;
+    assert!(cluster.stop_store(0).await.success());
+    let mut foreign = Cluster::prepare(single());
+    foreign.take_addresses(0, &cluster, 0);
+    foreign.start_scheduler().await;
+    foreign.start_store(0);
+    foreign.wait_serving(START_BOUND).await;
+
+    let mut replica = Replica::new(&connect(&cluster).await).await;
+    let (args, status) = elsewhere(&cluster, 0, cluster.data_dir(0));
+    let _moved = Process::spawn("a store that moved", &server_binary(), &args, &cluster.folder().join("moved.log"));
+    wait_until("the store to serve elsewhere", START_BOUND, || http_get(&status, "/status")).await;
+    run(&cluster, &["txn", "put", "key", "value"]);
+    replica.catch_up().await;
+    assert_eq!(replica.data, [("key".into(), "value".into())].into());
 }

@@ -11,8 +11,8 @@
 //!
 //! What is garbage once stays garbage, and no command depends on it. So removing it needs no latches, and it may be removed twice.
 //!
-//! The rule stands on this: all transactions that began below the safe point are decided at all of their keys. Whoever moves the safe point sees
-//! to it first, because what has become of a transaction at its primary key is forgotten with the record.
+//! Invariant: every transaction that began below the safe point is resolved at all of its keys. GC resolves them before
+//! it advances the safe point, because a transaction's outcome is deleted with the record at its primary key.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 

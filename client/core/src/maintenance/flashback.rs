@@ -49,10 +49,7 @@ impl<C: SafePoints> Maintenance<C> {
         let Some(range) = Range::of(&range) else {
             return Err(Error::Refused("the range is empty: its start must be before its end".to_owned()));
         };
-        let (now, safe_point) = (self.now().await?, self.oldest_version().await?);
-        if version < safe_point {
-            return Err(too_old(version, safe_point));
-        }
+        let (now, safe_point) = (self.now().await?, self.require_version(version).await?);
         if version == 0 || version >= now {
             return Err(Error::Refused(format!("{version} is not a timestamp in the past; the current one is {now}")));
         }
@@ -64,6 +61,12 @@ impl<C: SafePoints> Maintenance<C> {
             let _still_running = attempt.await_successors().await;
         }
         result
+    }
+
+    /// Rejects a version that GC has passed. Returns the oldest one that is left.
+    async fn require_version(&self, version: u64) -> Result<u64> {
+        let oldest = self.oldest_version().await?;
+        if version < oldest { Err(too_old(version, oldest)) } else { Ok(oldest) }
     }
 
     /// Stores also reject a version below the requested safe point, which GC cannot reach while a region is closed.
@@ -237,10 +240,7 @@ impl<C: SafePoints> Attempt<'_, C> {
             // GC has announced a later target. It cannot scan the locks of a closed region, so it has reached the
             // target only if the inherited regions have opened meanwhile. The stores check the version in any case.
             Err(Error::Refused(_)) if !self.inherited.is_empty() => {
-                let safe_point = self.maintenance.oldest_version().await?;
-                if self.own.version < safe_point {
-                    return Err(too_old(self.own.version, safe_point));
-                }
+                self.maintenance.require_version(self.own.version).await?;
                 let now = self.maintenance.now().await?;
                 self.maintenance.hold(&self.own.name, now, RECORD_TTL).await.map_err(unfinished)
             }
