@@ -5,7 +5,8 @@
 //! - A marker in the target names the backup and the selection from before the first write until after the last one.
 //! - The marker only permits a resume. The progress comes from comparing the target with the backup, so a stale marker
 //!   can neither skip keys nor overwrite foreign ones.
-//! - A restore whose marker has vanished succeeds only after such a comparison.
+//! - A restore whose marker has vanished succeeds only after such a comparison. Before it sets the marker again, it
+//!   records the loss in a second one, so that a concurrent restore compares too.
 
 mod keyspaces;
 mod selection;
@@ -90,9 +91,12 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let written = async {
         tally += write(&loader, units, keyspaces, expected).await?;
         // Either a concurrent restore has finished, or the scheduler has lost its etcd keys and keyspaces.
-        if !target.has_marker(&marker).await? {
+        let vanished = format!("{marker}-vanished");
+        if !target.has_marker(&marker).await? || target.has_marker(&vanished).await? {
+            target.set_marker(&vanished, Some(&description)).await?;
             target.set_marker(&marker, Some(&description)).await?;
             check_complete(&loader, &selection, selection.units(&chain, work.sizes.region)).await?;
+            target.set_marker(&vanished, None).await?;
         }
         target.set_marker(&marker, None).await
     };
