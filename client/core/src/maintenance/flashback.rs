@@ -83,7 +83,7 @@ struct Attempt<'a, C> {
     safe_point: u64,
     /// The boundaries of all regions that it may have to open, including parts that split off outside the range.
     span: Range,
-    /// The start timestamps of the replaced attempts that had regions closed when this one began.
+    /// The start timestamps of the replaced attempts whose closed regions it takes over.
     inherited: Vec<u64>,
 }
 
@@ -109,23 +109,26 @@ impl<C: SafePoints> Attempt<'_, C> {
         }
     }
 
-    /// Finds the regions that replaced attempts have left closed. Refuses a new flashback while another is incomplete.
-    async fn inherit_regions(&mut self) -> Result<()> {
+    /// Finds the regions that replaced attempts have left closed, and returns whether there are any. Refuses a new
+    /// flashback while another is incomplete.
+    async fn inherit_regions(&mut self) -> Result<bool> {
         let mut closed = self.closed_regions(false).await?;
         // Otherwise an unavailable region outside the range has no reason to delay the flashback.
         if !closed.is_empty() || !self.records().await?.is_empty() {
             closed = self.closed_regions(true).await?;
         }
-        let records = self.records().await?;
+        let (records, known) = (self.records().await?, self.inherited.len());
         for region in &closed {
-            if self.own.replaces(&self.owner(region, &closed, &records), self.safe_point) {
+            if self.inherited.contains(&region.start_ts)
+                || self.own.replaces(&self.owner(region, &closed, &records), self.safe_point)
+            {
                 self.span = self.span.clone().hull(&region.boundaries);
                 self.inherited.push(region.start_ts);
             }
         }
         match closed.first().filter(|_| self.inherited.is_empty()) {
             Some(first) => Err(self.owner(first, &closed, &records).conflict(&closed)),
-            None => Ok(()),
+            None => Ok(self.inherited.len() > known),
         }
     }
 
@@ -196,7 +199,7 @@ impl<C: SafePoints> Attempt<'_, C> {
         self.rewrite_and_open(&record, &nothing).await?;
         let records = self.records().await?;
         let holds_version =
-            |other: &Record| other.version == self.own.version && self.own.replaces(other, self.safe_point);
+            |other: &Record| other.held_ts == self.own.version && self.own.replaces(other, self.safe_point);
         if self.inherited.is_empty()
             || records.iter().any(holds_version)
             || self.own.version < self.maintenance.oldest_version().await?

@@ -171,6 +171,20 @@ fn both_parts_of_a_split_at_the_empty_key_open_again() {
 }
 
 #[test]
+fn a_late_request_of_an_interrupted_flashback_leaves_no_part_closed() {
+    for (second_steps, loses_record) in (0..14).flat_map(|steps| [(steps, false), (steps, true)]) {
+        at_every_step(|case, mut first| {
+            let mut second = case.flashback(RANGE, case.versions[0]);
+            second.advance(second_steps);
+            first.advance(1);
+            ["", "f"].into_iter().for_each(|key| case.world.state().split(key));
+            case.world.state().barriers.retain(|_, _| !loses_record);
+            assert_eq!(case.read(&KEYS, second.finish().unwrap()), "1113");
+        });
+    }
+}
+
+#[test]
 fn a_repeated_flashback_leaves_no_snapshot_half_reverted() {
     for second_steps in (0..50).step_by(5) {
         at_every_step(|case, _interrupted| {

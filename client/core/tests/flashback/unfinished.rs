@@ -1,6 +1,7 @@
 //! A flashback that cannot finish says so, keeps its version readable, and lets a repetition finish.
 
 use client_core::Error;
+use client_core::maintenance::SafePoints;
 use pollster::block_on;
 use storage::Storage;
 
@@ -8,7 +9,7 @@ use crate::{Case, Commit, KEYS, RANGE, at_every_step, commit_and_die};
 
 #[test]
 fn backing_out_of_inherited_regions_keeps_the_version() {
-    for loses_record in [false, true] {
+    for (loses_record, meets_gc) in [(false, false), (true, false), (true, true)] {
         let case = Case::new();
         // Each closes one region and dies. The first also needs the region of the second.
         let mut both =
@@ -24,11 +25,20 @@ fn backing_out_of_inherited_regions_keeps_the_version() {
             }
         }
         case.world.state().barriers.retain(|_, ts| !loses_record || *ts != case.versions[0]);
+        if meets_gc {
+            // A repetition writes a record that cannot hold the version, and dies.
+            case.world.state().announced = case.versions[1];
+            let mut repetition = case.flashback(RANGE, case.versions[0]);
+            while case.world.state().barriers.len() == 1 && repetition.result.is_none() {
+                repetition.advance(1);
+            }
+            case.world.state().announced = 0;
+        }
 
         let result = case.flashback(RANGE, case.versions[0]).finish();
         assert!(matches!(result, Err(Error::Undetermined(_))), "{result:?}");
         assert!(case.holds_version());
-        assert_eq!(case.world.state().barriers.len(), 2, "one record for each flashback");
+        assert_eq!(case.world.state().barriers.len(), 2 + usize::from(meets_gc), "no redundant record");
 
         assert_eq!(case.read(&KEYS, case.flashback(("d", "z"), case.versions[1]).finish().unwrap()), "3322");
         assert_eq!(case.read(&KEYS, case.flashback(RANGE, case.versions[0]).finish().unwrap()), "1112");
@@ -83,4 +93,18 @@ fn a_primary_in_a_closed_region_of_an_earlier_release_costs_one_repetition() {
         });
     }
     assert!(failures > 0);
+}
+
+#[test]
+fn a_repetition_that_gc_overtakes_leaves_no_record() {
+    at_every_step(|case, _interrupted| {
+        case.world.state().barriers.clear();
+        let mut repetition = case.flashback(RANGE, case.versions[0]);
+        // It has checked the safe point, and holds nothing yet.
+        repetition.advance(2);
+        block_on(case.world.advance_safe_point(case.versions[1])).unwrap();
+        assert!(matches!(repetition.finish(), Err(Error::Refused(_))));
+        assert!(case.world.state().barriers.is_empty());
+        assert_eq!(case.read(&KEYS, case.flashback(RANGE, case.versions[1]).finish().unwrap()), "2223");
+    });
 }

@@ -33,6 +33,8 @@ pub struct State {
     pub safe_point: u64,
     /// A safe point whose locks are not resolved yet.
     pub requested_safe_point: u64,
+    /// The target of a GC run in progress. No new hold may be below it.
+    pub announced: u64,
     /// The next response of a store is lost.
     pub loses_response: bool,
     /// Closed regions admit no lock resolution, as in earlier releases.
@@ -264,11 +266,12 @@ impl SafePoints for World {
     async fn update_service_safe_point(&self, service: &str, ts: u64, ttl_seconds: i64) -> Result<u64, Unreachable> {
         next_step().await;
         let mut state = self.state();
+        let lowest = state.safe_point.max(state.announced);
         if ttl_seconds == 0 {
             state.barriers.remove(service);
-        } else if ts >= state.safe_point {
+        } else if ts >= lowest {
             state.barriers.insert(service.to_owned(), ts);
         }
-        Ok(state.safe_point)
+        Ok(lowest)
     }
 }

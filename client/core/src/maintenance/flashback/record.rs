@@ -26,6 +26,8 @@ pub(super) struct Record {
     /// Identifies the exact range; 0 if it is unknown.
     range_hash: u64,
     pub(super) version: u64,
+    /// The timestamp at which a parsed record holds GC. It is above the version if a GC run had begun.
+    pub(super) held_ts: u64,
     /// 0 in the record of an earlier release.
     pub(super) start_ts: u64,
     /// 0 until it is chosen.
@@ -58,7 +60,7 @@ impl Record {
             let range_hash = if text == abbreviate(own_range, RELEASED_BOUND_CHARS) { hash(own_range) } else { 0 };
             Self { keys: text.to_owned(), range_hash, version: barrier.barrier_ts, ..Self::default() }
         });
-        Some(Self { name: barrier.barrier_id.clone(), ..record })
+        Some(Self { name: barrier.barrier_id.clone(), held_ts: barrier.barrier_ts, ..record })
     }
 
     fn parse_fields(text: &str) -> Option<Self> {
@@ -67,12 +69,12 @@ impl Record {
         let (start_ts, rest) = rest.split_once(", commit ")?;
         let (commit_ts, range_hash) = rest.split_once(", range ")?;
         Some(Self {
-            name: String::new(),
             keys: keys.to_owned(),
             range_hash: u64::from_str_radix(range_hash, 16).ok()?,
             version: version.parse().ok()?,
             start_ts: start_ts.parse().ok()?,
             commit_ts: commit_ts.parse().ok()?,
+            ..Self::default()
         })
     }
 
@@ -94,7 +96,9 @@ impl Record {
     pub(super) fn conflict(&self, closed: &[Closed]) -> Error {
         let ids = Vec::from_iter(closed.iter().map(|region| region.id.to_string())).join(", ");
         let remedy = match self.keys.as_str() {
-            "" => "for a range that overlaps those regions".to_owned(),
+            "" => "with its own range; its record is lost. If that is rejected too, stop the writers, and open all \
+                   regions with a flashback of all keys to the present (`0s`)"
+                .to_owned(),
             keys => format!(
                 "with the timestamp {} or an earlier one, for the same keys (START..END, where an empty bound is left \
                  out): {keys}",

@@ -73,6 +73,15 @@ impl<C: SafePoints> Attempt<'_, C> {
 
     /// Closes the regions of the range, and takes over those of replaced attempts.
     pub(super) async fn close_regions(&mut self) -> Result<()> {
+        self.close_span().await?;
+        // A late request of a replaced attempt may have closed a region, and a part outside the span have split off.
+        while !self.inherited.is_empty() && self.inherit_regions().await? {
+            self.close_span().await?;
+        }
+        Ok(())
+    }
+
+    async fn close_span(&mut self) -> Result<()> {
         let (sender, Record { start_ts, version, .. }) = (&self.maintenance.sender, self.own.clone());
         let (start_key, end_key) = (self.range.start.clone(), self.range.end.clone());
         let request = PrepareFlashbackToVersionRequest { context: None, start_key, end_key, start_ts, version };
@@ -90,7 +99,7 @@ impl<C: SafePoints> Attempt<'_, C> {
     }
 
     /// Fails if the attempt needs the region, and may not take it over.
-    async fn must_close(&self, region: &Region, state: State) -> Result<bool> {
+    async fn must_close(&mut self, region: &Region, state: State) -> Result<bool> {
         let is_needed = self.overlaps(&boundaries_of(region));
         match state {
             State::Open => Ok(is_needed),
@@ -99,7 +108,11 @@ impl<C: SafePoints> Attempt<'_, C> {
             State::Closed(closed) => {
                 let (closed, records) = ([closed], self.records().await?);
                 let owner = self.owner(&closed[0], &closed, &records);
-                if self.own.replaces(&owner, self.safe_point) { Ok(true) } else { Err(owner.conflict(&closed)) }
+                if !self.own.replaces(&owner, self.safe_point) {
+                    return Err(owner.conflict(&closed));
+                }
+                self.inherited.push(closed[0].start_ts);
+                Ok(true)
             }
         }
     }
