@@ -130,7 +130,7 @@ enum Arrival {
     /// The stream to a store is gone.
     Closed {
         store: u64,
-        status: Status,
+        cause: Unreachable,
     },
     /// The scheduler's time.
     Time(u64),
@@ -223,10 +223,7 @@ impl Driver {
                     self.pauses.insert(lost.start.clone(), self.sender.subscription_ended(lost)?);
                 }
             }
-            Arrival::Closed { store, status } => {
-                let is_final =
-                    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated);
-                let cause = Unreachable { is_final, ..Unreachable::unsent(status.message()) };
+            Arrival::Closed { store, cause } => {
                 self.streams.remove(&store);
                 self.pauses.extend(self.sender.stream_failed(&mut self.feed, store, &cause)?);
             }
@@ -260,11 +257,14 @@ async fn carry(
     requests: mpsc::UnboundedReceiver<ChangeDataRequest>,
     to: mpsc::Sender<Arrival>,
 ) {
-    let status = match receive(&cluster, store, requests, &to).await {
-        Ok(()) => Status::unavailable("the store has closed the stream"),
-        Err(status) => status,
-    };
-    let _over = to.send(Arrival::Closed { store, status }).await;
+    let ended = receive(&cluster, store, requests, &to).await;
+    let cause = ended.err().unwrap_or_else(|| Unreachable::unsent("the store has closed the stream"));
+    let _over = to.send(Arrival::Closed { store, cause }).await;
+}
+
+fn stream_error(status: Status) -> Unreachable {
+    let is_final = matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::Unauthenticated);
+    Unreachable { is_final, ..Unreachable::unsent(status.message()) }
 }
 
 async fn receive(
@@ -272,20 +272,20 @@ async fn receive(
     store: u64,
     requests: mpsc::UnboundedReceiver<ChangeDataRequest>,
     to: &mpsc::Sender<Arrival>,
-) -> Result<(), Status> {
-    let channel = cluster.connect(store).await.map_err(|unreachable| Status::unavailable(unreachable.reason))?;
+) -> Result<(), Unreachable> {
+    let channel = cluster.connect(store).await?;
     let mut client = ChangeDataClient::new(channel).max_decoding_message_size(usize::MAX);
     let mut request = Request::new(UnboundedReceiverStream::new(requests));
     request.metadata_mut().insert("features", MetadataValue::from_static("stream-multiplexing"));
-    let mut messages = client.event_feed_v2(request).await?.into_inner();
-    while let Some(message) = messages.message().await? {
+    let mut messages = client.event_feed_v2(request).await.map_err(stream_error)?.into_inner();
+    while let Some(message) = messages.message().await.map_err(stream_error)? {
         let is_foreign = is_from_another_cluster(&message);
         if to.send(Arrival::Message(message)).await.is_err() {
             break; // nobody wants to know any more
         }
         // That store keeps the stream open, but only a new stream can reach the wanted store at its new address.
         if is_foreign {
-            return Err(Status::unavailable("a store of another cluster has taken the address"));
+            return Err(Unreachable::unsent("a store of another cluster has taken the address"));
         }
     }
     Ok(())

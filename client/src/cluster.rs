@@ -188,7 +188,10 @@ impl Stores {
         let reason = match self.load_directory().await {
             Ok(()) => format!("the cluster has no store {id}"),
             Err(error) if error.is_retryable() => error.to_string(),
-            Err(error) => return Err(Unreachable::unsent(error)),
+            Err(error) => {
+                let is_final = matches!(error, crate::Error::ClusterMismatch { .. });
+                return Err(Unreachable { is_final, ..Unreachable::unsent(error) });
+            }
         };
         let directory = self.directory.read().unwrap_or_else(PoisonError::into_inner);
         directory.get(&id).map(|store| store.address.clone()).ok_or_else(|| Unreachable::unsent(reason))

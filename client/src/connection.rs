@@ -17,7 +17,7 @@ use proto::pdpb::{self, pd_client::PdClient};
 use slog::{Logger, debug, error, info, warn};
 use tokio::sync::watch;
 use tonic::transport::Channel;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::backoff::Backoff;
 use crate::discovery::{Endpoints, Found, Leader, discover};
@@ -196,6 +196,13 @@ impl Connection {
 
     /// Looks for the leader again. A failure leaves the old one in place: its channel reconnects by itself.
     pub(crate) async fn refresh(&self) {
+        if let Err(error) = self.rediscover().await {
+            error!(self.logger, "the scheduler address now belongs to another cluster"; "error" => %error);
+        }
+    }
+
+    /// Like [`refresh`](Self::refresh), but fails if every known address belongs to another cluster.
+    async fn rediscover(&self) -> Result<()> {
         let members = self.members.read().unwrap_or_else(PoisonError::into_inner).clone();
         match discover(&self.endpoints, &members, Some(self.cluster_id)).await {
             Ok(found) => {
@@ -208,11 +215,10 @@ impl Connection {
                 *leader = found.leader;
                 self.is_silent.store(false, Ordering::Relaxed);
             }
-            Err(error @ Error::ClusterMismatch { .. }) => {
-                error!(self.logger, "the scheduler address now belongs to another cluster"; "error" => %error);
-            }
+            Err(error @ Error::ClusterMismatch { .. }) => return Err(error),
             Err(error) => debug!(self.logger, "scheduler discovery failed"; "error" => %error),
         }
+        Ok(())
     }
 
     /// Returns to the leader once it can be reached again. Runs until the connection is dropped.
@@ -251,6 +257,10 @@ impl Connection {
                 Ok(Err(status)) => Error::from_status(method, &status),
                 Err(_) => Error::Timeout { method, after: CALL_TIMEOUT },
             };
+            // That is how the scheduler of another cluster rejects a request.
+            if matches!(error, Error::Status { code: Code::FailedPrecondition, .. }) {
+                self.rediscover().await?;
+            }
             if !error.is_transport() {
                 return Err(error);
             }

@@ -127,8 +127,9 @@ pub(crate) async fn discover(endpoints: &Endpoints, members: &[String], expected
         return Ok(found);
     }
     // With several endpoints one wrong address must not hide that the others are only down for a moment.
+    let are_all_foreign = failures.iter().all(|(_, error)| matches!(error, Error::ClusterMismatch { .. }));
     match failures.pop() {
-        Some((_, error)) if count == 1 => Err(error),
+        Some((_, error)) if count == 1 || are_all_foreign => Err(error),
         last => {
             failures.extend(last);
             failures.sort_by_key(|(at, _)| *at);

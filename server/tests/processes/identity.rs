@@ -14,6 +14,10 @@ fn options() -> Options {
     Options { store_config, ..Options::default() }
 }
 
+fn single() -> Options {
+    Options { stores: 1, scheduler_args: vec!["--max-replicas=1".to_owned()], ..options() }
+}
+
 /// The command line of a store with other ports and another folder.
 fn elsewhere(cluster: &Cluster, store: usize, data: &std::path::Path) -> (Vec<String>, String) {
     let (own_data, status) = (cluster.data_dir(store).display().to_string(), ports::free_address());
@@ -281,7 +285,6 @@ async fn a_store_whose_folder_is_taken_away_says_so_and_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
-    let single = || Options { stores: 1, scheduler_args: vec!["--max-replicas=1".to_owned()], ..options() };
     let mut cluster = Cluster::start_with(single()).await;
     assert!(cluster.stop_store(0).await.success());
     let mut foreign = Cluster::prepare(single());
@@ -297,4 +300,27 @@ async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
     run(&cluster, &["txn", "put", "key", "value"]);
     replica.catch_up().await;
     assert_eq!(replica.data, [("key".into(), "value".into())].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_ends_when_its_cluster_is_replaced() {
+    let mut cluster = Cluster::start_with(single()).await;
+    let client = connect(&cluster).await;
+    let mut feed = client.changes(.., client.transactions().snapshot().await.expect("snapshot").ts(), false);
+    feed.next().await.expect("the feed runs");
+    cluster.kill_scheduler();
+    cluster.kill_store(0);
+    std::fs::remove_dir_all(cluster.scheduler_dir(0)).expect("wipe the scheduler");
+    std::fs::remove_dir_all(cluster.data_dir(0)).expect("wipe the store");
+    cluster.start_scheduler().await;
+    cluster.start_store(0);
+    let end = async {
+        loop {
+            if let Err(error) = feed.next().await {
+                return error.to_string();
+            }
+        }
+    };
+    let error = tokio::time::timeout(START_BOUND, end).await.expect("the feed ends");
+    assert!(error.contains(&client.scheduler().cluster_id().to_string()), "{error}");
 }
