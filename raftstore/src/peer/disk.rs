@@ -9,11 +9,16 @@ use storage::Engine;
 use super::Peer;
 use crate::{disk::DiskState, envelope::Envelope, membership::region_after, refusal::Refusal};
 
+/// The entries that the receiver writes to its log. Those of a ReadIndex message only identify a read.
+fn log_entries(message: &eraftpb::Message) -> &[eraftpb::Entry] {
+    if message.msg_type() == eraftpb::MessageType::MsgAppend { &message.entries } else { &[] }
+}
+
 impl<E: Engine> Peer<E> {
     /// The envelope that marks a message's entries as required, or an empty one.
     pub(super) fn disk_envelope(&self, message: &eraftpb::Message) -> Bytes {
         let (disks, raft) = (&self.context.meta.disks, &self.node.raft);
-        let is_required = !message.entries.is_empty()
+        let is_required = !log_entries(message).is_empty()
             && disks.is_any_short()
             && disks.needs_full_except(&self.region, &self.peer, |id| self.has_replicated(id, raft.last_index()));
         if is_required { Envelope { is_required, ..Envelope::default() }.to_bytes() } else { Bytes::new() }
@@ -44,7 +49,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn admit_message(&self, message: &RaftMessage) -> bool {
         let disk = &self.context.meta.disks.local;
         let Some(inner) = message.message.as_ref().filter(|_| disk.state() == DiskState::Full) else { return true };
-        let bytes: u64 = inner.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        let bytes: u64 = log_entries(inner).iter().map(|entry| entry.data.len() as u64).sum();
         let fits = inner.snapshot.is_none() && (bytes == 0 || (Envelope::of(message).is_required && disk.spend(bytes)));
         if !fits {
             disk.count_dropped();
@@ -65,7 +70,8 @@ impl<E: Engine> Peer<E> {
     /// caught up still counts, so that full replicas can be replaced.
     pub(super) fn check_space_for_conf_change(&self, changes: &[ChangePeerRequest]) -> Result<(), Refusal> {
         let (disks, raft) = (&self.context.meta.disks, &self.node.raft);
-        if !disks.is_any_short() || changes.is_empty() {
+        // After a majority loss every survivor is needed anyway, and only conf changes end that.
+        if !disks.is_any_short() || changes.is_empty() || raft.tracker().needs_all() {
             return Ok(());
         }
         let is_needed = disks.needs_full_follower(&self.region, &self.peer);

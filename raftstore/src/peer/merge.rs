@@ -20,7 +20,7 @@ use proto::{
     raft_cmdpb::AdminRequest,
     raft_serverpb::{ExtraMessage, ExtraMessageType, MergeState, PeerState, RaftMessage, RegionLocalState},
 };
-use raft_core::{progress::ProgressState, quorum::VoteResult};
+use raft_core::{losses_before, progress::ProgressState, quorum::VoteResult};
 use slog::info;
 use storage::Engine;
 
@@ -183,7 +183,7 @@ impl<E: Engine> Peer<E> {
         }
         let here = match TargetHere::of(region_state(&kv, target.id)?, &target, self.context.store_id) {
             // The target may have lost all its replicas. This store has never confirmed, so there was no commit.
-            TargetHere::Missing if self.node.raft.tracker().needs_all() => TargetHere::MovedOn,
+            TargetHere::Missing if self.has_lost_majority_since(prepared_at) => TargetHere::MovedOn,
             here => here,
         };
         let wants_rollback = here == TargetHere::MovedOn;
@@ -211,6 +211,13 @@ impl<E: Engine> Peer<E> {
             self.ask_target(&target, merge::commit((*self.region).clone(), prepared_at));
         }
         Ok(())
+    }
+
+    /// A survivor that has only voted for another learns of the loss from the term.
+    fn has_lost_majority_since(&self, index: u64) -> bool {
+        let raft = &self.node.raft;
+        raft.tracker().needs_all()
+            || raft.log_term(index).is_some_and(|term| losses_before(term) < losses_before(raft.term()))
     }
 
     /// Only the target's leader accepts the command, and only with the expected epoch.

@@ -21,7 +21,7 @@ use crate::{
 const RESERVE: u64 = 1 << 20;
 const NORMAL: u64 = 2 * RESERVE;
 const ALMOST_FULL: u64 = RESERVE / 2;
-const FULL: u64 = RESERVE / 8;
+pub(crate) const FULL: u64 = RESERVE / 8;
 
 /// A cluster, and its stores with the leader first.
 fn start(config: Config) -> (Cluster, [u64; 3]) {
@@ -36,7 +36,7 @@ fn report(cluster: &Cluster, stores: &[u64], free: u64) {
 }
 
 /// Reports, and waits until the other stores know.
-fn set_free(cluster: &mut Cluster, stores: &[u64], free: u64) {
+pub(crate) fn set_free(cluster: &mut Cluster, stores: &[u64], free: u64) {
     report(cluster, stores, free);
     cluster.tick(2 * cluster.config.heartbeat_ticks);
 }
@@ -269,4 +269,16 @@ fn a_new_peer_does_not_inherit_the_silent_followers_of_a_destroyed_one() {
     set_free(&mut cluster, &[full], FULL);
     transfer(&mut cluster, new);
     assert_eq!(admitted(&mut cluster, first), [true; 2]);
+}
+
+#[test]
+fn a_follower_read_needs_no_disk_space() {
+    for position in 0..2 {
+        let (mut cluster, stores) = start(Config::default());
+        cluster.must_put("k", "v");
+        set_free(&mut cluster, &[stores[position]], FULL);
+        let (storage, ctx) = storage_of(&cluster, stores[1]);
+        let ctx = kvrpcpb::Context { replica_read: true, ..ctx };
+        assert!(run(&mut cluster, storage.replica_reader(&ctx, 0)).is_ok());
+    }
 }

@@ -23,6 +23,7 @@ use crate::{
     conf_change::{ADD, REMOVE},
     damage::reported,
     exact_splits::{router, split_exactly_at},
+    full_disks::{FULL, set_free},
     merge::Pair,
     merge_lagging::{LEADER_MISSING, pair},
     split::{header_of, parts},
@@ -147,6 +148,60 @@ fn a_surviving_source_reopens_although_the_target_has_no_replica_left() {
         lose_majority(&mut pair);
         assert_supersedes(&mut pair, source_id, "a");
     }
+}
+
+/// Gives both regions five replicas. Returns the two new stores.
+fn grow_to_five(pair: &mut Pair) -> [u64; 2] {
+    [9000, 9010].map(|id| {
+        let store_id = pair.cluster.add_store();
+        pair.change(pair.source.id, ADD, Peer { id, store_id, ..Default::default() });
+        pair.change(pair.target.id, ADD, Peer { id: id + 1, store_id, ..Default::default() });
+        store_id
+    })
+}
+
+/// Loses the first three stores. The second survivor has just restarted, and votes before it learns of the loss.
+fn lose_three_of_five(pair: &mut Pair, [first, second]: [u64; 2]) {
+    pair.tell_scheduler();
+    pair.leader = first;
+    for store in 1..=3 {
+        pair.cluster.crash(store, 0);
+        pair.cluster.reports.removed.lock().unwrap().push(store);
+    }
+    pair.cluster.crash(second, usize::MAX);
+    pair.cluster.tick(LEADER_MISSING);
+    pair.cluster.start(second);
+    for _ in 0..4 * LEADER_MISSING {
+        pair.cluster.tick_store(first);
+        pair.cluster.settle();
+    }
+    pair.cluster.tick(LEADER_MISSING);
+    assert_eq!(pair.cluster.leader_of(pair.source.id), Some(first));
+}
+
+#[test]
+fn two_survivors_without_the_target_roll_the_merge_back() {
+    let mut pair = pair();
+    let (source_id, target_id) = (pair.source.id, pair.target.id);
+    pair.cluster.lost = Box::new(move |it| it.region_id == target_id && it.to_peer.unwrap().store_id > 3);
+    let survivors = grow_to_five(&mut pair);
+    pair.cluster.tick(2 * pair.cluster.config.store_heartbeat_ticks as usize); // the leader hears of the new stores
+    pair.prepare().unwrap();
+    assert_eq!(survivors.map(|store| pair.record(store, source_id).state()), [PeerState::Merging; 2]);
+    lose_three_of_five(&mut pair, survivors);
+    assert_supersedes(&mut pair, source_id, "a");
+}
+
+#[test]
+fn a_full_survivor_does_not_block_the_removal_of_lost_replicas() {
+    let mut pair = pair();
+    let survivors = grow_to_five(&mut pair);
+    lose_three_of_five(&mut pair, survivors);
+    set_free(&mut pair.cluster, &survivors[1..], FULL);
+    for lost in pair.source.peers.clone().into_iter().filter(|peer| peer.store_id <= 3) {
+        pair.change(pair.source.id, REMOVE, lost);
+    }
+    assert_eq!(pair.current(pair.source.id).peers.len(), 2);
 }
 
 #[test]
