@@ -83,6 +83,16 @@ fn a_survivor_continues_after_a_leading_learner_applies_its_own_removal() {
 }
 
 #[test]
+fn a_flashback_opens_all_parts_of_a_region_that_its_predecessor_closed_late() {
+    swarm::simulation(400_701).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn no_voter_is_removed_before_the_scheduler_knows_of_a_lost_log() {
+    swarm::simulation(400_900).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

@@ -179,3 +179,26 @@ fn region_of(status: &RegionStatus) -> Option<Region> {
         ..Default::default()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+
+    use super::*;
+
+    #[test]
+    fn an_unreadable_gc_state_is_not_taken_for_an_empty_one() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let gc_state_error = Some("I/O error".to_owned());
+        let mut page = StatusPage { report: Default::default(), gc_state: String::new(), gc_state_error };
+        page.report.store_id = 1;
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).lines().map(std::io::Result::unwrap).find(String::is_empty).unwrap();
+            write!(stream, "HTTP/1.0 200 OK\r\n\r\n{}", serde_json::to_string(&page).unwrap()).unwrap();
+        });
+        let error = ask(&address).map(drop).unwrap_err().to_string();
+        assert!(error.contains("cannot read its GC state: I/O error"), "{error}");
+    }
+}

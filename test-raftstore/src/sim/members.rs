@@ -248,7 +248,9 @@ impl Simulation {
 
     /// The scheduler's answer to a heartbeat is on its way back.
     pub(super) fn send_order(&mut self, store: u64, answer: RegionHeartbeatResponse) {
-        if command_of(answer.clone()).is_none() {
+        let Some((header, request)) = command_of(answer.clone()) else { return };
+        // Also checked on arrival. The report may reach the scheduler while the order is in flight.
+        if request.change_peer.is_some() && self.has_unreported_repair(header.region_id) {
             return;
         }
         let lost = self.stage == Stage::Faults && self.rng.chance(self.mail_loss_permille);

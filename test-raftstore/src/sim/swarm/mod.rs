@@ -36,6 +36,7 @@ use super::campaign::run_each;
 use super::driver::{Cast, Report, Simulation};
 use super::options::Options;
 use crate::rng::SeededRng;
+use crate::trace::{DEFAULT_CAPACITY, Trace};
 use crate::verdict::Failure;
 
 /// The names of the features that a seed has.
@@ -43,9 +44,12 @@ pub fn features(seed: u64) -> String {
     Features::draw(seed).to_string()
 }
 
-/// The simulation of a seed, ready to run.
+/// The simulation of a seed, ready to run. Its trace is longer than in a campaign, because the cause of a stall
+/// precedes the report by the whole healing time.
 pub fn simulation(seed: u64) -> Simulation {
-    prepare(seed).0
+    let (mut simulation, _) = prepare(seed);
+    simulation.trace = Trace::new(30 * DEFAULT_CAPACITY);
+    simulation
 }
 
 /// Like [`inspect_seeds`](super::campaign::inspect_seeds), for this campaign. Returns the pairs that overlapped.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use client_core::{Error, Maintenance, RawClient, Result};
 
-use super::super::history_check::Flashback;
 use super::super::run::{private_keys, span};
 use super::{Client, backup, feed, flashback, gc, transactions};
 
@@ -47,9 +46,7 @@ async fn clean_up(client: &mut Client) -> Result<()> {
     for name in global.chain(local) {
         gc::release(client, &name).await?;
     }
-    let (scope, keys, version) = (client.scope(), client.run.keys.clone(), client.now().await);
-    client.run.claims.borrow_mut().flashbacks.push(Flashback { scope, keys, version, commit_ts: None });
-    client.maintenance().flashback(.., version).await.map(drop)
+    flashback::open_all(client).await
 }
 
 async fn raw_requests(client: &mut Client) -> Result<()> {

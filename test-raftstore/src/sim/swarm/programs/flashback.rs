@@ -29,9 +29,23 @@ pub(super) async fn revert(client: &mut Client) {
                 // The hold of an interrupted attempt was lost, and its regions may be closed.
                 version = client.now().await;
             }
+            Err(Error::Refused(reason))
+                if reason.contains("its record is lost")
+                    && client.process.desk.is_closed()
+                    && client.world().scheduler().resets() > resets =>
+            {
+                let _repeated = client.attempt("open all regions", async |client| open_all(client).await).await;
+            }
             Err(_) => client.process.pause(200_000).await,
         }
     }
+}
+
+/// The remedy for closed regions that no record attributes to a range: a flashback of all keys to the present.
+pub(super) async fn open_all(client: &Client) -> Result<()> {
+    let (scope, keys, version) = (client.scope(), client.run.keys.clone(), client.now().await);
+    client.run.claims.borrow_mut().flashbacks.push(Flashback { scope, keys, version, commit_ts: None });
+    client.maintenance().flashback(.., version).await.map(drop)
 }
 
 /// Runs the command once, and records it.
