@@ -76,10 +76,10 @@ impl<E: Engine> Cluster<E> {
         };
         let step = operator.next_step(region);
         // After a majority loss, a corrupted replica may be all that is left.
-        if !region.has_majority(|store_id| self.stores.get_live(store_id).is_ok()) {
+        if !region.has_majority(|store_id| !self.is_removed(store_id)) {
             return step;
         }
-        let is_healthy = |peer: &Peer| !is_corrupted(peer) && self.stores.get_live(peer.store_id).is_ok();
+        let is_healthy = |peer: &Peer| !is_corrupted(peer) && !self.is_removed(peer.store_id);
         let needed_store = match operator.kind {
             // The scheduler's own transfers time out within seconds.
             OperatorKind::TransferLeader { .. } if operator.author != Author::People => None,

@@ -217,7 +217,8 @@ impl<E: Engine> Cluster<E> {
         self.features.reports.get(&store_id).map_or(format::FIRST, |report| report.format)
     }
 
-    fn is_removed(&self, store_id: u64) -> bool {
+    /// False for an unknown store, which may not have registered with a rebuilt scheduler yet.
+    pub(super) fn is_removed(&self, store_id: u64) -> bool {
         self.stores.get(store_id).is_ok_and(|store| store.is_tombstone())
     }
 

@@ -148,3 +148,14 @@ fn a_region_that_waits_for_its_corrupted_replica_delays_no_other() {
     let started = Vec::from_iter(cluster.look_around(NOW).unwrap().iter().map(|decision| decision.region_id));
     assert_eq!(started, [other.id()]);
 }
+
+#[test]
+fn a_store_that_has_not_registered_yet_is_not_taken_for_lost() {
+    let (mut cluster, mut info) = cluster();
+    info.meta.peers[1].store_id = 9;
+    info.meta.region_epoch.as_mut().unwrap().conf_ver += 2;
+    cluster.region_heartbeat(heartbeat(&info)).unwrap();
+    report(&mut cluster, 3, 100, &[1]);
+    let error = cluster.add_operator(1, OperatorKind::RemovePeer { store_id: 9 }, NOW).unwrap_err().to_string();
+    assert!(error.contains("corrupted"), "{error}");
+}
