@@ -93,6 +93,16 @@ fn no_voter_is_removed_before_the_scheduler_knows_of_a_lost_log() {
 }
 
 #[test]
+fn a_rebuilt_scheduler_keeps_the_voter_of_an_absent_store_beside_a_corrupted_one() {
+    swarm::simulation(501_161).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
+fn a_region_that_a_full_store_has_yet_to_create_serves_once_there_is_space() {
+    swarm::simulation(502_489).run().unwrap_or_else(|failure| panic!("{failure}"));
+}
+
+#[test]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

@@ -43,10 +43,20 @@ fn needs_snapshot_for_quorum(sim: &Simulation, leader: &PeerView) -> bool {
     let can_append = |voter: &&u64| {
         sim.view.region(leader.key.region).any(|peer| peer.peer == **voter && peer.commit >= leader.truncated)
     };
-    leader
-        .voters
-        .iter()
-        .any(|voters| !voters.is_empty() && 2 * voters.iter().filter(can_append).count() <= voters.len())
+    lacks_quorum(leader, can_append)
+}
+
+/// Nor does it catch up on a split that it has missed, so the new region may be unable to elect a leader.
+fn needs_new_replica_for_quorum(sim: &Simulation, candidate: &PeerView) -> bool {
+    let region = candidate.key.region;
+    lacks_quorum(candidate, |voter| {
+        let store = sim.view.stores.get(&(region, **voter)).and_then(|store| sim.stores.get(store));
+        store.is_none_or(|it| it.free_bytes != LEVELS[2]) || sim.view.region(region).any(|peer| peer.peer == **voter)
+    })
+}
+
+fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> bool {
+    peer.voters.iter().any(|voters| !voters.is_empty() && 2 * voters.iter().filter(&counts).count() <= voters.len())
 }
 
 impl Workload for FullDisks {
@@ -58,9 +68,11 @@ impl Workload for FullDisks {
             note(sim, 0, "fill_disks", format!("stores below their reserve, with their free MiB: {short:?}"));
         }
         if sim.stage != Stage::Faults {
-            let leaders = sim.view.peers.values().filter(|it| it.role == PeerRole::Leader);
-            let leaders = leaders.filter(|it| it.commit == it.last || needs_snapshot_for_quorum(sim, it));
-            self.serving.extend(leaders.map(|leader| leader.key.region));
+            let done = sim.view.peers.values().filter(|it| match it.role {
+                PeerRole::Leader => it.commit == it.last || needs_snapshot_for_quorum(sim, it),
+                _ => sim.stores.values().all(|store| store.running.is_some()) && needs_new_replica_for_quorum(sim, it),
+            });
+            self.serving.extend(done.map(|peer| peer.key.region));
             if self.blocked_region(sim).is_none() {
                 sim.stores.values_mut().for_each(|store| store.free_bytes = None);
             }
