@@ -4,7 +4,7 @@
 //! before.
 
 use proto::eraftpb::Entry;
-use storage::{Engine, Modify};
+use storage::{Cf, Engine, Modify};
 
 use super::{ApplyRegion, ApplyWorker};
 use crate::{
@@ -52,7 +52,8 @@ impl<E: Engine> ApplyWorker<E> {
     fn writes(&self, region: &ApplyRegion, from: usize) -> Result<Vec<DataChange>> {
         let own = &self.batch.ops()[from..];
         let mut writes: Vec<DataChange> = Vec::with_capacity(own.len());
-        for op in own {
+        // A sweep also writes the store's GC safe point, which is not data of the region.
+        for op in own.iter().filter(|op| op.cf() != Cf::Raft) {
             let replaced = match op {
                 Modify::Put { cf, key, .. } | Modify::Delete { cf, key } if region.interest == Interest::Replaced => {
                     match writes.iter().rev().find_map(|earlier| earlier.value_at(*cf, key)) {
