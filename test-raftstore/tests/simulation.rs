@@ -74,7 +74,14 @@ fn a_replacement_starts_over_if_its_new_learner_loses_its_log() {
 
 #[test]
 fn a_flashback_that_gc_overtakes_leaves_no_hold() {
-    swarm::simulation(100_566).run().unwrap_or_else(|failure| panic!("{failure}"));
+    for seed in [100_566, 600_873] {
+        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
+fn the_safe_point_of_a_sweep_is_no_event_of_its_region() {
+    Simulation::new(71, Options::transactions()).run().unwrap_or_else(|failure| panic!("{failure}"));
 }
 
 #[test]

@@ -14,7 +14,7 @@
 //! - An attempt takes a region over only from an attempt that it replaces. Otherwise it reopens its own regions.
 //! - Success needs evidence for every key: a store's confirmation, or a read at the commit timestamp.
 //! - While the range may be partly reverted, a record holds GC, unless the scheduler loses it. Only success removes
-//!   the record of another attempt.
+//!   another attempt's record that holds its version.
 
 mod record;
 mod regions;
@@ -49,7 +49,7 @@ impl<C: SafePoints> Maintenance<C> {
         let Some(range) = Range::of(&range) else {
             return Err(Error::Refused("the range is empty: its start must be before its end".to_owned()));
         };
-        let (now, safe_point) = (self.now().await?, self.require_version(version).await?);
+        let (now, safe_point) = (self.now().await?, self.oldest_version().await?);
         if version == 0 || version >= now {
             return Err(Error::Refused(format!("{version} is not a timestamp in the past; the current one is {now}")));
         }
@@ -61,12 +61,6 @@ impl<C: SafePoints> Maintenance<C> {
             let _still_running = attempt.await_successors().await;
         }
         result
-    }
-
-    /// Rejects a version that GC has passed. Returns the oldest one that is left.
-    async fn require_version(&self, version: u64) -> Result<u64> {
-        let oldest = self.oldest_version().await?;
-        if version < oldest { Err(too_old(version, oldest)) } else { Ok(oldest) }
     }
 
     /// Stores also reject a version below the requested safe point, which GC cannot reach while a region is closed.
@@ -89,6 +83,7 @@ struct Attempt<'a, C> {
 
 impl<C: SafePoints> Attempt<'_, C> {
     async fn run(&mut self) -> Result<u64> {
+        self.require_version(self.safe_point).await?;
         self.inherit_regions().await?;
         // Most locks are resolved here, so that the regions are closed only briefly.
         let resolved = self.resolve_locks(self.own.start_ts).await;
@@ -107,6 +102,22 @@ impl<C: SafePoints> Attempt<'_, C> {
             Err(error) => Err(error),
             Ok(()) => self.commit().await.map_err(unfinished),
         }
+    }
+
+    /// Rejects a version that GC has passed. No repetition can succeed then, so this first removes the records that have
+    /// failed to hold the version, unless they describe a closed region.
+    async fn require_version(&self, safe_point: u64) -> Result<()> {
+        if self.own.version >= safe_point {
+            return Ok(());
+        }
+        let mut overtaken = self.records().await?;
+        overtaken.retain(|record| record.version == self.own.version && record.held_ts > record.version);
+        for record in overtaken {
+            if self.closed_regions(true).await?.iter().all(|region| region.start_ts != record.start_ts) {
+                self.maintenance.release(&record.name).await?;
+            }
+        }
+        Err(too_old(self.own.version, safe_point))
     }
 
     /// Finds the regions that replaced attempts have left closed, and returns whether there are any. Refuses a new
@@ -243,7 +254,7 @@ impl<C: SafePoints> Attempt<'_, C> {
             // GC has announced a later target. It cannot scan the locks of a closed region, so it has reached the
             // target only if the inherited regions have opened meanwhile. The stores check the version in any case.
             Err(Error::Refused(_)) if !self.inherited.is_empty() => {
-                self.maintenance.require_version(self.own.version).await?;
+                self.require_version(self.maintenance.oldest_version().await?).await?;
                 let now = self.maintenance.now().await?;
                 self.maintenance.hold(&self.own.name, now, RECORD_TTL).await.map_err(unfinished)
             }

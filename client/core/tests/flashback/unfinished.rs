@@ -108,3 +108,18 @@ fn a_repetition_that_gc_overtakes_leaves_no_record() {
         assert_eq!(case.read(&KEYS, case.flashback(RANGE, case.versions[1]).finish().unwrap()), "2223");
     });
 }
+
+#[test]
+fn a_rejected_repetition_removes_a_record_that_failed_to_hold_the_version() {
+    let case = Case::new();
+    let ([version, later], start_ts) = (case.versions, case.now());
+    let name = format!("tinykv_flashback a..e (to {version}, start {start_ts}, commit 0, range 1)");
+    case.world.state().barriers.insert(name, start_ts);
+    block_on(case.world.advance_safe_point(later)).unwrap();
+    for closed_by in [Some(start_ts), None] {
+        let ctx = case.world.state().context("a");
+        block_on(case.world.store.storage().close_to_others(&ctx, closed_by)).unwrap();
+        assert!(matches!(case.flashback(RANGE, version).finish(), Err(Error::Refused(_))));
+        assert_eq!(case.world.state().barriers.len(), usize::from(closed_by.is_some()));
+    }
+}
