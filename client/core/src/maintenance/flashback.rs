@@ -111,7 +111,11 @@ impl<C: SafePoints> Attempt<'_, C> {
             return Ok(());
         }
         let mut overtaken = self.records().await?;
-        overtaken.retain(|record| record.version == self.own.version && record.held_ts > record.version);
+        overtaken.retain(|record| {
+            self.own.replaces(record, safe_point)
+                && record.version == self.own.version
+                && record.held_ts > record.version
+        });
         for record in overtaken {
             if self.closed_regions(true).await?.iter().all(|region| region.start_ts != record.start_ts) {
                 self.maintenance.release(&record.name).await?;
@@ -129,7 +133,7 @@ impl<C: SafePoints> Attempt<'_, C> {
             closed = self.closed_regions(true).await?;
         }
         let (records, known) = (self.records().await?, self.inherited.len());
-        for region in &closed {
+        for region in closed.iter().filter(|region| region.start_ts < self.own.start_ts) {
             if self.inherited.contains(&region.start_ts)
                 || self.own.replaces(&self.owner(region, &closed, &records), self.safe_point)
             {

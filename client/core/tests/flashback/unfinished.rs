@@ -112,14 +112,33 @@ fn a_repetition_that_gc_overtakes_leaves_no_record() {
 #[test]
 fn a_rejected_repetition_removes_a_record_that_failed_to_hold_the_version() {
     let case = Case::new();
-    let ([version, later], start_ts) = (case.versions, case.now());
-    let name = format!("tinykv_flashback a..e (to {version}, start {start_ts}, commit 0, range 1)");
-    case.world.state().barriers.insert(name, start_ts);
+    let ([version, later], start_ts) = (case.versions, case.now() + 1);
+    let mut interrupted = case.flashback(RANGE, version);
+    while !case.holds_version() && interrupted.result.is_none() {
+        interrupted.advance(1);
+    }
+    case.world.state().barriers.values_mut().for_each(|ts| *ts = start_ts);
     block_on(case.world.advance_safe_point(later)).unwrap();
+    case.flashback(("x", "z"), version).finish().unwrap_err();
+    assert_eq!(case.world.state().barriers.len(), 1, "the record belongs to another range");
     for closed_by in [Some(start_ts), None] {
         let ctx = case.world.state().context("a");
         block_on(case.world.store.storage().close_to_others(&ctx, closed_by)).unwrap();
         assert!(matches!(case.flashback(RANGE, version).finish(), Err(Error::Refused(_))));
         assert_eq!(case.world.state().barriers.len(), usize::from(closed_by.is_some()));
     }
+}
+
+#[test]
+fn a_repetition_without_its_record_does_not_inherit_from_itself() {
+    let (case, released) = (Case::new(), "tinykv_flashback a..e");
+    case.world.state().barriers.insert(released.to_owned(), case.versions[0]);
+    let (start_ts, ctx) = (case.now(), case.world.state().context("a"));
+    block_on(case.world.store.storage().close_to_others(&ctx, Some(start_ts))).unwrap();
+    let mut flashback = case.flashback(RANGE, case.versions[0]);
+    for _ in 0..500 {
+        flashback.advance(1);
+        case.world.state().barriers.retain(|name, _| name == released);
+    }
+    assert_eq!(case.read(&KEYS, flashback.result.expect("the takeover ends").unwrap()), "1113");
 }
