@@ -195,7 +195,8 @@ impl<E: Engine> Peer<E> {
         let frozen = self.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
         frozen.votes.extend(wants_rollback.then_some(self.peer.id));
         let is_late = self.ticks.now() >= frozen.since + PATIENCE * self.context.config.election_ticks as u64;
-        let is_confirmed = frozen.confirmed.len() == self.region.peers.len();
+        // A store that votes may lack the target, which could then still commit the merge.
+        let is_confirmed = frozen.confirmed.len() == self.region.peers.len() && frozen.votes.is_empty();
         let tracker = self.node.raft.tracker();
         let has_quorum = match tracker.needs_all() {
             true => tracker.voters().ids().all(|id| frozen.votes.contains(&id)),
