@@ -65,6 +65,11 @@ pub trait Target: Source {
     /// Whether the marker of an unfinished restore exists. Markers are not part of any dataset.
     fn has_marker(&self, name: &str) -> impl Future<Output = Result<bool>> + Send;
 
+    /// Whether a marker exists and has this description. The default cannot tell concurrent restores apart.
+    fn has_marker_with(&self, name: &str, _description: &str) -> impl Future<Output = Result<bool>> + Send {
+        self.has_marker(name)
+    }
+
     /// Sets a marker with a description for people, or removes it.
     fn set_marker(&self, name: &str, description: Option<&str>) -> impl Future<Output = Result<()>> + Send;
 }

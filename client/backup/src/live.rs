@@ -174,6 +174,10 @@ impl Target for LiveCluster {
         Ok(self.client.scheduler().etcd_get(marker_key(name)).await?.is_some())
     }
 
+    async fn has_marker_with(&self, name: &str, description: &str) -> Result<bool> {
+        Ok(self.client.scheduler().etcd_get(marker_key(name)).await?.is_some_and(|found| found == description))
+    }
+
     async fn set_marker(&self, name: &str, description: Option<&str>) -> Result<()> {
         match description {
             Some(text) => self.client.scheduler().etcd_put(marker_key(name), text.to_owned().into()).await?,

@@ -5,8 +5,7 @@
 //! - A marker in the target names the backup and the selection from before the first write until after the last one.
 //! - The marker only permits a resume. The progress comes from comparing the target with the backup, so a stale marker
 //!   can neither skip keys nor overwrite foreign ones.
-//! - A restore whose marker has vanished succeeds only after such a comparison. Before it sets the marker again, it
-//!   records the loss in a second one, so that a concurrent restore compares too.
+//! - A restore whose marker has vanished, or was set by another run, succeeds only after such a comparison.
 
 mod keyspaces;
 mod selection;
@@ -21,6 +20,7 @@ use crate::chain::{BackupInfo, Chain};
 use crate::cluster::Target;
 use crate::destination::Destination;
 use crate::error::{Error, Result};
+use crate::format::names::new_id;
 use crate::model::{Contents, Dataset, KeyRange, Scope};
 use crate::verify::{Depth, verify_files};
 use crate::work::{Work, parallel};
@@ -65,7 +65,7 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let (backup, selection) = (manifest.info(), Selection::new(manifest, options)?);
     let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
     let marker = selection.marker(manifest);
-    let description = format!("backup {} in {destination}", backup.number);
+    let description = format!("backup {} in {destination}, run {}", backup.number, new_id());
     let is_resumed = target.has_marker(&marker).await?;
     if !is_resumed {
         // Verification may take long, so the likeliest mistake is reported before it.
@@ -80,6 +80,7 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let mut tally = Tally::default();
     if is_resumed {
         work.observer.note(&format!("Resuming the restore of backup {}: {}", backup.number, selection.scope));
+        target.set_marker(&marker, Some(&description)).await?;
         units = unfinished(&loader, units, &keyspaces, &mut tally).await?;
     } else {
         check_empty(target, &selection, &keyspaces, work).await?;
@@ -90,13 +91,10 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let expected = (is_whole && !is_resumed).then(|| backup.contents.bytes());
     let written = async {
         tally += write(&loader, units, keyspaces, expected).await?;
-        // Either a concurrent restore has finished, or the scheduler has lost its etcd keys and keyspaces.
-        let vanished = format!("{marker}-vanished");
-        if !target.has_marker(&marker).await? || target.has_marker(&vanished).await? {
-            target.set_marker(&vanished, Some(&description)).await?;
+        // Either another restore has run meanwhile, or the scheduler has lost its etcd keys and keyspaces.
+        if !target.has_marker_with(&marker, &description).await? {
             target.set_marker(&marker, Some(&description)).await?;
             check_complete(&loader, &selection, selection.units(&chain, work.sizes.region)).await?;
-            target.set_marker(&vanished, None).await?;
         }
         target.set_marker(&marker, None).await
     };

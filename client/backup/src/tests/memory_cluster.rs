@@ -20,7 +20,7 @@ pub(super) struct Inner {
     pub(super) keyspaces: Vec<Keyspace>,
     pub(super) boundaries: Vec<Bytes>,
     pub(super) holds: BTreeSet<String>,
-    pub(super) markers: BTreeSet<String>,
+    pub(super) markers: BTreeMap<String, String>,
     pub(super) now: u64,
     pub(super) safe_point: u64,
     pub(super) keys_scanned: u64,
@@ -212,13 +212,17 @@ impl Target for MemoryCluster {
     }
 
     async fn has_marker(&self, name: &str) -> Result<bool> {
-        Ok(self.state().markers.contains(name))
+        Ok(self.state().markers.contains_key(name))
+    }
+
+    async fn has_marker_with(&self, name: &str, description: &str) -> Result<bool> {
+        Ok(self.state().markers.get(name).is_some_and(|found| found == description))
     }
 
     async fn set_marker(&self, name: &str, description: Option<&str>) -> Result<()> {
         let markers = &mut self.state().markers;
         match description {
-            Some(_) => markers.insert(name.to_owned()),
+            Some(text) => markers.insert(name.to_owned(), text.to_owned()),
             None => markers.remove(name),
         };
         Ok(())

@@ -140,10 +140,10 @@ async fn a_marker_permits_neither_foreign_keys_nor_missing_ones() {
 
 #[tokio::test]
 async fn a_marker_that_a_concurrent_restore_has_set_again_does_not_hide_a_loss() {
-    static LEFT: std::sync::OnceLock<Vec<String>> = std::sync::OnceLock::new();
+    static LEFT: std::sync::OnceLock<Vec<(String, String)>> = std::sync::OnceLock::new();
     let (source, (_, destination)) = (sample(), MemoryFiles::new());
     back_up(&source, &destination, &full()).await.unwrap();
-    // The second restore finds the markers that the first has left after the same loss.
+    // The second restore finds the marker that the first has left after the same loss.
     for _ in 0..2 {
         let target = MemoryCluster::new(2);
         target.state().lost_with_markers = Some(|state| {
@@ -151,7 +151,7 @@ async fn a_marker_that_a_concurrent_restore_has_set_again_does_not_hide_a_loss()
             state.markers.extend(LEFT.get().cloned().unwrap_or_default());
         });
         assert_fails(restore(&target, &destination, &everything()).await, "has lost its state");
-        LEFT.get_or_init(|| target.state().markers.iter().cloned().collect());
+        LEFT.get_or_init(|| target.state().markers.clone().into_iter().collect());
     }
 }
 
