@@ -110,6 +110,13 @@ fn a_region_that_a_full_store_has_yet_to_create_serves_once_there_is_space() {
 }
 
 #[test]
+fn an_outage_ends_if_the_newest_configuration_needs_the_store() {
+    for seed in [801_722, 803_198] {
+        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}
+
+#[test]
 fn a_combined_seed_is_deterministic() {
     let digest = || swarm::simulation(1).run().unwrap_or_else(|failure| panic!("{failure}")).digest;
     assert_eq!(digest(), digest());

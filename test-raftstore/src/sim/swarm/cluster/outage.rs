@@ -7,7 +7,10 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
+use raftstore::membership::conf_state;
+use raftstore::region::peer_on_store;
 use scheduler::state::OperatorKind;
 
 use super::super::run::Run;
@@ -69,6 +72,16 @@ impl Outage {
     }
 }
 
+/// The store that is down may be the only member that has applied a region's last conf change.
+fn is_needed(sim: &Simulation, store: u64) -> bool {
+    let needs_it = |region: &Region| {
+        let (own, state) = (peer_on_store(region, store), conf_state(region));
+        let halves = [state.voters, state.voters_outgoing];
+        own.is_some_and(|own| halves.iter().any(|voters| voters.len() <= 2 && voters.contains(&own.id)))
+    };
+    !is_dispensable(sim, store) || sim.newest_regions().iter().any(needs_it)
+}
+
 impl Workload for Outage {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
         self.stall(sim);
@@ -83,7 +96,7 @@ impl Workload for Outage {
                 sim.crash(BTreeSet::from([store]), 0)
             }
             (Some(_), Stage::Faults) | (None, _) => Ok(()),
-            (Some(store), stage) if stage == Stage::Settling || sim.left.is_some() || !is_dispensable(sim, store) => {
+            (Some(store), stage) if stage == Stage::Settling || sim.left.is_some() || is_needed(sim, store) => {
                 self.run.outage.set(None);
                 let Some(down) = sim.stores.get_mut(&store) else { return Ok(()) };
                 down.is_kept_down = false;
