@@ -95,8 +95,10 @@ fn a_flashback_opens_all_parts_of_a_region_that_its_predecessor_closed_late() {
 }
 
 #[test]
-fn no_voter_is_removed_before_the_scheduler_knows_of_a_lost_log() {
-    swarm::simulation(400_900).run().unwrap_or_else(|failure| panic!("{failure}"));
+fn a_conf_change_waits_until_the_scheduler_knows_of_a_lost_log() {
+    for seed in [400_900, 900_559, 1_000_111] {
+        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+    }
 }
 
 #[test]

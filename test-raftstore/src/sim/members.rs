@@ -250,7 +250,7 @@ impl Simulation {
     pub(super) fn send_order(&mut self, store: u64, answer: RegionHeartbeatResponse) {
         let Some((header, request)) = command_of(answer.clone()) else { return };
         // Also checked on arrival. The report may reach the scheduler while the order is in flight.
-        if request.change_peer.is_some() && self.has_unreported_repair(header.region_id) {
+        if self.risks_majority(header.region_id, &request) {
             return;
         }
         let lost = self.stage == Stage::Faults && self.rng.chance(self.mail_loss_permille);
@@ -265,7 +265,7 @@ impl Simulation {
     /// It has arrived.
     pub(super) fn on_order(&mut self, store: u64, answer: RegionHeartbeatResponse) -> Result<(), Broken> {
         let Some((header, request)) = command_of(answer) else { return Ok(()) };
-        if request.change_peer.is_some() && self.has_unreported_repair(header.region_id) {
+        if self.risks_majority(header.region_id, &request) {
             return Ok(());
         }
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
@@ -281,14 +281,23 @@ impl Simulation {
         self.after_step(store, &[])
     }
 
-    /// Whether a replica has lost its log, and the scheduler does not know that yet. Removing a voter now can lose the
-    /// majority, which is another simulation's subject.
-    fn has_unreported_repair(&self, region: u64) -> bool {
-        self.stores.values().filter(|store| !store.before_repairs.is_empty()).any(|store| {
+    /// Whether a conf change may make the quorum depend on a lost log of which the scheduler does not know yet. That is
+    /// a majority loss, and another simulation's subject.
+    fn risks_majority(&self, region: u64, request: &AdminRequest) -> bool {
+        let has_lost_log = |store: &&SimStore| {
+            !store.before_repairs.is_empty()
+                && of_region(&store.region_states(), region).is_some_and(|it| it.state() == PeerState::Unavailable)
+        };
+        let is_unreported = |store: &&SimStore| {
             let is_reported = |it: &StoreInfo| it.damaged_regions().contains(&region);
-            of_region(&store.region_states(), region).is_some_and(|state| state.state() == PeerState::Unavailable)
-                && self.scheduler.call(|it| it.stores().get(store.id).is_ok_and(is_reported)) != Some(true)
-        })
+            self.scheduler.call(|it| it.stores().get(store.id).is_ok_and(is_reported)) != Some(true)
+        };
+        let lost = Vec::from_iter(self.stores.values().filter(has_lost_log));
+        // A swap of two replicas keeps the number of voters.
+        let mut voters = self.view.region(region).flat_map(|peer| &peer.voters).map(Vec::len);
+        let is_risky_swap =
+            request.change_peer_v2.is_some() && voters.any(|count| (1..=2 * lost.len()).contains(&count));
+        (request.change_peer.is_some() || is_risky_swap) && lost.iter().any(is_unreported)
     }
 
     /// Checks tombstones and memberships on a store that has written. Now and then a store that has just written a tombstone crashes
