@@ -68,54 +68,30 @@ fn a_slice_of_the_combined_campaign_is_clean() {
 }
 
 #[test]
-fn a_replacement_starts_over_if_its_new_learner_loses_its_log() {
-    swarm::simulation(100_259).run().unwrap_or_else(|failure| panic!("{failure}"));
-}
-
-#[test]
-fn a_flashback_that_gc_overtakes_leaves_no_hold() {
-    for seed in [100_566, 600_873] {
-        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
+fn the_regression_seeds_of_the_combined_campaign_are_clean() {
+    let regressions = [
+        (100_259, "a replacement starts over if its new learner loses its log"),
+        (100_566, "a flashback that GC overtakes leaves no hold"),
+        (200_569, "a survivor continues after a leading learner applies its own removal"),
+        (400_701, "a flashback opens all parts of a region that its predecessor closed late"),
+        (501_161, "a rebuilt scheduler keeps the voter of an absent store beside a corrupted one"),
+        (600_873, "a rejected flashback removes a record that failed to hold its version"),
+        // Errors of the simulator itself.
+        (400_900, "no removal is ordered before the scheduler knows of a lost log"),
+        (502_489, "a region may wait for a replica that a full store has yet to create"),
+        (801_722, "an outage ends if the newest configuration needs the store, beside a learner"),
+        (803_198, "an outage ends if the newest configuration needs the store"),
+        (900_559, "no swap makes two voters depend on an unreported lost log"),
+        (1_000_111, "no swap makes three voters depend on a second lost log"),
+    ];
+    for (seed, expected) in regressions {
+        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));
     }
 }
 
 #[test]
 fn the_safe_point_of_a_sweep_is_no_event_of_its_region() {
     Simulation::new(71, Options::transactions()).run().unwrap_or_else(|failure| panic!("{failure}"));
-}
-
-#[test]
-fn a_survivor_continues_after_a_leading_learner_applies_its_own_removal() {
-    swarm::simulation(200_569).run().unwrap_or_else(|failure| panic!("{failure}"));
-}
-
-#[test]
-fn a_flashback_opens_all_parts_of_a_region_that_its_predecessor_closed_late() {
-    swarm::simulation(400_701).run().unwrap_or_else(|failure| panic!("{failure}"));
-}
-
-#[test]
-fn a_conf_change_waits_until_the_scheduler_knows_of_a_lost_log() {
-    for seed in [400_900, 900_559, 1_000_111] {
-        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
-    }
-}
-
-#[test]
-fn a_rebuilt_scheduler_keeps_the_voter_of_an_absent_store_beside_a_corrupted_one() {
-    swarm::simulation(501_161).run().unwrap_or_else(|failure| panic!("{failure}"));
-}
-
-#[test]
-fn a_region_that_a_full_store_has_yet_to_create_serves_once_there_is_space() {
-    swarm::simulation(502_489).run().unwrap_or_else(|failure| panic!("{failure}"));
-}
-
-#[test]
-fn an_outage_ends_if_the_newest_configuration_needs_the_store() {
-    for seed in [801_722, 803_198] {
-        swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("{failure}"));
-    }
 }
 
 #[test]
