@@ -104,8 +104,8 @@ impl<C: SafePoints> Attempt<'_, C> {
         }
     }
 
-    /// Rejects a version that GC has passed. No repetition can succeed then, so this first removes the records that have
-    /// failed to hold the version, unless they describe a closed region.
+    /// Rejects a version that GC has passed. No repetition can succeed then, so this first removes the records that
+    /// have failed to hold the version, unless they describe a closed region.
     async fn require_version(&self, safe_point: u64) -> Result<()> {
         if self.own.version >= safe_point {
             return Ok(());
