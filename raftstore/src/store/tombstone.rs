@@ -119,16 +119,16 @@ mod tests {
     #[test]
     fn a_stale_peer_check_tells_only_a_member_the_commit_index() {
         let epoch = |conf_ver| Some(RegionEpoch { conf_ver, version: 1 });
-        let [removed, member, stranger] = [2, 3, 4].map(|id| Peer { id, ..Default::default() });
+        let [removed, member, non_member] = [2, 3, 4].map(|id| Peer { id, ..Default::default() });
         let region = Region { id: 1, region_epoch: epoch(7), peers: vec![member], ..Default::default() };
-        let commit_told_to = |from| {
+        let commit_sent_to = |from| {
             let (to_peer, from_peer) = (Some(removed), Some(from));
             let mut check = RaftMessage { to_peer, from_peer, region_epoch: epoch(6), ..Default::default() };
             check.extra_msg.get_or_insert_default().set_type(ExtraMessageType::MsgCheckStalePeer);
             let response = Tombstone::new(&region, removed, (20, 9)).answer_stale_check(&check)?;
             response.message.map(|it| (it.term, it.commit, it.commit_term))
         };
-        assert_eq!([member, stranger].map(commit_told_to), [Some((9, 20, 9)), None]);
+        assert_eq!([member, non_member].map(commit_sent_to), [Some((9, 20, 9)), None]);
     }
 
     /// It may have keys that now belong to others, and has to ask the scheduler before it goes.
