@@ -76,13 +76,13 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (400_701, "a flashback opens all parts of a region that its predecessor closed late"),
         (501_161, "a rebuilt scheduler keeps the voter of an absent store beside a corrupted one"),
         (600_873, "a rejected flashback removes a record that failed to hold its version"),
+        (400_900, "no removal makes the quorum depend on an unreported lost log"),
+        (900_559, "no swap makes two voters depend on an unreported lost log"),
+        (1_000_111, "no swap makes three voters depend on a second lost log"),
         // Errors of the simulator itself.
-        (400_900, "no removal is ordered before the scheduler knows of a lost log"),
         (502_489, "a region may wait for a replica that a full store has yet to create"),
         (801_722, "an outage ends if the newest configuration needs the store, beside a learner"),
         (803_198, "an outage ends if the newest configuration needs the store"),
-        (900_559, "no swap makes two voters depend on an unreported lost log"),
-        (1_000_111, "no swap makes three voters depend on a second lost log"),
     ];
     for (seed, expected) in regressions {
         swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));

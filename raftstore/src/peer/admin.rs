@@ -29,7 +29,7 @@ impl<E: Engine> Peer<E> {
                 self.on_transfer_request(&transfer, command.callback);
             }
             Ok(request) if changes_of(&request).is_some() => {
-                self.on_conf_change_request(request, Waiting::Admin(command.callback));
+                self.probe_quorum(AdminCommand { request, ..command });
             }
             Ok(request) => self.propose_admin(request, Waiting::Admin(command.callback)),
             Err(error) => {
@@ -40,7 +40,11 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Validates a client's command, and fills in what only the leader knows.
-    fn check_admin(&self, mut request: AdminRequest, header: &crate::RequestHeader) -> Result<AdminRequest, Refusal> {
+    pub(super) fn check_admin(
+        &self,
+        mut request: AdminRequest,
+        header: &crate::RequestHeader,
+    ) -> Result<AdminRequest, Refusal> {
         let rule = EpochRule::of_admin(&request);
         let rule = rule.ok_or_else(|| self.admin_refused("this version does not support the command".to_owned()))?;
         self.check_header(header, rule)?;

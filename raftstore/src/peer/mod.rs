@@ -12,6 +12,7 @@
 //! | `alone.rs` | Delaying a sole voter's election until the scheduler admits its store |
 //! | `admin.rs` | Validating and proposing admin commands |
 //! | `conf_change.rs` | Conf changes |
+//! | `quorum_probe.rs` | Checking that the quorum after a conf change responds |
 //! | `damage.rs` | Stepping back when the replica's data is corrupted |
 //! | `disk.rs` | Replication and merges while a disk is full |
 //! | `events.rs` | Distributing the region's events |
@@ -59,6 +60,7 @@ mod merge;
 mod merge_target;
 mod proposals;
 mod propose;
+mod quorum_probe;
 mod read;
 mod ready;
 mod redirects;
@@ -281,6 +283,7 @@ impl<E: Engine> Peer<E> {
         self.remember_sender(&message);
         self.record_grant(&message);
         let Some(inner) = message.message else { return };
+        self.record_probe_response(&inner);
         match (inner.msg_type(), tables) {
             (MessageType::MsgSnapshot, Some(tables)) => self.on_snapshot_message(inner, tables),
             // A snapshot message without its files is useless.
@@ -382,6 +385,7 @@ impl<E: Engine> Peer<E> {
             return Ok(());
         }
         self.note_crowd();
+        self.finish_probe();
         self.propose_waiting_writes();
         self.end_lease_before_a_change();
         self.answer_questions();

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use proto::eraftpb::Entry;
 
+use super::quorum_probe::QuorumProbe;
 use crate::{
     command::WriteCommand,
     epoch::ChangesInFlight,
@@ -28,12 +29,15 @@ pub(super) struct Proposals {
     pub(super) proposed: VecDeque<Proposal>,
     /// The proposals that will change the region's epoch.
     pub(super) changes: ChangesInFlight,
+    /// A conf change that is not yet proposed.
+    pub(super) probe: Option<Box<QuorumProbe>>,
 }
 
 impl Proposals {
     /// How many clients wait for an outcome.
     pub(super) fn waiting_clients(&self) -> usize {
-        self.writes.len() + self.proposed.iter().map(|proposal| proposal.waiting.count()).sum::<usize>()
+        let queued = self.writes.len() + usize::from(self.probe.is_some());
+        queued + self.proposed.iter().map(|proposal| proposal.waiting.count()).sum::<usize>()
     }
 
     /// Handles an event; see [`Peer::take`](super::Peer::take). A deposed leader's queued writes fail with
@@ -49,8 +53,11 @@ impl Proposals {
         }
     }
 
-    /// Fails the writes that are not yet proposed. They had no effect, so their clients may retry elsewhere.
+    /// Fails the requests that are not yet proposed. They had no effect, so their clients may retry elsewhere.
     fn refuse_writes(&mut self, refusal: &Refusal, metrics: &Metrics) {
+        if let Some(probe) = self.probe.take() {
+            (probe.command.callback)(Err(refusal.clone()));
+        }
         self.write_bytes = 0;
         for command in std::mem::take(&mut self.writes) {
             metrics.commands_refused.inc();

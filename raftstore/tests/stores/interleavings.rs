@@ -44,7 +44,10 @@ fn leader_with_an_inherited_change(
     request: AdminRequest,
 ) -> (u64, Answer<AdminResponse>) {
     cluster.lazy.extend(1..=3);
-    cluster.lost = Box::new(move |message| message.to_peer.is_some_and(|to| to.store_id == old));
+    cluster.lost = Box::new(move |message| {
+        let acknowledges = message.message.as_ref().is_some_and(|it| it.msg_type() == MessageType::MsgAppendResponse);
+        acknowledges && message.to_peer.is_some_and(|to| to.store_id == old)
+    });
     let changing = ask(cluster, request);
     cluster.settle();
     cluster.isolated.insert(old);
@@ -262,7 +265,7 @@ fn a_snapshot_for_a_peer_that_was_replaced_since_is_dropped_3b() {
 /// A read that is confirmed before a change of its region is committed; its snapshot is taken when the change is applied and the peer has not
 /// heard of that yet. Returns who waits for the read, and who for the change.
 fn overtaken_read(
-    change: impl Fn(&Cluster, u64) -> AdminRequest,
+    change: impl Fn(&mut Cluster) -> AdminRequest,
 ) -> (Answer<RegionSnapshot<Snapshot>>, Answer<AdminResponse>) {
     let config = Config { messages_per_round: 1, log_gc_ticks: u64::MAX >> 1, ..Config::default() };
     let mut cluster = Cluster::with_config(Layout::default(), config);
@@ -282,7 +285,8 @@ fn overtaken_read(
     let read = cluster.read(cluster.header(leader));
     cluster.settle();
     assert!(read.take().is_none() && !held.lock().unwrap().is_empty());
-    let changing = cluster.admin(cluster.header(leader), change(&cluster, leader));
+    let request = change(&mut cluster);
+    let changing = cluster.admin(cluster.header(leader), request);
     cluster.settle();
     assert!(changing.take().is_none(), "it is committed and not applied");
     // First the confirmations are in the mailbox, then the word that the change is applied.
@@ -298,7 +302,7 @@ fn overtaken_read(
 /// Invariant S-READ-REGION: a split overtakes the read.
 #[test]
 fn a_read_is_checked_against_the_region_in_its_snapshot_3b() {
-    let (read, splitting) = overtaken_read(|_, _| split_at(&["g"]));
+    let (read, splitting) = overtaken_read(|_| split_at(&["g"]));
     let found = parts(&splitting);
     match read.error() {
         Refusal::EpochNotMatch { current } => {
@@ -311,7 +315,8 @@ fn a_read_is_checked_against_the_region_in_its_snapshot_3b() {
 /// Invariant S-READ-REGION: a change of members, which hinders no read, overtakes it.
 #[test]
 fn a_read_is_handed_the_region_in_its_snapshot_3b() {
-    let (read, changing) = overtaken_read(|cluster, leader| change(REMOVE, cluster.header(leader % 3 + 1).peer));
+    let (read, changing) =
+        overtaken_read(|cluster| change(LEARN, Peer { id: 700, store_id: cluster.add_store(), ..Peer::default() }));
     let changed = changing.take().unwrap().unwrap().change_peer.unwrap().region.unwrap();
     assert_eq!(*read.take().unwrap().unwrap().region, changed, "S-READ-REGION");
 }

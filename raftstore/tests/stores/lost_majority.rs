@@ -245,9 +245,13 @@ fn a_member_that_the_lost_ones_had_removed_is_not_waited_for() {
     let (mut cluster, left, [leader, removed]) = cluster();
     let known = region(&mut cluster);
     let member = *known.peers.iter().find(|peer| peer.store_id == removed).unwrap();
-    cluster.isolated.insert(left);
+    cluster.lost = Box::new(move |message| {
+        let has_entries = message.message.as_ref().is_some_and(|inner| !inner.entries.is_empty());
+        has_entries && message.to_peer.is_some_and(|to| to.store_id == left)
+    });
     must_change(&mut cluster, change(REMOVE, member));
     cluster.tick(5);
+    cluster.lost = Box::new(|_| false);
 
     cluster.isolated = [leader].into();
     tell(&cluster, known, &[leader]);

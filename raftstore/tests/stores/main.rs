@@ -29,6 +29,7 @@ mod merge_recovery;
 mod one_region;
 mod partitions;
 mod pollers;
+mod quorum_probe;
 mod released_api;
 mod replica_read;
 mod restore;

@@ -19,7 +19,7 @@ use raftstore::metrics::Metrics;
 use raftstore::orders::command_of;
 use raftstore::region::contains_key;
 use raftstore::{AdminCommand, keys};
-use scheduler::state::{OperatorKind, StoreInfo};
+use scheduler::state::OperatorKind;
 use storage::{Cf, Reader};
 
 use super::disk::SimDisk;
@@ -29,7 +29,7 @@ use super::external::External;
 use super::finish::Stage;
 use super::operator::OPERATOR;
 use super::partitions::Node;
-use super::records::{in_use, of_region};
+use super::records::in_use;
 use super::region_check::in_short;
 use super::store::SimStore;
 use super::world::CallId;
@@ -248,9 +248,7 @@ impl Simulation {
 
     /// The scheduler's answer to a heartbeat is on its way back.
     pub(super) fn send_order(&mut self, store: u64, answer: RegionHeartbeatResponse) {
-        let Some((header, request)) = command_of(answer.clone()) else { return };
-        // Also checked on arrival. The report may reach the scheduler while the order is in flight.
-        if self.risks_majority(header.region_id, &request) {
+        if command_of(answer.clone()).is_none() {
             return;
         }
         let lost = self.stage == Stage::Faults && self.rng.chance(self.mail_loss_permille);
@@ -265,9 +263,6 @@ impl Simulation {
     /// It has arrived.
     pub(super) fn on_order(&mut self, store: u64, answer: RegionHeartbeatResponse) -> Result<(), Broken> {
         let Some((header, request)) = command_of(answer) else { return Ok(()) };
-        if self.risks_majority(header.region_id, &request) {
-            return Ok(());
-        }
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
         let incarnation = sim_store.incarnation;
         let Some(router) = sim_store.running.as_ref().map(|running| running.parts.router.clone()) else {
@@ -279,25 +274,6 @@ impl Simulation {
         self.outstanding.insert(call, (store, incarnation));
         router.admin(AdminCommand { header, request, callback: self.answers.on_admin(call) });
         self.after_step(store, &[])
-    }
-
-    /// Whether a conf change may make the quorum depend on a lost log of which the scheduler does not know yet. That is
-    /// a majority loss, and another simulation's subject.
-    fn risks_majority(&self, region: u64, request: &AdminRequest) -> bool {
-        let has_lost_log = |store: &&SimStore| {
-            !store.before_repairs.is_empty()
-                && of_region(&store.region_states(), region).is_some_and(|it| it.state() == PeerState::Unavailable)
-        };
-        let is_unreported = |store: &&SimStore| {
-            let is_reported = |it: &StoreInfo| it.damaged_regions().contains(&region);
-            self.scheduler.call(|it| it.stores().get(store.id).is_ok_and(is_reported)) != Some(true)
-        };
-        let lost = Vec::from_iter(self.stores.values().filter(has_lost_log));
-        // A swap of two replicas keeps the number of voters.
-        let mut voters = self.view.region(region).flat_map(|peer| &peer.voters).map(Vec::len);
-        let is_risky_swap =
-            request.change_peer_v2.is_some() && voters.any(|count| (1..=2 * lost.len()).contains(&count));
-        (request.change_peer.is_some() || is_risky_swap) && lost.iter().any(is_unreported)
     }
 
     /// Checks tombstones and memberships on a store that has written. Now and then a store that has just written a tombstone crashes

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use proto::raft_serverpb::PeerState;
 
-use super::{Pace, note, replicas_in};
+use super::{Pace, lacks_quorum, note, replicas_in};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::extension::Workload;
 use crate::sim::finish::Stage;
@@ -53,10 +53,6 @@ fn needs_new_replica_for_quorum(sim: &Simulation, candidate: &PeerView) -> bool 
         let store = sim.view.stores.get(&(region, **voter)).and_then(|store| sim.stores.get(store));
         store.is_none_or(|it| it.free_bytes != LEVELS[2]) || sim.view.region(region).any(|peer| peer.peer == **voter)
     })
-}
-
-fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> bool {
-    peer.voters.iter().any(|voters| !voters.is_empty() && 2 * voters.iter().filter(&counts).count() <= voters.len())
 }
 
 impl Workload for FullDisks {

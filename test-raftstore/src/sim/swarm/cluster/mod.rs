@@ -20,6 +20,7 @@ use crate::rng::SeededRng;
 use crate::sim::driver::Simulation;
 use crate::sim::extension::Workload;
 use crate::sim::finish::Stage;
+use crate::view::PeerView;
 
 /// The workloads of a seed.
 pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Workload>> {
@@ -84,16 +85,20 @@ fn replicas_in(sim: &Simulation, wanted: PeerState) -> Vec<(u64, u64)> {
     found
 }
 
+/// Whether the voters that count are no majority of some half of a replica's configuration.
+fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> bool {
+    peer.voters.iter().any(|voters| !voters.is_empty() && 2 * voters.iter().filter(&counts).count() <= voters.len())
+}
+
 /// Whether every configuration that a running replica uses has a quorum of intact replicas without `store`.
 fn is_dispensable(sim: &Simulation, store: u64) -> bool {
     let corrupted = replicas_in(sim, PeerState::Unavailable);
-    let has_quorum = |region: u64, voters: &Vec<u64>| {
-        let stores = voters.iter().filter_map(|voter| sim.view.stores.get(&(region, *voter)));
-        let intact = stores.filter(|it| **it != store && corrupted.iter().all(|(other, _)| other != *it));
-        voters.is_empty() || 2 * intact.count() > voters.len()
+    let is_intact = |region: u64, voter: u64| {
+        let host = sim.view.stores.get(&(region, voter));
+        host.is_some_and(|host| *host != store && corrupted.iter().all(|(other, _)| other != host))
     };
     let has_other_replica =
         |region: u64| sim.view.region(region).any(|peer| peer.key.store != store && peer.applied > 0);
-    sim.view.peers.values().all(|peer| peer.voters.iter().all(|voters| has_quorum(peer.key.region, voters)))
+    sim.view.peers.values().all(|peer| !lacks_quorum(peer, |voter| is_intact(peer.key.region, **voter)))
         && sim.newest_regions().iter().all(|region| has_other_replica(region.id))
 }
