@@ -5,15 +5,18 @@
 //! - A marker in the target names the backup and the selection from before the first write until after the last one.
 //! - The marker only permits a resume. The progress comes from comparing the target with the backup, so a stale marker
 //!   can neither skip keys nor overwrite foreign ones.
-//! - A restore whose marker has vanished, or was set by another run, succeeds only after such a comparison.
+//! - A restore whose marker has vanished, or was set by another run, stops writing keys. It succeeds only after such a
+//!   comparison.
 
 mod keyspaces;
+mod marker;
 mod selection;
 mod unit;
 
 use std::sync::Arc;
 
 use self::keyspaces::Keyspaces;
+use self::marker::Marker;
 use self::selection::Selection;
 use self::unit::{Loader, Tally, Unit};
 use crate::chain::{BackupInfo, Chain};
@@ -64,9 +67,9 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let manifest = chain.manifests.last().expect("invariant: the chain is not empty");
     let (backup, selection) = (manifest.info(), Selection::new(manifest, options)?);
     let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
-    let marker = selection.marker(manifest);
     let description = format!("backup {} in {destination}, run {}", backup.number, new_id());
-    let is_resumed = target.has_marker(&marker).await?;
+    let marker = Marker { name: selection.marker(manifest), description };
+    let is_resumed = target.has_marker(&marker.name).await?;
     if !is_resumed {
         // Verification may take long, so the likeliest mistake is reported before it.
         check_empty(target, &selection, &keyspaces, work).await?;
@@ -75,16 +78,16 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let files = files.cloned().collect();
     verify_files(destination, files, Depth::Checksum, work).await?;
 
-    let loader = Arc::new(Loader::new(target, &chain, work));
+    let loader = Arc::new(Loader::new(target, &chain, work, marker.clone()));
     let mut units = selection.units(&chain, work.sizes.region);
     let mut tally = Tally::default();
     if is_resumed {
         work.observer.note(&format!("Resuming the restore of backup {}: {}", backup.number, selection.scope));
-        target.set_marker(&marker, Some(&description)).await?;
+        marker.set(target).await?;
         units = unfinished(&loader, units, &keyspaces, &mut tally).await?;
     } else {
         check_empty(target, &selection, &keyspaces, work).await?;
-        target.set_marker(&marker, Some(&description)).await?;
+        marker.set(target).await?;
         work.observer.note(&format!("Restoring backup {}: {}", backup.number, selection.scope));
     }
     let is_whole = selection.scope == backup.scope && selection.range == KeyRange::default();
@@ -92,11 +95,10 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let written = async {
         tally += write(&loader, units, keyspaces, expected).await?;
         // Either another restore has run meanwhile, or the scheduler has lost its etcd keys and keyspaces.
-        if !target.has_marker_with(&marker, &description).await? {
-            target.set_marker(&marker, Some(&description)).await?;
+        if !marker.is_held(target).await? {
             check_complete(&loader, &selection, selection.units(&chain, work.sizes.region)).await?;
         }
-        target.set_marker(&marker, None).await
+        target.set_marker(&marker.name, None).await
     };
     written.await.map_err(|error| Error::Interrupted(Box::new(error)))?;
     let keyspaces = selection.keyspaces.iter().map(keyspaces::name_in_target).collect();
@@ -121,12 +123,12 @@ async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &K
 }
 
 async fn check_complete<T: Target>(loader: &Arc<Loader<T>>, selection: &Selection, units: Vec<Unit>) -> Result<()> {
-    let keyspaces = Keyspaces::find(&loader.target, &selection.keyspaces).await?;
+    let mut keyspaces = Keyspaces::find(&loader.target, &selection.keyspaces).await?;
     if unfinished(loader, units, &keyspaces, &mut Tally::default()).await?.is_empty() {
-        return Ok(());
+        keyspaces.create_missing(&loader.target, loader.work.observer.as_ref()).await?;
+        return keyspaces.restore_states(&loader.target).await;
     }
-    let reason = "restored keys or keyspaces are missing: the scheduler has lost its state during the restore";
-    Err(Error::Cluster { reason: reason.to_owned(), is_retryable: true })
+    loader.marker.fail_incomplete(&loader.target).await
 }
 
 /// Compares the target with the backup. Returns the units that lack keys, and adds the others to `tally`.
@@ -191,6 +193,8 @@ async fn write<T: Target>(
     for loaded in parallel(loader.jobs(), units, load).await? {
         tally += loaded;
     }
-    keyspaces.restore_states(target).await?;
+    if loader.marker.is_held(target).await? {
+        keyspaces.restore_states(target).await?;
+    }
     Ok(tally)
 }

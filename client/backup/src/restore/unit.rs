@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
+use super::marker::Marker;
 use crate::chain::{Chain, unix_time};
 use crate::cluster::{Retries, Target};
 use crate::error::{Error, Result};
@@ -36,6 +37,7 @@ impl std::ops::AddAssign for Tally {
 pub(super) struct Loader<T> {
     pub(super) target: T,
     pub(super) work: Work,
+    pub(super) marker: Marker,
     chain: Arc<Chain>,
     limiter: RateLimiter,
     /// For the pages that are being written: two for each job, which a single job may also use.
@@ -43,10 +45,10 @@ pub(super) struct Loader<T> {
 }
 
 impl<T: Target> Loader<T> {
-    pub(super) fn new(target: &T, chain: &Arc<Chain>, work: &Work) -> Self {
+    pub(super) fn new(target: &T, chain: &Arc<Chain>, work: &Work, marker: Marker) -> Self {
         let writes = MemoryBudget::new((work.jobs.get() as u64).saturating_mul(2 * MIB));
         let limiter = RateLimiter::new(work.rate_limit);
-        Self { target: target.clone(), work: work.clone(), chain: chain.clone(), limiter, writes }
+        Self { target: target.clone(), work: work.clone(), marker, chain: chain.clone(), limiter, writes }
     }
 
     pub(super) fn jobs(&self) -> usize {
@@ -89,13 +91,16 @@ impl<T: Target> Loader<T> {
         Ok(tally)
     }
 
-    /// Removes the expired entries from the page, and writes the others.
+    /// Removes the expired entries from the page, and writes the others while this run holds the marker.
     async fn try_write(&self, into: Dataset, page: &mut Vec<Entry>) -> Result<()> {
         // The cluster's clock decides, since this machine's may be wrong.
         let expires = page.iter().any(|entry| entry.expires_at != 0);
         let now = if expires { unix_time(self.target.timestamp().await?).as_secs() } else { 0 };
         page.retain(|entry| !entry.has_expired(now));
-        if page.is_empty() { Ok(()) } else { self.target.write(into, page, now).await }
+        if page.is_empty() || !self.marker.is_held(&self.target).await? {
+            return Ok(());
+        }
+        self.target.write(into, page, now).await
     }
 
     /// Compares the unit with the target's dataset `with`, which `description` names. Returns `None` if keys are missing.

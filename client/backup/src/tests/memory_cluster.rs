@@ -33,6 +33,8 @@ pub(super) struct Inner {
     pub(super) collects_during_scan: bool,
     /// If set, the markers and this are lost when a keyspace next changes its state, at the end of a restore.
     pub(super) lost_with_markers: Option<fn(&mut Inner)>,
+    /// If set, another run finishes the restore after the next write, and clients then leave this data.
+    pub(super) taken_over: Option<Data>,
     requests: u64,
     snapshots: BTreeMap<u64, Data>,
 }
@@ -180,6 +182,10 @@ impl Target for MemoryCluster {
             assert!(entry.expires_at == 0 || (now == state.now && entry.expires_at > now));
             state.data.insert((dataset, entry.key.clone()), entry.clone());
             state.keys_written += 1;
+        }
+        if let Some(data) = state.taken_over.take() {
+            state.markers.clear();
+            state.data = data;
         }
         Ok(())
     }

@@ -177,3 +177,15 @@ async fn a_restore_that_loses_its_marker_succeeds_only_if_nothing_else_is_lost()
         assert!(target.state().markers.is_empty());
     }
 }
+
+#[tokio::test]
+async fn a_restore_that_another_run_has_finished_does_not_overwrite_later_writes() {
+    let (source, (_, destination)) = (sample(), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    let (target, mut changed) = (MemoryCluster::new(2), source.data());
+    changed.values_mut().for_each(|entry| entry.value = "later".into());
+    target.state().taken_over = Some(changed.clone());
+    assert_fails(restore(&target, &destination, &everything()).await, "not empty");
+    assert_eq!(target.data(), changed);
+    assert!(target.state().markers.is_empty());
+}
