@@ -178,7 +178,8 @@ impl<C: SafePoints> Attempt<'_, C> {
         // Both attempts write their record and then read the other's. So either this one stops here, or its successor
         // knows the commit timestamp.
         if self.has_successor().await? {
-            return Err(Error::Refused("a later flashback of the same range has taken over".to_owned()));
+            let reason = "a later flashback of the same range has taken over; repeat this one only if that one fails";
+            return Err(Error::Undetermined(reason.to_owned()));
         }
         let unconfirmed = self.rewrite_and_open(&self.own, &self.range).await?;
         self.verify(unconfirmed).await?;
