@@ -79,10 +79,12 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (400_900, "no removal makes the quorum depend on an unreported lost log"),
         (900_559, "no swap makes two voters depend on an unreported lost log"),
         (1_000_111, "no swap makes three voters depend on a second lost log"),
+        (1_201_563, "a removal that needs a removed store does not block that store's replacement"),
         // Errors of the simulator itself.
         (502_489, "a region may wait for a replica that a full store has yet to create"),
         (801_722, "an outage ends if the newest configuration needs the store, beside a learner"),
         (803_198, "an outage ends if the newest configuration needs the store"),
+        (1_202_312, "a log is not corrupted just after its peer has responded to a quorum probe"),
     ];
     for (seed, expected) in regressions {
         swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));

@@ -68,8 +68,8 @@ impl<E: Engine> Cluster<E> {
         peer.role() == PeerRole::Learner && lags(region, peer) && self.operator(region.id()).is_some_and(is_awaited)
     }
 
-    /// An operator's next step, unless that relies on a corrupted replica. Such a replica may never vote or catch up
-    /// again, and a running operator would delay its replacement.
+    /// An operator's next step, unless that relies on a corrupted or lost replica. Such a replica may never vote or
+    /// catch up again, and a running operator would delay its replacement.
     pub(super) fn step_beside_corruption(&self, operator: &Operator, region: &RegionInfo) -> Step {
         let is_corrupted = |peer: &Peer| {
             self.stores.get(peer.store_id).is_ok_and(|store| store.damaged_regions().contains(&region.id()))
@@ -105,6 +105,9 @@ impl<E: Engine> Cluster<E> {
             let staying = || region.voters().filter(|peer| peer.id != leaving.id);
             if 2 * staying().filter(|peer| is_corrupted(peer)).count() >= staying().count().max(1) {
                 return Step::Impossible("the quorum would need a corrupted replica; retry after it has been replaced");
+            }
+            if 2 * staying().filter(|peer| !is_healthy(peer)).count() >= staying().count().max(1) {
+                return Step::Impossible("the quorum would need a removed store; retry after its replica is replaced");
             }
         }
         step

@@ -140,7 +140,7 @@ fn under_way(operator: &Operator, region: &RegionInfo, now_ms: u64) -> String {
         Step::Transfer(peer) => format!("leader transfer to store {}", peer.store_id),
         Step::Change(changes) => {
             let stores = changes.iter().filter_map(|change| change.peer).map(|peer| peer.store_id);
-            format!("conf change for {}", stores_text(stores))
+            format!("conf change for {}, which waits until most of the resulting voters respond", stores_text(stores))
         }
     };
     let origin = match operator.author {

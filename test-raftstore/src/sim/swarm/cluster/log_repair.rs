@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use proto::raft_serverpb::PeerState;
 use raftstore::Engines;
 use raftstore::store::repair::reset_log;
+use scheduler::state::OperatorKind;
 use storage::engine::mem::MemFault;
 
 use super::{Pace, is_dispensable, note, replicas_in};
@@ -16,6 +17,7 @@ use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::extension::Workload;
 use crate::sim::finish::Stage;
+use crate::sim::operator::OPERATOR;
 use crate::sim::stages::is_injected;
 use crate::sim::store::SimStore;
 use crate::verdict::FailureKind;
@@ -33,7 +35,11 @@ impl LogRepair {
             false => Vec::new(),
         };
         let store = *self.0.rng.pick(&stores)?;
-        let is_settled = sim.stores.values().all(|store| store.running.is_some())
+        // A peer that has just responded to a leader's probe may be part of the next quorum.
+        let may_probe = sim.outstanding.keys().any(|call| call.client == OPERATOR)
+            && sim.scheduler.running_operators().iter().any(|(_, kind)| *kind != OperatorKind::Split);
+        let is_settled = !may_probe
+            && sim.stores.values().all(|store| store.running.is_some())
             && sim.view.peers.values().all(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
         (is_settled && is_dispensable(sim, store)).then_some(store)
     }
