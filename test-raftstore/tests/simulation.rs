@@ -85,6 +85,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (801_722, "an outage ends if the newest configuration needs the store, beside a learner"),
         (803_198, "an outage ends if the newest configuration needs the store"),
         (1_202_312, "a log is not corrupted just after its peer has responded to a quorum probe"),
+        (1_301_366, "with two replicas, an outage ends if a restarted scheduler waits for the store"),
     ];
     for (seed, expected) in regressions {
         swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));

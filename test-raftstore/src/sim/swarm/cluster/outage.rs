@@ -2,7 +2,7 @@
 //!
 //! It fails at a random time, or while it leads a region in the middle of a merge. Before that, replication to other
 //! stores stalls now and then, so that the survivors' logs differ. The store returns when the checks have passed, or
-//! as soon as some region has no quorum without it.
+//! as soon as some region has no quorum without it, or the scheduler must wait for it.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
 use raftstore::membership::conf_state;
 use raftstore::region::peer_on_store;
-use scheduler::state::OperatorKind;
+use scheduler::state::{Error, OperatorKind};
 
 use super::super::run::Run;
 use super::{Pace, is_dispensable, note, replicas_in};
@@ -79,7 +79,13 @@ fn is_needed(sim: &Simulation, store: u64) -> bool {
         let halves = [state.voters, state.voters_outgoing];
         own.is_some_and(|own| halves.iter().any(|voters| voters.len() <= 2 && voters.contains(&own.id)))
     };
-    !is_dispensable(sim, store) || sim.newest_regions().iter().any(needs_it)
+    // With fewer than three replicas, a restarted scheduler allocates no ids until every store has reported.
+    let blocks_ids = sim.scheduler.wanted_replicas() < 3
+        && matches!(
+            sim.scheduler.call(|cluster| cluster.check_heard()),
+            Some(Err(Error::StoresNotHeard { stores })) if stores == [store]
+        );
+    blocks_ids || !is_dispensable(sim, store) || sim.newest_regions().iter().any(needs_it)
 }
 
 impl Workload for Outage {
