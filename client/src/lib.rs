@@ -41,6 +41,7 @@
 mod backoff;
 mod change_feed;
 mod cluster;
+mod cluster_health;
 mod connection;
 mod discovery;
 mod error;

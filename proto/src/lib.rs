@@ -30,6 +30,9 @@ pub use extended::Extended;
 /// The `caller_component` with which the cluster's own GC advances the safe point. Any other caller is an application that manages it.
 pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
 
+/// The prefix of the etcd keys that mark unfinished restores.
+pub const RESTORE_MARKER_PREFIX: &str = "/tinykv/restore/";
+
 /// The user agent of a connection whose requests a scheduler follower forwards to its leader.
 pub const FORWARDING_USER_AGENT: &str = "tinykv-forwarding";
 
@@ -43,6 +46,10 @@ pub const WAS_FORWARDED: &str = "tinykv-forwarded";
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/cdcpb.rs"]
 pub mod cdcpb;
+/// The replica consistency check.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/checkpb.rs"]
+pub mod checkpb;
 /// Requests of SQL layers.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/coprocessor.rs"]
@@ -63,6 +70,10 @@ pub mod etcdserverpb;
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/featurepb.rs"]
 pub mod featurepb;
+/// The stores' health reports, and the cluster's problems.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/healthpb.rs"]
+pub mod healthpb;
 /// The keyspaces of API V2.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/keyspacepb.rs"]

@@ -65,6 +65,7 @@ pub mod expiry;
 #[cfg(test)]
 mod fixture;
 pub mod flashback;
+pub mod health;
 pub mod keys;
 pub mod lease;
 pub mod log_writer;

@@ -18,6 +18,11 @@ impl StoreMeta {
         };
     }
 
+    /// Whether a region is frozen for a merge.
+    pub(crate) fn is_merge_source(&self, region_id: u64) -> bool {
+        self.merge_targets.contains_key(&region_id)
+    }
+
     /// Whether a frozen region waits to merge into this one.
     pub(crate) fn is_merge_target(&self, region_id: u64) -> bool {
         self.merge_targets.values().any(|target_id| *target_id == region_id)

@@ -8,6 +8,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod clock;
+mod cluster_health;
 pub mod config;
 #[cfg(feature = "rocksdb")]
 pub mod data_dir;

@@ -1,6 +1,6 @@
 //! Responses of `pdpb.PD` and of our own services: all of them carry a header, and clients crash on one that does not.
 
-use proto::{featurepb, operatorpb, pdpb};
+use proto::{featurepb, healthpb, operatorpb, pdpb};
 
 /// A response whose header can be set.
 pub(crate) trait Reply: Default {
@@ -76,3 +76,4 @@ replies!(
 );
 
 replies!(featurepb: FeaturesResponse);
+replies!(healthpb: ReportHealthResponse);

@@ -15,6 +15,7 @@ use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::featurepb::features_server::FeaturesServer;
+use proto::healthpb::health_server::HealthServer as ClusterHealthServer;
 use proto::keyspacepb::keyspace_server::KeyspaceServer;
 use proto::keyspacepb::keyspaceadmin_server::KeyspaceAdminServer;
 use proto::memberpb::members_server::MembersServer;
@@ -38,6 +39,7 @@ use tonic_health::pb::health_server::HealthServer;
 
 use self::gate::{Gate, Started};
 use super::clock::Clock;
+use super::cluster_health::{self, HealthService};
 use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, Links, ToLeader};
 use super::features::FeatureService;
@@ -133,6 +135,7 @@ pub async fn serve<E: Engine>(
     opener.send_replace(Some(Arc::new(services(&node, &options, stopped))));
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
 
+    tokio::spawn(cluster_health::tick(node.clone()));
     tokio::spawn(etcd::end_leases(node.clone()));
     let shutdown = async {
         shutdown.await;
@@ -157,6 +160,7 @@ pub async fn serve<E: Engine>(
 fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: watch::Receiver<bool>) -> Started {
     let pd = PdServer::new(PdService(node.clone()));
     let features = FeaturesServer::new(FeatureService(node.clone()));
+    let health = ClusterHealthServer::new(HealthService(node.clone()));
     let keyspaces = KeyspaceServer::new(KeyspaceService(node.clone()));
     // Links use the file descriptors that are budgeted for SST files, of which a scheduler has few.
     let links = Links::new(options.security.clone(), FileBudget::of_process().connections() / 4);
@@ -165,6 +169,7 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
         .add_service(OperatorsServer::new(OperatorService(node.clone())))
         .add_service(ToLeader::new(node.clone(), links.clone(), features).only_if(is_forwarded))
         .add_service(ToLeader::new(node.clone(), links.clone(), keyspaces).only_if(is_forwarded))
+        .add_service(ToLeader::new(node.clone(), links.clone(), health).only_if(is_forwarded))
         .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
         .add_service(MembersServer::new(MemberService(node.clone())))
         .add_service(ResourceManagerServer::new(ResourceGroups(node.clone())))

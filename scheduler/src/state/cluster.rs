@@ -11,6 +11,7 @@ use storage::{Cf, Durability, Engine, WriteBatch};
 use super::error::{Error, Result};
 use super::features::Features;
 use super::gc::{GcState, SafePoints, ServiceSafePoint};
+use super::health::Monitor;
 use super::ids::IdAllocator;
 use super::keyspaces::Keyspaces;
 use super::limits::MAX_REPLICAS;
@@ -56,6 +57,7 @@ pub struct Cluster<E> {
     pub(super) bootstrapped: bool,
     pub(super) safe_points: SafePoints,
     pub(super) features: Features,
+    pub(super) monitor: Monitor,
     pub(super) operators: Operators,
     /// What is done by itself.
     pub(super) schedule: Schedule,
@@ -94,6 +96,7 @@ impl<E: Engine> Cluster<E> {
             stores: StoreRegistry::load(records.load_all(records::STORES)?, &silence::load(&records)?),
             features: Features::load(&records)?,
             keyspaces: Keyspaces::load(&records, &regions)?,
+            monitor: Monitor::new(&regions),
             regions,
             admit: RegionTree::admit,
             bootstrapped: records.exists(records::BOOTSTRAPPED)?,

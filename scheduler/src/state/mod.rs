@@ -11,6 +11,7 @@ pub mod etcd;
 mod external_ts;
 mod features;
 mod gc;
+pub mod health;
 mod hearing;
 mod ids;
 mod keyspaces;

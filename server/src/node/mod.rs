@@ -15,6 +15,7 @@ mod features;
 mod forwarding;
 mod garbage;
 mod guard;
+mod health;
 mod inbox;
 mod load;
 mod member_status;

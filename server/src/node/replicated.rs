@@ -163,6 +163,13 @@ pub async fn serve<E: Engine>(
         log: log.clone(),
     };
     tokio::spawn(reporter.run(servers_stop.clone()));
+    tokio::spawn(super::health::run(
+        ident.store_id,
+        router.clone(),
+        scheduler.clone(),
+        servers_stop.clone(),
+        log.clone(),
+    ));
     let feeds = change_feed::Parts {
         cluster_id: ident.cluster_id,
         kv,

@@ -14,6 +14,7 @@ mod links;
 mod local;
 mod meta_storage;
 mod queue;
+mod restore_markers;
 mod route;
 mod tidb_version;
 mod to_leader;

@@ -1,23 +1,26 @@
-//! What people should look at: stores and regions that are not as they should be, and what helps.
+//! The part of [`crate::state::health`] that concerns stores and the placement of regions.
 //!
-//! It decides nothing. What is said of regions comes from [`super::repair`], so nobody is sent to do what the scheduler does by itself.
+//! It decides nothing. It consults [`super::repair`], so a remedy neither asks for what the scheduler does by itself
+//! nor promises what it cannot do.
+
+mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::metapb::Peer;
 use storage::Engine;
 
-use super::super::cluster::Cluster;
-use super::super::error::{counted, stores_text};
-use super::super::region::RegionInfo;
-use super::super::stores::StoreInfo;
-use super::repair::{Obstacle, Verdict, check};
+use self::regions::regions_text;
 use super::view::{Health, View};
+use crate::state::error::{counted, stores_text};
+use crate::state::health::Severity::{Notice, Warning};
+use crate::state::health::{HealthProblem, Kind, Subject};
+use crate::state::{Cluster, StoreInfo};
 
 /// A store with less room gets no more replicas, and will soon refuse writes.
 const LITTLE_BYTES: u64 = 1 << 30;
-/// Regions that a sentence names.
-const NAMED: usize = 5;
+/// The regions of a store that are inspected to tell whether its replicas can be rebuilt.
+const SAMPLED_REGIONS: usize = 1_000;
+const REPAIR_IS_OFF: &str = "Repair is off: tinykv-ctl scheduler set repair on";
 
 /// Something that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,126 +42,72 @@ pub struct Condition {
     pub problems: Vec<Problem>,
 }
 
+impl From<HealthProblem> for Problem {
+    fn from(problem: HealthProblem) -> Self {
+        Self { heals: problem.heals(), what: problem.cause, remedy: problem.remedy }
+    }
+}
+
 impl<E: Engine> Cluster<E> {
-    /// Looks at all stores, and at the first `regions` regions.
+    /// [`Cluster::store_states`], and [`Cluster::problems`] as text. Inspects the placement of the first `regions` regions.
     pub fn condition(&self, regions: usize) -> Condition {
-        let view = self.view();
-        let stores = view.stores().map(|store| (store.id, name(store.health))).collect();
-        if !self.bootstrapped {
-            let (there, needed) = (view.stores().filter(|store| store.health == Health::Up).count(), view.replicas);
-            let what =
-                format!("The cluster is not bootstrapped yet: it needs {} and has {there}.", counted(needed, "store"));
-            let problem =
-                wrong(what, "Start more stores with tinykv-server --scheduler and the address of this scheduler.");
-            return Condition { stores, problems: vec![problem] };
-        }
-        let mut problems = self.problems_of_regions(&view, regions);
-        problems.extend(self.stores.iter().flat_map(|store| self.problems_of(&view, store)));
-        problems.extend(self.regions.stores().into_iter().filter(|id| self.stores.get(*id).is_err()).map(|id| {
-            wrong(
-                format!("Store {id} holds replicas, but is not registered with the scheduler."),
-                &format!("Start it. If it is permanently lost: tinykv-ctl store remove {id} --force"),
-            )
-        }));
-        problems.extend(self.problems_of_links(&view));
-        problems.extend(self.problems_of_features());
+        let mut problems: Vec<Problem> = self.problems_within(regions).into_iter().map(Problem::from).collect();
         problems.sort_by_key(|problem| problem.heals);
-        Condition { stores, problems }
+        Condition { stores: self.store_states(), problems }
     }
 
-    fn problems_of_regions(&self, view: &View<'_>, limit: usize) -> Vec<Problem> {
-        let [mut gone, mut lost, mut left, mut damaged, mut stuck, mut waiting] = <[Named; 6]>::default();
-        let mut wanted = BTreeSet::new();
-        for region in self.regions.iter().take(limit) {
-            let is_good = |store_id| !self.is_damaged(store_id, region);
-            match check(view, region) {
-                // It goes on already, and its lost replicas are to be replaced.
-                _ if view.is_given_up(region) && is_led(view, region) => waiting.add(region),
-                _ if view.is_given_up(region) => {
-                    let is_gone = |peer: &Peer| view.health(peer.store_id) == Health::Gone;
-                    // All stores are asked what they have: what was committed may be nowhere else.
-                    let silent = || view.stores().map(|store| store.id).filter(|id| is_silent(view, *id));
-                    match silent().next() {
-                        _ if region.meta.peers.iter().all(is_gone) => gone.add(region),
-                        None => left.add(region),
-                        Some(_) => {
-                            wanted.extend(silent());
-                            lost.add(region);
-                        }
-                    }
-                }
-                _ if !region.has_majority(|store_id| answers(view, store_id)) => {
-                    wanted.extend(region.meta.peers.iter().map(|peer| peer.store_id).filter(|id| is_silent(view, *id)));
-                    lost.add(region);
-                }
-                _ if !region.has_majority(is_good) => damaged.add(region),
-                Verdict::Wait(Obstacle::NoPlace) => stuck.add(region),
-                Verdict::Wait(_) | Verdict::Order(..) => waiting.add(region),
-                Verdict::Fine => {}
-            }
+    /// Each store's state, as in [`Condition::stores`].
+    pub fn store_states(&self) -> BTreeMap<u64, &'static str> {
+        let view = self.view();
+        view.stores().map(|store| (store.id, name(self.shown_health(&view, store.id)))).collect()
+    }
+
+    /// Operators learn of a silent store sooner than placement reacts to it.
+    fn shown_health(&self, view: &View<'_>, store_id: u64) -> Health {
+        match view.health(store_id) {
+            Health::Up if !self.is_reporting(store_id) => Health::Silent,
+            health => health,
         }
-        let mut problems = Vec::new();
-        if gone.count > 0 {
-            problems.push(wrong(
-                format!(
-                    "{gone} without any replica: all replicas were on removed stores. The affected keys are \
-                     unavailable."
-                ),
-                "Other stores may have old copies in quarantine: tinykv-ctl quarantine list --data DIR",
-            ));
+    }
+
+    pub(in crate::state) fn placement_problems(&self, regions: usize) -> Vec<HealthProblem> {
+        let view = self.view();
+        if !self.bootstrapped {
+            let (there, needed) = (view.stores().filter(|store| store.health == Health::Up).count(), view.replicas);
+            let cause =
+                format!("The cluster is not bootstrapped yet: it needs {} and has {there}.", counted(needed, "store"));
+            let remedy = "Start more stores with tinykv-server --scheduler and the address of this scheduler.";
+            return vec![HealthProblem::new(Kind::NotBootstrapped, Warning, Subject::Cluster, cause, remedy)];
         }
-        if lost.count > 0 {
-            problems.push(wrong(
-                format!("{lost} without a quorum: the affected keys cannot be read or written."),
-                &format!(
-                    "Restart {}. If a store is permanently lost: tinykv-ctl store remove ID --force --accept-loss",
-                    stores_text(&wanted)
-                ),
-            ));
-        }
-        if left.count > 0 {
-            problems.push(heals(
-                format!(
-                    "{left} with most replicas lost: the surviving replicas resume automatically within a few minutes."
-                ),
-                "If a region does not resume, start or remove every store that is down. If its surviving replicas \
-                 missed a split, its keys stay unavailable.",
-            ));
-        }
-        if damaged.count > 0 {
-            problems.push(wrong(
-                format!("{damaged} with most replicas corrupted: too few healthy replicas remain to replace them all."),
-                "If the affected keys cannot be read, stop the corrupted stores and remove them: tinykv-ctl store \
-                 remove ID --force --accept-loss",
-            ));
-        }
-        if stuck.count > 0 {
-            let what = format!(
-                "{stuck} with fewer than {}, and no store can take another one.",
-                counted(view.replicas, "healthy replica")
-            );
-            problems.push(wrong(what, "Add a store, or start those that are down."));
-        }
-        if waiting.count > 0 {
-            let what = format!(
-                "{waiting} awaiting repair, with a target of {} per region.",
-                counted(view.replicas, "healthy replica")
-            );
-            problems.push(match self.schedule.repair {
-                true => heals(what, "No action needed: the scheduler repairs this automatically."),
-                false => wrong(what, "Repair is off: tinykv-ctl scheduler set repair on"),
-            });
-        }
+        let mut problems = self.region_problems(&view, regions);
+        let live = self.stores.iter().filter(|store| !store.is_tombstone());
+        // `None` is the minimum, so this is empty unless every store is overdue.
+        problems.extend(live.map(|store| self.monitor.overdue_ms(store)).min().flatten().map(all_stores_silent));
+        problems.extend(self.stores.iter().flat_map(|store| self.problems_of(&view, store)));
+        problems.extend(self.regions.stores().into_iter().filter(|id| self.stores.get(*id).is_err()).map(|id| {
+            HealthProblem::new(
+                Kind::StoreUnregistered,
+                Warning,
+                Subject::Store(id),
+                format!("Store {id} holds replicas, but is not registered with the scheduler."),
+                format!("Start it. If it is permanently lost: tinykv-ctl store remove {id} --force"),
+            )
+        }));
+        problems.extend(self.problems_of_links());
+        problems.extend(self.problems_of_features());
         problems
     }
 
-    fn problems_of_links(&self, view: &View<'_>) -> Vec<Problem> {
+    fn problems_of_links(&self) -> Vec<HealthProblem> {
         let mut receivers = BTreeMap::<u64, BTreeSet<u64>>::new();
-        for (receiver, sender) in self.broken_links().filter(|(to, from)| answers(view, *to) && answers(view, *from)) {
-            receivers.entry(sender).or_default().insert(receiver);
+        for (to, from) in self.broken_links().filter(|(to, from)| self.is_reporting(*to) && self.is_reporting(*from)) {
+            receivers.entry(from).or_default().insert(to);
         }
         let problem = |(sender, receivers)| {
-            wrong(
+            HealthProblem::new(
+                Kind::LinkBroken,
+                Warning,
+                Subject::Store(sender),
                 format!("Store {sender} is running, but its Raft messages do not reach {}.", stores_text(&receivers)),
                 "The stores' logs name the cause. Check the network and the certificates, and upgrade any store of \
                  release 97be2a8.",
@@ -167,17 +116,17 @@ impl<E: Engine> Cluster<E> {
         receivers.into_iter().map(problem).collect()
     }
 
-    fn problems_of_features(&self) -> Vec<Problem> {
+    fn problems_of_features(&self) -> Vec<HealthProblem> {
         let mut problems = Vec::new();
         let (ids, remedy) = self.unsplittable_regions();
-        let mut oversized = Named::default();
-        ids.iter().filter_map(|id| self.regions.get(*id)).for_each(|region| oversized.add(region));
-        if oversized.count > 0 {
-            let what = format!(
-                "{oversized} above the size limit and not split: the raw keys share their first eight bytes, and exact \
-                 splits are off."
+        let ids: Vec<u64> = ids.into_iter().filter(|id| self.regions.get(*id).is_some()).collect();
+        if !ids.is_empty() {
+            let cause = format!(
+                "{} above the size limit and not split: the raw keys share their first eight bytes, and exact splits \
+                 are off.",
+                regions_text(&ids)
             );
-            problems.push(wrong(what, remedy));
+            problems.push(HealthProblem::new(Kind::RegionOversized, Warning, Subject::Regions(ids), cause, remedy));
         }
         let outdated = self.outdated_members().unwrap_or_default();
         if self.is_partly_upgraded() && !outdated.is_empty() {
@@ -188,9 +137,12 @@ impl<E: Engine> Cluster<E> {
                 false if self.cluster_format() < proto::format::THIRD => "region merges are off",
                 false => "a scheduler recovery would discard all history",
             };
-            problems.push(wrong(
+            problems.push(HealthProblem::new(
+                Kind::UpgradeIncomplete,
+                Warning,
+                Subject::Cluster,
                 format!("The upgrade is incomplete: {features}."),
-                &format!("Upgrade or remove {}.", outdated.join(", ")),
+                format!("Upgrade or remove {}.", outdated.join(", ")),
             ));
         }
         problems
@@ -203,66 +155,109 @@ impl<E: Engine> Cluster<E> {
         let last_ms = there().map(|store| store.last_heartbeat_ms.unwrap_or_default().max(since_ms)).max()?;
         let patience_ms = 2 * there().map(StoreInfo::longest_silence_ms).min()?;
         let silent_ms = now_ms.saturating_sub(last_ms);
-        let what = format!(
-            "No store has sent a heartbeat for {} s: the store states shown may be outdated.",
-            silent_ms / 1000
-        );
-        (silent_ms >= patience_ms)
-            .then(|| wrong(what, "Start the stores, or check their network connection to this scheduler."))
+        (silent_ms >= patience_ms).then(|| all_stores_silent(silent_ms).into())
     }
 
-    fn is_damaged(&self, store_id: u64, region: &RegionInfo) -> bool {
-        self.stores.get(store_id).is_ok_and(|store| store.damaged_regions().contains(&region.id()))
-    }
-
-    fn problems_of(&self, view: &View<'_>, store: &StoreInfo) -> Vec<Problem> {
-        let (id, regions) = (store.meta.id, self.regions.load_of(store.meta.id).region_count);
-        let (silent, limit) = (store.silent_ms() / 1000, store.patience_ms(self.max_down_ms()) / 1000);
-        let mut problems = Vec::new();
-        match view.health(id) {
-            Health::Silent => problems.push(wrong(
-                format!("Store {id} at {} is disconnected. Its last heartbeat was {silent} s ago.", store.meta.address),
-                &format!("Restart it. After {limit} s without a heartbeat, its replicas are rebuilt on other stores."),
-            )),
-            Health::Down if regions > 0 => problems.push(heals(
-                format!(
-                    "Store {id} at {} is down. Replicas still to be rebuilt elsewhere: {regions}.",
-                    store.meta.address
-                ),
-                "No action needed: the scheduler rebuilds them. If the store returns, it receives replicas again.",
-            )),
-            Health::Down => problems.push(wrong(
-                format!("Store {id} at {} is down, and no longer holds any replicas.", store.meta.address),
-                &format!("Restart it, or remove it permanently: tinykv-ctl store remove {id}"),
-            )),
-            Health::Leaving => problems.push(heals(
-                format!("Store {id} is being removed. Replicas still to be moved: {regions}."),
-                &format!("No action needed. To cancel the removal: tinykv-ctl store cancel-removal {id}"),
-            )),
-            Health::Up | Health::Gone => {}
+    /// Why some replicas of a store cannot be rebuilt on other stores.
+    fn rebuild_obstacle(&self, view: &View<'_>, store_id: u64) -> Option<&'static str> {
+        let regions = || self.regions.all_on_store(store_id).take(SAMPLED_REGIONS);
+        if regions().any(|region| !view.is_given_up(region) && !region.has_majority(|id| self.is_reporting(id))) {
+            return Some("Replicas cannot be rebuilt elsewhere while their regions lack a quorum.");
         }
+        // A region with a surplus peer already has the replacement.
+        let mut unreplaced = regions().filter(|region| region.meta.peers.len() <= view.replicas);
+        if unreplaced.any(|region| view.place_for(region, Some(store_id)).is_none()) {
+            return Some("No other store can take its replicas: to have them rebuilt, add a store.");
+        }
+        (!self.schedule.repair && regions().next().is_some()).then_some(REPAIR_IS_OFF)
+    }
+
+    /// The problem of a store that is not up.
+    fn state_problem(&self, view: &View<'_>, store: &StoreInfo) -> Option<HealthProblem> {
+        let (id, address) = (store.meta.id, &store.meta.address);
+        let regions = self.regions.load_of(id).region_count;
+        let problem = |kind, severity, cause: String, remedy: &str| {
+            Some(HealthProblem::new(kind, severity, Subject::Store(id), cause, remedy))
+        };
+        match self.shown_health(view, id) {
+            Health::Up | Health::Gone => None,
+            Health::Silent => {
+                let silent = self.monitor.overdue_ms(store).unwrap_or_default().max(store.silent_ms()) / 1000;
+                let limit = store.patience_ms(self.max_down_ms()) / 1000;
+                let cause = format!("Store {id} at {address} is disconnected. Its last heartbeat was {silent} s ago.");
+                let rebuild = format!("After {limit} s without a heartbeat, its replicas are rebuilt on other stores.");
+                let outlook = self.rebuild_obstacle(view, id).unwrap_or(&rebuild);
+                problem(
+                    Kind::StoreDisconnected,
+                    Warning,
+                    cause,
+                    &format!("Restart it, and read its log if it exits. {outlook}"),
+                )
+            }
+            Health::Down if regions == 0 => problem(
+                Kind::StoreDown,
+                Warning,
+                format!("Store {id} at {address} is down, and no longer holds any replicas."),
+                &format!("Restart it, or remove it permanently: tinykv-ctl store remove {id}"),
+            ),
+            Health::Down => {
+                let cause =
+                    format!("Store {id} at {address} is down. Replicas still to be rebuilt elsewhere: {regions}.");
+                let rebuild = "No action needed: the scheduler rebuilds them. If the store returns, it receives \
+                               replicas again.";
+                match self.rebuild_obstacle(view, id) {
+                    Some(obstacle) => problem(Kind::StoreDown, Warning, cause, &format!("Restart it. {obstacle}")),
+                    None => problem(Kind::StoreDown, Notice, cause, rebuild),
+                }
+            }
+            Health::Leaving if regions == 0 => problem(
+                Kind::StoreRemoving,
+                Notice,
+                format!("Store {id} holds no replicas, and is removed once every region has reported a leader."),
+                &format!(
+                    "If this lasts, restore the regions without a leader, or stop the store and run: tinykv-ctl store \
+                     remove {id} --force"
+                ),
+            ),
+            Health::Leaving => {
+                let cause = format!("Store {id} is being removed. Replicas still to be moved: {regions}.");
+                let cancel = format!("No action needed. To cancel the removal: tinykv-ctl store cancel-removal {id}");
+                match self.rebuild_obstacle(view, id) {
+                    Some(obstacle) => problem(Kind::StoreRemoving, Warning, cause, obstacle),
+                    None => problem(Kind::StoreRemoving, Notice, cause, &cancel),
+                }
+            }
+        }
+    }
+
+    fn problems_of(&self, view: &View<'_>, store: &StoreInfo) -> Vec<HealthProblem> {
+        let id = store.meta.id;
+        let mut problems = Vec::from_iter(self.state_problem(view, store));
         let damaged = store.damaged_regions().len();
         if damaged > 0 && !store.is_tombstone() {
-            let what =
+            let cause =
                 format!("Store {id} has {}, which the scheduler is replacing.", counted(damaged, "corrupted replica"));
-            problems
-                .push(heals(what, "Check the store's disk: a disk that has corrupted data is likely to do so again."));
+            let remedy = "Check the store's disk: a disk that has corrupted data is likely to do so again.";
+            problems.push(HealthProblem::new(Kind::ReplicaCorrupted, Notice, Subject::Store(id), cause, remedy));
         }
         let free = store.stats.as_ref().filter(|stats| stats.capacity > 0).map(|stats| stats.available);
         if let Some(free) = free.filter(|free| *free < LITTLE_BYTES && view.health(id) == Health::Up) {
-            let what = format!("Store {id} has {} MiB of free disk space, and receives no new replicas.", free >> 20);
-            problems.push(wrong(what, "Free up disk space, or add a store."));
+            let cause = format!("Store {id} has {} MiB of free disk space, and receives no new replicas.", free >> 20);
+            let remedy = "Free up disk space, or add a store.";
+            problems.push(HealthProblem::new(Kind::LowDisk, Warning, Subject::Store(id), cause, remedy));
         }
         problems
     }
 }
 
-fn wrong(what: String, remedy: &str) -> Problem {
-    Problem { what, remedy: remedy.to_owned(), heals: false }
-}
-
-fn heals(what: String, remedy: &str) -> Problem {
-    Problem { heals: true, ..wrong(what, remedy) }
+fn all_stores_silent(silent_ms: u64) -> HealthProblem {
+    HealthProblem::new(
+        Kind::StoresSilent,
+        Warning,
+        Subject::Cluster,
+        format!("No store has sent a heartbeat for {} s: the store states shown may be outdated.", silent_ms / 1000),
+        "Start the stores, or check their network connection to this scheduler.",
+    )
 }
 
 fn name(health: Health) -> &'static str {
@@ -272,42 +267,5 @@ fn name(health: Health) -> &'static str {
         Health::Leaving => "Offline",
         Health::Down => "Down",
         Health::Gone => "Tombstone",
-    }
-}
-
-fn answers(view: &View<'_>, store_id: u64) -> bool {
-    matches!(view.health(store_id), Health::Up | Health::Leaving)
-}
-
-fn is_led(view: &View<'_>, region: &RegionInfo) -> bool {
-    region.leader.is_some_and(|leader| answers(view, leader.store_id))
-}
-
-/// Might it answer again?
-fn is_silent(view: &View<'_>, store_id: u64) -> bool {
-    matches!(view.health(store_id), Health::Silent | Health::Down)
-}
-
-/// Some regions: how many, and the first of them by name.
-#[derive(Default)]
-struct Named {
-    count: usize,
-    first: Vec<String>,
-}
-
-impl Named {
-    fn add(&mut self, region: &RegionInfo) {
-        self.count += 1;
-        if self.first.len() < NAMED {
-            self.first.push(region.id().to_string());
-        }
-    }
-}
-
-impl std::fmt::Display for Named {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let regions = if self.count == 1 { "region" } else { "regions" };
-        let more = if self.count > self.first.len() { ", …" } else { "" };
-        write!(f, "{} {regions} ({}{more})", self.count, self.first.join(", "))
     }
 }

@@ -1,0 +1,50 @@
+//! A store's health report, from which the scheduler learns which regions serve.
+//!
+//! Owner: the driver's reporting task. Invariant: a report only reads what the peers have published, so it wakes no
+//! hibernating region and is not blocked by a hung disk.
+
+use std::collections::BTreeMap;
+
+use proto::healthpb::StoreHealth;
+use raft_core::Role;
+use storage::Engine;
+
+use crate::{batch::Router, region::has_quorum_without};
+
+/// Builds the reports of one store.
+#[derive(Debug)]
+pub struct HealthReporter {
+    store_id: u64,
+    /// The applied index of each region that the store led at the last report.
+    applied: BTreeMap<u64, u64>,
+}
+
+impl HealthReporter {
+    /// A reporter for a store that has just started.
+    pub fn new(store_id: u64) -> Self {
+        Self { store_id, applied: BTreeMap::new() }
+    }
+
+    /// The next report. The driver asks for one every second.
+    pub fn report<E: Engine>(&mut self, router: &Router<E>) -> StoreHealth {
+        let (unheard, disks) = (router.unheard_stores(), &router.meta().disks);
+        let applied_before = std::mem::take(&mut self.applied);
+        let mut report = StoreHealth { store_id: self.store_id, ..Default::default() };
+        for leader in router.statuses().into_iter().filter(|status| status.role == Role::Leader) {
+            let (region, id) = (&leader.region, leader.region.id);
+            self.applied.insert(id, leader.applied);
+            // A leader that is awake steps down when it loses its quorum. A hibernating one does not notice.
+            let has_quorum = !leader.asleep || has_quorum_without(region, |peer| unheard.contains(&peer.store_id));
+            let has_advanced = applied_before.get(&id).is_some_and(|before| *before < leader.applied);
+            let is_stalled = leader.applied < leader.last && !has_advanced;
+            if !has_quorum || is_stalled || router.meta().lock().is_merge_source(id) {
+                continue;
+            }
+            report.serving_regions.push(id);
+            if disks.is_any_short() && disks.check_write(region, &leader.peer, true).is_err() {
+                report.read_only_regions.push(id);
+            }
+        }
+        report
+    }
+}

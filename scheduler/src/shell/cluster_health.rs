@@ -1,0 +1,77 @@
+//! `healthpb.Health`, and the driver of [`crate::state::health`].
+//!
+//! Owner: the request handlers, and one task that ticks. Invariant: whoever shows problems gets the state through
+//! [`Node::with_health`], so all show the same list.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::healthpb::health_server::Health;
+use proto::healthpb::{GetHealthRequest, GetHealthResponse, ReportHealthRequest, ReportHealthResponse};
+use storage::Engine;
+use tonic::{Request, Response, Status};
+
+use super::node::{Cluster, Node};
+use super::replica::blocking;
+use crate::state::Result;
+use crate::state::health::{HealthProblem, Observations, TICK_MS};
+
+type Answer<T> = std::result::Result<Response<T>, Status>;
+
+/// Implements the service.
+pub(super) struct HealthService<E: Engine>(pub(super) Arc<Node<E>>);
+
+#[tonic::async_trait]
+impl<E: Engine> Health for HealthService<E> {
+    async fn report_health(&self, request: Request<ReportHealthRequest>) -> Answer<ReportHealthResponse> {
+        let ReportHealthRequest { header, report } = request.into_inner();
+        self.0.answer(header.as_ref(), |cluster| {
+            cluster.report_health(report.unwrap_or_default())?;
+            Ok(ReportHealthResponse::default())
+        })
+    }
+
+    async fn get_health(&self, request: Request<GetHealthRequest>) -> Answer<GetHealthResponse> {
+        self.0.check_cluster(request.get_ref().header.as_ref())?;
+        let response = self.0.with_health(|cluster, problems| GetHealthResponse {
+            header: self.0.header(None),
+            problems: problems.iter().map(HealthProblem::to_wire).collect(),
+            store_states: cluster.store_states().into_iter().map(|(id, state)| (id, state.to_owned())).collect(),
+        });
+        Ok(Response::new(match response {
+            Ok(response) => response,
+            Err(error) => GetHealthResponse { header: self.0.refuse(&error)?, ..Default::default() },
+        }))
+    }
+}
+
+impl<E: Engine> Node<E> {
+    /// Calls `show` with the state and its current problems.
+    ///
+    /// # Errors
+    /// This scheduler is not the leader, or cannot read its state.
+    pub(super) fn with_health<R>(&self, show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R) -> Result<R> {
+        let observations = Observations {
+            restore_markers: self.restore_markers()?,
+            unreachable_schedulers: self.members().0.into_iter().filter(|it| !self.hears(it.member_id)).collect(),
+            ..Observations::default()
+        };
+        self.with_cluster(|cluster| {
+            cluster.observe(observations);
+            Ok(show(cluster, cluster.problems()))
+        })
+    }
+}
+
+/// Ticks the health model whenever this scheduler leads, until it stops.
+pub(super) async fn tick<E: Engine>(node: Arc<Node<E>>) {
+    let mut stop = node.stop.clone();
+    while tokio::time::timeout(Duration::from_millis(TICK_MS), stop.wait_for(|stopped| *stopped)).await.is_err() {
+        let _not_leader = blocking(|| {
+            node.with_cluster(|cluster| {
+                cluster.tick_health();
+                Ok(())
+            })
+        });
+    }
+}

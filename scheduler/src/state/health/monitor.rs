@@ -1,0 +1,164 @@
+//! Tracks which stores report, and which regions serve.
+//!
+//! Region heartbeats prove little: a hibernating leader sends them without a quorum, and nobody reports that a leader
+//! is gone. So a region counts as serving only while some store confirms that it does.
+//!
+//! Owner: the [`Cluster`], in memory. Invariant: time passes only in ticks, so neither a clock jump nor a suspended
+//! machine makes a store or a region look dead.
+
+use std::collections::BTreeMap;
+
+use proto::healthpb::{DiskCondition, StoreHealth};
+use storage::Engine;
+
+use super::Observations;
+use crate::state::{Cluster, RegionInfo, RegionTree, Result, StoreInfo};
+
+/// The interval at which the driver calls [`Cluster::tick_health`].
+pub const TICK_MS: u64 = 1_000;
+/// How long a report confirms its regions.
+const REPORT_TTL_MS: u64 = 5_000;
+/// How long a symptom must last to be a problem. Elections, merges and restarts take less.
+const GRACE_MS: u64 = 10_000;
+/// Bounds the work of one tick. The next tick continues with the following regions.
+const REGIONS_PER_TICK: usize = 20_000;
+
+/// Why a region's keys, or those beside it, are not fully served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::state) enum Symptom {
+    /// No store confirms the region, but this scheduler has only just become the leader.
+    Unconfirmed,
+    NoLeader,
+    Closed,
+    ReadOnly,
+    Gap,
+}
+
+/// The last contact with a store.
+#[derive(Debug, Default)]
+struct Contact {
+    /// Stores of earlier releases send none, and are judged by their heartbeats.
+    report: Option<StoreHealth>,
+    /// The wall-clock time of the last heartbeat, which only serves to notice the next.
+    heartbeat_ms: Option<u64>,
+    age_ms: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(in crate::state) struct Monitor {
+    now_ms: u64,
+    contacts: BTreeMap<u64, Contact>,
+    /// Since when each region has had a symptom; 0 if it has not served since the state was loaded.
+    suspects: BTreeMap<u64, u64>,
+    next_region: u64,
+    pub(super) observations: Observations,
+}
+
+impl Monitor {
+    pub(in crate::state) fn new(regions: &RegionTree) -> Self {
+        Self { suspects: regions.iter().map(|region| (region.id(), 0)).collect(), ..Self::default() }
+    }
+
+    /// The regions that had a symptom when a tick last visited them.
+    pub(in crate::state) fn suspects(&self) -> impl Iterator<Item = u64> {
+        self.suspects.keys().copied()
+    }
+
+    /// How long a store has been silent, if its report is overdue.
+    pub(in crate::state) fn overdue_ms(&self, store: &StoreInfo) -> Option<u64> {
+        let contact = self.contacts.get(&store.meta.id)?;
+        let is_overdue = match contact.report {
+            Some(_) => contact.age_ms >= GRACE_MS,
+            None => contact.age_ms >= store.longest_silence_ms() && contact.heartbeat_ms == store.last_heartbeat_ms,
+        };
+        is_overdue.then_some(contact.age_ms)
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// Records a store's health report.
+    ///
+    /// # Errors
+    /// The store is unknown or was removed.
+    pub fn report_health(&mut self, mut report: StoreHealth) -> Result<()> {
+        self.stores.get_live(report.store_id)?;
+        report.serving_regions.sort_unstable();
+        report.read_only_regions.sort_unstable();
+        self.monitor.contacts.insert(report.store_id, Contact { report: Some(report), ..Contact::default() });
+        Ok(())
+    }
+
+    /// A store's last health report, unless it is more than a few seconds old.
+    pub fn store_health(&self, store_id: u64) -> Option<&StoreHealth> {
+        self.monitor.contacts.get(&store_id).filter(|contact| contact.age_ms < REPORT_TTL_MS)?.report.as_ref()
+    }
+
+    /// Advances the time of the health model by [`TICK_MS`]. The driver must not make up for missed ticks.
+    pub fn tick_health(&mut self) {
+        if !self.bootstrapped {
+            return;
+        }
+        self.monitor.now_ms += TICK_MS;
+        for store in self.stores.iter() {
+            let contact = self.monitor.contacts.entry(store.meta.id).or_default();
+            let has_new_heartbeat = contact.report.is_none() && contact.heartbeat_ms != store.last_heartbeat_ms;
+            contact.heartbeat_ms = store.last_heartbeat_ms;
+            contact.age_ms = if has_new_heartbeat { 0 } else { contact.age_ms + TICK_MS };
+        }
+        let mut regions = self.regions.from_id(self.monitor.next_region);
+        for region in regions.by_ref().take(REGIONS_PER_TICK) {
+            if self.symptom(region).is_some() {
+                self.monitor.suspects.entry(region.id()).or_insert(self.monitor.now_ms);
+            } else {
+                self.monitor.suspects.remove(&region.id());
+            }
+        }
+        self.monitor.next_region = regions.next().map_or(0, RegionInfo::id);
+        self.monitor.suspects.retain(|id, _| self.regions.get(*id).is_some());
+    }
+
+    /// Whether a store runs and reaches this scheduler.
+    pub(in crate::state) fn is_reporting(&self, store_id: u64) -> bool {
+        self.stores.get_live(store_id).is_ok_and(|store| {
+            !store.is_silent() && !store.is_down(self.max_down_ms()) && self.monitor.overdue_ms(store).is_none()
+        })
+    }
+
+    /// A region's current symptom, unless it is too recent to report.
+    pub(in crate::state) fn lasting_symptom(&self, region: &RegionInfo) -> Option<Symptom> {
+        let since_ms = *self.monitor.suspects.get(&region.id())?;
+        match self.symptom(region)? {
+            symptom if self.monitor.now_ms >= since_ms + GRACE_MS => Some(symptom),
+            Symptom::NoLeader if since_ms == 0 => Some(Symptom::Unconfirmed),
+            symptom => (since_ms == 0).then_some(symptom),
+        }
+    }
+
+    fn symptom(&self, region: &RegionInfo) -> Option<Symptom> {
+        let is_in = |ids: &[u64]| ids.binary_search(&region.id()).is_ok();
+        let mut reports = region.meta.peers.iter().filter_map(|peer| self.store_health(peer.store_id));
+        match reports.find(|report| report.disk() != DiskCondition::Hung && is_in(&report.serving_regions)) {
+            None if !self.is_led_by_earlier_release(region) => Some(Symptom::NoLeader),
+            _ if region.meta.is_in_flashback => Some(Symptom::Closed),
+            Some(report) if is_in(&report.read_only_regions) => Some(Symptom::ReadOnly),
+            _ => self.borders_gap(region).then_some(Symptom::Gap),
+        }
+    }
+
+    /// A leader whose store sends no health reports is assumed to serve while a quorum of the stores runs.
+    fn is_led_by_earlier_release(&self, region: &RegionInfo) -> bool {
+        region.leader.is_some_and(|leader| {
+            self.monitor.contacts.get(&leader.store_id).is_none_or(|contact| contact.report.is_none())
+                && self.is_reporting(leader.store_id)
+                && region.has_majority(|store_id| self.is_reporting(store_id))
+        })
+    }
+
+    /// Whether no region follows this one, or it is the first and leaves keys before it.
+    fn borders_gap(&self, region: &RegionInfo) -> bool {
+        let is_first = || self.regions.iter().next().is_some_and(|first| first.id() == region.id());
+        (!region.meta.end_key.is_empty() && self.regions.find(&region.meta.end_key).is_none())
+            || (!region.meta.start_key.is_empty() && is_first())
+    }
+}

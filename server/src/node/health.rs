@@ -1,0 +1,38 @@
+//! Sends the store's health report to the scheduler every second.
+//!
+//! Owner: one task per store. Invariant: it never waits for the disk, so that a hung disk can be reported.
+
+use std::time::Duration;
+
+use client::SchedulerClient;
+use raftstore::Router;
+use raftstore::health::HealthReporter;
+use slog::{Logger, debug};
+use storage::Engine;
+
+use crate::stop::StopSignal;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Reports until `stop`.
+pub(super) async fn run<E: Engine>(
+    store_id: u64,
+    router: Router<E>,
+    scheduler: SchedulerClient,
+    stop: StopSignal,
+    log: Logger,
+) {
+    let report_forever = async {
+        let mut reporter = HealthReporter::new(store_id);
+        loop {
+            if let Err(error) = scheduler.report_health(reporter.report(&router)).await {
+                debug!(log, "cannot send the health report"; "error" => %error);
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        () = report_forever => {}
+        () = stop.stopped() => {}
+    }
+}
