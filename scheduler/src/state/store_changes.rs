@@ -136,7 +136,7 @@ impl<E: Engine> Cluster<E> {
         }
         match store.stats.as_ref().map_or(0, |stats| stats.region_count) {
             0 => Ok(()),
-            _ if store.is_down(self.max_down_ms()) => Ok(()),
+            _ if store.is_down(self.max_down_ms()) || self.is_empty_store(store) => Ok(()),
             held => Err(Error::invalid(format!(
                 "store {id} reports {} that no region leader has reported yet: try again in a minute, or, if the \
                  store is stopped, discard its data with --force",

@@ -112,13 +112,40 @@ fn a_store_is_removed_only_if_it_says_itself_that_it_is_empty() {
     let mut park = park();
     park.settle();
     park.cluster.remove_store(2, false, park.now_ms).unwrap();
-    // The last that was heard of it, it had regions; nobody knows whether they are gone.
     park.alive.remove(&2);
-    park.wait(300);
+    for _ in 0..30 {
+        let stats = StoreStats { store_id: 2, region_count: 1, ..Default::default() };
+        park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
+        park.round();
+    }
     assert_eq!(park.cluster.regions().load_of(2).region_count, 0);
     assert!(!park.cluster.stores().get(2).unwrap().is_tombstone());
-    park.wait(DOWN);
-    assert!(park.cluster.stores().get(2).unwrap().is_tombstone(), "it does not come back");
+}
+
+#[test]
+fn the_removal_of_a_dead_store_ends_with_its_last_replica() {
+    let mut park = Park::new(3, 4, &[vec![1, 2, 3]]).on();
+    park.alive.remove(&2);
+    park.cluster.remove_store(2, false, park.now_ms).unwrap();
+    while park.cluster.regions().load_of(2).region_count > 0 {
+        assert!(!park.cluster.stores().get(2).unwrap().is_tombstone() && park.now_ms < 1_100_000);
+        park.round();
+    }
+    park.succeed();
+    park.look();
+    assert!(!park.cluster.stores().get(2).unwrap().is_tombstone(), "no region leader has confirmed the map");
+    park.wait(20);
+    assert!(park.cluster.stores().get(2).unwrap().is_tombstone());
+}
+
+#[test]
+fn a_dead_store_whose_replicas_were_moved_is_removed_without_force() {
+    let mut park = Park::new(3, 4, &[vec![1, 2, 3]]);
+    park.alive.remove(&2);
+    park.cluster.add_operator(1, OperatorKind::MovePeer { from: 2, to: 4 }, park.now_ms).unwrap();
+    park.settle();
+    assert_eq!(park.cluster.remove_store(2, false, park.now_ms).unwrap(), 0);
+    assert!(park.cluster.stores().get(2).unwrap().is_tombstone());
 }
 
 #[test]

@@ -50,14 +50,15 @@ impl<E: Engine> Cluster<E> {
 
     /// Has the store certainly no replica that anybody needs? The regions say so, all of them, as their leaders know them now; and so does the store, if
     /// it can still speak.
-    fn is_empty_store(&self, store: &StoreInfo) -> bool {
+    pub(in super::super) fn is_empty_store(&self, store: &StoreInfo) -> bool {
         if self.regions.load_of(store.meta.id).region_count > 0 {
             return false;
         }
-        let is_down = store.is_down(self.max_down_ms());
+        // Its last heartbeat predates the moves. `max-store-down-seconds` delays rebuilds, but none is left to do.
+        let is_disconnected = store.is_silent() || store.is_down(self.max_down_ms());
         let says_so = store.stats.as_ref().is_some_and(|stats| stats.region_count == 0);
         let comes = |operator: &super::super::Operator| operator.kind.comes_to() == Some(store.meta.id);
-        if !(is_down || says_so) || self.operators.running().any(|(_, operator)| comes(operator)) {
+        if !(is_disconnected || says_so) || self.operators.running().any(|(_, operator)| comes(operator)) {
             return false;
         }
         let regions: Vec<&RegionInfo> = self.regions.iter().collect();
