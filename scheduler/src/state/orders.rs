@@ -181,7 +181,8 @@ impl<E: Engine> Cluster<E> {
             let told = self.operators.running.get(&region_id)?.told.clone();
             let (_, order) = self.order_now(region_id, now_ms)?;
             let operator = self.operators.running.get(&region_id);
-            operator.is_none_or(|operator| operator.told != told).then_some(order)
+            let is_for_keyspace = told.is_none() && order.split_region.is_some();
+            (is_for_keyspace || operator.is_none_or(|operator| operator.told != told)).then_some(order)
         };
         let mut orders: Vec<_> = regions.into_iter().filter_map(&mut new_order).collect();
         orders.extend(self.keyspace_orders_for(|store| store == store_id, now_ms).into_iter().map(|(_, order)| order));
@@ -259,6 +260,8 @@ impl<E: Engine> Cluster<E> {
             return RegionHeartbeatResponse { merge: Some(order), ..answer };
         }
         if let Some(order) = self.keyspace_order(answer.region_id, now_ms) {
+            // The operator's step must be sent again in its next turn.
+            self.operators.running.entry(answer.region_id).and_modify(|operator| operator.told = None);
             return RegionHeartbeatResponse { split_region: Some(order), ..answer };
         }
         let region_id = answer.region_id;

@@ -1,7 +1,8 @@
 //! What a region's leader must do for keyspaces: split at their bounds, or assign the region.
 //!
 //! These orders are derived from the registry and the region map whenever a leader reports, so they need no operator.
-//! They take a moment, and a client waits for them, so a new keyspace's orders go before the steps of an operator.
+//! A response holds one order, so they take turns with a region's operator: either may be stuck, and the operator may
+//! repair the very fault that blocks the keyspace. The keyspace goes first, because a client waits for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +13,13 @@ use proto::metapb::{Peer, Region, RegionEpoch};
 use proto::pdpb::{CheckPolicy, RegionHeartbeatResponse, SplitRegion};
 use storage::Engine;
 
-use super::{Keyspaces, Phase, Record, seconds};
+use super::{Keyspaces, Phase, Record};
 use crate::state::cluster::MAX_SPLIT_COUNT;
 use crate::state::operators::is_joint;
 use crate::state::{Cluster, RegionInfo};
 
-/// A creation that is older waits for operators: it may be stuck on the very fault that they repair.
-const PRECEDENCE_SECONDS: i64 = 10;
+/// The length of a turn. It counts from the turn's first response, so rare heartbeats cannot skip a turn.
+const TURN_MS: u64 = 5_000;
 /// An order that has had no effect is sent again after this time.
 const RESEND_MS: u64 = 500;
 /// The pause after a created keyspace's region has refused its assignment. Each refusal causes another heartbeat.
@@ -33,6 +34,14 @@ pub(super) struct Ordered {
     reassignments: BTreeMap<(u32, Mode), (u64, u64)>,
     /// The last order for each region while keyspaces are being created, and its time.
     sent: BTreeMap<u64, (Sent, u64)>,
+    /// The current turn of each region in which an order competes with an operator.
+    turns: BTreeMap<u64, Turn>,
+}
+
+#[derive(Clone, Copy)]
+struct Turn {
+    is_operators: bool,
+    since_ms: u64,
 }
 
 type Sent = (RegionEpoch, Option<Peer>, SplitRegion);
@@ -41,6 +50,14 @@ impl Ordered {
     pub(super) fn forget_creations(&mut self) {
         self.assignments.clear();
         self.sent.clear();
+    }
+
+    /// The turn to which a response at this time would belong.
+    fn turn(&self, region: &RegionInfo, now_ms: u64) -> Turn {
+        match self.turns.get(&region.id()) {
+            Some(turn) if now_ms.abs_diff(turn.since_ms) < TURN_MS => *turn,
+            last => Turn { is_operators: last.is_some_and(|turn| !turn.is_operators), since_ms: now_ms },
+        }
     }
 }
 
@@ -69,15 +86,9 @@ impl Keyspaces {
         keyspace::of_region(region).is_none() && self.ranges_in(region).next().is_some()
     }
 
-    fn order(&mut self, region: &RegionInfo, has_operator: bool, now_ms: u64) -> Option<SplitRegion> {
+    fn order(&mut self, region: &RegionInfo, now_ms: u64) -> Option<SplitRegion> {
         let meta = &region.meta;
         if self.records.is_empty() || keyspace::of_region(meta).is_some() {
-            return None;
-        }
-        let is_urgent = |record: &Record| {
-            !record.is_visible() && seconds(now_ms).saturating_sub(record.meta.created_at) < PRECEDENCE_SECONDS
-        };
-        if has_operator && (is_joint(region) || !self.ranges_in(meta).any(|(record, _)| is_urgent(record))) {
             return None;
         }
         let bounds = self.ranges_in(meta).flat_map(|(_, (start, end))| [start, end]);
@@ -120,7 +131,12 @@ impl<E: Engine> Cluster<E> {
         let fresh_order = |region_id: u64| {
             let region = self.regions.get(region_id)?;
             region.leader.filter(|leader| is_wanted(leader.store_id))?;
-            let order = self.keyspaces.order(region, self.operators.is_running(region_id), now_ms)?;
+            let order = self.keyspaces.order(region, now_ms)?;
+            if self.operators.is_running(region_id)
+                && (is_joint(region) || self.keyspaces.ordered.turn(region, now_ms).is_operators)
+            {
+                return None;
+            }
             let sent = (region.epoch(), region.leader, order);
             let last = self.keyspaces.ordered.sent.get(&region_id);
             if last.is_some_and(|(last, at_ms)| *last == sent && now_ms.saturating_sub(*at_ms) < RESEND_MS) {
@@ -134,7 +150,20 @@ impl<E: Engine> Cluster<E> {
     /// The order that goes into the response to a region's leader instead of an operator's step.
     pub(in crate::state) fn keyspace_order(&mut self, region_id: u64, now_ms: u64) -> Option<SplitRegion> {
         let region = self.regions.get(region_id)?;
-        let order = self.keyspaces.order(region, self.operators.is_running(region_id), now_ms)?;
+        let Some(order) = self.keyspaces.order(region, now_ms) else {
+            self.keyspaces.ordered.turns.remove(&region_id);
+            return None;
+        };
+        if self.operators.is_running(region_id) {
+            if is_joint(region) {
+                return None;
+            }
+            let turn = self.keyspaces.ordered.turn(region, now_ms);
+            self.keyspaces.ordered.turns.insert(region_id, turn);
+            if turn.is_operators {
+                return None;
+            }
+        }
         if !self.keyspaces.creating.is_empty() {
             self.keyspaces.ordered.sent.insert(region_id, ((region.epoch(), region.leader, order.clone()), now_ms));
         }

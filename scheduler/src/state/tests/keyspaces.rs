@@ -300,6 +300,29 @@ fn a_new_keyspace_goes_before_an_operator_but_only_for_a_while() {
 }
 
 #[test]
+fn a_stuck_creation_and_a_stuck_operator_take_turns_at_any_heartbeat_interval() {
+    for (interval_ms, is_polled) in [(100, false), (100, true), (10_000, false), (10_000, true), (20_000, true)] {
+        let mut world = World::empty();
+        world.cluster.add_operator(2, OperatorKind::RemovePeer { store_id: 3 }, NOW_MS).unwrap();
+        world.cluster.create_keyspace(NewKeyspace::named("a"), NOW_MS).unwrap();
+        for start_ms in (NOW_MS..).step_by(40_000).take(5) {
+            let mut orders = Vec::new();
+            for now_ms in (start_ms..start_ms + 40_000).step_by(100) {
+                if is_polled {
+                    orders.extend(world.cluster.keyspace_orders(now_ms).into_iter().map(|(_, order)| order));
+                }
+                if now_ms.is_multiple_of(interval_ms) {
+                    orders.extend(world.cluster.new_orders(1, now_ms));
+                }
+            }
+            let case = format!("from {start_ms}, interval {interval_ms}, polled: {is_polled}");
+            assert!(orders.iter().any(|order| order.split_region.is_some()), "the creation starves {case}");
+            assert!(orders.iter().any(|order| order.change_peer.is_some()), "the operator starves {case}");
+        }
+    }
+}
+
+#[test]
 fn names_ids_and_configs_are_validated() {
     let mut world = World::empty();
     for name in ["", "a b", "ü", "a/b", "recovered-1", &"a".repeat(21)] {
