@@ -79,6 +79,7 @@ pub mod peer;
 pub mod peer_storage;
 pub mod poller;
 pub mod raft_storage;
+mod read_load;
 pub mod records;
 pub mod refusal;
 pub mod region;

@@ -38,6 +38,7 @@ pub struct PeerStatus {
 impl<E: Engine> Peer<E> {
     /// See [`Peer::take`]: what the scheduler and people are told at once.
     pub(super) fn report(&mut self, event: &Event, effects: &mut Effects<E>) {
+        self.context.meta.read_load.on_event(event);
         let metrics = &self.context.metrics;
         match &event.what {
             What::Changed(change) => {
@@ -51,6 +52,9 @@ impl<E: Engine> Peer<E> {
                         if self.is_leader() {
                             effects.splits.push(split.parts.iter().map(|part| (**part).clone()).collect());
                         }
+                        // Reporting the whole range's load for one part would have that part split again and again.
+                        self.context.meta.read_load.collect(region.id);
+                        self.traffic.restart(&self.ticks);
                     }
                     Cause::Members(_) => metrics.members_changed.inc(),
                     Cause::Snapshot(_) | Cause::Flashback => {}
@@ -110,7 +114,7 @@ impl<E: Engine> Peer<E> {
         let (approximate_size, approximate_keys) = self.approximate_size();
         let pending_peers = self.pending_peers();
         self.lagging = pending_peers.iter().map(|peer| peer.id).collect();
-        self.traffic.read(self.lease.take_reads());
+        self.traffic.read(self.lease.take_reads() + self.context.meta.read_load.collect(self.region.id));
         let shortest = self.context.config.region_heartbeat_ticks / 2;
         let (keys_read, keys_written, interval) = self.traffic.report(&self.ticks, shortest);
         pdpb::RegionHeartbeatRequest {

@@ -1,6 +1,6 @@
 //! How much is read and written in a region. The scheduler is told, so that a few busy regions are not all led from one store.
 //!
-//! Counted by the leader: keys that applied entries wrote, and reads, each as one key however many it walks over.
+//! Counted by the leader: keys that applied entries wrote, and keys that reads visited ([`crate::read_load`]).
 
 use proto::pdpb::TimeInterval;
 

@@ -30,6 +30,7 @@ mod one_region;
 mod partitions;
 mod pollers;
 mod quorum_probe;
+mod read_load;
 mod released_api;
 mod replica_read;
 mod restore;

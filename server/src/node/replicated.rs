@@ -126,7 +126,9 @@ pub async fn serve<E: Engine>(
     let space =
         DiskSpace::report_to(router.disk().clone(), data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
     let storage = Roomy::unchecked(NodeStorage::replicated(router.clone()));
+    let regions = router.clone();
     let raw = RawCommands::new(storage, limits, Arc::new(SystemClock), ident.cluster_id, metrics.clone())
+        .with_load_sink(move |region_id, keys| regions.count_keys_read(region_id, keys))
         .with_max_response_bytes(config.storage.max_response_size.as_usize());
     let inbox = Inbox { identity, router: router.clone(), transport: transport.clone(), space, log: log.clone() };
     let answers = AnswerMemory::new(config.server.answer_memory.as_usize(), &metrics);

@@ -22,6 +22,7 @@ use storage::raw::Room;
 use tonic::body::Body;
 use tonic::codegen::http;
 
+use super::read_load::KeyCount;
 use super::shares::{Client, Shares};
 use crate::metrics::Metrics;
 
@@ -45,7 +46,13 @@ impl AnswerMemory {
 
     /// An empty room for one answer to `client`.
     pub fn room(self: &Arc<Self>, client: Client) -> Arc<AnswerRoom> {
-        Arc::new(AnswerRoom { memory: self.clone(), client, bytes: AtomicUsize::new(0), is_abandoned: false.into() })
+        Arc::new(AnswerRoom {
+            memory: self.clone(),
+            client,
+            keys: KeyCount::default(),
+            bytes: AtomicUsize::new(0),
+            is_abandoned: false.into(),
+        })
     }
 
     /// Why an answer of `bytes` gets no room. One that never will must not be asked for again.
@@ -68,6 +75,7 @@ pub struct AnswerRoom {
     /// Written by the one thread that puts the answer together.
     bytes: AtomicUsize,
     is_abandoned: AtomicBool,
+    pub(super) keys: KeyCount,
 }
 
 /// Somebody waits for an answer that another thread puts together. When this is dropped, that thread stops.
@@ -90,6 +98,10 @@ impl AnswerRoom {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    fn check_awaited(&self) -> storage::Result<()> {
+        if self.is_abandoned.load(Ordering::Relaxed) { Err(storage::Error::Stopped) } else { Ok(()) }
+    }
+
     fn clear(&self) {
         let bytes = self.bytes.swap(0, Ordering::Relaxed);
         if bytes > SMALL {
@@ -100,7 +112,8 @@ impl AnswerRoom {
 
 impl Room for AnswerRoom {
     fn take(&self, bytes: usize) -> storage::Result<()> {
-        self.check_wanted()?;
+        self.check_awaited()?;
+        self.keys.add_returned();
         let before = self.bytes();
         let after = before.saturating_add(bytes).saturating_add(PAIR);
         // With the first byte above it, everything counts.
@@ -115,7 +128,8 @@ impl Room for AnswerRoom {
     }
 
     fn check_wanted(&self) -> storage::Result<()> {
-        if self.is_abandoned.load(Ordering::Relaxed) { Err(storage::Error::Stopped) } else { Ok(()) }
+        self.keys.add_examined();
+        self.check_awaited()
     }
 }
 

@@ -37,6 +37,7 @@ mod pages;
 mod panics;
 pub mod raft;
 pub mod raw;
+mod read_load;
 pub mod region_error;
 pub mod requests;
 pub mod router;

@@ -105,6 +105,7 @@ struct ScanPage {
 impl Rpc for ScanPage {
     const NAME: metrics::Command = metrics::Command::KvScan;
     const WALKS: bool = true;
+    const IS_LOAD: bool = false;
 }
 
 impl Command for ScanPage {

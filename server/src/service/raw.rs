@@ -20,6 +20,7 @@ use storage::raw::{Checksum, Limits, Pair, RawStore, ResponseLimit, Room, Scan, 
 use storage::{CasOutcome, CompareAndSwap, Held, Modify, Reader, RegionReader, Storage};
 
 use super::answers::AnswerRoom;
+use super::read_load::LoadSink;
 use super::region_error::Failure;
 use super::txn::TxnCommands;
 use super::walks::Walks;
@@ -39,6 +40,7 @@ pub struct RawCommands<S> {
     /// Most bytes of keys and values in the response to a scan or batch get; 0 = no limit.
     max_response_bytes: usize,
     walks: Walks,
+    load_sink: Option<LoadSink>,
     metrics: Arc<Metrics>,
 }
 
@@ -46,12 +48,17 @@ impl<S: Storage> RawCommands<S> {
     /// Commands over `storage`.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>, cluster_id: u64, metrics: Arc<Metrics>) -> Self {
         let store = RawStore::new(RawKeys::new(storage), limits, clock.clone());
-        Self { store, clock, cluster_id, max_response_bytes: 0, walks: Walks::default(), metrics }
+        Self { store, clock, cluster_id, max_response_bytes: 0, walks: Walks::default(), load_sink: None, metrics }
     }
 
     /// Makes a scan or batch get fail if its keys and values exceed `max_response_bytes`; 0 = no limit.
     pub fn with_max_response_bytes(self, max_response_bytes: usize) -> Self {
         Self { max_response_bytes, ..self }
+    }
+
+    /// Reports the region id and the key count of each scan, batch get and query to `sink`.
+    pub(crate) fn with_load_sink(self, sink: impl Fn(u64, u64) + Send + Sync + 'static) -> Self {
+        Self { load_sink: Some(Arc::new(sink)), ..self }
     }
 
     /// The memory quota of one response, with the response limit applied.
@@ -71,6 +78,7 @@ impl<S: Storage> RawCommands<S> {
     pub fn transactions(&self) -> TxnCommands<S> {
         let (storage, limits) = (self.store.storage().inner().clone(), self.store.limits().clone());
         TxnCommands::new(storage, limits, self.cluster_id, self.walks.clone(), self.metrics.clone())
+            .with_load_sink(self.load_sink.clone())
     }
 
     /// `RawGet`.
@@ -93,6 +101,7 @@ impl<S: Storage> RawCommands<S> {
     /// `RawBatchGet`: missing keys are left out.
     pub async fn batch_get(&self, request: RawBatchGetRequest, room: &Arc<AnswerRoom>) -> RawBatchGetResponse {
         let RawBatchGetRequest { context, keys, cf } = request;
+        let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let result = if keys.len() <= INLINE_KEYS {
             let store = self.store.with_room(self.limited(room));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
@@ -101,6 +110,7 @@ impl<S: Storage> RawCommands<S> {
             let command = move |store: View<S>, ctx| store.batch_get(&ctx, &cf, &keys).now_or_never();
             self.run_on_snapshot(Command::RawBatchGet, context, Some(room), command).await
         };
+        room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, pairs) = answer_pairs(result);
         RawBatchGetResponse { region_error, pairs }
     }
@@ -152,12 +162,14 @@ impl<S: Storage> RawCommands<S> {
     /// `RawScan`, forward or reverse; the range is cut to the region, in which a reverse scan must start.
     pub async fn scan(&self, request: RawScanRequest, room: &Arc<AnswerRoom>) -> RawScanResponse {
         let RawScanRequest { context, start_key, limit, key_only, cf, reverse, end_key } = request;
+        let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let scan = Scan { start_key, end_key, limit: limit as usize, key_only, reverse };
         let command = move |store: View<S>, ctx| match store.storage().check_start(&ctx, &scan) {
             Ok(()) => store.scan(&ctx, &cf, &scan).now_or_never(),
             Err(error) => Some(Err(error)),
         };
         let result = self.run_on_snapshot(Command::RawScan, context, Some(room), command).await;
+        room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = answer_pairs(result);
         RawScanResponse { region_error, kvs }
     }
@@ -184,6 +196,7 @@ impl<S: Storage> RawCommands<S> {
     /// where the next one starts.
     pub async fn batch_scan(&self, request: RawBatchScanRequest, room: &Arc<AnswerRoom>) -> RawBatchScanResponse {
         let RawBatchScanRequest { context, ranges, each_limit, key_only, cf, reverse } = request;
+        let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let next_starts = ranges.iter().skip(1).map(|range| range.start_key.clone()).chain([Bytes::new()]);
         let scans: Vec<Scan> = (ranges.iter().cloned().zip(next_starts))
             .map(|(KeyRange { start_key, end_key }, next_start)| Scan {
@@ -196,6 +209,7 @@ impl<S: Storage> RawCommands<S> {
             .collect();
         let command = move |store: View<S>, ctx| store.batch_scan(&ctx, &cf, &scans).now_or_never();
         let result = self.run_on_snapshot(Command::RawBatchScan, context, Some(room), command).await;
+        room.keys.report(self.load_sink.as_ref(), region_id);
         let (region_error, kvs) = answer_pairs(result);
         RawBatchScanResponse { region_error, kvs }
     }

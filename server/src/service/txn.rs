@@ -19,6 +19,7 @@ use storage::txn::{Answer, Chore, Command, Timestamps, TxnStore};
 use storage::{Storage, keyspace};
 
 use super::answers::{AnswerRoom, Awaited};
+use super::read_load::LoadSink;
 use super::walks::Walks;
 use super::{context, panics};
 use crate::clock::SystemClock;
@@ -37,6 +38,8 @@ pub trait Rpc: Command {
     const NAME: metrics::Command;
     /// Whether it may walk over many keys. It only reads then.
     const WALKS: bool;
+    /// Whether the keys of its scan count as the region's load.
+    const IS_LOAD: bool = true;
 }
 
 macro_rules! rpcs {
@@ -96,6 +99,7 @@ pub struct TxnCommands<S> {
     /// Id of the cluster that requests may name; 0 = not known, not checked.
     cluster_id: u64,
     walks: Walks,
+    load_sink: Option<LoadSink>,
     metrics: Arc<Metrics>,
 }
 
@@ -103,7 +107,11 @@ impl<S: Storage> TxnCommands<S> {
     /// Commands over `storage`. There must be no others for the same one: they keep each other's writes apart.
     pub fn new(storage: S, limits: Limits, cluster_id: u64, walks: Walks, metrics: Arc<Metrics>) -> Self {
         let store = TxnStore::new(storage, limits).with_waiting(Arc::new(SystemClock), LockWaits::default());
-        Self { store, cluster_id, walks, metrics }
+        Self { store, cluster_id, walks, load_sink: None, metrics }
+    }
+
+    pub(super) fn with_load_sink(self, load_sink: Option<LoadSink>) -> Self {
+        Self { load_sink, ..self }
     }
 
     /// The same in a cluster: commits may be promised, and others look for deadlocks among `waits`.
@@ -197,6 +205,9 @@ impl<S: Storage> TxnCommands<S> {
         // The official Go client knows these words.
         let too_late = |_| Err(storage::Error::server_is_busy("deadline is exceeded"));
         let walked = tokio::time::timeout(limit, walked).await.unwrap_or_else(too_late);
+        if C::IS_LOAD {
+            room.keys.report(self.load_sink.as_ref(), ctx.region_id);
+        }
         self.store.answer(ctx, walked)
     }
 }
