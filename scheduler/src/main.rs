@@ -1,7 +1,7 @@
 //! `tinykv-scheduler`: the scheduler's executable.
 //!
 //! Exit codes: 0 after a graceful shutdown (SIGTERM, SIGINT); 1, with one line on standard error, if it cannot start or
-//! continue; 2 for invalid flags.
+//! continue; 2 for invalid flags or settings, which a restart cannot repair.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,8 @@ use logging::Format;
 use prost::Message;
 use proto::Extended;
 use scheduler::shell::config::{Flags, Settings};
-use scheduler::shell::{Result, process, restore_from};
+use scheduler::shell::{Error, Result, process, restore_from};
+use scheduler::state::LocationLabels;
 
 /// The scheduler (placement driver) of a tinykv-rs cluster.
 #[derive(Parser)]
@@ -20,6 +21,9 @@ use scheduler::shell::{Result, process, restore_from};
 struct Arguments {
     #[command(flatten)]
     flags: Flags,
+    /// Comma-separated store labels that name failure domains, the widest first [default: zone,rack,host].
+    #[arg(long, value_name = "KEYS")]
+    location_labels: Option<LocationLabels>,
     /// Log format: text, or json for one object per line [default: text].
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<Format>,
@@ -34,20 +38,23 @@ fn main() -> ExitCode {
     let arguments: Arguments = program::parse_flags!();
     let mut format = arguments.log_format.unwrap_or_default();
     let outcome = match arguments.restore_into {
-        Some(directory) => restore_from_stdin(&directory).map_err(|error| format!("--restore-into: {error}")),
+        Some(directory) => restore_from_stdin(&directory).map_err(|error| (1, format!("--restore-into: {error}"))),
         None => Settings::load(&arguments.flags)
             .and_then(|mut settings| {
                 format = arguments.log_format.unwrap_or(settings.log_format);
                 settings.log_format = format;
+                if let Some(labels) = arguments.location_labels {
+                    settings.location_labels = labels;
+                }
                 run(&arguments.flags, settings)
             })
-            .map_err(|error| error.to_string()),
+            .map_err(|error| (if matches!(error, Error::Config(_)) { 2 } else { 1 }, error.to_string())),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
+        Err((code, error)) => {
             logging::report("tinykv-scheduler", format, slog::Level::Critical, &error);
-            ExitCode::FAILURE
+            ExitCode::from(code)
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::state::{MAX_REPLICAS, check_schedule};
 
 /// The settings of a scheduler.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[serde(from = "settings::File", rename_all = "kebab-case")]
 pub struct Config {
     /// A name for this scheduler.
     pub name: String,
@@ -87,7 +87,7 @@ pub struct Flags {
     /// Address that clients and stores connect to [default: the listening address].
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise_addr: Option<String>,
-    /// Comma-separated addresses of existing schedulers to join; used when the data directory is empty.
+    /// Comma-separated addresses of other schedulers: to join them, or to find them after their addresses have changed.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub join: Vec<String>,
     /// Data directory; created if missing [default: data/scheduler].
@@ -125,6 +125,7 @@ impl Config {
         Settings::load(flags).map(|settings| settings.config)
     }
 
+    #[cfg(test)]
     fn parse(text: &str) -> std::result::Result<Self, toml::de::Error> {
         toml::from_str(text)
     }

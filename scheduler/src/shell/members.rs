@@ -82,6 +82,7 @@ impl<E: Engine> MemberService<E> {
 impl<E: Engine> Members for MemberService<E> {
     async fn raft(&self, request: Request<Streaming<Piece>>) -> std::result::Result<Response<Done>, Status> {
         check_sender(self.0.cluster_id, request.metadata())?;
+        self.0.replica.transport.learn_address(request.metadata());
         let mut pieces = request.into_inner();
         let mut stop = self.0.stop.clone();
         let mut message = BytesMut::new();
@@ -178,6 +179,7 @@ pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>,
             // What hinders it now is tried again.
             drop(node.replica.drive(|member, _| member.register(&node.own, false)));
         } else if !now.leads && (!is_known || now.leader_id == 0) {
+            node.replica.transport.announce(&join);
             let others = now.members.values().filter(|member| member.member_id != node.own.member_id);
             let others =
                 others.filter_map(pdpb::Member::address).map(str::to_owned).chain(join.iter().cloned()).collect();

@@ -83,6 +83,7 @@ pub(crate) struct Node<E: Engine> {
     pub(crate) own: pdpb::Member,
     pub(crate) cluster_id: u64,
     options: Options,
+    pub(super) location_labels: state::LocationLabels,
     pub(crate) replica: Arc<Replica<E>>,
     pub(crate) logger: Logger,
     /// Becomes true when the process stops; streams end then.
@@ -114,6 +115,7 @@ impl<E: Engine> Node<E> {
             own,
             cluster_id,
             options: Options { new_cluster_id: None, ..options },
+            location_labels: state::LocationLabels::default(),
             replica,
             logger,
             stop,
@@ -136,6 +138,7 @@ impl<E: Engine> Node<E> {
     pub(crate) fn with_cluster<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
         let load = |engine| {
             let mut cluster = Cluster::open(engine, self.options)?;
+            cluster.set_location_labels(self.location_labels.clone());
             if self.replica.with_member(|member| member.is_state_current()) {
                 cluster.mark_state_current();
             }

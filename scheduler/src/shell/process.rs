@@ -12,8 +12,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::clock::SystemClock;
 use super::config::{Config, Settings};
 use super::data_dir::DataDir;
-use super::{Error, Identity, Result, ServeOptions, bind, serve};
-use crate::state::Options;
+use super::server::serve_with;
+use super::{Error, Identity, Result, ServeOptions, bind};
+use crate::state::{LocationLabels, Options};
 
 /// Serves with these settings until SIGTERM or SIGINT, and stops in order.
 ///
@@ -28,7 +29,7 @@ pub fn run(config: Config) -> Result<()> {
 /// # Errors
 /// Those of [`run`].
 pub fn run_with(settings: Settings) -> Result<()> {
-    let Settings { config, log_format } = settings;
+    let Settings { config, log_format, location_labels } = settings;
     logging::block_sighup();
     listener::raise_file_limit()?;
     let log = super::logging::open(config.log_level()?, &config.log.file, log_format)?;
@@ -36,7 +37,7 @@ pub fn run_with(settings: Settings) -> Result<()> {
     let logger = log.logger();
     // The runtime is dropped before the log, so that what its tasks log last is written too.
     let runtime = Runtime::new()?;
-    let result = runtime.block_on(start(config, logger.clone()));
+    let result = runtime.block_on(start(config, location_labels, logger.clone()));
     drop(runtime);
     match &result {
         Ok(()) => info!(logger, "stopped"),
@@ -45,7 +46,7 @@ pub fn run_with(settings: Settings) -> Result<()> {
     result
 }
 
-async fn start(config: Config, logger: Logger) -> Result<()> {
+async fn start(config: Config, location_labels: LocationLabels, logger: Logger) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     info!(logger, "starting"; "version" => program::version());
@@ -77,12 +78,11 @@ async fn start(config: Config, logger: Logger) -> Result<()> {
         }
     };
     let engine = data_dir.engine.clone();
-    serve(engine, options, listener, logger, |cluster_id| data_dir.confirm(cluster_id), shutdown).await.map_err(
-        |error| match error {
-            Error::State(error @ crate::state::Error::ForeignData { .. }) => {
-                Error::DataDir { path, reason: error.to_string() }
-            }
-            error => error,
-        },
-    )
+    let ready = |cluster_id| data_dir.confirm(cluster_id);
+    serve_with(engine, options, location_labels, listener, logger, ready, shutdown).await.map_err(|error| match error {
+        Error::State(error @ crate::state::Error::ForeignData { .. }) => {
+            Error::DataDir { path, reason: error.to_string() }
+        }
+        error => error,
+    })
 }

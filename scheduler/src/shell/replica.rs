@@ -34,7 +34,7 @@ pub(crate) struct Replica<E: Engine> {
     view: watch::Sender<View>,
     /// When each of the others was last heard.
     heard: Mutex<BTreeMap<u64, Instant>>,
-    transport: Transport,
+    pub(super) transport: Transport,
     begin: Instant,
     logger: Logger,
 }

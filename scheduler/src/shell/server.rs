@@ -58,7 +58,7 @@ use super::resource_groups::ResourceGroups;
 use super::tinysql::TinySql;
 use super::transport::Transport;
 use crate::group::{self, Member};
-use crate::state::{self, Options};
+use crate::state::{self, LocationLabels, Options};
 
 /// Calls in progress get this long to finish when the process stops.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -115,6 +115,19 @@ pub async fn serve<E: Engine>(
     ready: impl FnOnce(u64) -> Result<()>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> Result<()> {
+    serve_with(engine, options, LocationLabels::default(), listener, logger, ready, shutdown).await
+}
+
+/// [`serve`] with the setting that the released [`ServeOptions`] lack.
+pub(super) async fn serve_with<E: Engine>(
+    engine: E,
+    options: ServeOptions,
+    location_labels: LocationLabels,
+    listener: TcpListener,
+    logger: Logger,
+    ready: impl FnOnce(u64) -> Result<()>,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> Result<()> {
     let (stop, stopped) = watch::channel(false);
     tokio::pin!(shutdown);
     let mut signal = stopped.clone();
@@ -126,7 +139,7 @@ pub async fn serve<E: Engine>(
     });
     tokio::pin!(serving);
     let (node, ticker) = tokio::select! {
-        opened = open(engine.clone(), &options, stopped.clone(), &logger) => opened?,
+        opened = open(engine.clone(), &options, location_labels, stopped.clone(), &logger) => opened?,
         () = &mut serving => return Ok(()),
         // Whoever is to take it in may not answer for long.
         () = &mut shutdown => return Ok(()),
@@ -218,6 +231,7 @@ fn add_etcd<E: Engine>(services: Routes, node: &Arc<Node<E>>, links: &Arc<Links>
 async fn open<E: Engine>(
     engine: E,
     options: &ServeOptions,
+    location_labels: LocationLabels,
     stopped: watch::Receiver<bool>,
     logger: &Logger,
 ) -> Result<(Arc<Node<E>>, Ticker)> {
@@ -240,11 +254,12 @@ async fn open<E: Engine>(
     };
     let log = logger.new(o!("group" => "schedulers"));
     let member = Member::open(engine.clone(), identity, rand::random(), log.clone()).map_err(failed)?;
-    let transport = Transport::new(identity, options.security.clone(), Handle::current(), log.clone());
+    let address = options.identity.advertise_addr.clone();
+    let transport = Transport::new(identity, address, options.security.clone(), Handle::current(), log.clone());
     let replica = Replica::new(engine, member, transport, log);
     replica.know(&others);
     let ticker = replica.start_clock()?;
-    let node = Node::new(
+    let mut node = Node::new(
         own(identity.member_id),
         identity.cluster_id,
         options.state,
@@ -253,6 +268,7 @@ async fn open<E: Engine>(
         stopped,
         logger.clone(),
     );
+    node.location_labels = location_labels;
     Ok((Arc::new(node), ticker))
 }
 

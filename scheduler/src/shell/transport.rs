@@ -2,8 +2,11 @@
 //! nothing waits behind it.
 //!
 //! A message that cannot leave now is dropped: Raft sends it again.
+//!
+//! Every stream names its sender's address, which overrides the member's record: updating that record needs a quorum,
+//! and a quorum needs the addresses. Only the records decide who is a member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -18,6 +21,7 @@ use slog::{Logger, debug, info};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
@@ -30,6 +34,7 @@ const QUEUE: usize = 1024;
 /// Bytes in a piece: less than what gRPC takes as one message.
 const PIECE: usize = 1 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// Whose machine has gone without a word is noticed by unanswered pings.
@@ -37,6 +42,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 const CLUSTER: &str = "source_cluster_id";
 const MEMBER: &str = "source_member_id";
+const ADDRESS: &str = "source_address";
 
 /// Who wants to know what did not arrive.
 pub(crate) trait Reports: Send + Sync {
@@ -49,6 +55,8 @@ pub(crate) trait Reports: Send + Sync {
 /// Opens streams in the name of one member.
 struct Dialer {
     identity: Identity,
+    /// This member's advertised address.
+    address: String,
     security: Security,
     reports: Mutex<Option<Weak<dyn Reports>>>,
     logger: Logger,
@@ -56,6 +64,8 @@ struct Dialer {
 
 struct Link {
     address: String,
+    /// The member itself has named this address.
+    is_announced: bool,
     queue: mpsc::Sender<Message>,
     task: AbortHandle,
 }
@@ -75,8 +85,14 @@ pub(crate) struct Transport {
 
 impl Transport {
     /// Its connections live on `runtime`.
-    pub(crate) fn new(identity: Identity, security: Security, runtime: Handle, logger: Logger) -> Self {
-        let dialer = Dialer { identity, security, reports: Mutex::new(None), logger };
+    pub(crate) fn new(
+        identity: Identity,
+        address: String,
+        security: Security,
+        runtime: Handle,
+        logger: Logger,
+    ) -> Self {
+        let dialer = Dialer { identity, address, security, reports: Mutex::new(None), logger };
         Self { dialer: Arc::new(dialer), runtime, links: Mutex::default() }
     }
 
@@ -93,13 +109,40 @@ impl Transport {
             return;
         }
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        links.retain(|id, link| places.get(id).is_some_and(|address| *address == link.address));
+        links.retain(|id, link| places.get(id).is_some_and(|address| link.is_announced || *address == link.address));
         for (id, address) in places {
-            links.entry(id).or_insert_with(|| {
-                let (queue, messages) = mpsc::channel(QUEUE);
-                let task = self.runtime.spawn(self.dialer.clone().keep_open(id, address.to_owned(), messages));
-                Link { address: address.to_owned(), queue, task: task.abort_handle() }
-            });
+            links.entry(id).or_insert_with(|| self.open_link(id, address));
+        }
+    }
+
+    fn open_link(&self, member_id: u64, address: &str) -> Link {
+        let (queue, messages) = mpsc::channel(QUEUE);
+        let task = self.runtime.spawn(self.dialer.clone().keep_open(member_id, address.to_owned(), messages));
+        Link { address: address.to_owned(), is_announced: false, queue, task: task.abort_handle() }
+    }
+
+    /// Adopts the address in the metadata of an incoming stream that has passed [`check_sender`].
+    pub(crate) fn learn_address(&self, metadata: &MetadataMap) {
+        let text = |key: &str| metadata.get(key)?.to_str().ok();
+        let Some(member_id) = text(MEMBER).and_then(|id| id.parse::<u64>().ok()) else { return };
+        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        // Older releases name no address.
+        let (Some(link), Some(address)) = (links.get_mut(&member_id), text(ADDRESS)) else { return };
+        if link.address != address {
+            info!(self.dialer.logger, "another scheduler has a new address"; "member" => member_id, "to" => address);
+            *link = self.open_link(member_id, address);
+        }
+        link.is_announced = true;
+    }
+
+    /// Sends this member's address, on an empty stream, to all known members and to the schedulers at `others`.
+    pub(crate) fn announce(&self, others: &[String]) {
+        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let addresses: BTreeSet<String> = links.values().map(|link| &link.address).chain(others).cloned().collect();
+        for address in addresses {
+            let (dialer, (_, empty)) = (self.dialer.clone(), mpsc::channel(1));
+            // The caller repeats this while it has no leader, so a failure needs no handling.
+            self.runtime.spawn(async move { timeout(ANNOUNCE_TIMEOUT, dialer.stream(&address, empty, || ())).await });
         }
     }
 
@@ -175,6 +218,9 @@ impl Dialer {
         let mut request = Request::new(ReceiverStream::new(pieces));
         request.metadata_mut().insert(CLUSTER, self.identity.cluster_id.into());
         request.metadata_mut().insert(MEMBER, self.identity.member_id.into());
+        if let Ok(own) = self.address.parse() {
+            request.metadata_mut().insert(ADDRESS, own);
+        }
         client.raft(request).await.map(drop)
     }
 

@@ -17,6 +17,7 @@ use super::keyspaces::Keyspaces;
 use super::limits::MAX_REPLICAS;
 use super::operator_records;
 use super::orders::Operators;
+use super::placement::labels::LocationLabels;
 use super::placement::merge::Merges;
 use super::placement::{Reach, Scatter};
 use super::records::{self, Records, key_of, put_message};
@@ -61,6 +62,7 @@ pub struct Cluster<E> {
     pub(super) operators: Operators,
     /// What is done by itself.
     pub(super) schedule: Schedule,
+    pub(super) location_labels: LocationLabels,
     pub(super) reach: Reach,
     pub(super) scatter: Scatter,
     pub(super) merges: Merges,
@@ -105,6 +107,7 @@ impl<E: Engine> Cluster<E> {
             schedule: records.load_message(records::SCHEDULE)?.unwrap_or(options.schedule),
             reach: Reach::default(),
             scatter: Scatter::default(),
+            location_labels: LocationLabels::default(),
             merges: Merges::load(&records, &options.schedule)?,
             records,
         };

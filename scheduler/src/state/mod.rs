@@ -46,6 +46,7 @@ pub use limits::MAX_REPLICAS;
 pub use operators::{Author, Operator, OperatorKind, Step};
 pub use placement::Decision;
 pub use placement::health::{Condition, Problem};
+pub use placement::labels::LocationLabels;
 pub use placement::merge::{DEFAULT_MERGE_SETTINGS, Merge};
 pub use placement::settings::{DEFAULT_SCHEDULE, MANUAL, check_schedule};
 pub use recovery::{Recovered, recover, recover_from};

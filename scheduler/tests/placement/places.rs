@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use proto::metapb::{Store, StoreLabel};
 use scheduler::state::OperatorKind;
+use scheduler::state::health::{Kind, Severity};
 
 use crate::obedient::{Park, store};
 
@@ -89,6 +90,43 @@ fn racks_and_hosts_count_where_zones_do_not_help() {
     for region in 1..=6 {
         let stores = park.stores_of(region);
         assert!(stores.len() == 2 && stores[0] <= 2 && stores[1] >= 3, "one in each rack: {stores:?}");
+    }
+}
+
+#[test]
+fn configured_location_labels_replace_the_default_ones() {
+    let mut park = Park::new(2, 3, &[vec![1, 2]]).on();
+    for (id, dc, zone) in [(1, "east", "a"), (2, "east", "b"), (3, "west", "a")] {
+        park.cluster.change_store(id, &labels(&[("dc", dc), ("zone", zone)]), None).unwrap();
+    }
+    park.settle();
+    assert_eq!(park.stores_of(1), [1, 2]);
+    park.cluster.set_location_labels("dc,zone".parse().unwrap());
+    park.settle();
+    assert!(park.stores_of(1).contains(&3));
+    assert!(park.decisions.iter().any(|decision| decision.why.contains("dc east")), "{:?}", park.decisions);
+}
+
+#[test]
+fn a_label_without_effect_is_reported() {
+    for (levels, keys, expected) in [
+        ("zone,host", &["zone", "host"][..], None),
+        ("zone,host", &["dc"], Some(Severity::Warning)),
+        ("zone,host", &["Zone", "host"], Some(Severity::Warning)),
+        ("zone,host", &["disk", "host"], Some(Severity::Notice)),
+        ("dc", &["dc"], None),
+        ("dc", &["zone"], Some(Severity::Warning)),
+        ("", &["disk"], None),
+    ] {
+        let mut park = Park::new(3, 3, &[vec![1, 2, 3]]);
+        park.cluster.set_location_labels(levels.parse().unwrap());
+        for (id, key) in keys.iter().flat_map(|key| [(1, *key), (3, *key)]) {
+            park.cluster.change_store(id, &labels(&[(key, "a")]), None).unwrap();
+        }
+        let mut problems = park.cluster.problems();
+        problems.retain(|problem| problem.kind == Kind::UnusedLabel);
+        assert!(problems.iter().map(|problem| problem.severity).eq(expected), "{keys:?} in {levels}: {problems:?}");
+        assert!(problems.iter().all(|problem| problem.cause.contains(&format!("{:?} of stores 1, 3", keys[0]))));
     }
 }
 

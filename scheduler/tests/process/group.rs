@@ -39,11 +39,14 @@ pub(super) async fn wait_until<T>(what: &str, mut holds: impl AsyncFnMut() -> Op
     }
 }
 
+fn free_address() -> String {
+    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+}
+
 impl Group {
     /// Three schedulers that all vote.
     pub async fn start() -> Self {
-        let free = || std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-        let addresses = vec![free(), free(), free()];
+        let addresses = vec![free_address(), free_address(), free_address()];
         let mut group = Self { folder: tempfile::tempdir().unwrap(), addresses, processes: vec![None, None, None] };
         (0..3).for_each(|number| group.run(number));
         group.wait_complete().await;
@@ -59,7 +62,7 @@ impl Group {
         command.args(["--name", &format!("s{number}"), "--addr", &self.addresses[number], "--data-dir"]);
         command.arg(self.data_dir(number));
         command.arg("--log-file").arg(self.folder.path().join(format!("{number}.log")));
-        // Who has data already does not look at this.
+        command.arg("--location-labels=dc,host");
         if number > 0 || self.processes.iter().any(Option::is_some) {
             let others = self.addresses.iter().enumerate().filter(|(other, _)| *other != number);
             command.arg("--join").arg(others.map(|(_, address)| address.as_str()).collect::<Vec<_>>().join(","));
@@ -225,6 +228,26 @@ async fn schedulers_come_back_without_their_disks_and_go_for_good() {
     assert!(client.alloc_id().await.unwrap() > id);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn schedulers_find_each_other_at_new_addresses() {
+    let mut group = Group::start().await;
+    let id = group.client().await.alloc_id().await.unwrap();
+    (0..3).for_each(|number| group.kill(number));
+    // One takes the old address of another. The first one has no `--join`.
+    group.addresses = vec![free_address(), group.addresses[0].clone(), free_address()];
+    for number in 0..2 {
+        group.run(number);
+        wait_until("open port", async || browse(&group.addresses[number], "/health").await).await;
+    }
+    assert!(group.client().await.alloc_id().await.unwrap() > id, "a bare majority serves");
+    group.run(2);
+    wait_until("new addresses in the last member's records", async || {
+        let (_, status) = browse(&group.addresses[2], "/status").await?;
+        [0, 2].iter().all(|number| status.contains(&group.addresses[*number])).then_some(())
+    })
+    .await;
+}
+
 /// Head and body of what a scheduler answers to a browser.
 async fn browse(address: &str, path: &str) -> Option<(String, String)> {
     let mut stream = TcpStream::connect(address).await.ok()?;
@@ -248,6 +271,8 @@ async fn whichever_scheduler_people_look_at_they_find_the_cluster() {
     assert_eq!(leads.expect("it knows who leads")["url"], leading);
     let (head, _) = browse(&follower, "/pd/api/v1/regions?limit=1").await.unwrap();
     assert!(head.contains("307") && head.contains(&format!("location: {leading}/pd/api/v1/regions?limit=1")), "{head}");
+    let (_, config) = browse(&group.addresses[leader], "/pd/api/v1/config/replicate").await.unwrap();
+    assert!(config.contains("\"dc,host\""), "{config}");
 
     group.kill(leader);
     let told = wait_until("another one that tells the cluster", async || {

@@ -85,7 +85,8 @@ fn fails(args: &[&str], code: i32, words: &[&str]) {
     for word in words {
         assert!(stderr.contains(word), "{args:?} does not say {word:?}: {stderr}");
     }
-    if code == 1 {
+    // The flag parser has a format of its own.
+    if !stderr.starts_with("error: ") {
         let complaint = stderr.lines().filter(|line| line.starts_with("tinykv-scheduler: ")).count();
         assert_eq!(complaint, 1, "one clear line: {stderr}");
     }
@@ -95,13 +96,14 @@ fn fails(args: &[&str], code: i32, words: &[&str]) {
 fn wrong_flags_and_settings_have_their_exit_codes() {
     fails(&["--no-such-flag"], 2, &["--no-such-flag"]);
     fails(&["--max-replicas", "many"], 2, &["many"]);
-    fails(&["--max-replicas", "0"], 1, &["max-replicas"]);
-    fails(&["--log-level", "loud"], 1, &["loud"]);
+    fails(&["--max-replicas", "0"], 2, &["max-replicas"]);
+    fails(&["--location-labels", "zone=a"], 2, &["zone=a", "not a label key"]);
+    fails(&["--log-level", "loud"], 2, &["loud"]);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.toml");
     fs::write(&file, "adress = \"x\"\n").unwrap();
-    fails(&["--config", file.to_str().unwrap()], 1, &["adress", "settings.toml"]);
-    fails(&["--config", "/no/such/file"], 1, &["/no/such/file"]);
+    fails(&["--config", file.to_str().unwrap()], 2, &["adress", "settings.toml"]);
+    fails(&["--config", "/no/such/file"], 2, &["/no/such/file"]);
 }
 
 #[test]

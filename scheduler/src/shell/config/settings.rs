@@ -1,10 +1,11 @@
 //! A whole configuration: [`Config`], which is released and so cannot gain fields, and the keys added since.
 
 use logging::{Format, Section};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Config, Flags, LogConfig};
 use crate::shell::error::{Error, Result};
+use crate::state::LocationLabels;
 
 /// Everything that a scheduler process is configured with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,12 +15,24 @@ pub struct Settings {
     pub config: Config,
     /// `log.format`.
     pub log_format: Format,
+    /// `location-labels`.
+    pub location_labels: LocationLabels,
 }
 
-#[derive(Deserialize)]
-struct NewerKeys {
-    #[serde(default)]
+/// The keys of a configuration file.
+#[derive(Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct File {
+    name: String,
+    addr: String,
+    advertise_addr: String,
+    join: Vec<String>,
+    data_dir: std::path::PathBuf,
+    max_replicas: u32,
+    location_labels: LocationLabels,
+    schedule: super::ScheduleConfig,
     log: Section,
+    security: security::Settings,
 }
 
 impl Settings {
@@ -39,35 +52,40 @@ impl Settings {
     }
 
     fn parse(text: &str) -> std::result::Result<Self, toml::de::Error> {
-        Ok(Self { config: Config::parse(text)?, log_format: toml::from_str::<NewerKeys>(text)?.log.format })
+        let file: File = toml::from_str(text)?;
+        Ok(Self { log_format: file.log.format, location_labels: file.location_labels.clone(), config: file.into() })
     }
 
     /// The settings as a file that [`Settings::load`] reads.
     pub fn to_toml(&self) -> Result<String> {
-        #[derive(serde::Serialize)]
-        #[serde(rename_all = "kebab-case")]
-        struct File {
-            name: String,
-            addr: String,
-            advertise_addr: String,
-            join: Vec<String>,
-            data_dir: std::path::PathBuf,
-            max_replicas: u32,
-            schedule: super::ScheduleConfig,
-            log: Section,
-            security: security::Settings,
-        }
-        let Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security } =
-            self.config.clone();
-        let log = Section::new(&log.level, &log.file, self.log_format);
-        toml::to_string(&File { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security })
-            .map_err(|error| Error::Config(error.to_string()))
+        toml::to_string(&File::from(self.clone())).map_err(|error| Error::Config(error.to_string()))
+    }
+}
+
+impl Default for File {
+    fn default() -> Self {
+        Settings::default().into()
+    }
+}
+
+impl From<Settings> for File {
+    fn from(Settings { config, log_format, location_labels }: Settings) -> Self {
+        let Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security } = config;
+        let log = Section::new(&log.level, &log.file, log_format);
+        Self { name, addr, advertise_addr, join, data_dir, max_replicas, location_labels, schedule, log, security }
+    }
+}
+
+impl From<File> for Config {
+    fn from(file: File) -> Self {
+        let File { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security, .. } = file;
+        Self { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log: log.into(), security }
     }
 }
 
 impl From<Config> for Settings {
     fn from(config: Config) -> Self {
-        Self { config, log_format: Format::default() }
+        Self { config, ..Self::default() }
     }
 }
 
@@ -80,6 +98,26 @@ impl From<Section> for LogConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn location_labels_are_read_checked_and_printed() {
+        let parse = |list: &str| Settings::parse(&format!("location-labels = {list}"));
+        assert_eq!(Settings::parse("").unwrap().location_labels.keys(), ["zone", "rack", "host"]);
+        for (list, flag) in [("['dc', 'kubernetes.io/hostname']", "dc, kubernetes.io/hostname"), ("[]", "")] {
+            let settings = parse(list).unwrap();
+            assert_eq!(settings.location_labels, flag.parse().unwrap());
+            assert_eq!(Settings::parse(&settings.to_toml().unwrap()).unwrap(), settings);
+        }
+        for (list, cause) in [
+            ("['dc,host']", "not a label key"),
+            ("['dc=a']", "not a label key"),
+            ("['']", "not a label key"),
+            ("['dc', 'dc']", "twice"),
+            ("['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i']", "the limit is 8"),
+        ] {
+            assert!(parse(list).unwrap_err().to_string().contains(cause), "{list}");
+        }
+    }
 
     #[test]
     fn the_log_format_is_read_and_printed() {

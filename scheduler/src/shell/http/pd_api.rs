@@ -125,7 +125,8 @@ fn schedule<E: Engine>(cluster: &Cluster<E>) -> Value {
 }
 
 fn replication<E: Engine>(cluster: &Cluster<E>) -> Value {
-    json!({ "max-replicas": replicas(cluster), "location-labels": "", "enable-placement-rules": "false" })
+    let labels = cluster.location_labels().keys().join(",");
+    json!({ "max-replicas": replicas(cluster), "location-labels": labels, "enable-placement-rules": "false" })
 }
 
 fn stores<E: Engine>(cluster: &Cluster<E>) -> Value {

@@ -1,31 +1,32 @@
 //! Where stores are. Two replicas in one zone, in one rack or on one host are lost together, so they are kept apart as far as there are places.
 //!
-//! The labels `zone`, `rack` and `host` of the stores say it (`tinykv-server --labels zone=a,host=b`, `tinykv-ctl store label`). What a store does not say is
-//! taken to be a place of its own.
+//! The stores' [`LocationLabels`] name their failure domains (`tinykv-server --labels zone=a,host=b`). A store without
+//! one of them is a failure domain of its own at that level.
 
-use proto::metapb::Store;
+use proto::metapb::{Store, StoreLabel};
 
-/// From the widest to the narrowest.
-const LEVELS: [&str; 3] = ["zone", "rack", "host"];
+use super::labels::{LocationLabels, MAX_LEVELS};
 
-/// How near something is to others: how many share its zone, how many of them its rack, how many of these its host. The smaller, the better.
-pub(super) type Nearness = [u32; LEVELS.len()];
+/// For each level, from the widest: how many other stores share that failure domain. The smaller, the better.
+pub(super) type Nearness = [u32; MAX_LEVELS];
 
-/// The place of a store: its value of each label.
+/// The place of a store: its label at each level.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Location<'a>([Option<&'a str>; LEVELS.len()]);
+pub(super) struct Location<'a>([Option<&'a StoreLabel>; MAX_LEVELS]);
 
 impl<'a> Location<'a> {
-    pub(super) fn of(store: &'a Store) -> Self {
-        let value = |level| store.labels.iter().find(|label| label.key == level).map(|label| &*label.value);
-        Self(LEVELS.map(value))
+    pub(super) fn of(store: &'a Store, levels: &LocationLabels) -> Self {
+        Self(std::array::from_fn(|level| {
+            let key = levels.keys().get(level)?;
+            store.labels.iter().find(|label| label.key == *key)
+        }))
     }
 
     /// Counts another store into `near`, on each level on which the two cannot be told apart.
     pub(super) fn count(self, other: Location<'_>, near: &mut Nearness) {
         for (level, places) in self.0.iter().zip(other.0).enumerate() {
             match places {
-                (Some(here), Some(there)) if *here == there => near[level] += 1,
+                (Some(here), Some(there)) if here.value == there.value => near[level] += 1,
                 (Some(_), Some(_)) => return, // a host of the same name in another zone is another one
                 _ => {}
             }
@@ -37,14 +38,12 @@ impl<'a> Location<'a> {
         let mut near = Nearness::default();
         self.count(other, &mut near);
         let level = near.iter().rposition(|count| *count > 0)?;
-        Some(format!("{} {}", LEVELS[level], self.0[level].unwrap_or_default()))
+        self.0[level].map(|label| format!("{} {}", label.key, label.value))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::metapb::StoreLabel;
-
     use super::*;
 
     fn store(labels: &[(&str, &str)]) -> Store {
@@ -62,10 +61,11 @@ mod tests {
             (&[], &[], [0, 0, 0], None),
         ] {
             let (one, other) = (store(one), store(other));
+            let [one, other] = [&one, &other].map(|store| Location::of(store, &LocationLabels::default()));
             let mut counted = Nearness::default();
-            Location::of(&one).count(Location::of(&other), &mut counted);
-            assert_eq!(counted, near, "{one:?} {other:?}");
-            assert_eq!(Location::of(&one).shared(Location::of(&other)).as_deref(), shared);
+            one.count(other, &mut counted);
+            assert_eq!(counted[..3], near, "{one:?} {other:?}");
+            assert_eq!(one.shared(other).as_deref(), shared);
         }
     }
 }

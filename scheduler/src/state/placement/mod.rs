@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `view.rs` | nothing: it is what all decisions are made from |
 //! | `repair.rs` | every region has as many replicas as are wanted, each on a store that is there |
+//! | `labels.rs` | which store labels name failure domains |
 //! | `location.rs` | how near two stores are to each other; who places replicas keeps them apart |
 //! | `scatter.rs` | regions that a client wants spread are |
 //! | `balance_regions.rs` | no store has much more data than another |
@@ -29,6 +30,7 @@ mod balance_load;
 mod balance_regions;
 mod departure;
 pub(crate) mod health;
+pub(crate) mod labels;
 mod location;
 pub(crate) mod merge;
 mod repair;

@@ -140,7 +140,7 @@ impl<E: Engine> Cluster<E> {
                 leadership: if is_full(store) { Leadership::Evicted } else { store.meta.leadership() },
                 is_full: is_full(store),
                 is_absent: store.is_tombstone() || store.is_silent() || store.is_down(max_down_ms),
-                location: Location::of(&store.meta),
+                location: Location::of(&store.meta, &self.location_labels),
                 coming: 0,
                 leaving: 0,
             };
