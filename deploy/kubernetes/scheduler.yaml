@@ -79,10 +79,12 @@ spec:
             - sh
             - -ec
             # Pod 0 creates the cluster, unless the others already have one: then it has only lost its volume.
+            # Its directory holds a cluster only once it is marked as ready: a first start may have been interrupted.
             # Unlike /health, /status does not respond while a scheduler still waits to join.
             - |
               join=--join=$(SCHEDULERS)
-              if [ $(POD) = tinykv-scheduler-0 ] && [ ! -d /var/lib/tinykv/scheduler ]; then
+              label=/var/lib/tinykv/scheduler/scheduler.toml
+              if [ $(POD) = tinykv-scheduler-0 ] && ! grep -qsx 'state = "ready"' $label; then
                 join=
                 for scheduler in `echo $(SCHEDULERS) | tr , " "`; do
                   if curl --silent --max-time 3 --output /dev/null "http://$scheduler/status"; then

@@ -10,6 +10,7 @@ import re
 import shlex
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -84,6 +85,10 @@ def test_systemd(root: Path, directory: Path) -> None:
         unit = (root / f"usr/lib/systemd/system/{name}.service").read_text()
         [line] = re.findall(r"^ExecStart=(.*)", unit, re.MULTILINE)
         command = [f"{root}{word}" if word.startswith("/") else word for word in shlex.split(line)]
+        # systemd must not restart a service whose settings are invalid.
+        [final] = re.findall(r"^RestartPreventExitStatus=(.*)", unit, re.MULTILINE)
+        invalid = subprocess.run([*command, "--log-level=loud"], capture_output=True, timeout=60, check=False)
+        assert invalid.returncode == int(final), invalid
         services.append(Process(name, command, probes))
     with Cluster(services, directory) as cluster:
         cluster.addresses = dict.fromkeys(cluster.addresses, cluster.addresses[services[0].host])
@@ -107,6 +112,11 @@ def test_compose(directory: Path) -> None:
 
 def test_kubernetes(directory: Path) -> None:
     with Cluster(kubernetes_processes(), directory) as cluster:
+        # The first start of the first scheduler was interrupted. It must still create the cluster.
+        first = cluster.processes[0]
+        label = cluster.volume(first) / "scheduler/scheduler.toml"
+        label.parent.mkdir(parents=True)
+        label.write_text('kind = "tinykv-scheduler"\nformat = 1\nstate = "creating"\ncluster-id = ""\n')
         write_and_restart(cluster)
         # A rolling update.
         for process in reversed(cluster.processes):
@@ -115,7 +125,6 @@ def test_kubernetes(directory: Path) -> None:
             cluster.wait_for(process)
 
         # The first scheduler loses its volume. It must rejoin, and not create a second cluster.
-        first = cluster.processes[0]
         cluster.stop(first)
         shutil.rmtree(cluster.volume(first))
         cluster.start(first)
