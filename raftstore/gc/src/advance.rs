@@ -11,6 +11,9 @@ use storage::{Engine, Storage, mvcc::physical};
 
 use crate::{Host, Rounds, ago, jobs::Jobs};
 
+/// A restart or a recovery of the scheduler puts timestamps ahead by less than this.
+const JUMP_MS: u64 = 60_000;
+
 impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
     pub(crate) async fn keep_advancing(&self) {
         let mut held_back_by = None;
@@ -74,7 +77,7 @@ impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
         let collected = async {
             let wanted = match self.settings.life_time.is_zero() {
                 true => 0,
-                false => ago(physical(self.host.timestamp().await?), self.settings.life_time),
+                false => ago(self.present_ms(self.host.timestamp().await?), self.settings.life_time),
             };
             self.host.collect(keyspace, wanted, self.settings.region_pause).await
         };
@@ -86,6 +89,19 @@ impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
             Err(error) => info!(log, "cannot advance the GC safe point"; "error" => error),
         }
         collected.ok()
+    }
+
+    /// The time from which the life time counts back. A wrong clock that nobody could outvote leaves timestamps ahead
+    /// for good. Snapshots from before that jump look old, so the store goes by the cluster time until they are.
+    fn present_ms(&self, timestamp: u64) -> u64 {
+        let (now, unix_ms) = (self.host.now(), self.host.unix_ms());
+        let lead_ms = physical(timestamp).saturating_sub(unix_ms);
+        let known = self.lead.get().filter(|(known_ms, _)| known_ms.abs_diff(lead_ms) <= JUMP_MS);
+        self.lead.set((lead_ms > JUMP_MS).then(|| known.unwrap_or((lead_ms, now))));
+        match self.lead.get() {
+            Some((_, since)) if now - since < self.settings.life_time => unix_ms,
+            _ => physical(timestamp),
+        }
     }
 
     fn leads_first_region(&self) -> bool {

@@ -34,7 +34,7 @@ pub trait Host {
     /// Monotonic time.
     fn now(&self) -> Duration;
 
-    /// The store's wall clock, in milliseconds since the Unix epoch.
+    /// The store's copy of the cluster time, in milliseconds since the Unix epoch.
     fn unix_ms(&self) -> u64;
 
     /// Waits.
@@ -130,7 +130,7 @@ pub async fn run<H: Host, S: Storage, E: Engine>(
     log: Logger,
 ) {
     suspect(host, &store, settings);
-    let rounds = Rounds { host, store, router, settings, log, forgotten: Cell::default() };
+    let rounds = Rounds { host, store, router, settings, log, forgotten: Cell::default(), lead: Cell::default() };
     let (learned, on_learned) = futures_channel::mpsc::channel(0);
     let advancing = join(rounds.keep_advancing(), rounds.keep_advancing_keyspaces());
     let (learning, sweeping) = (rounds.keep_learning(learned), rounds.keep_sweeping(on_learned));
@@ -152,6 +152,8 @@ struct Rounds<'a, H, S, E: Engine> {
     log: Logger,
     /// The stored safe points that were above the scheduler's at the last poll.
     forgotten: Cell<Vec<(Option<u32>, u64)>>,
+    /// By how many milliseconds timestamps have jumped ahead of the cluster time, and when that was first seen.
+    lead: Cell<Option<(u64, Duration)>>,
 }
 
 impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {

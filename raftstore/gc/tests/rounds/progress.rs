@@ -53,6 +53,21 @@ fn a_blocked_region_delays_no_other_and_continues_later() {
 }
 
 #[test]
+fn a_snapshot_keeps_its_life_time_when_timestamps_jump() {
+    let mut world = World::new();
+    world.start_with(world.leader, Settings::new(INTERVAL).life_time(10 * INTERVAL));
+    for jump in 0..2 {
+        let snapshot = storage::mvcc::timestamp(START_MS + jump * (7_200_000 + 15_000), 0);
+        world.shared.lead_ms.set((jump + 1) * 7_200_000);
+        world.run(8);
+        assert!(world.safe_points().iter().all(|safe_point| *safe_point < snapshot));
+        world.run(7);
+        let after_jump = storage::mvcc::timestamp(START_MS + world.shared.lead_ms.get(), 0);
+        assert!(world.safe_points().iter().all(|safe_point| *safe_point > after_jump));
+    }
+}
+
+#[test]
 fn a_hung_collection_delays_no_other_scope() {
     for hung in SCOPES {
         let mut world = World::new();

@@ -52,6 +52,8 @@ pub struct Shared {
     pub hung: RefCell<Vec<Option<u32>>>,
     /// How far the stores' wall clocks are ahead.
     pub skew_ms: Cell<u64>,
+    /// How far timestamps are ahead.
+    pub lead_ms: Cell<u64>,
     pub sweep_steps: Cell<usize>,
     now: Cell<Duration>,
     sleepers: RefCell<Vec<Waker>>,
@@ -85,7 +87,7 @@ impl Host for StoreHost {
     }
 
     async fn timestamp(&self) -> Result<u64, String> {
-        Ok(timestamp(self.reach()?, 0))
+        Ok(timestamp(self.reach()? + self.0.lead_ms.get(), 0))
     }
 
     async fn gc_states(&self) -> Result<GetAllKeyspacesGcStatesResponse, String> {
@@ -150,6 +152,7 @@ impl World {
             scheduler: RefCell::new(before_any_gc(&cluster)),
             cut_off: RefCell::default(),
             hung: RefCell::default(),
+            lead_ms: Cell::default(),
             skew_ms: Cell::default(),
             sweep_steps: Cell::default(),
             now: Cell::default(),
