@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 use storage::txn::Timestamps;
 use storage::txn::lock_waits::{Sleep, Timer};
 
-/// Unix time from the system, for expiry of raw values. May jump when an operator sets the clock.
+/// Unix time from the system, by which a standalone store's raw keys expire. It may jump.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
 
+use crate::chain::unix_time;
 use crate::error::{Error, Result};
 use crate::model::{Dataset, Entry, KeyRange, Keyspace, State};
 
@@ -48,6 +49,12 @@ pub trait Hold: Send + Sync {
 pub trait Target: Source {
     /// Any key of the range; `None` if the range is empty.
     fn any_key(&self, dataset: Dataset, range: KeyRange) -> impl Future<Output = Result<Option<Bytes>>> + Send;
+
+    /// The time by which raw keys expire, in Unix seconds. The default takes it from a timestamp, which stays ahead
+    /// after a clock error.
+    fn unix_seconds(&self) -> impl Future<Output = Result<u64>> + Send {
+        async { Ok(unix_time(self.timestamp().await?).as_secs()) }
+    }
 
     /// Writes entries, none of which has expired at `now` (Unix seconds).
     fn write(&self, dataset: Dataset, entries: &[Entry], now: u64) -> impl Future<Output = Result<()>> + Send;

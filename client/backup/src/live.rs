@@ -113,6 +113,10 @@ impl Hold for SafePointHold {
 }
 
 impl Target for LiveCluster {
+    async fn unix_seconds(&self) -> Result<u64> {
+        Ok(self.client.cluster_time().await?.as_secs())
+    }
+
     async fn any_key(&self, dataset: Dataset, range: KeyRange) -> Result<Option<Bytes>> {
         let client = self.client_for(dataset);
         Ok(match dataset.kind {

@@ -19,12 +19,14 @@
 //! | `txn/` | TiKV's transaction protocol, and resolving the locks of other transactions |
 //! | `maintenance/` | lock resolution, the GC safe point, range deletion and flashback |
 //! | `feed/` | change feeds: the changes of a key range, in commit order |
+//! | `clock.rs` | the cluster time of a store or scheduler, which follows the vote at the scheduler leader |
 //! | `call.rs` | the response type of each request type |
 //! | `prefix.rs` | the fields of each message that carry a keyspace's prefix |
 
 pub mod budget;
 pub mod bulk;
 pub mod call;
+pub mod clock;
 mod error;
 pub mod feed;
 mod layout;

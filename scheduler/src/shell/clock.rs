@@ -1,11 +1,18 @@
-//! The wall clock, injected so that tests can move it.
+//! The machine's clocks, injected so that tests can move them.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::LazyLock;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// Time as timestamps and expiry need it. It may jump in either direction.
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since 1970.
     fn now_ms(&self) -> u64;
+
+    /// Milliseconds since any fixed moment, on a clock that never jumps. Without one, the scheduler follows
+    /// [`now_ms`](Self::now_ms) whatever the other members' clocks show.
+    fn monotonic_ms(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// The system's clock.
@@ -16,5 +23,10 @@ impl Clock for SystemClock {
     fn now_ms(&self) -> u64 {
         // Before 1970 the oracle goes on from what it has on disk.
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
+    }
+
+    fn monotonic_ms(&self) -> Option<u64> {
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        Some(START.elapsed().as_millis() as u64)
     }
 }

@@ -14,6 +14,11 @@ type Answer<T> = Result<Response<T>, Status>;
 const MAX_KEYSPACE_ID: u32 = (1 << 24) - 1;
 
 impl<E: Engine> Node<E> {
+    /// A service that announces a collection passes the barriers that have expired, which cannot be taken back.
+    fn time_for(&self, service_id: &[u8]) -> u64 {
+        if REMOVERS.contains(&service_id) { self.time.earliest_ms() } else { self.now_ms() }
+    }
+
     pub(super) fn get_gc_safe_point(&self, request: GetGcSafePointRequest) -> Answer<GetGcSafePointResponse> {
         self.answer(request.header.as_ref(), |cluster| {
             let safe_point = cluster.gc_state_in(None, caller(&request.header), self.now_ms())?.gc_safe_point;
@@ -24,8 +29,9 @@ impl<E: Engine> Node<E> {
     pub(super) fn update_gc_safe_point(&self, request: UpdateGcSafePointRequest) -> Answer<UpdateGcSafePointResponse> {
         let UpdateGcSafePointRequest { header, safe_point } = request;
         self.answer(header.as_ref(), |cluster| {
-            self.check_safe_point(safe_point)?;
-            let new_safe_point = cluster.update_gc_safe_point_in(None, caller(&header), safe_point, self.now_ms())?;
+            self.check_safe_point(cluster, safe_point)?;
+            let new_safe_point =
+                cluster.update_gc_safe_point_in(None, caller(&header), safe_point, self.time.earliest_ms())?;
             Ok(UpdateGcSafePointResponse { new_safe_point, ..Default::default() })
         })
     }
@@ -37,9 +43,9 @@ impl<E: Engine> Node<E> {
         let UpdateGcSafePointV2Request { header, keyspace_id, safe_point, keyspace_identity } = request;
         self.answer(header.as_ref(), |cluster| {
             let keyspace = keyspace_v2(keyspace_id, &keyspace_identity)?;
-            self.check_safe_point(safe_point)?;
+            self.check_safe_point(cluster, safe_point)?;
             let new_safe_point =
-                cluster.update_gc_safe_point_in(keyspace, caller(&header), safe_point, self.now_ms())?;
+                cluster.update_gc_safe_point_in(keyspace, caller(&header), safe_point, self.time.earliest_ms())?;
             Ok(UpdateGcSafePointV2Response { new_safe_point, ..Default::default() })
         })
     }
@@ -48,10 +54,10 @@ impl<E: Engine> Node<E> {
         &self,
         request: UpdateServiceGcSafePointRequest,
     ) -> Answer<UpdateServiceGcSafePointResponse> {
-        let (UpdateServiceGcSafePointRequest { header, service_id, ttl, safe_point }, now_ms) =
-            (request, self.now_ms());
+        let UpdateServiceGcSafePointRequest { header, service_id, ttl, safe_point } = request;
         self.answer(header.as_ref(), |cluster| {
-            self.check_safe_point(if ttl > 0 { safe_point } else { 0 })?;
+            self.check_safe_point(cluster, if ttl > 0 { safe_point } else { 0 })?;
+            let now_ms = self.time_for(&service_id);
             let minimum = cluster.update_service_safe_point(&service_id, safe_point, ttl, now_ms)?;
             Ok(UpdateServiceGcSafePointResponse {
                 ttl: minimum.ttl(now_ms / 1000),
@@ -68,10 +74,11 @@ impl<E: Engine> Node<E> {
     ) -> Answer<UpdateServiceSafePointV2Response> {
         let UpdateServiceSafePointV2Request { header, keyspace_id, service_id, safe_point, ttl, keyspace_identity } =
             request;
-        let (caller, now_ms) = (caller(&header), self.now_ms());
+        let caller = caller(&header);
         self.answer(header.as_ref(), |cluster| {
             let keyspace = keyspace_v2(keyspace_id, &keyspace_identity)?;
-            self.check_safe_point(if ttl > 0 { safe_point } else { 0 })?;
+            self.check_safe_point(cluster, if ttl > 0 { safe_point } else { 0 })?;
+            let now_ms = self.time_for(&service_id);
             let minimum =
                 cluster.update_service_safe_point_in(keyspace, caller, &service_id, safe_point, ttl, now_ms)?;
             Ok(UpdateServiceSafePointV2Response {
@@ -89,8 +96,8 @@ impl<E: Engine> Node<E> {
     ) -> Answer<AdvanceTxnSafePointResponse> {
         let AdvanceTxnSafePointRequest { header, keyspace_scope, target } = request;
         self.answer(header.as_ref(), |cluster| {
-            self.check_safe_point(target)?;
-            let advance = cluster.advance_txn_safe_point(keyspace(keyspace_scope), target, self.now_ms())?;
+            self.check_safe_point(cluster, target)?;
+            let advance = cluster.advance_txn_safe_point(keyspace(keyspace_scope), target, self.time.earliest_ms())?;
             let describe = |it: GcBarrierInfo| format!("GC barrier {} at timestamp {}", it.barrier_id, it.barrier_ts);
             Ok(AdvanceTxnSafePointResponse {
                 old_txn_safe_point: advance.old,
@@ -107,8 +114,9 @@ impl<E: Engine> Node<E> {
     ) -> Answer<AdvanceGcSafePointResponse> {
         let AdvanceGcSafePointRequest { header, keyspace_scope, target } = request;
         self.answer(header.as_ref(), |cluster| {
+            self.hear_clocks(cluster)?;
             let (old_gc_safe_point, new_gc_safe_point) =
-                cluster.advance_gc_safe_point_in(keyspace(keyspace_scope), target, self.now_ms())?;
+                cluster.advance_gc_safe_point_in(keyspace(keyspace_scope), target, self.time.earliest_ms())?;
             Ok(AdvanceGcSafePointResponse { old_gc_safe_point, new_gc_safe_point, ..Default::default() })
         })
     }
@@ -117,6 +125,7 @@ impl<E: Engine> Node<E> {
         let SetGcBarrierRequest { header, keyspace_scope, barrier_id, barrier_ts, ttl_seconds } = request;
         let barrier = GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
         self.answer(header.as_ref(), |cluster| {
+            self.hear_clocks(cluster)?;
             let set = cluster.set_gc_barrier(keyspace(keyspace_scope), caller(&header), barrier, self.now_ms())?;
             Ok(SetGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
         })
@@ -138,6 +147,7 @@ impl<E: Engine> Node<E> {
         let SetGlobalGcBarrierRequest { header, barrier_id, barrier_ts, ttl_seconds } = request;
         let barrier = GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
         self.answer(header.as_ref(), |cluster| {
+            self.hear_clocks(cluster)?;
             let set = cluster.set_global_gc_barrier(barrier, self.now_ms())?;
             Ok(SetGlobalGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
         })

@@ -87,6 +87,7 @@ impl<E: Engine> Caller<E> {
             ("/grpc.health.v1.Health", _)
             | ("/pdpb.PD", "GetMembers" | "GetClusterInfo" | "IsBootstrapped" | "GetStore" | "GetAllStores")
             | ("/pdpb.PD", "Tso" | "GetMinTS")
+            | ("/healthpb.Clocks", "GetTime")
             | ("/etcdserverpb.Cluster", "MemberList")
             | ("/resource_manager.ResourceManager", "AcquireTokenBuckets") => Checks::none(),
 

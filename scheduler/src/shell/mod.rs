@@ -9,6 +9,7 @@
 
 pub mod clock;
 mod cluster_health;
+mod cluster_time;
 pub mod config;
 #[cfg(feature = "rocksdb")]
 pub mod data_dir;

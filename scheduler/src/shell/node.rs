@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use super::clock::Clock;
+use super::cluster_time::ClusterTime;
 use super::etcd::EtcdState;
 use super::http::{Counters, History};
 use super::replica::{Replica, blocking};
@@ -88,8 +89,7 @@ pub(crate) struct Node<E: Engine> {
     pub(crate) logger: Logger,
     /// Becomes true when the process stops; streams end then.
     pub(crate) stop: watch::Receiver<bool>,
-    clock: Arc<dyn Clock>,
-    started_ms: u64,
+    pub(crate) time: ClusterTime,
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) counters: Counters,
     pub(crate) history: History,
@@ -112,6 +112,7 @@ impl<E: Engine> Node<E> {
         logger: Logger,
     ) -> Self {
         Self {
+            time: ClusterTime::new(own.member_id, clock, logger.clone()),
             own,
             cluster_id,
             options: Options { new_cluster_id: None, ..options },
@@ -119,8 +120,6 @@ impl<E: Engine> Node<E> {
             replica,
             logger,
             stop,
-            started_ms: clock.now_ms(),
-            clock,
             heartbeat_streams: HeartbeatStreams::default(),
             counters: Counters::new(),
             history: History::default(),
@@ -169,17 +168,22 @@ impl<E: Engine> Node<E> {
 
     /// When this scheduler began to listen.
     pub(crate) fn started_ms(&self) -> u64 {
-        self.started_ms
+        self.now_ms().saturating_sub(self.time.uptime_ms())
     }
 
+    pub(crate) fn has_just_started(&self) -> bool {
+        self.time.uptime_ms() < HEARING_MS
+    }
+
+    /// The cluster time, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> u64 {
-        self.clock.now_ms()
+        self.time.now_ms()
     }
 
     pub(crate) fn timestamp(&self, count: u32) -> Result<pdpb::Timestamp> {
         let mut oracle = self.in_session(&self.oracle, TimestampOracle::load)?;
         // Read behind the lock, so that times come in order.
-        let now_ms = self.clock.now_ms();
+        let now_ms = self.time.earliest_ms();
         let timestamp = oracle.generate(count, now_ms)?;
         self.counters.timestamps.inc_by(u64::from(count));
         let ahead_ms = (timestamp.physical as u64).saturating_sub(now_ms);
@@ -192,13 +196,13 @@ impl<E: Engine> Node<E> {
         Ok(timestamp)
     }
 
-    /// Right after a start: have the stores told which timestamps they have taken?
+    /// Right after a start: have the stores told which timestamps they have taken, and what their clocks show?
     ///
     /// # Errors
     /// [`Error::StoresNotHeard`] if they have not; those of [`with_cluster`](Self::with_cluster).
     pub(crate) fn hear_stores(&self) -> Result<()> {
-        match self.now_ms() < self.started_ms + HEARING_MS {
-            true => self.with_cluster(|cluster| cluster.check_heard()),
+        match self.has_just_started() {
+            true => self.with_cluster(|cluster| cluster.check_heard().and_then(|()| self.hear_clocks(cluster))),
             false => Ok(()),
         }
     }
@@ -229,7 +233,8 @@ impl<E: Engine> Node<E> {
     }
 
     /// A safe point never goes back, and transactions that began before it are ended. One from the future would end all of them, for ever.
-    pub(crate) fn check_safe_point(&self, safe_point: u64) -> Result<()> {
+    pub(crate) fn check_safe_point(&self, cluster: &mut Cluster<E>, safe_point: u64) -> Result<()> {
+        self.hear_clocks(cluster)?;
         let now = self.timestamp(1)?;
         let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
         match safe_point > newest {

@@ -58,9 +58,9 @@ impl<E: Engine> Pd for PdService<E> {
     }
 
     async fn get_min_ts(&self, request: Request<GetMinTsRequest>) -> Answer<GetMinTsResponse> {
-        let timestamp = self.0.timestamp(1);
-        self.0.answer(request.get_ref().header.as_ref(), |_| {
-            Ok(GetMinTsResponse { timestamp: Some(timestamp?), ..Default::default() })
+        self.0.answer(request.get_ref().header.as_ref(), |cluster| {
+            self.0.hear_clocks(cluster)?;
+            Ok(GetMinTsResponse { timestamp: Some(self.0.timestamp(1)?), ..Default::default() })
         })
     }
 
@@ -79,6 +79,7 @@ impl<E: Engine> Pd for PdService<E> {
     ) -> Answer<SetExternalTimestampResponse> {
         let SetExternalTimestampRequest { header, timestamp } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
+            self.0.hear_clocks(cluster)?;
             let now = self.0.timestamp(1)?;
             let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
             cluster.set_external_timestamp(timestamp, newest)?;

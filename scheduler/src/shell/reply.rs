@@ -76,4 +76,4 @@ replies!(
 );
 
 replies!(featurepb: FeaturesResponse);
-replies!(healthpb: ReportHealthResponse);
+replies!(healthpb: CompareClocksResponse, ReportHealthResponse);

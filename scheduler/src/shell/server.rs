@@ -15,6 +15,7 @@ use proto::etcdserverpb::lease_server::LeaseServer;
 use proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use proto::etcdserverpb::watch_server::WatchServer;
 use proto::featurepb::features_server::FeaturesServer;
+use proto::healthpb::clocks_server::ClocksServer;
 use proto::healthpb::health_server::HealthServer as ClusterHealthServer;
 use proto::keyspacepb::keyspace_server::KeyspaceServer;
 use proto::keyspacepb::keyspaceadmin_server::KeyspaceAdminServer;
@@ -40,6 +41,7 @@ use tonic_health::pb::health_server::HealthServer;
 use self::gate::{Gate, Started};
 use super::clock::Clock;
 use super::cluster_health::{self, HealthService};
+use super::cluster_time::{self, ClockService};
 use super::error::{Error, Result};
 use super::etcd::{self, EtcdService, Links, ToLeader};
 use super::features::FeatureService;
@@ -149,6 +151,7 @@ pub(super) async fn serve_with<E: Engine>(
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
 
     tokio::spawn(cluster_health::tick(node.clone()));
+    tokio::spawn(cluster_time::keep_comparing(node.clone(), options.security.clone()));
     tokio::spawn(etcd::end_leases(node.clone()));
     let shutdown = async {
         shutdown.await;
@@ -184,6 +187,7 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
         .add_service(ToLeader::new(node.clone(), links.clone(), keyspaces).only_if(is_forwarded))
         .add_service(ToLeader::new(node.clone(), links.clone(), health).only_if(is_forwarded))
         .add_service(KeyspaceAdminServer::new(KeyspaceService(node.clone())))
+        .add_service(ClocksServer::new(ClockService(node.clone())))
         .add_service(MembersServer::new(MemberService(node.clone())))
         .add_service(ResourceManagerServer::new(ResourceGroups(node.clone())))
         .add_service(HealthServer::new(SchedulerHealth { stop: stopped }));

@@ -8,6 +8,7 @@ use proto::operatorpb::Schedule;
 use proto::pdpb::{RegionHeartbeatRequest, RegionHeartbeatResponse, SplitId, StoreStats};
 use storage::{Cf, Durability, Engine, WriteBatch};
 
+use super::clocks::ClockVote;
 use super::error::{Error, Result};
 use super::features::Features;
 use super::gc::{GcState, SafePoints, ServiceSafePoint};
@@ -57,6 +58,7 @@ pub struct Cluster<E> {
     admit: Admit,
     pub(super) bootstrapped: bool,
     pub(super) safe_points: SafePoints,
+    pub(super) clocks: ClockVote,
     pub(super) features: Features,
     pub(super) monitor: Monitor,
     pub(super) operators: Operators,
@@ -96,6 +98,7 @@ impl<E: Engine> Cluster<E> {
             unheard: BTreeSet::new(),
             is_state_current: false,
             stores: StoreRegistry::load(records.load_all(records::STORES)?, &silence::load(&records)?),
+            clocks: ClockVote::default(),
             features: Features::load(&records)?,
             keyspaces: Keyspaces::load(&records, &regions)?,
             monitor: Monitor::new(&regions),

@@ -4,6 +4,7 @@
 //! method says, or fails and changes nothing in memory. What is on disk is written before memory changes.
 
 mod bootstrap;
+mod clocks;
 mod cluster;
 mod damage;
 mod error;
@@ -33,6 +34,7 @@ mod store_index;
 mod stores;
 mod tso;
 
+pub use clocks::{ClockVote, LeaderClocks};
 pub use cluster::{Cluster, Options};
 pub use damage::Replacement;
 pub use error::{Error, Result};

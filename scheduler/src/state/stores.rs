@@ -230,6 +230,14 @@ impl StoreRegistry {
         }
     }
 
+    /// Keeps the age of every heartbeat across a step of the cluster time.
+    pub(crate) fn step_time(&mut self, step_ms: i64) {
+        let heartbeats = self.stores.values_mut().map(|store| &mut store.last_heartbeat_ms);
+        for time_ms in heartbeats.chain([&mut self.since_ms, &mut self.counted_ms]).flatten() {
+            *time_ms = time_ms.saturating_add_signed(step_ms);
+        }
+    }
+
     /// What of the stores' silence has to be written now, by store; 0 = nothing is to be left of it. Next time it counts as written.
     pub(crate) fn take_silences(&mut self, max_down_ms: u64) -> Vec<(u64, u64)> {
         let mut changed = Vec::new();

@@ -20,21 +20,39 @@ pub const CLUSTER_ID: u64 = 4242;
 
 /// A clock that stands still until it is moved.
 #[derive(Clone)]
-pub struct HandClock(Arc<AtomicU64>);
+pub struct HandClock {
+    wall_ms: Arc<AtomicU64>,
+    monotonic_ms: Option<Arc<AtomicU64>>,
+}
 
 impl HandClock {
     pub fn at(now_ms: u64) -> Self {
-        Self(Arc::new(AtomicU64::new(now_ms)))
+        Self { wall_ms: Arc::new(AtomicU64::new(now_ms)), monotonic_ms: None }
+    }
+
+    /// One with a monotonic clock, so that [`set`](Self::set) is a jump that other members can outvote.
+    pub fn voting(now_ms: u64) -> Self {
+        Self { monotonic_ms: Some(Arc::default()), ..Self::at(now_ms) }
+    }
+
+    pub fn pass(&self, millis: u64) {
+        for clock in self.monotonic_ms.iter().chain([&self.wall_ms]) {
+            clock.fetch_add(millis, Ordering::Relaxed);
+        }
     }
 
     pub fn set(&self, now_ms: u64) {
-        self.0.store(now_ms, Ordering::Relaxed);
+        self.wall_ms.store(now_ms, Ordering::Relaxed);
     }
 }
 
 impl Clock for HandClock {
     fn now_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.wall_ms.load(Ordering::Relaxed)
+    }
+
+    fn monotonic_ms(&self) -> Option<u64> {
+        self.monotonic_ms.as_ref().map(|clock| clock.load(Ordering::Relaxed))
     }
 }
 
@@ -69,7 +87,7 @@ impl TestScheduler {
         Self::start_with(MemEngine::new(), leader.clock.clone(), "127.0.0.1:0", Security::default(), join).await
     }
 
-    async fn start_with(
+    pub async fn start_with(
         engine: MemEngine,
         clock: HandClock,
         address: &str,

@@ -4,6 +4,7 @@
 
 mod certificates;
 mod client_calls;
+mod clocks;
 mod common;
 mod etcd;
 mod fields;

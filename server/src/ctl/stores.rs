@@ -1,7 +1,7 @@
 //! `store list` and `store show`: each store's registration, its latest heartbeat, and its share of the regions.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use proto::metapb::{Leadership, Store, StoreState};
 use proto::pdpb::StoreStats;
@@ -42,9 +42,10 @@ impl Ctl {
     /// The scheduler.
     pub async fn stores(&self) -> Result<Output> {
         let (loads, mut rows) = (self.loads().await?, Vec::new());
+        let now = self.scheduler.cluster_time().await?;
         for store in self.scheduler.get_all_stores().await? {
             let stats = self.scheduler.get_store_stats(store.id).await?;
-            rows.push(summary(&store, stats.as_ref(), &loads));
+            rows.push(summary(&store, stats.as_ref(), &loads, now));
         }
         Ok(Output::list_with_headings(COLUMNS, rows))
     }
@@ -55,8 +56,9 @@ impl Ctl {
     /// The scheduler, or an unknown id.
     pub async fn store(&self, id: u64) -> Result<Output> {
         let (store, stats) = (self.scheduler.get_store(id).await?, self.scheduler.get_store_stats(id).await?);
+        let now = self.scheduler.cluster_time().await?;
         let headings = COLUMNS.into_iter().map(|(_, heading)| heading);
-        let mut facts: Vec<_> = headings.zip(summary(&store, stats.as_ref(), &self.loads().await?)).collect();
+        let mut facts: Vec<_> = headings.zip(summary(&store, stats.as_ref(), &self.loads().await?, now)).collect();
         let leadership = match store.leadership() {
             Leadership::Balanced => "balanced",
             Leadership::Evicted => "none",
@@ -69,8 +71,8 @@ impl Ctl {
             ("data directory", Cell::new(escape(store.deploy_path.as_bytes()), store.deploy_path.as_str())),
             ("disk capacity mib", mib(disk.as_ref().map(|stats| stats.capacity))),
             ("disk available mib", mib(disk.as_ref().map(|stats| stats.available))),
-            ("seconds since start", age(Duration::from_secs(u64::try_from(store.start_timestamp).unwrap_or(0)))),
-            ("seconds since heartbeat", age(last_heartbeat(&store))),
+            ("seconds since start", age(Duration::from_secs(u64::try_from(store.start_timestamp).unwrap_or(0)), now)),
+            ("seconds since heartbeat", age(last_heartbeat(&store), now)),
         ]);
         Ok(Output::Facts(facts))
     }
@@ -95,12 +97,12 @@ impl Ctl {
 }
 
 /// The cells for [`COLUMNS`].
-fn summary(store: &Store, stats: Option<&StoreStats>, loads: &Loads) -> [Cell; 10] {
+fn summary(store: &Store, stats: Option<&StoreStats>, loads: &Loads, now: Duration) -> [Cell; 10] {
     let load = loads.as_ref().map(|loads| loads.get(&store.id).copied().unwrap_or_default());
     let count = |field: fn(Load) -> u64| load.map_or_else(Cell::none, |load| field(load).into());
     [
         store.id.into(),
-        state_of(store).into(),
+        state_of(store, now).into(),
         store.address.as_str().into(),
         store.status_address.as_str().into(),
         Cell::ids(stats.into_iter().flat_map(|stats| stats.damaged_regions_id.iter().copied())),
@@ -120,10 +122,10 @@ fn labels(store: &Store) -> Cell {
 
 /// A running store sends heartbeats at the interval that it registered, and at once to a new scheduler leader. So a
 /// store without any heartbeat is disconnected too.
-fn state_of(store: &Store) -> &'static str {
+fn state_of(store: &Store, now: Duration) -> &'static str {
     let silence = Duration::from_secs(30).max(3 * Duration::from_millis(store.report_every_ms));
     match StoreState::try_from(store.state) {
-        Ok(StoreState::Up) if unix_time() > last_heartbeat(store) + silence => "Disconnected",
+        Ok(StoreState::Up) if now > last_heartbeat(store) + silence => "Disconnected",
         Ok(state) => state.as_str_name(),
         Err(_) => "?",
     }
@@ -134,12 +136,8 @@ fn last_heartbeat(store: &Store) -> Duration {
 }
 
 /// The seconds since a Unix time, where zero means unknown.
-fn age(time: Duration) -> Cell {
-    if time.is_zero() { Cell::none() } else { unix_time().saturating_sub(time).as_secs().into() }
-}
-
-fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+fn age(time: Duration, now: Duration) -> Cell {
+    if time.is_zero() { Cell::none() } else { now.saturating_sub(time).as_secs().into() }
 }
 
 #[cfg(test)]
@@ -148,8 +146,8 @@ mod tests {
 
     #[test]
     fn only_a_store_with_a_recent_heartbeat_is_up() {
-        let now = unix_time();
-        let state = |at: Duration| state_of(&Store { last_heartbeat: at.as_nanos() as i64, ..Store::default() });
+        let now = Duration::from_secs(1_000);
+        let state = |at: Duration| state_of(&Store { last_heartbeat: at.as_nanos() as i64, ..Store::default() }, now);
         assert_eq!(state(now), "Up");
         assert_eq!(state(now - Duration::from_secs(31)), "Disconnected");
         assert_eq!(state(Duration::ZERO), "Disconnected", "this scheduler leader has never heard from it");

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use client::{Collection, SchedulerClient};
 use proto::kvrpcpb::Context;
@@ -19,6 +19,7 @@ use store_gc::{Event, Host, Settings};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use super::cluster_time::ClusterTime;
 use super::replicated::EngineExtras;
 use crate::config::GcConfig;
 use crate::ctl::Ctl;
@@ -31,6 +32,7 @@ pub(super) struct Collector<S, E: Engine> {
     pub(super) router: Router<E>,
     pub(super) scheduler: SchedulerClient,
     pub(super) ctl: Ctl,
+    pub(super) time: Arc<ClusterTime>,
     /// The one with the data.
     pub(super) engine: Option<Arc<dyn EngineExtras>>,
     pub(super) config: GcConfig,
@@ -74,7 +76,7 @@ impl<S: Storage, E: Engine> Host for Collector<S, E> {
     }
 
     fn unix_ms(&self) -> u64 {
-        SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+        self.time.unix_ms()
     }
 
     async fn sleep(&self, time: Duration) {

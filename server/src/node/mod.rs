@@ -8,6 +8,7 @@ mod addresses;
 mod beacon;
 mod bootstrap;
 mod catch_up;
+mod cluster_time;
 mod deadlocks;
 mod dispatch;
 mod edge;

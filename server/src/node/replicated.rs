@@ -16,6 +16,7 @@ use super::addresses::{self, StoreAddresses, Upkeep};
 use super::bootstrap::{self, raftstore_error, scheduler_error};
 pub(super) use super::bootstrap::{identity, wrong_cluster};
 use super::catch_up;
+use super::cluster_time::ClusterTime;
 use super::deadlocks::{self, DeadlockTask, Teller};
 use super::edge::MemberServices;
 use super::features::Reporter;
@@ -31,7 +32,7 @@ use super::scheduler_link::LinkTask;
 use super::storage::NodeStorage;
 use super::{Edge, Node, Ports};
 use crate::change_feed;
-use crate::clock::{FallbackClock, SystemClock};
+use crate::clock::FallbackClock;
 use crate::config::Config;
 use crate::ctl::Ctl;
 use crate::data_dir::DataDir;
@@ -103,14 +104,19 @@ pub async fn serve<E: Engine>(
     let addresses = StoreAddresses::open(&config.storage.data_dir, &scheduler, log);
     let readiness = ports.readiness();
     readiness.set_not_ready(UNREGISTERED);
-    if addresses.has_joined() {
+    let start_clock = || ClusterTime::start(ident.store_id, scheduler.clone(), log.clone());
+    let time = if addresses.has_joined() {
         registration.renew(scheduler_away).await.map_err(scheduler_error)?;
+        start_clock().await
     } else {
         bootstrap::retry(log, || registration.register()).await?;
+        // The vote must be complete when a new cluster takes its first timestamp.
+        let time = start_clock().await;
         readiness.set_not_ready("starting: a new cluster waits until it has as many stores as max-replicas");
         bootstrap::first_regions(&engines, &registration.store(), &scheduler, log).await?;
         addresses.update(bootstrap::retry(log, || scheduler.get_all_stores()).await?).await?;
-    }
+        time
+    };
 
     readiness.set_not_ready("starting: loading the replicas");
     let metrics = Arc::new(Metrics::new());
@@ -127,7 +133,7 @@ pub async fn serve<E: Engine>(
         DiskSpace::report_to(router.disk().clone(), data_dir, reserve, metrics.clone(), servers_stop.clone(), log);
     let storage = Roomy::unchecked(NodeStorage::replicated(router.clone()));
     let regions = router.clone();
-    let raw = RawCommands::new(storage, limits, Arc::new(SystemClock), ident.cluster_id, metrics.clone())
+    let raw = RawCommands::new(storage, limits, time.clone(), ident.cluster_id, metrics.clone())
         .with_load_sink(move |region_id, keys| regions.count_keys_read(region_id, keys))
         .with_max_response_bytes(config.storage.max_response_size.as_usize());
     let inbox = Inbox { identity, router: router.clone(), transport: transport.clone(), space, log: log.clone() };
@@ -144,6 +150,7 @@ pub async fn serve<E: Engine>(
         router: router.clone(),
         scheduler: scheduler.clone(),
         ctl,
+        time,
         engine: extras.iter().find(|(name, _)| *name == "kv").map(|(_, engine)| engine.clone()),
         config: config.gc.clone(),
         max_entry_bytes: config.raftstore.max_entry_size.as_usize(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use super::marker::Marker;
-use crate::chain::{Chain, unix_time};
+use crate::chain::Chain;
 use crate::cluster::{Retries, Target};
 use crate::error::{Error, Result};
 use crate::join::{Join, Row};
@@ -95,7 +95,7 @@ impl<T: Target> Loader<T> {
     async fn try_write(&self, into: Dataset, page: &mut Vec<Entry>) -> Result<()> {
         // The cluster's clock decides, since this machine's may be wrong.
         let expires = page.iter().any(|entry| entry.expires_at != 0);
-        let now = if expires { unix_time(self.target.timestamp().await?).as_secs() } else { 0 };
+        let now = if expires { self.target.unix_seconds().await? } else { 0 };
         page.retain(|entry| !entry.has_expired(now));
         if page.is_empty() || !self.marker.is_held(&self.target).await? {
             return Ok(());
@@ -109,7 +109,7 @@ impl<T: Target> Loader<T> {
     /// [`Error::Refused`] if the target has a key or value that is not the backup's.
     pub(super) async fn compare(&self, unit: &Unit, with: Dataset, description: &str) -> Result<Option<Tally>> {
         let timestamp = self.target.timestamp().await?;
-        let now = unix_time(timestamp).as_secs();
+        let now = self.target.unix_seconds().await?;
         let mut join = Join::new((&self.target, with), timestamp, (&self.chain, unit.dataset), &unit.range);
         let (mut tally, mut is_complete) = (Tally::default(), true);
         while let Some(rows) = join.next().await? {

@@ -2,7 +2,6 @@
 
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use client::{CallError, Client, Mode};
@@ -162,8 +161,8 @@ impl Import {
     /// Writes one batch, and returns how many of its pairs had expired.
     async fn write(&self, client: &Client, mut batch: Vec<Entry>) -> Result<u64, CallError> {
         if self.raw {
-            let (now, length) =
-                (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(), batch.len());
+            let (expires, length) = (batch.iter().any(|entry| entry.expires_at.is_some()), batch.len());
+            let now = if expires { client.cluster_time().await?.as_secs() } else { 0 };
             batch.retain(|entry| entry.expires_at.is_none_or(|time| time > now));
             let expired = (length - batch.len()) as u64;
             let with_ttl = |entry: Entry| (entry.key, entry.value, entry.expires_at.map_or(0, |time| time - now));

@@ -1,5 +1,6 @@
 //! A scheduler and three stores in this process, over in-memory engines and real TLS connections.
 
+mod clocks;
 mod keyspaces;
 mod limited;
 mod recovered;
