@@ -57,6 +57,7 @@ features! {
     Partitions "partition" 400,
     LossyNetwork "lossy-network" 350,
     Delays "delay" 350,
+    WrongClocks "wrong-clock" 400,
     SlowDisks "slow-disk" 350,
     FailingDisks "failing-disk" 300,
     FullDisks "full-disk" 300,

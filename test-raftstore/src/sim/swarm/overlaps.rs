@@ -56,6 +56,7 @@ impl Overlaps {
             (Feature::StoreOutage, any(&|store| self.run.outage.get() == Some(store.id))),
             (Feature::Partitions, any(&|from| any(&|to| sim.network.is_cut(from.id, to.id)))),
             (Feature::LossyNetwork, sim.client_loss_permille > 0),
+            (Feature::WrongClocks, self.run.wrong_clock.get().is_some_and(|id| id == 0 || any(&|it| it.id == id))),
             (Feature::Delays, sim.transactions.has_delays),
             (Feature::SlowDisks, any(&|store| store.sync_micros > HEALTHY_SYNC)),
             (Feature::FailingDisks, any(&has_failed)),

@@ -38,6 +38,8 @@ pub(super) struct Run {
     pub(super) final_safe_points: RefCell<BTreeMap<Scope, u64>>,
     /// The store that stays down after healing.
     pub(super) outage: Cell<Option<u64>>,
+    /// The store whose wall clock is wrong, or 0 for the scheduler.
+    pub(super) wrong_clock: Cell<Option<u64>>,
     pub(super) pairs: RefCell<BTreeSet<Pair>>,
     pub(super) calls: RefCell<Vec<Weak<Call>>>,
 }

@@ -7,6 +7,7 @@ mod merges;
 mod outage;
 mod scheduler_recovery;
 mod scheduling;
+mod wrong_clocks;
 
 use std::ops::RangeInclusive;
 use std::rc::Rc;
@@ -33,6 +34,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
         all.push(match feature {
             Feature::Splits => Box::new(merges::Splits(run.clone(), pace(feature, 20..=split_millis))),
             Feature::Merges => Box::new(merges::Merges::new(pace(feature, 10..=200))),
+            Feature::WrongClocks => Box::new(wrong_clocks::WrongClocks::new(run, pace(feature, 100..=1_200))),
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
             Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 1_500..=6_000))),
