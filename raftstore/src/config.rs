@@ -32,7 +32,7 @@ pub struct Config {
     pub max_entry_bytes: u64,
     /// Writes of waiting clients are joined into one entry up to this size in bytes.
     pub max_joined_bytes: usize,
-    /// While this many `Ready`s of a region wait for the disk, its new writes wait too and join the next entry.
+    /// While this many `Ready`s with entries wait for the disk, a region's new writes wait and join the next entry.
     pub max_readies_in_flight: usize,
     /// Bytes of proposals of one region that may be neither committed nor lost; past it clients get `ServerIsBusy`.
     pub max_uncommitted_bytes: u64,

@@ -1,4 +1,4 @@
-//! Bounds the memory of committed entries that wait for the apply worker.
+//! Tracks the entries that wait for the log writer, and bounds the memory of those that wait for the apply worker.
 //!
 //! Owner: the peer. No client waits for a follower to apply, so its queue would grow for as long as RocksDB stalls
 //! writes. Invariant: the queue exceeds [`MAX_BYTES`] by at most one `Ready`; later entries wait in the log on disk.
@@ -13,12 +13,14 @@ use crate::{error::Result, message::ApplyWork};
 
 const MAX_BYTES: u64 = 8 << 20;
 
-/// The tasks that the apply worker has not finished.
+/// The tasks that the apply worker and the log writer have not finished.
 #[derive(Default)]
 pub(super) struct Backlog {
-    /// The last index and the bytes of each.
+    /// The last index and the bytes of each apply task.
     tasks: VecDeque<(u64, u64)>,
     bytes: u64,
+    /// The numbers of the `Ready`s with entries, in order.
+    appends: VecDeque<u64>,
 }
 
 impl Backlog {
@@ -34,16 +36,25 @@ impl Backlog {
 }
 
 impl<E: Engine> Peer<E> {
+    /// How many `Ready`s with entries wait for the disk. Those without must not delay proposals: behind a slow disk,
+    /// heartbeats alone keep several in flight for ever.
+    pub(super) fn appends_in_flight(&self) -> usize {
+        self.backlog.appends.iter().filter(|ready| **ready > self.readies.persisted).count()
+    }
+
     /// Handles every `Ready`, without committed entries while the backlog is full.
     pub(super) fn handle_readies(&mut self, effects: &mut Effects<E>) -> Result<()> {
+        self.backlog.appends.retain(|ready| *ready > self.readies.persisted);
         self.backlog.applied_to(self.node.raft.applied());
         loop {
             self.node.set_apply_paused(self.backlog.bytes >= MAX_BYTES);
             if !self.may_take_ready() {
                 return Ok(());
             }
-            let earlier = effects.apply.len();
+            let (earlier, earlier_writes) = (effects.apply.len(), effects.persist.len());
             self.handle_ready(effects)?;
+            let appends = effects.persist.iter().skip(earlier_writes).filter(|task| !task.entries.is_empty());
+            self.backlog.appends.extend(appends.map(|task| task.ready));
             for work in effects.apply.iter().skip(earlier) {
                 if let ApplyWork::Entries(task) = work {
                     self.backlog.push(self.node.raft.handed_over(), task.entries.iter().map(entry_size).sum());

@@ -1,6 +1,6 @@
 //! Validates client writes, batches them and proposes them.
 //!
-//! Writes that wait at the same time share one log entry. They wait while too many of the region's `Ready`s are being
+//! Writes that wait at the same time share one log entry. They wait while too many of the region's appends are being
 //! persisted, so a slower disk leads to larger entries.
 //!
 //! All writes of an entry were checked against the same region version. The entry records that version, and the apply
@@ -58,7 +58,7 @@ impl<E: Engine> Peer<E> {
 
     /// Proposes the queued writes, unless the disk, an epoch change or a leader transfer makes them wait.
     pub(super) fn propose_waiting_writes(&mut self) {
-        let must_wait = self.readies.in_flight() >= self.context.config.max_readies_in_flight as u64
+        let must_wait = self.appends_in_flight() >= self.context.config.max_readies_in_flight
             || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
             || self.is_handing_over();
         if self.proposals.writes.is_empty() || must_wait || self.proposals.proposed.len() >= MAX_PROPOSALS {
