@@ -21,6 +21,13 @@ pub(crate) struct Envelope {
     /// On `MsgAppend`: the leader cannot commit without a full follower, and admits no further writes.
     #[prost(bool, tag = "4")]
     pub(crate) is_required: bool,
+    /// On `MsgStoreAlive`, like the next two: the sender's [`LatencyReport`](crate::disk::LatencyReport).
+    #[prost(uint32, tag = "5")]
+    pub(crate) disk_condition: u32,
+    #[prost(bool, tag = "6")]
+    pub(crate) is_disk_suspect: bool,
+    #[prost(uint32, tag = "7")]
+    pub(crate) disk_latency_ticks: u32,
 }
 
 impl Envelope {

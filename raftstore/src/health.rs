@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use proto::healthpb::StoreHealth;
+use proto::healthpb::{self, StoreHealth};
 use raft_core::Role;
 use storage::Engine;
 
-use crate::{batch::Router, region::has_quorum_without};
+use crate::{batch::Router, disk::DiskCondition, region::has_quorum_without};
 
 /// Builds the reports of one store.
 #[derive(Debug)]
@@ -30,6 +30,11 @@ impl HealthReporter {
         let (unheard, disks) = (router.unheard_stores(), &router.meta().disks);
         let applied_before = std::mem::take(&mut self.applied);
         let mut report = StoreHealth { store_id: self.store_id, ..Default::default() };
+        report.set_disk(match disks.monitor.condition() {
+            DiskCondition::Healthy => healthpb::DiskCondition::Healthy,
+            DiskCondition::Slow => healthpb::DiskCondition::Slow,
+            DiskCondition::Hung => healthpb::DiskCondition::Hung,
+        });
         for leader in router.statuses().into_iter().filter(|status| status.role == Role::Leader) {
             let (region, id) = (&leader.region, leader.region.id);
             self.applied.insert(id, leader.applied);

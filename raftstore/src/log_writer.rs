@@ -81,6 +81,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
     /// # Errors
     /// See [`LogWriter::round`].
     pub fn write(&mut self, tasks: Vec<PersistTask>) -> Result<()> {
+        self.router.disk_monitor().log_gauge.begin();
         let (mut batch, mut kv) = (WriteBatch::new(), WriteBatch::new());
         let mut raft_states = BTreeMap::new();
         let mut persisted = BTreeMap::new();
@@ -123,6 +124,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
     }
 
     fn announce(&mut self, messages: Vec<RaftMessage>, persisted: BTreeMap<u64, u64>) {
+        self.router.disk_monitor().log_gauge.end();
         for message in messages {
             self.transport.send(message);
         }

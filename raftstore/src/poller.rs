@@ -14,6 +14,7 @@ use storage::Engine;
 
 use crate::{
     batch::{ReadyMailbox, Router, StoreHandler, Taken},
+    disk::{DiskState, Queues},
     env::{SchedulerLink, Transport},
     error::Result,
     log_writer::LogWriter,
@@ -167,6 +168,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
 
     fn handle_store(&mut self, taken: &mut Taken<Box<dyn StoreHandler<E>>, StoreMessage>) -> Result<()> {
         if taken.mailbox.take_tick().is_some() {
+            self.tick_disk_monitor();
             let mut messages = Vec::new();
             let collect_snapshots = taken.machine.on_tick(&self.router, &mut messages);
             messages.into_iter().for_each(|message| self.transport.send(message));
@@ -182,6 +184,20 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             }
         }
         Ok(())
+    }
+
+    fn tick_disk_monitor(&self) {
+        let log = match &self.persist {
+            PersistRoute::Stage(queue) => Some(queue),
+            PersistRoute::Inline(_) => None,
+        };
+        let queues = Queues { log, apply: &self.downstream.apply };
+        // A write that fails stops the store, which could otherwise still serve reads.
+        let may_probe = self.router.disk().state() != DiskState::Full;
+        if self.router.disk_monitor().tick(&queues, may_probe, &self.context.logger) {
+            // Wakes the hibernating leaders that can now transfer leadership.
+            self.router.tell_all(|| PeerMessage::Neighbour { store_id: self.context.store_id, lives: true });
+        }
     }
 
     fn handle_peer(&mut self, taken: &mut Taken<Peer<E>, PeerMessage<E::Snapshot>>) -> Result<()> {

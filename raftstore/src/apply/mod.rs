@@ -37,6 +37,7 @@ use storage::{CasOutcome, Cf, Durability, Engine, WriteBatch};
 use crate::{
     batch::Router,
     command::{AdminCallback, WriteCallback},
+    disk::{Gauge, PROBE_REGION},
     error::{Error, Result},
     event::{Event, Interest, What},
     keys,
@@ -113,6 +114,7 @@ pub struct ApplyWorker<E: Engine> {
     answers: Vec<Answer>,
     /// The final reports to the peers that were removed in this round, by region id.
     buried: Vec<(u64, Applied)>,
+    gauge: Arc<Gauge>,
     metrics: Arc<Metrics>,
     logger: Logger,
 }
@@ -130,6 +132,7 @@ impl<E: Engine> ApplyWorker<E> {
         ApplyWorker {
             store_id,
             kv,
+            gauge: router.disk_monitor().add_apply_gauge(),
             metrics: router.metrics().clone(),
             router,
             tasks,
@@ -162,7 +165,9 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// A round that starts with a task the driver has already received.
     pub fn round_from(&mut self, first: ApplyWork) -> Result<usize> {
+        self.gauge.begin();
         let done = self.apply_waiting(first);
+        self.gauge.end();
         if done.is_err() {
             // The engine now falls behind the log, so lease reads must stop.
             self.router.leases().stop();
@@ -175,6 +180,7 @@ impl<E: Engine> ApplyWorker<E> {
         let mut count = 1;
         while count < TASKS_PER_ROUND {
             let Ok(task) = self.tasks.try_recv() else { break };
+            self.gauge.advance();
             self.work(task)?;
             count += 1;
         }
@@ -187,6 +193,10 @@ impl<E: Engine> ApplyWorker<E> {
         match work {
             ApplyWork::Entries(task) => self.apply(task),
             ApplyWork::Snapshot(request) => self.start_snapshot(request),
+            ApplyWork::Reload(PROBE_REGION) => {
+                self.batch.delete(Cf::Raft, keys::apply_state(PROBE_REGION));
+                Ok(())
+            }
             ApplyWork::Reload(region_id) => {
                 self.regions.remove(&region_id);
                 Ok(())

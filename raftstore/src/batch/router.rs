@@ -23,7 +23,7 @@ use super::{
 use crate::{
     command::{AdminCommand, ReadCommand, RequestHeader, WriteCommand},
     config::Config,
-    disk::LocalDisk,
+    disk::{DiskMonitor, LocalDisk},
     env::KnownRegion,
     error::Result,
     event::{Interest, Subscribers},
@@ -224,6 +224,11 @@ impl<E: Engine> Router<E> {
     /// This store's disk, to which the driver reports the free space.
     pub fn disk(&self) -> &Arc<LocalDisk> {
         &self.shared.meta.disks.local
+    }
+
+    /// Tells whether this store's disk is slow or hung.
+    pub fn disk_monitor(&self) -> &DiskMonitor {
+        &self.shared.meta.disks.monitor
     }
 
     /// Checks that a region has disk space for a write. A request that is not for the leader of the region's current

@@ -12,10 +12,20 @@
 //! A new leader serves reads only after it has committed its whole log. So it marks its entries as *required* while it
 //! cannot commit without a full replica.
 //!
+//! A disk may also be slow or hung, which the [`DiskMonitor`] detects.
+//!
 //! Owner: shared. Invariant: a leader that marks entries as required admits no writes, which bounds those entries.
 
+mod detector;
+mod gauge;
 mod local;
+mod monitor;
 mod replicas;
 
+pub use detector::DiskCondition;
+pub(crate) use detector::LatencyReport;
+pub(crate) use gauge::Gauge;
 pub use local::{DiskState, LocalDisk};
+pub use monitor::DiskMonitor;
+pub(crate) use monitor::{PROBE_REGION, Queues};
 pub(crate) use replicas::Disks;

@@ -14,13 +14,14 @@ use std::{
 use proto::metapb::{Peer, Region};
 use storage::{Error, Result};
 
-use super::{DiskState, LocalDisk};
+use super::{DiskMonitor, DiskState, LocalDisk};
 use crate::membership::conf_state;
 
 /// What a store knows of its own disk and of the others'.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
     pub(crate) local: Arc<LocalDisk>,
+    pub(crate) monitor: DiskMonitor,
     /// By store id. A store that is not heard has no entry.
     others: Mutex<BTreeMap<u64, DiskState>>,
     is_other_short: AtomicBool,

@@ -60,7 +60,7 @@ pub enum ApplyWork {
     Entries(ApplyTask),
     /// Start generating a snapshot of the entries applied so far.
     Snapshot(SnapshotRequest),
-    /// Discard the cached state of this region, because a snapshot has replaced its data.
+    /// Discard the cached state of this region, because a snapshot has replaced its data. Region 0 probes the disk.
     Reload(u64),
     /// Start emitting events for the writes to a region.
     Follow {

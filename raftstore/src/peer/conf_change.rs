@@ -61,7 +61,8 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The best target for a transfer, among the other peers that vote both now and in `next`. It prefers, in this
-    /// order, a peer that was not just tried, is being replicated to, can reach the scheduler, and has the longest log.
+    /// order, a peer that was not just tried, is being replicated to, can reach the scheduler, has the best disk, and
+    /// has the longest log.
     pub(super) fn best_successor(&self, next: &Region) -> Option<u64> {
         let voters = conf_state(next).voters;
         let now = self.node.raft.tracker().voters();
@@ -69,7 +70,9 @@ impl<E: Engine> Peer<E> {
         others.max_by_key(|id| {
             let progress = self.node.raft.tracker().get(*id);
             let is_connected = !self.is_on_cut_off_store(*id);
-            let rank = progress.map(|known| (known.state == ProgressState::Replicate, is_connected, known.matched));
+            let disk = std::cmp::Reverse(self.disk_condition_of(*id));
+            let rank =
+                progress.map(|known| (known.state == ProgressState::Replicate, is_connected, disk, known.matched));
             (!self.was_tried(*id), rank)
         })
     }

@@ -23,7 +23,8 @@ impl<E: Engine> Peer<E> {
 
     fn connected_voters(&self) -> impl Iterator<Item = &metapb::Peer> {
         let votes = |peer: &&metapb::Peer| matches!(peer.role(), PeerRole::Voter | PeerRole::IncomingVoter);
-        self.region.peers.iter().filter(votes).filter(|peer| self.is_connected(peer.store_id))
+        let voters = self.region.peers.iter().filter(votes);
+        voters.filter(|peer| self.is_connected(peer.store_id) && !self.is_on_hung_disk(peer.id))
     }
 
     pub(super) fn is_connected(&self, store_id: u64) -> bool {
@@ -35,27 +36,34 @@ impl<E: Engine> Peer<E> {
         if !self.should_leave() {
             return;
         }
+        if let Some(to) = self.most_responsive(self.connected_voters()) {
+            self.escape_to(to, "this store cannot reach the scheduler");
+        }
+    }
+
+    /// The best target for a transfer among those `candidates` that have responded recently.
+    pub(super) fn most_responsive<'a>(&self, candidates: impl Iterator<Item = &'a metapb::Peer>) -> Option<u64> {
         let tracker = self.node.raft.tracker();
-        let responsive = self.connected_voters().filter_map(|peer| {
+        let responsive = candidates.filter_map(|peer| {
             let progress = tracker.get(peer.id).filter(|progress| progress.recent_active)?;
             // The last term spreads the regions of this store over equally good successors.
             let rank = (!self.was_tried(peer.id), progress.matched, peer.store_id ^ self.region.id);
             Some((rank, peer.id))
         });
-        if let Some((_, to)) = responsive.max() {
-            self.escape_to(to, "this store cannot reach the scheduler");
-        }
+        responsive.max().map(|(_, to)| to)
     }
 
-    /// Starts a transfer because of a partition, unless one is running or the last attempt is too recent. Returns whether it did.
+    /// Starts a transfer because of a fault, unless one is running, the last attempt is too recent or the target's disk
+    /// hangs. Returns whether it did.
     pub(super) fn escape_to(&mut self, to: u64, reason: &'static str) -> bool {
-        if self.is_handing_over() || self.ticks.now() < self.next_escape {
+        if self.is_handing_over() || self.ticks.now() < self.next_escape || self.is_on_hung_disk(to) {
             return false;
         }
         let started = self.try_successor(to);
         match &started {
             Ok(()) => {
-                warn!(self.logger, "transferring leadership because of a partition"; "to" => to, "reason" => reason);
+                warn!(self.logger, "transferring leadership because of a partition or a disk";
+                    "to" => to, "reason" => reason);
                 self.next_escape = self.ticks.now() + RETRY_TIMEOUTS * self.context.config.election_ticks as u64;
             }
             Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error),

@@ -22,7 +22,7 @@ use storage::Engine;
 use super::Peer;
 
 /// Less than that of healthy members.
-const LAST_CHOICE: i64 = -1;
+pub(super) const LAST_CHOICE: i64 = -1;
 
 impl<E: Engine> Peer<E> {
     /// Somebody could not read data of peer `peer_id` (0: of whichever is here).

@@ -98,6 +98,9 @@ impl<E: Engine> Peer<E> {
         if !region_in(&self.context.engines.kv, target.id).is_ok_and(|here| here.as_ref() == Some(target)) {
             return busy("this store has another state of the target");
         }
+        if self.region.peers.iter().any(|member| self.is_on_hung_disk(member.id)) {
+            return busy("the disk of a replica is hung");
+        }
         // Any replica may lead next, so each must reach the start of every other's log. Earlier leaders' compactions
         // and snapshots precede the entries of this term.
         let raft = &self.node.raft;

@@ -34,6 +34,7 @@
 //! | `transfer.rs` | Leader transfer |
 //! | `hand_over.rs` | Transferring leadership before the store shuts down |
 //! | `cut_off.rs` | Transferring leadership while the store cannot reach the scheduler |
+//! | `slow_disk.rs` | Avoiding leadership while the store's disk is slow or hung |
 //! | `redirects.rs` | Taking over from a leader that clients cannot reach |
 //! | `ticks.rs` | Periodic work |
 
@@ -66,6 +67,7 @@ mod ready;
 mod redirects;
 mod replica_read;
 mod sleep;
+mod slow_disk;
 mod snapshot;
 mod split;
 mod status;
@@ -144,7 +146,7 @@ pub struct Peer<E: Engine> {
     membership: Membership,
     losses: Losses,
     hand_over: HandOver,
-    /// The earliest tick for the next transfer that a partition calls for.
+    /// The earliest tick for the next transfer that a partition or a slow disk calls for.
     next_escape: u64,
     redirects: Redirects,
     /// The target of a failed transfer, until it sends a message.
@@ -264,7 +266,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);
-        let Some(inner) = inner.filter(|_| !self.is_out_of_order()) else {
+        let Some(inner) = inner.filter(|_| !self.is_out_of_order() && !self.is_paused_by_disk()) else {
             debug!(self.logger, "dropped a Raft message that this peer cannot handle");
             return self.context.metrics.messages_dropped.inc();
         };
@@ -307,6 +309,7 @@ impl<E: Engine> Peer<E> {
         if self.declines(&message) {
             return debug!(self.logger, "corrupted replica ignored an election message"; "type" => message.msg_type().as_str_name());
         }
+        self.reset_priority_for_transfer(&message);
         if let Err(error) = self.node.step(message) {
             debug!(self.logger, "rejected a Raft message"; "error" => %error);
         }
@@ -357,6 +360,7 @@ impl<E: Engine> Peer<E> {
                     self.check_size_after_burst(effects);
                     self.continue_hand_over();
                     self.leave_if_cut_off();
+                    self.avoid_slow_disk();
                     self.ask_if_wanted(effects);
                     self.report_caught_up(effects);
                     self.grow_tired(missed, effects);

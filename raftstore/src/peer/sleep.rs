@@ -67,6 +67,7 @@ impl<E: Engine> Peer<E> {
     pub(super) fn stir(&mut self, message: &PeerMessage<E::Snapshot>) {
         let wakes = match message {
             PeerMessage::Raft(message) => !self.is_of_an_idle_region(message),
+            PeerMessage::Neighbour { .. } if !self.faster_voters().is_empty() => true,
             PeerMessage::Unreachable { .. } => false,
             PeerMessage::Neighbour { store_id, lives: true } => {
                 self.sleep.without_all && self.has_member_on(*store_id) || self.should_leave()
@@ -191,6 +192,7 @@ impl<E: Engine> Peer<E> {
             && !self.has_forgotten()
             && !self.is_frozen()
             && !self.should_leave()
+            && self.faster_voters().is_empty()
             && !self.awaits_redirected_clients()
     }
 

@@ -25,7 +25,8 @@ impl<E: Engine> Peer<E> {
     /// Handles a transfer request. The response says whether the transfer has begun.
     pub(super) fn on_transfer_request(&mut self, request: &TransferLeaderRequest, callback: AdminCallback) {
         let target = request.peer.map_or(0, |peer| peer.id);
-        callback(self.check_reachable(target).and_then(|()| self.begin_transfer(target)).map(|()| AdminResponse {
+        let checked = self.check_reachable(target).and_then(|()| self.check_disk_of(target));
+        callback(checked.and_then(|()| self.begin_transfer(target)).map(|()| AdminResponse {
             cmd_type: AdminCmdType::TransferLeader as i32,
             transfer_leader: Some(TransferLeaderResponse {}),
             ..Default::default()
@@ -66,6 +67,9 @@ impl<E: Engine> Peer<E> {
 
     /// Ticks Raft, and handles a transfer that times out.
     pub(super) fn tick_raft(&mut self, effects: &mut Effects<E>) {
+        if self.is_paused_by_disk() {
+            return;
+        }
         let target = self.node.raft.transfer_target();
         self.node.tick();
         let raft = &self.node.raft;

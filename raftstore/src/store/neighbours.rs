@@ -6,7 +6,7 @@
 //! A store that was not heard for two election timeouts counts as dead. One that has begun to count anew was started again, and its peers have
 //! forgotten that they lead. Both is told to all peers here, and so is that a store is back ([`PeerMessage::Neighbour`]).
 //!
-//! The same message carries the sender's [`Contact`] with the scheduler, and its [`DiskState`].
+//! The same message carries the sender's [`Contact`] with the scheduler, its [`DiskState`] and its [`LatencyReport`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,13 @@ use proto::{
 use storage::Engine;
 
 use super::Contact;
-use crate::{batch::Router, config::Config, disk::DiskState, envelope::Envelope, message::PeerMessage};
+use crate::{
+    batch::Router,
+    config::Config,
+    disk::{DiskCondition, DiskState, LatencyReport},
+    envelope::Envelope,
+    message::PeerMessage,
+};
 
 /// The stores that are heard. A peer looks before it relies on one, and is told of every later change.
 #[derive(Debug, Default)]
@@ -118,6 +124,7 @@ impl Neighbours {
         for store_id in silent.collect::<Vec<_>>() {
             self.heard.remove(&store_id);
             self.living.lock().remove(&store_id);
+            router.disk_monitor().record(store_id, None);
             self.living.contacts().remove(&store_id);
             router.meta().disks.record(store_id, None);
             router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
@@ -128,15 +135,23 @@ impl Neighbours {
         let pause = |store_id| if self.heard.contains_key(store_id) { self.pause } else { patience };
         let others: BTreeSet<&u64> = self.members.iter().chain(self.heard.keys()).collect();
         let others = others.into_iter().filter(|to| **to != self.store_id && now.is_multiple_of(pause(to)));
-        others.map(|to| self.sign_of_life(*to, now, router.disk().state())).collect()
+        others.map(|to| self.sign_of_life(*to, now, router.disk().state(), router.disk_monitor().report())).collect()
     }
 
-    fn sign_of_life(&self, to: u64, count: u64, disk: DiskState) -> RaftMessage {
+    fn sign_of_life(&self, to: u64, count: u64, disk: DiskState, latency: LatencyReport) -> RaftMessage {
         let peer = |store_id| Some(Peer { store_id, ..Default::default() });
         let extra_msg =
             Some(ExtraMessage { r#type: ExtraMessageType::MsgStoreAlive as i32, index: count, ..Default::default() });
         let contact = self.living.contact(self.store_id) as u32;
-        let extra_ctx = Envelope { contact, disk: disk as u32, ..Envelope::default() }.to_bytes();
+        let envelope = Envelope {
+            contact,
+            disk: disk as u32,
+            disk_condition: latency.condition as u32,
+            is_disk_suspect: latency.is_suspect,
+            disk_latency_ticks: latency.ticks,
+            ..Envelope::default()
+        };
+        let extra_ctx = envelope.to_bytes();
         RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
 
@@ -156,6 +171,12 @@ impl Neighbours {
             let envelope = Envelope::of(message);
             router.meta().disks.record(store_id, Some(DiskState::from_wire(envelope.disk)));
             self.set_contact(store_id, Contact::from_wire(envelope.contact), router);
+            let latency = LatencyReport {
+                condition: DiskCondition::from_wire(envelope.disk_condition),
+                is_suspect: envelope.is_disk_suspect,
+                ticks: envelope.disk_latency_ticks,
+            };
+            router.disk_monitor().record(store_id, Some(latency));
         }
     }
 }

@@ -36,6 +36,7 @@ mod replica_read;
 mod restore;
 mod shrinking;
 mod sleep;
+mod slow_disks;
 mod snapshots;
 mod split;
 mod split_by_size;

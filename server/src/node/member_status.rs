@@ -5,6 +5,7 @@ use std::sync::Arc;
 use client::SchedulerClient;
 use proto::metapb::PeerRole;
 use raftstore::Router;
+use raftstore::disk::DiskCondition;
 use raftstore::peer::PeerStatus;
 use storage::Engine;
 use storage::hex::hex;
@@ -42,6 +43,10 @@ impl<E: Engine> StatusSource for ReplicatedStatus<E> {
             regions: self.router.statuses().into_iter().map(|status| self.region(status)).collect(),
             ..Default::default()
         }
+    }
+
+    fn is_disk_hung(&self) -> bool {
+        self.router.disk_monitor().condition() == DiskCondition::Hung
     }
 
     fn gc_state(&self) -> Result<proto::recoverypb::GcState, String> {

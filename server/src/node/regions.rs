@@ -85,6 +85,7 @@ impl<E: Engine> Regions<E> {
             raftstore::build(settings.clone(), layout, engines, snapshots, transport.clone(), link.clone(), log)
                 .map_err(raftstore_error)?;
         let router = parts.router.clone();
+        router.disk_monitor().watch(data_dir.display().to_string());
         router.features().forget();
         router.leases().start_with(Arc::new(SystemClock), &settings, tick);
         router.concurrency().took(Starts::of(data_dir).newest_timestamp()?);

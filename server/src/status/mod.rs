@@ -124,6 +124,10 @@ pub trait StatusSource: Send + Sync + 'static {
     fn report(&self) -> StatusReport;
     /// Brings gauges and copied counters of `metrics` up to date, before they are printed.
     fn refresh(&self, metrics: &Metrics);
+    /// Whether the store's disk is hung, which fails `/ready`. It must not touch the disk.
+    fn is_disk_hung(&self) -> bool {
+        false
+    }
     /// The GC state on the store's disk, or why it cannot be read.
     fn gc_state(&self) -> Result<proto::recoverypb::GcState, String> {
         Ok(Default::default())

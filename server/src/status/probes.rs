@@ -14,6 +14,7 @@ use super::{Shared, StatusSource};
 use crate::metrics::Metrics;
 
 const STOPPING: &str = "stopping";
+const DISK_HUNG: &str = "disk is hung: a write to the data directory does not finish; check the device";
 
 /// What a store that has started reports from.
 #[derive(Clone)]
@@ -62,7 +63,11 @@ impl Readiness {
 
     fn obstacle(&self) -> Option<String> {
         let progress = self.0.borrow();
-        if progress.is_stopping { Some(STOPPING.to_owned()) } else { progress.obstacle.clone() }
+        match &progress.sources {
+            _ if progress.is_stopping => Some(STOPPING.to_owned()),
+            Some(sources) if sources.status.is_disk_hung() => Some(DISK_HUNG.to_owned()),
+            _ => progress.obstacle.clone(),
+        }
     }
 
     /// Waits for the end of the start.
@@ -95,6 +100,32 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    struct Disk {
+        is_hung: bool,
+    }
+
+    impl StatusSource for Disk {
+        fn report(&self) -> crate::status::StatusReport {
+            Default::default()
+        }
+
+        fn refresh(&self, _: &Metrics) {}
+
+        fn is_disk_hung(&self) -> bool {
+            self.is_hung
+        }
+    }
+
+    #[test]
+    fn a_store_is_not_ready_while_its_disk_hangs() {
+        let readiness = Readiness::starting();
+        readiness.set_ready();
+        for is_hung in [true, false] {
+            readiness.set_sources(Arc::new(Disk { is_hung }), Arc::new(Metrics::new()));
+            assert_eq!(readiness.obstacle().as_deref(), is_hung.then_some(DISK_HUNG));
+        }
+    }
 
     #[test]
     fn a_store_that_is_stopping_does_not_become_ready() {

@@ -1,0 +1,155 @@
+//! Connects the detection of slow and hung disks (`detector.rs`) with the stages, the peers and the driver.
+//!
+//! Owner: shared; the poller that ticks the store advances it. Invariants: while the disk is healthy, no request and no
+//! peer's tick takes the lock; a stage has at most one probe queued.
+
+use std::sync::{
+    Arc, Mutex, MutexGuard, OnceLock,
+    atomic::{AtomicU32, Ordering},
+};
+
+use crossbeam_channel::Sender;
+use slog::{Logger, error, info, warn};
+
+use super::{DiskCondition, Gauge, LatencyReport, detector::Detector};
+use crate::message::{ApplyWork, PersistTask};
+
+/// No region has this id. A probe deletes one of its keys, which reaches the disk and changes no data.
+pub(crate) const PROBE_REGION: u64 = 0;
+/// Ticks between two probes while some store is suspect, and otherwise.
+const PROBE_TICKS: u64 = 10;
+const IDLE_PROBE_TICKS: u64 = 100;
+
+/// Watches the latency of a store's disk.
+#[derive(Debug, Default)]
+pub struct DiskMonitor {
+    pub(crate) log_gauge: Gauge,
+    condition: AtomicU32,
+    data_dir: OnceLock<String>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    ticks: u64,
+    log_wait: u32,
+    /// The gauge and the last sample of each apply worker.
+    apply: Vec<(Arc<Gauge>, u32)>,
+    detector: Detector,
+}
+
+impl State {
+    fn wait(&self) -> u32 {
+        self.apply.iter().map(|(_, wait)| *wait).fold(self.log_wait, u32::max)
+    }
+}
+
+/// The queues of the stages that write.
+pub(crate) struct Queues<'a> {
+    /// `None` if the pollers write the log themselves.
+    pub(crate) log: Option<&'a Sender<PersistTask>>,
+    pub(crate) apply: &'a [Sender<ApplyWork>],
+}
+
+impl DiskMonitor {
+    /// The condition of this store's disk.
+    pub fn condition(&self) -> DiskCondition {
+        DiskCondition::from_wire(self.condition.load(Ordering::Relaxed))
+    }
+
+    /// Declares that the store runs on a real disk: the log names `data_dir`, and the disk is also probed now and then
+    /// while the cluster is idle. A second call changes nothing.
+    pub fn watch(&self, data_dir: String) {
+        self.data_dir.get_or_init(|| data_dir);
+    }
+
+    /// The gauge for a new apply worker. Workers are created in the order of their queues.
+    pub(crate) fn add_apply_gauge(&self) -> Arc<Gauge> {
+        let gauge = Arc::<Gauge>::default();
+        self.lock().apply.push((gauge.clone(), 0));
+        gauge
+    }
+
+    /// Samples the stages, and probes the idle ones if that is due. Returns whether there is a new successor.
+    pub(crate) fn tick(&self, queues: &Queues<'_>, may_probe: bool, logger: &Logger) -> bool {
+        let mut state = self.lock();
+        state.ticks += 1;
+        let is_due = match state.detector.is_probing() {
+            true => state.ticks.is_multiple_of(PROBE_TICKS),
+            false => state.ticks.is_multiple_of(IDLE_PROBE_TICKS) && self.data_dir.get().is_some(),
+        };
+        // A send fails only if the stage has stopped after an error, which the driver knows.
+        if let Some(queue) = queues.log {
+            state.log_wait = self.log_gauge.sample(state.log_wait, !queue.is_empty());
+            if is_due && may_probe && state.log_wait == 0 {
+                let _ = queue.send(PersistTask { stale: 0..1, clear: false, ..PersistTask::clear(PROBE_REGION, 0) });
+            }
+        }
+        for ((gauge, wait), queue) in state.apply.iter_mut().zip(queues.apply) {
+            *wait = gauge.sample(*wait, !queue.is_empty());
+            if is_due && may_probe && *wait == 0 {
+                let _ = queue.send(ApplyWork::Reload(PROBE_REGION));
+            }
+        }
+
+        let (wait, known) = (state.wait(), state.detector.successors.clone());
+        state.detector.tick(wait);
+        let has_new_successor = state.detector.successors.iter().any(|store_id| !known.contains(store_id));
+        let (condition, engine) = (state.detector.own.condition, if state.log_wait == wait { "raft" } else { "kv" });
+        drop(state);
+        self.set_condition(condition, engine, logger);
+        has_new_successor
+    }
+
+    fn set_condition(&self, condition: DiskCondition, engine: &'static str, logger: &Logger) {
+        let before = DiskCondition::from_wire(self.condition.swap(condition as u32, Ordering::Relaxed));
+        let dir = self.data_dir.get().map(String::as_str);
+        match condition {
+            _ if condition == before => {}
+            DiskCondition::Hung => {
+                error!(logger, "disk is hung: a write does not finish; avoiding leadership; check the device";
+                    "data_dir" => dir, "engine" => engine);
+            }
+            DiskCondition::Slow if before == DiskCondition::Hung => {
+                info!(logger, "disk responds again; avoiding leadership until it keeps up"; "data_dir" => dir);
+            }
+            DiskCondition::Slow => {
+                warn!(logger, "disk is much slower than those of other stores; avoiding leadership; check the device";
+                    "data_dir" => dir);
+            }
+            DiskCondition::Healthy => info!(logger, "disk has recovered"; "data_dir" => dir),
+        }
+    }
+
+    pub(crate) fn report(&self) -> LatencyReport {
+        self.lock().detector.own
+    }
+
+    /// Records another store's report, or with `None` that it is no longer heard.
+    pub(crate) fn record(&self, store_id: u64, report: Option<LatencyReport>) {
+        let others = &mut self.lock().detector.others;
+        match report {
+            Some(report) => others.insert(store_id, report),
+            None => others.remove(&store_id),
+        };
+    }
+
+    /// The condition of another store's disk; healthy if it is unknown.
+    pub(crate) fn condition_of(&self, store_id: u64) -> DiskCondition {
+        self.lock().detector.others.get(&store_id).map(|report| report.condition).unwrap_or_default()
+    }
+
+    /// The stores that should lead instead of this one, because their disks are much faster.
+    pub(crate) fn successors(&self) -> Vec<u64> {
+        if self.condition() == DiskCondition::Healthy { Vec::new() } else { self.lock().detector.successors.clone() }
+    }
+
+    /// Whether an apply worker hangs while the Raft log works, so that this store still counts for a quorum.
+    pub(crate) fn is_only_apply_hung(&self) -> bool {
+        self.condition() == DiskCondition::Hung && u64::from(self.lock().log_wait) < PROBE_TICKS
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("invariant: the lock is not poisoned")
+    }
+}

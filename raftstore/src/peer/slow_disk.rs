@@ -1,0 +1,104 @@
+//! Moves leadership away from a store whose disk is slow or hung, and keeps it away.
+//!
+//! A leader's heartbeats do not wait for its disk, so Raft alone would never replace it. A transfer needs no write on
+//! the old leader either, and works without the scheduler.
+//!
+//! Owner: the peer. Invariant: a transfer that starts here goes to a store with a much faster disk. If no such store
+//! can be elected, the leader stays.
+
+use proto::{
+    eraftpb::{Message, MessageType},
+    metapb::{self, PeerRole},
+};
+use raft_core::quorum::VoteResult;
+use storage::Engine;
+
+use super::{Peer, damage::LAST_CHOICE};
+use crate::{
+    disk::{DiskCondition, DiskMonitor},
+    message::Waiting,
+    refusal::Refusal,
+};
+
+/// How many `Ready`s a follower queues for a hung disk.
+const MAX_HUNG_READIES: u64 = 64;
+
+impl<E: Engine> Peer<E> {
+    fn disk_monitor(&self) -> &DiskMonitor {
+        &self.context.meta.disks.monitor
+    }
+
+    /// The condition of a member's disk.
+    pub(super) fn disk_condition_of(&self, peer_id: u64) -> DiskCondition {
+        match self.region.peers.iter().find(|peer| peer.id == peer_id) {
+            Some(peer) if peer.id == self.peer.id => self.disk_monitor().condition(),
+            Some(peer) => self.disk_monitor().condition_of(peer.store_id),
+            None => DiskCondition::Healthy,
+        }
+    }
+
+    pub(super) fn is_on_hung_disk(&self, peer_id: u64) -> bool {
+        self.disk_condition_of(peer_id) == DiskCondition::Hung
+    }
+
+    /// The voters that should take over from this leader because of its disk.
+    pub(super) fn faster_voters(&self) -> Vec<metapb::Peer> {
+        let stores = if self.is_leader() { self.disk_monitor().successors() } else { Vec::new() };
+        if stores.is_empty() {
+            return Vec::new();
+        }
+        let faster = || self.region.peers.iter().filter(|peer| stores.contains(&peer.store_id));
+        // If every quorum needs this store's log, another leader would be no faster, and might never be elected.
+        let can_vote = self.disk_monitor().is_only_apply_hung();
+        let votes = |id| Some(faster().any(|peer| peer.id == id) || (id == self.peer.id && can_vote));
+        if self.node.raft.tracker().voters().vote_result(votes) != VoteResult::Won {
+            return Vec::new();
+        }
+        faster().filter(|peer| matches!(peer.role(), PeerRole::Voter | PeerRole::IncomingVoter)).copied().collect()
+    }
+
+    /// Acts on the condition of this store's disk. Called at every tick.
+    pub(super) fn avoid_slow_disk(&mut self) {
+        let condition = self.disk_monitor().condition();
+        self.node.set_priority(if self.damaged || condition != DiskCondition::Healthy { LAST_CHOICE } else { 0 });
+        let mut targets = self.faster_voters();
+        // A slow leader serves more than a partitioned one, which would also transfer leadership straight back.
+        targets.retain(|peer| condition == DiskCondition::Hung || self.check_reachable(peer.id).is_ok());
+        if let Some(to) = self.most_responsive(targets.iter()) {
+            self.escape_to(to, "this store's disk is slow or hung");
+        }
+        if condition == DiskCondition::Hung && !self.is_leader() {
+            // These clients would wait until the disk returns.
+            let region_id = self.region.id;
+            for proposal in &mut self.proposals.proposed {
+                std::mem::replace(&mut proposal.waiting, Waiting::Nobody).refuse(Refusal::OutcomeUnknown { region_id });
+            }
+        }
+    }
+
+    /// A leader that chooses this peer despite its disk has no better target, so the voters must not reject it.
+    pub(super) fn reset_priority_for_transfer(&mut self, message: &Message) {
+        if message.msg_type() == MessageType::MsgTimeoutNow && !self.damaged {
+            self.node.set_priority(0);
+        }
+    }
+
+    /// Whether Raft gets no ticks and no messages, as if the process were paused. Otherwise a follower would queue
+    /// entries and responses for as long as its disk hangs. It first learns the leader, to redirect clients.
+    pub(super) fn is_paused_by_disk(&self) -> bool {
+        self.readies.in_flight() >= MAX_HUNG_READIES
+            && self.disk_monitor().condition() == DiskCondition::Hung
+            && !self.is_leader()
+            && self.leadership.leader_id != 0
+            && !self.disk_monitor().successors().is_empty()
+    }
+
+    /// Rejects a requested transfer to a worse disk. The scheduler learns of it later than this store does.
+    pub(super) fn check_disk_of(&self, target: u64) -> Result<(), Refusal> {
+        if self.disk_condition_of(target) <= self.disk_monitor().condition() {
+            return Ok(());
+        }
+        let reason = format!("region {}: peer {target} cannot lead yet: its disk is slow or hung", self.region.id);
+        Err(Refusal::ServerIsBusy { reason })
+    }
+}

@@ -1,0 +1,170 @@
+//! Slow and hung disks: writes go on, leadership moves to faster stores, and it stays put if there are none.
+
+use proto::healthpb::DiskCondition;
+use raftstore::{Refusal, Router, health::HealthReporter, peer::PeerStatus, store::Layout};
+use storage::MemEngine;
+
+use crate::{
+    common::{Cluster, put},
+    transfer::transfer_to,
+};
+
+/// In ticks, with the default settings.
+const SECOND: usize = 20;
+/// Ticks that a sync takes.
+const SLOW: usize = 5;
+const HUNG: usize = usize::MAX;
+
+/// A cluster, the first region's leader, and its two followers.
+fn cluster() -> (Cluster, u64, [u64; 2]) {
+    let mut cluster = Cluster::new(Layout::default());
+    cluster.with_scheduler.lock().unwrap().extend([1, 2, 3]);
+    let leader = cluster.elect(None);
+    cluster.tick(5 * SECOND);
+    (cluster, leader, [leader % 3 + 1, (leader + 1) % 3 + 1])
+}
+
+fn router(cluster: &Cluster, store: u64) -> &Router<MemEngine> {
+    &cluster.stores[store as usize - 1].parts.as_ref().unwrap().router
+}
+
+fn condition(cluster: &Cluster, store: u64) -> DiskCondition {
+    HealthReporter::new(store).report(router(cluster, store)).disk()
+}
+
+fn status(cluster: &Cluster, store: u64) -> PeerStatus {
+    router(cluster, store).statuses().remove(0)
+}
+
+/// Runs while each log write of these stores takes `sync` ticks, and calls `act` before every tick. As on a real disk,
+/// a write covers only the tasks that were queued when it began.
+fn run(cluster: &mut Cluster, stores: &[u64], sync: usize, seconds: usize, mut act: impl FnMut(&mut Cluster, usize)) {
+    let take = |store: &u64| (cluster.store(*store).parts.as_mut().unwrap().log_writer.take().unwrap(), 0, 0);
+    let mut writers: Vec<_> = stores.iter().map(take).collect();
+    for tick in 0..seconds * SECOND {
+        act(cluster, tick);
+        cluster.tick(1);
+        for (writer, tasks, began) in &mut writers {
+            if *tasks > 0 && tick - *began >= sync {
+                let batch = writer.tasks().try_iter().take(std::mem::take(tasks)).collect();
+                writer.write(batch).unwrap();
+            }
+            if *tasks == 0 {
+                (*tasks, *began) = (writer.tasks().len(), tick);
+            }
+        }
+    }
+    for (store, (writer, ..)) in stores.iter().zip(writers) {
+        cluster.store(*store).parts.as_mut().unwrap().log_writer = Some(writer);
+    }
+}
+
+fn write_each_second(cluster: &mut Cluster, tick: usize) {
+    if let Some(leader) = cluster.leader().filter(|_| tick.is_multiple_of(SECOND)) {
+        let _response = cluster.write(cluster.header(leader), vec![put("k", "v")]);
+    }
+}
+
+fn request_transfer(cluster: &mut Cluster, to: u64) -> Result<(), Refusal> {
+    let response = cluster.admin(cluster.header(cluster.leader().unwrap()), transfer_to(cluster.header(to).peer));
+    cluster.settle();
+    response.given().map(drop)
+}
+
+#[test]
+fn when_all_disks_are_slow_writes_go_on_and_leadership_stays() {
+    let (mut cluster, leader, _) = cluster();
+    let (term, mut last) = (status(&cluster, leader).term, None);
+    run(&mut cluster, &[1, 2, 3], SLOW, 40, |cluster, tick| {
+        if tick.is_multiple_of(SECOND)
+            && let Some(earlier) = last.replace(cluster.write(cluster.header(leader), vec![put("k", "v")]))
+        {
+            earlier.take().expect("a write takes less than a second").unwrap();
+        }
+        assert_eq!([1, 2, 3].map(|store| condition(cluster, store)), [DiskCondition::Healthy; 3]);
+    });
+    assert_eq!(status(&cluster, leader).term, term);
+}
+
+#[test]
+fn a_slow_store_loses_leadership_until_its_disk_recovers() {
+    let (mut cluster, slow, _) = cluster();
+    run(&mut cluster, &[slow], SLOW, 12, write_each_second);
+    assert_ne!(cluster.leader(), Some(slow));
+    // Without any load, only probes show that the disk is still slow.
+    run(&mut cluster, &[slow], SLOW, 40, |cluster, _| assert_eq!(condition(cluster, slow), DiskCondition::Slow));
+    assert!(matches!(request_transfer(&mut cluster, slow), Err(Refusal::ServerIsBusy { .. })));
+
+    cluster.tick(20 * SECOND);
+    request_transfer(&mut cluster, slow).unwrap();
+    assert_eq!(cluster.leader(), Some(slow));
+}
+
+#[test]
+fn a_hung_log_ends_leadership_releases_clients_and_bounds_its_queue() {
+    let (mut cluster, hung, _) = cluster();
+    let response = cluster.write(cluster.header(hung), vec![put("k", "v")]);
+    run(&mut cluster, &[hung], HUNG, 7, |_, _| ());
+    assert_eq!(condition(&cluster, hung), DiskCondition::Hung);
+    assert!(matches!(response.error(), Refusal::OutcomeUnknown { .. }));
+    let queued = [(); 2].map(|()| {
+        run(&mut cluster, &[hung], HUNG, 10, |cluster, _| cluster.must_put("k", "w"));
+        cluster.store(hung).parts.as_ref().unwrap().log_writer.as_ref().unwrap().tasks().len()
+    });
+    assert_eq!(queued[0], queued[1]);
+    assert_eq!(status(&cluster, hung).leader.map(|peer| peer.store_id), cluster.leader());
+
+    cluster.tick(20 * SECOND);
+    request_transfer(&mut cluster, hung).unwrap();
+    assert_eq!((cluster.leader(), cluster.must_get("k")), (Some(hung), Some("w".into())));
+}
+
+#[test]
+fn a_hibernating_leader_leaves_a_hung_disk_without_any_request() {
+    let (mut cluster, hung, _) = cluster();
+    router(&cluster, hung).disk_monitor().watch("data".to_owned());
+    cluster.tick(30 * SECOND);
+    assert!(status(&cluster, hung).asleep);
+    run(&mut cluster, &[hung], HUNG, 12, |_, _| ());
+    assert_ne!(cluster.leader(), Some(hung));
+}
+
+#[test]
+fn a_store_that_cannot_apply_still_votes_but_is_not_elected() {
+    let (mut cluster, hung, _) = cluster();
+    cluster.lazy.insert(hung);
+    run(&mut cluster, &[], 0, 7, write_each_second);
+    for _ in 0..8 {
+        cluster.must_put("k", "w");
+        let leader = cluster.leader().unwrap();
+        cluster.isolated.insert(leader);
+        assert_ne!(cluster.elect(Some(leader)), hung);
+        cluster.isolated.clear();
+        cluster.tick(2 * SECOND);
+    }
+}
+
+#[test]
+fn a_leader_stays_if_no_quorum_is_faster() {
+    for sync in [SLOW, HUNG] {
+        let (mut cluster, leader, followers) = cluster();
+        let term = status(&cluster, leader).term;
+        cluster.isolated.insert(followers[0]);
+        run(&mut cluster, &[leader], sync, 20, write_each_second);
+        assert_ne!(condition(&cluster, leader), DiskCondition::Healthy);
+        assert_eq!((cluster.leader(), status(&cluster, leader).term), (Some(leader), term));
+    }
+}
+
+#[test]
+fn a_store_without_the_scheduler_ranks_between_a_slow_and_a_hung_one() {
+    for sync in [SLOW, HUNG] {
+        let (mut cluster, _, [store, other]) = cluster();
+        run(&mut cluster, &[store], sync, 12, write_each_second);
+        *cluster.with_scheduler.lock().unwrap() = [store].into();
+        run(&mut cluster, &[store], sync, 10, write_each_second);
+        let term = status(&cluster, other).term;
+        run(&mut cluster, &[store], sync, 20, write_each_second);
+        assert_eq!((cluster.leader() == Some(store), status(&cluster, other).term), (sync == SLOW, term));
+    }
+}
