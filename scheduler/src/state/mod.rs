@@ -28,6 +28,7 @@ mod recovery;
 mod region;
 mod region_tree;
 mod silence;
+mod slow_disks;
 mod split_at;
 mod store_changes;
 mod store_index;

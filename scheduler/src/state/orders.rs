@@ -214,7 +214,7 @@ impl<E: Engine> Cluster<E> {
         if !matches!(step, Step::Transfer(_)) {
             return Some(step);
         }
-        let may_not_lead = |store: &StoreInfo| !store.may_lead();
+        let may_not_lead = |store: &StoreInfo| !store.may_lead() || self.has_slow_disk(store.meta.id);
         let step = operator.next_step(&self.with_lagging(region, may_not_lead));
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };
         let is_all = matches!(operator.kind, OperatorKind::TransferLeader { .. });

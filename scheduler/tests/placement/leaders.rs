@@ -1,7 +1,9 @@
 //! Who leads what: as people want it, and as the traffic wants it.
 
+use proto::healthpb::{DiskCondition, StoreHealth};
 use proto::metapb::Leadership;
 use proto::pdpb::TimeInterval;
+use scheduler::state::health::{Kind, Subject};
 use scheduler::state::{Decision, OperatorKind};
 
 use crate::obedient::Park;
@@ -49,6 +51,22 @@ fn a_store_whose_disk_is_full_leads_nothing_while_others_have_room() {
     park.full.clear();
     park.settle();
     assert!(led(&park).iter().all(|leaders| (3..=5).contains(leaders)), "{:?}", led(&park));
+}
+
+#[test]
+fn a_store_with_a_slow_or_hung_disk_is_named_and_gets_no_leaders() {
+    let report = |park: &mut Park, disk: DiskCondition| {
+        park.cluster.report_health(StoreHealth { store_id: 4, disk: disk as i32, ..Default::default() }).unwrap();
+        park.settle();
+        Vec::from_iter(park.cluster.problems().into_iter().map(|problem| (problem.kind, problem.subject)))
+    };
+    let mut park = Park::new(3, 4, &vec![vec![1, 2, 3]; 12]).on();
+    assert_eq!(report(&mut park, DiskCondition::Hung), [(Kind::HungDisk, Subject::Store(4))]);
+    assert_eq!(park.loads()[&4].0, 0, "a hung disk gets no replicas either");
+    assert_eq!(report(&mut park, DiskCondition::Slow), [(Kind::SlowDisk, Subject::Store(4))]);
+    assert!(park.loads()[&4].0 > 0 && led(&park)[3] == 0, "{:?}", park.loads());
+    assert_eq!(report(&mut park, DiskCondition::Healthy), []);
+    assert!(led(&park)[3] > 0);
 }
 
 /// Keys written a second, in each region; they are reported with the next round.

@@ -51,6 +51,7 @@ impl<E: Engine> Cluster<E> {
         problems.extend(self.placement_problems(regions));
         problems.extend(self.label_problems());
         problems.extend(self.clock_problems());
+        problems.extend(self.slow_disk_problems());
         problems.extend(observed.restore_markers.iter().map(|(key, value)| unfinished_restore(key, value)));
         problems.sort_by_key(|problem| Reverse(problem.severity));
         problems

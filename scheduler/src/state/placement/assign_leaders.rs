@@ -15,6 +15,8 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     }
     view.stores().find_map(|store| match store.leadership {
         Leadership::Balanced => None,
+        // The store moves its leaders itself, and knows better whether another replica can be elected.
+        Leadership::Evicted if store.is_slow => None,
         Leadership::Evicted => {
             view.regions.on_store(store.id, Duty::Leads, 0).find_map(|region| evict(view, region, store))
         }

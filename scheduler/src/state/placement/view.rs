@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use proto::healthpb::DiskCondition;
 use proto::metapb::{Leadership, NodeState, Peer};
 use proto::operatorpb::Schedule;
 use storage::Engine;
@@ -71,6 +72,9 @@ pub(in super::super) struct Store<'a> {
     /// Which regions it is to lead: those that people want it to, or none if it has no room for writes.
     pub(super) leadership: Leadership,
     pub(super) is_full: bool,
+    /// It must get no leaders, and the only reason is a slow or hung disk.
+    pub(super) is_slow: bool,
+    is_hung: bool,
     /// It has stopped or has been silent for long, so its replicas are assumed not to vote.
     is_absent: bool,
     location: Location<'a>,
@@ -86,6 +90,7 @@ impl Store<'_> {
         match self.leadership {
             Leadership::Balanced => "takes part in leader balancing",
             Leadership::Evicted if self.is_full => "has a full disk and must lead no regions",
+            Leadership::Evicted if self.is_slow => "has a slow or hung disk and gets no leaders",
             Leadership::Evicted => "is set to lead no regions",
             Leadership::Granted => "is set to lead all its regions",
         }
@@ -130,6 +135,7 @@ impl<E: Engine> Cluster<E> {
         let store = |store: &'a StoreInfo| {
             let (id, load) = (store.meta.id, self.regions.load_of(store.meta.id));
             (replicas, unmeasured) = (replicas + load.region_count, unmeasured + load.unmeasured_count);
+            let is_slow = self.has_slow_disk(id) && !is_full(store) && store.meta.leadership() != Leadership::Evicted;
             let seen = Store {
                 id,
                 health: Health::of(store, max_down_ms),
@@ -137,8 +143,10 @@ impl<E: Engine> Cluster<E> {
                 weight: load.weight(),
                 leaders: load.leader_count as u64,
                 traffic: load.traffic,
-                leadership: if is_full(store) { Leadership::Evicted } else { store.meta.leadership() },
+                leadership: if is_full(store) || is_slow { Leadership::Evicted } else { store.meta.leadership() },
                 is_full: is_full(store),
+                is_slow,
+                is_hung: self.disk_condition(id) == DiskCondition::Hung,
                 is_absent: store.is_tombstone() || store.is_silent() || store.is_down(max_down_ms),
                 location: Location::of(&store.meta, &self.location_labels),
                 coming: 0,
@@ -251,6 +259,7 @@ impl<'a> View<'a> {
                 Some("already has a replica")
             }
             Health::Up if store.available < needed => Some("has too little disk space"),
+            Health::Up if store.is_hung => Some("has a hung disk"),
             Health::Up => None,
             Health::Silent => Some("is disconnected"),
             Health::Leaving => Some("is being removed"),

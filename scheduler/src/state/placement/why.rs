@@ -104,6 +104,7 @@ impl<E: Engine> Cluster<E> {
         if store.leadership != Leadership::Balanced {
             let cure = match store.is_full {
                 true => "free up disk space".to_owned(),
+                false if store.is_slow => "repair the disk".to_owned(),
                 false => format!("tinykv-ctl store leaders {store_id} balanced"),
             };
             let _ = write!(text, "; it {} (to change that: {cure})", store.leads());

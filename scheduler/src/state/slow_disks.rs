@@ -1,0 +1,42 @@
+//! Slow and hung disks, as the stores report them.
+//!
+//! Such a store transfers its leaderships by itself. The scheduler only names it and gives it no new ones.
+//!
+//! Owner: the [`Cluster`]. Invariant: nothing is stored, so a condition ends with the store's reports of it.
+
+use proto::healthpb::{DiskCondition, StoreHealth};
+use storage::Engine;
+
+use super::health::{HealthProblem, Kind, Severity, Subject};
+use super::{Cluster, StoreInfo};
+
+impl<E: Engine> Cluster<E> {
+    /// The condition of a store's disk; healthy if it is unknown.
+    pub(super) fn disk_condition(&self, store_id: u64) -> DiskCondition {
+        self.store_health(store_id).map_or(DiskCondition::Healthy, StoreHealth::disk)
+    }
+
+    /// Whether a store's disk is slow or hung.
+    pub(super) fn has_slow_disk(&self, store_id: u64) -> bool {
+        self.disk_condition(store_id) != DiskCondition::Healthy
+    }
+
+    pub(super) fn slow_disk_problems(&self) -> Vec<HealthProblem> {
+        let problem = |store: &StoreInfo| {
+            let (id, address) = (store.meta.id, &store.meta.address);
+            let (kind, symptom) = match self.disk_condition(id) {
+                DiskCondition::Healthy => return None,
+                DiskCondition::Slow => (Kind::SlowDisk, "has been much slower than those of the other stores"),
+                DiskCondition::Hung => (Kind::HungDisk, "is hung"),
+            };
+            Some(HealthProblem::new(
+                kind,
+                Severity::Warning,
+                Subject::Store(id),
+                format!("The disk of store {id} at {address} {symptom}, so the store avoids leadership."),
+                "Check the device and its load, or replace the store. It recovers without a restart.",
+            ))
+        };
+        self.stores.iter().filter_map(problem).collect()
+    }
+}
