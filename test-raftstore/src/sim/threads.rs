@@ -23,6 +23,8 @@ pub struct Threads {
     pub applying: Vec<bool>,
     /// Background workers, and what they have taken.
     pub working: Vec<Work>,
+    /// Whether the log writer, and the apply workers, wait for a stalled disk and get no turn.
+    pub(super) stalled: [bool; 2],
 }
 
 /// What a background worker is at.
@@ -66,6 +68,7 @@ impl Threads {
             persisting: false,
             applying: vec![false; parts.apply_workers.len()],
             working: parts.workers.iter().map(|_| Work::Idle).collect(),
+            stalled: [false; 2],
         }
     }
 
@@ -110,12 +113,16 @@ impl Simulation {
                 due.push((rng.within(1..=20), Event::Poll { store, incarnation, poller }));
             }
         }
-        if !threads.persisting && parts.log_writer.as_ref().is_some_and(|writer| !writer.tasks().is_empty()) {
+        let [is_log_stalled, is_apply_stalled] = threads.stalled;
+        if !threads.persisting
+            && !is_log_stalled
+            && parts.log_writer.as_ref().is_some_and(|writer| !writer.tasks().is_empty())
+        {
             threads.persisting = true;
             due.push((rng.within(sync / 2..=sync * 3 / 2), Event::Persist { store, incarnation }));
         }
         for (worker, applying) in threads.applying.iter_mut().enumerate() {
-            if !*applying && !parts.apply_workers[worker].tasks().is_empty() {
+            if !*applying && !is_apply_stalled && !parts.apply_workers[worker].tasks().is_empty() {
                 *applying = true;
                 due.push((rng.within(5..=500), Event::Apply { store, incarnation, worker }));
             }

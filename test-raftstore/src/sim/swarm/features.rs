@@ -59,6 +59,7 @@ features! {
     Delays "delay" 350,
     WrongClocks "wrong-clock" 400,
     SlowDisks "slow-disk" 350,
+    StalledDisks "stalled-disk" 200,
     FailingDisks "failing-disk" 300,
     FullDisks "full-disk" 300,
     AdminErrors "admin-error" 300,

@@ -59,6 +59,7 @@ impl Overlaps {
             (Feature::WrongClocks, self.run.wrong_clock.get().is_some_and(|id| id == 0 || any(&|it| it.id == id))),
             (Feature::Delays, sim.transactions.has_delays),
             (Feature::SlowDisks, any(&|store| store.sync_micros > HEALTHY_SYNC)),
+            (Feature::StalledDisks, any(&|store| store.running.iter().any(|it| it.threads.stalled.contains(&true)))),
             (Feature::FailingDisks, any(&has_failed)),
             (Feature::FullDisks, any(&|store| store.free_bytes.is_some())),
             (Feature::AdminErrors, any(&|store| sim.consequences.involve(store.id))),

@@ -7,6 +7,7 @@ mod merges;
 mod outage;
 mod scheduler_recovery;
 mod scheduling;
+mod stalled_disks;
 mod wrong_clocks;
 
 use std::ops::RangeInclusive;
@@ -37,6 +38,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::WrongClocks => Box::new(wrong_clocks::WrongClocks::new(run, pace(feature, 100..=1_200))),
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
+            Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),
             Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 1_500..=6_000))),
             Feature::FullDisks => Box::new(full_disks::FullDisks::new(pace(feature, 100..=1_500))),
             _ => continue,
