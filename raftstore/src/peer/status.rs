@@ -52,9 +52,8 @@ impl<E: Engine> Peer<E> {
                         if self.is_leader() {
                             effects.splits.push(split.parts.iter().map(|part| (**part).clone()).collect());
                         }
-                        // Reporting the whole range's load for one part would have that part split again and again.
-                        self.context.meta.read_load.collect(region.id);
-                        self.traffic.restart(&self.ticks);
+                        self.traffic.scan(self.context.meta.read_load.collect(region.id));
+                        self.traffic.divide(split.parts.len() as u64);
                     }
                     Cause::Members(_) => metrics.members_changed.inc(),
                     Cause::Snapshot(_) | Cause::Flashback => {}
@@ -114,7 +113,8 @@ impl<E: Engine> Peer<E> {
         let (approximate_size, approximate_keys) = self.approximate_size();
         let pending_peers = self.pending_peers();
         self.lagging = pending_peers.iter().map(|peer| peer.id).collect();
-        self.traffic.read(self.lease.take_reads() + self.context.meta.read_load.collect(self.region.id));
+        self.traffic.read(self.lease.take_reads());
+        self.traffic.scan(self.context.meta.read_load.collect(self.region.id));
         let shortest = self.context.config.region_heartbeat_ticks / 2;
         let (keys_read, keys_written, interval) = self.traffic.report(&self.ticks, shortest);
         pdpb::RegionHeartbeatRequest {

@@ -20,6 +20,10 @@ pub(super) struct Traffic {
     now: Count,
     /// The last full interval: reports in between repeat it, as a moment says little.
     reported: Count,
+    /// The keys of scans and batch reads in the current interval and in the last full one. Only the smaller count is
+    /// reported: after a single scan, a split would come when the reader has left.
+    scanned: u64,
+    scanned_before: u64,
 }
 
 impl Traffic {
@@ -29,6 +33,18 @@ impl Traffic {
 
     pub(super) fn read(&mut self, reads: u64) {
         self.now.read += reads;
+    }
+
+    pub(super) fn scan(&mut self, keys: u64) {
+        self.scanned += keys;
+    }
+
+    /// Keeps one part's share after a split. With the whole load, that part would be split again and again.
+    pub(super) fn divide(&mut self, parts: u64) {
+        for count in [&mut self.now, &mut self.reported] {
+            (count.read, count.written) = (count.read / parts, count.written / parts);
+        }
+        (self.scanned, self.scanned_before) = (self.scanned / parts, self.scanned_before / parts);
     }
 
     /// Nothing that was counted in another role counts.
@@ -41,6 +57,8 @@ impl Traffic {
     pub(super) fn report(&mut self, ticks: &Ticks, shortest: u64) -> (u64, u64, TimeInterval) {
         self.now.interval.end_timestamp = ticks.now();
         if self.now.interval.end_timestamp - self.now.interval.start_timestamp >= shortest {
+            self.now.read += self.scanned.min(self.scanned_before);
+            self.scanned_before = std::mem::take(&mut self.scanned);
             self.reported = self.now;
             let interval = TimeInterval { start_timestamp: ticks.now(), end_timestamp: ticks.now() };
             self.now = Count { interval, ..Count::default() };

@@ -24,17 +24,18 @@ fn reported(cluster: &mut Cluster) -> Option<u64> {
 }
 
 #[test]
-fn scanned_keys_are_reported_once_and_not_for_the_parts_of_a_split() {
+fn scanned_keys_count_if_the_load_lasts_and_a_split_divides_them() {
     let config = Config { region_heartbeat_ticks: HEARTBEAT_TICKS as u64, ..Config::default() };
     let (mut cluster, leader) = with_config(config);
     assert_eq!(reported(&mut cluster), Some(0));
     scan(&mut cluster);
-    assert_eq!(reported(&mut cluster), Some(100));
+    assert_eq!(reported(&mut cluster), Some(1), "a single scan counts as one read");
     assert_eq!(reported(&mut cluster), Some(0));
-    scan(&mut cluster);
-    assert_eq!(reported(&mut cluster), Some(100));
-    scan(&mut cluster);
+    for expected in [1, 100, 100] {
+        scan(&mut cluster);
+        assert_eq!(reported(&mut cluster), Some(expected));
+    }
     let _response = cluster.admin(cluster.header(leader), split_at(&["g"]));
     cluster.settle();
-    assert_eq!(reported(&mut cluster), Some(0));
+    assert_eq!(reported(&mut cluster), Some(50));
 }

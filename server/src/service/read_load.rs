@@ -53,7 +53,7 @@ mod tests {
     use crate::service::raw::RawCommands;
 
     #[tokio::test]
-    async fn every_kind_of_read_reports_its_keys_except_a_backup() {
+    async fn every_kind_of_read_reports_its_keys_except_backups_and_gc() {
         let key = |handle: u64| Bytes::from([&b"t00000001_r"[..], &handle.to_be_bytes()].concat());
         let (engine, mut rows) = (MemEngine::new(), WriteBatch::new());
         for handle in 0..50 {
@@ -84,6 +84,7 @@ mod tests {
         txn.run(ScanRequest { context: context(), limit: 13, version: 9, ..Default::default() }, &room()).await;
         let get = BatchGetRequest { context: context(), keys: keys(14), version: 9, ..Default::default() };
         txn.run(get, &room()).await;
+        txn.run(ScanLockRequest { context: context(), max_version: 9, ..Default::default() }, &room()).await;
         assert_eq!(reports.try_iter().collect::<Vec<_>>(), [10, 11, 12, 40, 13, 14].map(|keys| (7, keys)));
 
         let executors = vec![tipb::Executor { tbl_scan: Some(Default::default()), ..Default::default() }];

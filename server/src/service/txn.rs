@@ -38,8 +38,9 @@ pub trait Rpc: Command {
     const NAME: metrics::Command;
     /// Whether it may walk over many keys. It only reads then.
     const WALKS: bool;
-    /// Whether the keys of its scan count as the region's load.
-    const IS_LOAD: bool = true;
+    /// Whether the keys of its scan count as the region's load. Those of GC and debugging commands do not.
+    const IS_LOAD: bool =
+        matches!(Self::NAME, metrics::Command::KvScan | metrics::Command::KvBatchGet | metrics::Command::Coprocessor);
 }
 
 macro_rules! rpcs {
