@@ -131,12 +131,12 @@ impl<E: Engine> Cluster<E> {
         let fresh_order = |region_id: u64| {
             let region = self.regions.get(region_id)?;
             region.leader.filter(|leader| is_wanted(leader.store_id))?;
-            let order = self.keyspaces.order(region, now_ms)?;
             if self.operators.is_running(region_id)
                 && (is_joint(region) || self.keyspaces.ordered.turn(region, now_ms).is_operators)
             {
                 return None;
             }
+            let order = self.keyspaces.order(region, now_ms)?;
             let sent = (region.epoch(), region.leader, order);
             let last = self.keyspaces.ordered.sent.get(&region_id);
             if last.is_some_and(|(last, at_ms)| *last == sent && now_ms.saturating_sub(*at_ms) < RESEND_MS) {
@@ -150,10 +150,7 @@ impl<E: Engine> Cluster<E> {
     /// The order that goes into the response to a region's leader instead of an operator's step.
     pub(in crate::state) fn keyspace_order(&mut self, region_id: u64, now_ms: u64) -> Option<SplitRegion> {
         let region = self.regions.get(region_id)?;
-        let Some(order) = self.keyspaces.order(region, now_ms) else {
-            self.keyspaces.ordered.turns.remove(&region_id);
-            return None;
-        };
+        self.keyspaces.ordered.turns.retain(|id, _| self.operators.is_running(*id));
         if self.operators.is_running(region_id) {
             if is_joint(region) {
                 return None;
@@ -164,6 +161,10 @@ impl<E: Engine> Cluster<E> {
                 return None;
             }
         }
+        let Some(order) = self.keyspaces.order(region, now_ms) else {
+            self.keyspaces.ordered.turns.remove(&region_id);
+            return None;
+        };
         if !self.keyspaces.creating.is_empty() {
             self.keyspaces.ordered.sent.insert(region_id, ((region.epoch(), region.leader, order.clone()), now_ms));
         }
