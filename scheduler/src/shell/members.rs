@@ -9,7 +9,7 @@ use prost::Message as _;
 use proto::memberpb::members_server::Members;
 use proto::memberpb::{Done, JoinRequest, JoinResponse, Piece, RemoveRequest, RemoveResponse};
 use proto::pdpb;
-use raft_core::eraftpb::Message;
+use raft_core::eraftpb::{Message, MessageType};
 use security::Security;
 use slog::{Logger, info, warn};
 use std::sync::Arc;
@@ -82,8 +82,8 @@ impl<E: Engine> MemberService<E> {
 impl<E: Engine> Members for MemberService<E> {
     async fn raft(&self, request: Request<Streaming<Piece>>) -> std::result::Result<Response<Done>, Status> {
         check_sender(self.0.cluster_id, request.metadata())?;
-        self.0.replica.transport.learn_address(request.metadata());
-        let mut pieces = request.into_inner();
+        let (metadata, _, mut pieces) = request.into_parts();
+        self.0.replica.transport.learn_address(&metadata);
         let mut stop = self.0.stop.clone();
         let mut message = BytesMut::new();
         loop {
@@ -101,6 +101,10 @@ impl<E: Engine> Members for MemberService<E> {
                     return Err(Status::failed_precondition(format!(
                         "the message is for member {wanted}, and this is member {own}"
                     )));
+                }
+                // An outdated record from the log may have replaced the address since the stream opened.
+                if matches!(whole.msg_type(), MessageType::MsgHeartbeat | MessageType::MsgRequestPreVote) {
+                    self.0.replica.transport.learn_address(&metadata);
                 }
                 self.0.replica.step(whole);
             }

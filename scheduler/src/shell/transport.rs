@@ -64,8 +64,8 @@ struct Dialer {
 
 struct Link {
     address: String,
-    /// The member itself has named this address.
-    is_announced: bool,
+    /// The address in the member's record. If that changes, it replaces one that the member has named.
+    recorded: String,
     queue: mpsc::Sender<Message>,
     task: AbortHandle,
 }
@@ -109,16 +109,18 @@ impl Transport {
             return;
         }
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        links.retain(|id, link| places.get(id).is_some_and(|address| link.is_announced || *address == link.address));
+        links.retain(|id, link| {
+            places.get(id).is_some_and(|address| *address == link.recorded || *address == link.address)
+        });
         for (id, address) in places {
-            links.entry(id).or_insert_with(|| self.open_link(id, address));
+            links.entry(id).or_insert_with(|| self.open_link(id, address)).recorded = address.to_owned();
         }
     }
 
     fn open_link(&self, member_id: u64, address: &str) -> Link {
         let (queue, messages) = mpsc::channel(QUEUE);
         let task = self.runtime.spawn(self.dialer.clone().keep_open(member_id, address.to_owned(), messages));
-        Link { address: address.to_owned(), is_announced: false, queue, task: task.abort_handle() }
+        Link { address: address.to_owned(), recorded: address.to_owned(), queue, task: task.abort_handle() }
     }
 
     /// Adopts the address in the metadata of an incoming stream that has passed [`check_sender`].
@@ -130,9 +132,10 @@ impl Transport {
         let (Some(link), Some(address)) = (links.get_mut(&member_id), text(ADDRESS)) else { return };
         if link.address != address {
             info!(self.dialer.logger, "another scheduler has a new address"; "member" => member_id, "to" => address);
+            let recorded = std::mem::take(&mut link.recorded);
             *link = self.open_link(member_id, address);
+            link.recorded = recorded;
         }
-        link.is_announced = true;
     }
 
     /// Sends this member's address, on an empty stream, to all known members and to the schedulers at `others`.
