@@ -3,6 +3,7 @@
 //! Owner: one task of each store and scheduler drives its [`MemberClock`]. Invariant: a delayed response never sets a
 //! clock.
 
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use client_core::budget::Reason;
@@ -42,28 +43,32 @@ impl SchedulerClient {
     /// # Errors
     /// The scheduler is unreachable.
     pub async fn cluster_time(&self) -> Result<Duration> {
+        Ok(self.get_time().await?.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()))
+    }
+
+    async fn get_time(&self) -> Result<Option<Duration>> {
         let request = CompareClocksRequest { header: self.connection.header(), ..Default::default() };
         let send = |_, request| async move { ClocksClient::new(self.connection.channel()).get_time(request).await };
         match self.connection.call("GetTime", request, send).await {
             // With TLS, a scheduler denies the calls that it does not know.
-            Err(Error::Status { code: Code::Unimplemented | Code::PermissionDenied, .. }) => {
-                Ok(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
-            }
-            response => Ok(Duration::from_millis(response?.time_ms)),
+            Err(Error::Status { code: Code::Unimplemented | Code::PermissionDenied, .. }) => Ok(None),
+            response => Ok(Some(Duration::from_millis(response?.time_ms))),
         }
     }
 }
 
 impl Client {
-    /// Like [`SchedulerClient::cluster_time`], and retries for as long as this client's other calls do.
+    /// The time since the Unix epoch by which a tool may drop expired keys: the earlier of the cluster time and a new
+    /// timestamp. It never depends on the local clock.
     ///
     /// # Errors
     /// The scheduler stays unreachable.
     pub async fn cluster_time(&self) -> client_core::Result<Duration> {
         let mut budget = self.sender().budget();
+        let stamped = Duration::from_millis(kv_types::timestamp::physical(self.sender().timestamp(&mut budget).await?));
         loop {
-            match self.scheduler().cluster_time().await {
-                Ok(time) => return Ok(time),
+            match self.scheduler().get_time().await {
+                Ok(time) => return Ok(time.map_or(stamped, |time| time.min(stamped))),
                 Err(error) => budget.wait(&**self.sender().cluster(), Reason::Scheduler, &error.to_string()).await?,
             }
         }
@@ -84,6 +89,7 @@ pub enum Owner {
 pub struct MemberClock {
     owner: Owner,
     time: ClusterClock,
+    confirmation: OnceLock<CompareClocksResponse>,
     read: Box<dyn Fn() -> Reading + Send + Sync>,
     logger: Logger,
 }
@@ -91,12 +97,17 @@ pub struct MemberClock {
 impl MemberClock {
     /// `read` reads the machine's clocks.
     pub fn new(owner: Owner, read: impl Fn() -> Reading + Send + Sync + 'static, logger: Logger) -> Self {
-        Self { owner, time: ClusterClock::new(read()), read: Box::new(read), logger }
+        Self { owner, confirmation: OnceLock::new(), time: ClusterClock::new(read()), read: Box::new(read), logger }
     }
 
     /// The member's copy of the cluster time.
     pub fn time(&self) -> &ClusterClock {
         &self.time
+    }
+
+    /// The vote that first confirmed the time. A scheduler passes its counts on with the time.
+    pub fn confirmation(&self) -> Option<&CompareClocksResponse> {
+        self.confirmation.get()
     }
 
     /// Reports the wall clock to the leader once, and adopts the result. Returns the pause until the next report.
@@ -108,10 +119,10 @@ impl MemberClock {
         }
     }
 
-    /// The first comparison of a process. If clocks disagree, it waits briefly for a majority to decide.
+    /// The first comparison of a process. It waits briefly for the time to be confirmed.
     pub async fn compare_at_start(&self, leader: &SchedulerClient) {
         let deadline_ms = (self.read)().monotonic_ms + START_WAIT_MS;
-        while self.vote(leader).await.is_ok_and(|vote| vote.agreeing < vote.reporting)
+        while self.vote(leader).await.err().is_none_or(|error| error.is_retryable())
             && !self.time.is_confirmed()
             && (self.read)().monotonic_ms < deadline_ms
         {
@@ -121,7 +132,11 @@ impl MemberClock {
 
     /// Like [`ClusterClock::adopt`], and logs a step.
     pub fn adopt(&self, vote: &CompareClocksResponse, now: Reading) -> Option<i64> {
-        let step_ms = self.time.adopt(vote, now)?;
+        let step_ms = self.time.adopt(vote, now);
+        if self.time.is_confirmed() {
+            self.confirmation.get_or_init(|| vote.clone());
+        }
+        let step_ms = step_ms?;
         warn!(self.logger, "the cluster time has stepped to follow the members' clocks";
             "seconds" => step_ms / 1000, "agreeing" => vote.agreeing, "members" => vote.members);
         Some(step_ms)
@@ -134,24 +149,29 @@ impl MemberClock {
         let now = (self.read)();
         let is_timely = Duration::from_millis(now.monotonic_ms.abs_diff(began.monotonic_ms)) <= TIMEOUT;
         let vote = outcome.ok().filter(|_| is_timely).ok_or(Error::Timeout { method: METHOD, after: TIMEOUT })?;
-        let vote = vote.inspect_err(|error| debug!(self.logger, "cannot compare clocks"; "error" => %error))?;
+        let [leaders, vote] =
+            vote.inspect_err(|error| debug!(self.logger, "cannot compare clocks"; "error" => %error))?;
         self.adopt(&vote, now);
+        // A majority that has confirmed the leader's time still counts, although some of it may be down by now.
+        if !self.time.is_confirmed() && leaders.agreeing > leaders.members / 2 {
+            self.adopt(&leaders, now);
+        }
         Ok(vote)
     }
 
-    /// Makes one attempt, because a repeated request would carry an outdated reading.
-    async fn report(&self, leader: &SchedulerClient) -> Result<CompareClocksResponse> {
+    /// Returns the leader's time and the current vote. It does not retry, because the reading would be outdated.
+    async fn report(&self, leader: &SchedulerClient) -> Result<[CompareClocksResponse; 2]> {
         let failed = |status| Error::from_status(METHOD, &status);
         let mut client = ClocksClient::new(leader.connection.channel());
         let empty = || CompareClocksRequest { header: leader.connection.header(), ..Default::default() };
-        let token = client.get_time(empty()).await.map_err(failed)?.into_inner().token;
-        let request = CompareClocksRequest { token, wall_ms: (self.read)().wall_ms, ..empty() };
+        let time = client.get_time(empty()).await.map_err(failed)?.into_inner();
+        let request = CompareClocksRequest { token: time.token, wall_ms: (self.read)().wall_ms, ..empty() };
         let response = match self.owner {
             Owner::Store(store_id) => client.report_store_clock(CompareClocksRequest { store_id, ..request }).await,
             Owner::Scheduler(member_id) => {
                 client.report_scheduler_clock(CompareClocksRequest { member_id, ..request }).await
             }
         };
-        checked(METHOD, response.map_err(failed)?.into_inner())
+        Ok([time, checked(METHOD, response.map_err(failed)?.into_inner())?])
     }
 }

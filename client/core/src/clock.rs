@@ -27,13 +27,16 @@ pub struct Reading {
 pub struct ClusterClock {
     /// The cluster time minus the monotonic time, modulo 2^64.
     offset_ms: AtomicU64,
+    /// The offset at the start.
+    own_offset_ms: u64,
     is_confirmed: AtomicBool,
 }
 
 impl ClusterClock {
     /// An unconfirmed clock that starts at the wall clock's time.
     pub fn new(now: Reading) -> Self {
-        Self { offset_ms: now.wall_ms.wrapping_sub(now.monotonic_ms).into(), is_confirmed: false.into() }
+        let own_offset_ms = now.wall_ms.wrapping_sub(now.monotonic_ms);
+        Self { offset_ms: own_offset_ms.into(), own_offset_ms, is_confirmed: false.into() }
     }
 
     /// Milliseconds since the Unix epoch at this monotonic time.
@@ -59,6 +62,9 @@ impl ClusterClock {
         } else if vote.reporting == vote.members {
             // A sole member, or a tie that no further report can break.
             now.wall_ms
+        } else if vote.agreeing >= 2 {
+            // A tie between groups withdraws that guess: the first clocks to report may have been one machine's.
+            now.monotonic_ms.wrapping_add(self.own_offset_ms)
         } else {
             return None;
         };

@@ -1,7 +1,8 @@
 //! The machine's clocks, injected so that tests can move them.
 
-use std::sync::LazyLock;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustix::time::{ClockId, clock_gettime};
 
 /// Time as timestamps and expiry need it. It may jump in either direction.
 pub trait Clock: Send + Sync + 'static {
@@ -26,7 +27,12 @@ impl Clock for SystemClock {
     }
 
     fn monotonic_ms(&self) -> Option<u64> {
-        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-        Some(START.elapsed().as_millis() as u64)
+        // It must keep counting while the machine is suspended, as the stores' does.
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        const ID: ClockId = ClockId::Boottime;
+        #[cfg(not(any(target_os = "linux", target_os = "android")))]
+        const ID: ClockId = ClockId::Monotonic;
+        let now = clock_gettime(ID);
+        Some(now.tv_sec as u64 * 1_000 + now.tv_nsec as u64 / 1_000_000)
     }
 }

@@ -5,7 +5,7 @@
 //! because neither can be taken back.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use client::clock::{MemberClock, Owner, Reading};
@@ -31,8 +31,10 @@ pub(crate) struct ClusterTime {
     member: MemberClock,
     /// The monotonic time of the start.
     started_ms: u64,
-    /// How far the earliest reported clock is behind the cluster time.
-    lag_ms: AtomicU64,
+    /// The earliest reported clock minus the monotonic time.
+    earliest_offset_ms: AtomicI64,
+    /// The last session in which the other members have had time to report.
+    heard_session: AtomicU64,
 }
 
 fn read(clock: &dyn Clock) -> Reading {
@@ -44,7 +46,13 @@ impl ClusterTime {
     pub(crate) fn new(member_id: u64, system: Arc<dyn Clock>, logger: Logger) -> Self {
         let clock = system.clone();
         let member = MemberClock::new(Owner::Scheduler(member_id), move || read(&*clock), logger);
-        Self { started_ms: read(&*system).monotonic_ms, system, member, lag_ms: AtomicU64::new(0) }
+        Self {
+            started_ms: read(&*system).monotonic_ms,
+            system,
+            member,
+            earliest_offset_ms: i64::MAX.into(),
+            heard_session: u64::MAX.into(),
+        }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
@@ -53,8 +61,10 @@ impl ClusterTime {
 
     /// The time for decisions that cannot be taken back.
     pub(crate) fn earliest_ms(&self) -> u64 {
-        let lag_ms = if self.member.time().is_confirmed() { 0 } else { self.lag_ms.load(Ordering::SeqCst) };
-        self.now_ms().saturating_sub(lag_ms)
+        if self.member.time().is_confirmed() {
+            return self.now_ms();
+        }
+        self.now_ms().min(self.monotonic_ms().saturating_add_signed(self.earliest_offset_ms.load(Ordering::SeqCst)))
     }
 
     pub(crate) fn uptime_ms(&self) -> u64 {
@@ -75,30 +85,38 @@ impl<E: Engine> Node<E> {
     fn compare_clocks(&self, cluster: &mut Cluster<E>, report: &CompareClocksRequest) -> CompareClocksResponse {
         let schedulers = self.replica.view().borrow().members.clone();
         let now @ Reading { monotonic_ms, wall_ms } = read(&*self.time.system);
-        let cluster_ms = || self.time.member.time().time_ms(monotonic_ms);
-        let leader = LeaderClocks { member_id: self.own.member_id, monotonic_ms, wall_ms, cluster_ms: cluster_ms() };
+        let cluster_ms = self.time.member.time().time_ms(monotonic_ms);
+        let leader = LeaderClocks { member_id: self.own.member_id, monotonic_ms, wall_ms, cluster_ms };
         let vote = cluster.compare_clocks(report, leader, &schedulers);
         if self.time.votes() {
+            let earliest_ms = cluster.clock_vote().earliest_ms().unwrap_or(wall_ms);
+            self.time.earliest_offset_ms.store(earliest_ms.wrapping_sub(monotonic_ms) as i64, Ordering::SeqCst);
             if let Some(step_ms) = self.time.member.adopt(&vote, now) {
                 cluster.on_time_step(step_ms);
             }
-            let lag_ms = cluster.clock_vote().earliest_ms().map_or(0, |earliest| cluster_ms().saturating_sub(earliest));
-            self.time.lag_ms.store(lag_ms, Ordering::SeqCst);
         }
         vote
     }
 
-    /// Fails with a retryable error while a scheduler that has just started waits for the other members' clocks.
-    pub(crate) fn hear_clocks(&self, cluster: &mut Cluster<E>) -> Result<()> {
-        if !self.time.votes() || self.time.member.time().is_confirmed() || !self.has_just_started() {
-            return Ok(());
+    /// The current session, if its time is unconfirmed and the other members may not have reported yet.
+    pub(crate) fn session_awaiting_clocks(&self) -> Result<Option<u64>> {
+        if self.time.member.time().is_confirmed() || !self.time.votes() {
+            return Ok(None);
         }
+        let session = self.replica.session()?;
+        Ok((session != self.time.heard_session.load(Ordering::SeqCst)).then_some(session))
+    }
+
+    /// Fails with a retryable error while a new leader with an unconfirmed time waits for the other members' clocks.
+    pub(crate) fn hear_clocks(&self, cluster: &mut Cluster<E>) -> Result<()> {
+        let Some(session) = self.session_awaiting_clocks()? else { return Ok(()) };
         self.compare_clocks(cluster, &CompareClocksRequest::default());
         if cluster.clock_vote().awaits_reports() {
-            let message = "the scheduler has just started, and is comparing its clock with the other members'; retry";
+            let message = "the new scheduler leader is comparing its clock with the other members'; retry";
             let error = errorpb::Error { message: message.to_owned(), ..Default::default() };
             return Err(Error::Storage(storage::Error::Region(error.into())));
         }
+        self.time.heard_session.store(session, Ordering::SeqCst);
         Ok(())
     }
 }
@@ -149,8 +167,9 @@ impl<E: Engine> ClockService<E> {
 impl<E: Engine> Clocks for ClockService<E> {
     async fn get_time(&self, request: Request<CompareClocksRequest>) -> Answer {
         self.0.check_cluster(request.get_ref().header.as_ref())?;
+        let counts = self.0.time.member.confirmation().cloned().unwrap_or_default();
         let (header, token, time_ms) = (self.0.header(None), self.0.time.monotonic_ms(), self.0.now_ms());
-        Ok(Response::new(CompareClocksResponse { header, token, time_ms, ..Default::default() }))
+        Ok(Response::new(CompareClocksResponse { header, token, time_ms, ..counts }))
     }
 
     async fn report_store_clock(&self, request: Request<CompareClocksRequest>) -> Answer {

@@ -171,10 +171,6 @@ impl<E: Engine> Node<E> {
         self.now_ms().saturating_sub(self.time.uptime_ms())
     }
 
-    pub(crate) fn has_just_started(&self) -> bool {
-        self.time.uptime_ms() < HEARING_MS
-    }
-
     /// The cluster time, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> u64 {
         self.time.now_ms()
@@ -201,10 +197,13 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// [`Error::StoresNotHeard`] if they have not; those of [`with_cluster`](Self::with_cluster).
     pub(crate) fn hear_stores(&self) -> Result<()> {
-        match self.has_just_started() {
-            true => self.with_cluster(|cluster| cluster.check_heard().and_then(|()| self.hear_clocks(cluster))),
-            false => Ok(()),
+        if self.time.uptime_ms() < HEARING_MS {
+            self.with_cluster(|cluster| cluster.check_heard())?;
         }
+        if self.session_awaiting_clocks()?.is_some() {
+            self.with_cluster(|cluster| self.hear_clocks(cluster))?;
+        }
+        Ok(())
     }
 
     /// After a store's heartbeat: once enough stores have reported, later leaders need not wait for them again.

@@ -60,6 +60,10 @@ impl Report {
 #[derive(Debug, Default)]
 pub struct ClockVote {
     reports: BTreeMap<Voter, Report>,
+    /// The member whose clock jumped last, and when.
+    last_jump: Option<(Voter, u64)>,
+    /// The earliest of the other members' reports that the jump discarded.
+    discarded: Option<Report>,
     members: usize,
     leader: LeaderClocks,
     /// The monotonic time of the first report.
@@ -71,7 +75,7 @@ pub struct ClockVote {
 impl ClockVote {
     /// The time of the clock that is furthest behind.
     pub fn earliest_ms(&self) -> Option<u64> {
-        self.clocks().map(|(_, wall_ms)| wall_ms).min()
+        self.reports.values().chain(&self.discarded).map(|report| report.wall_at(self.leader.monotonic_ms)).min()
     }
 
     /// Whether most members have yet to report, and may still be about to.
@@ -92,7 +96,13 @@ impl ClockVote {
         // The other clocks may have jumped too, or the leader's machine was suspended. Their reports would then outvote
         // the right time.
         if self.reports.get(&voter).is_some_and(|last| !agree(last.wall_at(now_ms), wall_ms)) {
-            self.reports.clear();
+            // A clock that keeps jumping must not keep the vote from ending.
+            if self.last_jump.as_ref().is_none_or(|(last, at_ms)| *last != voter || now_ms > at_ms + MAX_AGE_MS) {
+                self.reports.remove(&voter);
+                let others = std::mem::take(&mut self.reports).into_values().chain(self.discarded.take());
+                self.discarded = others.min_by_key(|report| report.wall_at(now_ms));
+            }
+            self.last_jump = Some((voter.clone(), now_ms));
         }
         if self.reports.is_empty() {
             (self.opened_ms, self.reopened_ms) = (self.opened_ms.or(Some(now_ms)), now_ms);
@@ -139,6 +149,7 @@ impl<E: Engine> Cluster<E> {
             };
             member.as_ref() == Some(voter) && is_within(report.received_ms, MAX_AGE_MS)
         });
+        vote.discarded.take_if(|report| !is_within(report.received_ms, MAX_AGE_MS));
         let sender = store(report.store_id).or_else(|| scheduler(report.member_id));
         if let Some(sender) = sender.filter(|_| is_within(report.token, MAX_DELAY_MS)) {
             vote.record(sender, report.wall_ms);

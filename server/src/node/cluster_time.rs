@@ -17,13 +17,20 @@ pub(super) struct ClusterTime(MemberClock);
 
 impl ClusterTime {
     /// Compares clocks before it returns, so that a store that starts with a wrong clock does not serve by it.
-    pub(super) async fn start(store_id: u64, scheduler: SchedulerClient, log: Logger) -> Arc<Self> {
+    pub(super) async fn start(
+        store_id: u64,
+        scheduler: SchedulerClient,
+        scheduler_away: bool,
+        log: Logger,
+    ) -> Arc<Self> {
         let read = || Reading {
             monotonic_ms: monotonic_ms(),
             wall_ms: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
         };
         let time = Arc::new(Self(MemberClock::new(Owner::Store(store_id), read, log)));
-        time.0.compare_at_start(&scheduler).await;
+        if !scheduler_away {
+            time.0.compare_at_start(&scheduler).await;
+        }
         let used = Arc::downgrade(&time);
         tokio::spawn(async move {
             while let Some(time) = used.upgrade() {

@@ -104,7 +104,7 @@ pub async fn serve<E: Engine>(
     let addresses = StoreAddresses::open(&config.storage.data_dir, &scheduler, log);
     let readiness = ports.readiness();
     readiness.set_not_ready(UNREGISTERED);
-    let start_clock = || ClusterTime::start(ident.store_id, scheduler.clone(), log.clone());
+    let start_clock = || ClusterTime::start(ident.store_id, scheduler.clone(), scheduler_away, log.clone());
     let time = if addresses.has_joined() {
         registration.renew(scheduler_away).await.map_err(scheduler_error)?;
         start_clock().await

@@ -92,7 +92,8 @@ async fn a_follower_with_a_wrong_clock_learns_the_time_before_it_leads() {
 #[tokio::test]
 async fn a_store_that_restarts_with_a_wrong_clock_waits_for_the_others_reports() {
     static READINGS: AtomicU64 = AtomicU64::new(0);
-    let (_scheduler, client) = start().await;
+    let scheduler = start().await.0.restart().await;
+    let client = scheduler.scheduler_client().await;
     let read = || {
         READINGS.fetch_add(1, Ordering::Relaxed);
         Reading { monotonic_ms: 0, wall_ms: AHEAD_MS }
@@ -125,4 +126,13 @@ async fn a_step_of_all_clocks_does_not_age_heartbeats() {
     }
     assert_eq!(client.cluster_time().await.unwrap(), Duration::from_millis(AHEAD_MS));
     assert_eq!(client.get_store(1).await.unwrap().last_heartbeat as u64 / 1_000_000, AHEAD_MS);
+}
+
+#[tokio::test]
+async fn a_store_that_starts_without_a_majority_takes_the_leaders_confirmed_time() {
+    let (scheduler, client) = start().await;
+    scheduler.clock.pass(60_000);
+    let clock = MemberClock::new(Owner::Store(1), || Reading { monotonic_ms: 0, wall_ms: AHEAD_MS }, logger());
+    clock.compare(&client).await;
+    assert_eq!(clock.time().time_ms(0), START_MS + 60_000);
 }

@@ -130,6 +130,21 @@ fn a_tie_from_the_start_leaves_each_member_its_own_clock() {
     let mut world = World::start([HOURS, HOURS, 0, 0]);
     world.run(0..4);
     assert_eq!(world.errors(), world.walls);
+    let mut world = World::start([0, HOURS, HOURS, 0, 0, 0]);
+    world.run(0..4);
+    assert_eq!(world.errors(), world.walls, "the first two reports came from one machine");
+}
+
+#[test]
+fn a_clock_that_keeps_jumping_hides_neither_itself_nor_the_earliest_clock() {
+    let mut world = World::<4>::confirmed();
+    for jump in 1..5 {
+        world.walls[0] = jump * HOURS;
+        world.report(0, 0);
+        assert_eq!(world.cluster.clock_vote().earliest_ms(), Some(START_MS + world.monotonic_ms));
+        assert_eq!(world.named().len(), usize::from(jump > 1));
+        (1..4).for_each(|member| world.report(member, 0));
+    }
 }
 
 #[test]
