@@ -8,6 +8,8 @@ mod low_space;
 mod reclaim;
 #[path = "support/versions.rs"]
 mod versions;
+#[path = "support/wal.rs"]
+mod wal;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -12,6 +12,10 @@ use std::path::Path;
 /// The mark.
 const PRIMED: &str = "PRIMED";
 
+/// A file that an operator creates in an engine's directory to continue without the writes that a corrupted log has
+/// lost. Opening the engine for writing removes it.
+pub const ACCEPT_LOSS: &str = "ACCEPT_LOSS";
+
 /// Whether the log is there, as far as one can see.
 ///
 /// # Errors
@@ -38,7 +42,13 @@ pub(crate) fn mark_primed(engine: &Path) -> io::Result<()> {
 /// From now on the log may be empty, as while the engine is being opened. Returns whether that is new.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn unmark_primed(engine: &Path) -> io::Result<bool> {
-    match fs::remove_file(engine.join(PRIMED)) {
+    remove_marker(engine, PRIMED)
+}
+
+/// Removes a file durably. Returns whether it existed.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn remove_marker(engine: &Path, name: &str) -> io::Result<bool> {
+    match fs::remove_file(engine.join(name)) {
         Ok(()) => fs::File::open(engine)?.sync_all().map(|()| true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(error) => Err(error),

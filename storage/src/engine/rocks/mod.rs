@@ -17,6 +17,7 @@ mod renew;
 mod snapshot;
 mod stats;
 mod tables;
+mod wal;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use renew::{ReadablePairs, RocksRenewal, damaged_table};
 pub use snapshot::RocksSnapshot;
 pub use stats::MemoryUsage;
 pub use tables::RocksTableWriter;
+pub use wal::is_wal_corruption;
 
 use self::error::from_rocks;
 use crate::{Cf, Durability, Engine, Error, Modify, Reader, Result, WriteBatch};
@@ -55,6 +57,7 @@ struct Inner {
     /// RocksDB's name for [`Cf::Default`].
     default: &'static str,
     reclaim: reclaim::Reclaim,
+    marks: wal::Marks,
 }
 
 impl Inner {
@@ -124,11 +127,11 @@ impl RocksEngine {
         Ok(RocksCursor::new(self.inner.db.raw_iterator_cf_opt(self.inner.handle(cf)?, options)))
     }
 
-    fn rocks_batch(&self, batch: &WriteBatch) -> Result<rocksdb::WriteBatch> {
+    fn rocks_batch(&self, batch: &WriteBatch, durability: Durability) -> Result<rocksdb::WriteBatch> {
         // Room for RocksDB's header, and for each operation's tag and lengths, so that the buffer never has to grow.
         const FRAMING_BYTES: usize = 12;
-        let mut rocks =
-            rocksdb::WriteBatch::with_capacity_bytes(batch.size_bytes() + (batch.len() + 1) * FRAMING_BYTES);
+        let capacity = batch.size_bytes() + wal::MARK_BYTES + (batch.len() + 2) * FRAMING_BYTES;
+        let mut rocks = rocksdb::WriteBatch::with_capacity_bytes(capacity);
         for op in batch.ops() {
             let handle = self.inner.handle(op.cf())?;
             match op {
@@ -142,6 +145,7 @@ impl RocksEngine {
                 Modify::DeleteRange { .. } => {}
             }
         }
+        rocks.put_log_data(self.inner.marks.encode(durability));
         Ok(rocks)
     }
 }
@@ -180,13 +184,27 @@ impl Engine for RocksEngine {
         }
         let mut options = WriteOptions::default();
         options.set_sync(durability == Durability::Sync);
-        self.inner.db.write_opt(self.rocks_batch(&batch)?, &options).map_err(from_rocks)?;
+        let rocks = self.rocks_batch(&batch, durability)?;
+        // A lower bound: concurrent writes may come first.
+        let sequence = self.inner.db.latest_sequence_number() + rocks.len() as u64;
+        self.inner.db.write_opt(rocks, &options).map_err(from_rocks)?;
+        if durability == Durability::Sync {
+            self.inner.marks.record_sync(sequence);
+        }
         self.record_deletions(&batch);
         Ok(())
     }
 
     fn sync(&self) -> Result<()> {
-        self.inner.db.flush_wal(true).map_err(from_rocks)
+        let Inner { db, marks, .. } = &*self.inner;
+        let sequence = db.latest_sequence_number();
+        if sequence > marks.synced() {
+            // Only a mark. It is synced separately, because a synced write would hold up the other writers.
+            db.write(self.rocks_batch(&WriteBatch::new(), Durability::Sync)?).map_err(from_rocks)?;
+        }
+        db.flush_wal(true).map_err(from_rocks)?;
+        marks.record_sync(sequence);
+        Ok(())
     }
 
     fn table_writer(&self, name: &str, cf: Cf) -> Result<RocksTableWriter> {

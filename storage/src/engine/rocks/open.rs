@@ -8,8 +8,8 @@ use std::path::Path;
 use rocksdb::{Cache, ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME};
 
 use super::error::from_open;
-use super::{Inner, RocksOptions, prime};
-use crate::engine::folder::{mark_primed, unmark_primed};
+use super::{Inner, RocksOptions, prime, wal};
+use crate::engine::folder::{ACCEPT_LOSS, mark_primed, remove_marker, unmark_primed};
 use crate::{Cf, Error, Result};
 
 /// RocksDB's name for [`Cf::Default`].
@@ -19,6 +19,7 @@ const VALUES: &str = "values";
 pub(super) fn open(path: &Path, options: &RocksOptions, is_paused: bool) -> Result<Inner> {
     std::fs::create_dir_all(path)
         .map_err(|error| Error::Io { message: format!("cannot create directory {}: {error}", path.display()) })?;
+    wal::check(path, false)?;
     let block_cache = options.block_cache();
     let descriptors = descriptors(options, &block_cache, is_paused);
     let database = options.database();
@@ -31,6 +32,7 @@ pub(super) fn open(path: &Path, options: &RocksOptions, is_paused: bool) -> Resu
         }
         from_open(path, error)
     })?;
+    remove_marker(path, ACCEPT_LOSS).map_err(no_mark)?;
     let inner = opened(db, path, block_cache, options);
     if prime::prime_recycled_files(&inner, options)? {
         mark_primed(path).map_err(no_mark)?;
@@ -40,6 +42,7 @@ pub(super) fn open(path: &Path, options: &RocksOptions, is_paused: bool) -> Resu
 
 /// Opens a database to look at it: nothing is written, not even what the log holds, and everything in the log can be read.
 pub(super) fn open_read_only(path: &Path, options: &RocksOptions) -> Result<Inner> {
+    wal::check(path, true)?;
     let block_cache = options.block_cache();
     let mut database = options.database();
     database.create_if_missing(false);
@@ -59,7 +62,15 @@ fn opened(db: DB, path: &Path, block_cache: Cache, options: &RocksOptions) -> In
     let is_empty = !of_rocks.valid() && of_rocks.status().is_ok();
     drop(of_rocks);
     let default = if is_empty && db.cf_handle(VALUES).is_some() { VALUES } else { DEFAULT_COLUMN_FAMILY_NAME };
-    Inner { db, path: path.to_owned(), block_cache, options: options.clone(), default, reclaim: Default::default() }
+    Inner {
+        db,
+        path: path.to_owned(),
+        block_cache,
+        options: options.clone(),
+        default,
+        reclaim: Default::default(),
+        marks: wal::Marks::of(path),
+    }
 }
 
 fn descriptors<'a>(

@@ -108,7 +108,7 @@ impl RocksOptions {
         options.set_db_write_buffer_size(self.total_write_buffer_bytes);
         options.set_max_total_wal_size(self.max_wal_bytes);
         options.set_recycle_log_file_num(self.recycled_wal_files);
-        // The mode that recovers a prefix of the writes.
+        // The mode that recovers a prefix of the writes. `wal::check` ensures that it has all synced ones.
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
         // Background writes go to disk in small steps instead of one burst that a sync would have to wait for.
         options.set_bytes_per_sync(MIB as u64);

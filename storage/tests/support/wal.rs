@@ -1,0 +1,225 @@
+//! A WAL that has lost synced writes is refused and kept. Whatever a power loss leaves of it opens.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use storage::Durability::{self, Buffered, Sync};
+use storage::engine::folder::ACCEPT_LOSS;
+use storage::{Cf, Engine, Error, Reader, RocksEngine, RocksOptions, TableWriter, WriteBatch};
+use tempfile::TempDir;
+
+use crate::files_with;
+
+const SECTOR: usize = 512;
+
+/// With appended and with recycled files.
+fn presets() -> [RocksOptions; 2] {
+    [RocksOptions::kv(), RocksOptions::raft_log()].map(|preset| RocksOptions { write_buffer_bytes: 1 << 20, ..preset })
+}
+
+/// An open database. Tests damage copies of it, which is what a killed process leaves.
+struct Database {
+    engine: RocksEngine,
+    options: RocksOptions,
+    directory: TempDir,
+}
+
+impl Database {
+    fn new(options: RocksOptions) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        Self { engine: RocksEngine::open(directory.path(), options.clone()).unwrap(), options, directory }
+    }
+
+    fn wal(&self) -> PathBuf {
+        files_with(self.directory.path(), ".log").pop().unwrap()
+    }
+
+    /// Returns the bytes of the newest WAL file that the write has changed.
+    fn put(&self, key: &str, len: usize, durability: Durability) -> Range<usize> {
+        self.put_value(key, (0..len).map(|at| (at % 251) as u8).collect(), durability)
+    }
+
+    fn put_value(&self, key: &str, value: Vec<u8>, durability: Durability) -> Range<usize> {
+        let before = fs::read(self.wal()).unwrap();
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Raft, key.to_owned(), value);
+        self.engine.write(batch, durability).unwrap();
+        let after = fs::read(self.wal()).unwrap();
+        let mut changed = (0..after.len().min(200_000)).filter(|at| before.get(*at) != after.get(*at));
+        changed.next().unwrap()..changed.next_back().unwrap() + 1
+    }
+
+    /// Begins a new WAL file by flushing another column family, so that the old file stays live.
+    fn switch_wal(&self) {
+        let (old, mut batch) = (self.wal(), WriteBatch::new());
+        batch.put(Cf::Default, "other", "value");
+        self.engine.write(batch, Buffered).unwrap();
+        self.engine.compact(Cf::Default).unwrap();
+        assert_ne!(self.wal(), old);
+    }
+
+    fn damaged(&self, wal: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> TempDir {
+        let (copy, mut files) = (tempfile::tempdir().unwrap(), contents(self.directory.path()));
+        damage(files.get_mut(wal).unwrap());
+        for (path, bytes) in files {
+            fs::write(copy.path().join(path.file_name().unwrap()), bytes).unwrap();
+        }
+        copy
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, wal: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> TempDir {
+        let copy = self.damaged(wal, damage);
+        let before = contents(copy.path());
+        let error = RocksEngine::open(copy.path(), self.options.clone()).err();
+        let name = wal.file_name().unwrap().to_str().unwrap();
+        assert!(matches!(&error, Some(Error::Corrupted { message }) if message.contains(name)), "{error:?}");
+        assert!(contents(copy.path()) == before, "the files are kept");
+        copy
+    }
+
+    #[track_caller]
+    fn assert_opens(&self, wal: &Path, damage: impl FnOnce(&mut Vec<u8>)) {
+        let copy = self.damaged(wal, damage);
+        let engine = RocksEngine::open_read_only(copy.path(), self.options.clone()).unwrap();
+        assert!(engine.get(Cf::Raft, b"synced").unwrap().is_some());
+        let found = [b"c", b"b", b"a"].map(|key| engine.get(Cf::Raft, key).unwrap().is_some());
+        assert!(found.is_sorted(), "the replay has a hole: {found:?}");
+    }
+}
+
+fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    files_with(directory, "").into_iter().filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
+}
+
+#[test]
+fn any_flipped_byte_of_a_synced_record_is_corruption() {
+    for db in presets().map(Database::new) {
+        let [first, _, last] = ["a", "b", "c"].map(|key| db.put(key, 1, Sync));
+        for at in first.take(12).chain(last) {
+            db.assert_refused(&db.wal(), |wal| wal[at] ^= [0xFF, 0x04][at % 2]);
+        }
+        for at in db.put("three fragments", 70_000, Sync).step_by(17_000) {
+            db.assert_refused(&db.wal(), |wal| wal[at] ^= 0x10);
+        }
+    }
+}
+
+#[test]
+fn a_lost_sector_is_corruption_only_after_a_sync() {
+    for db in presets().map(Database::new) {
+        db.put("synced", 10, Sync);
+        db.put("a", 2_000, Buffered);
+        db.put("b", 10, Buffered);
+        db.assert_opens(&db.wal(), |wal| wal[SECTOR..2 * SECTOR].fill(0));
+        db.assert_opens(&db.wal(), |wal| wal[SECTOR] ^= 1);
+        db.engine.sync().unwrap();
+        db.assert_refused(&db.wal(), |wal| wal[SECTOR] ^= 1);
+        db.put("c", 10, Buffered);
+        db.assert_refused(&db.wal(), |wal| wal[SECTOR..2 * SECTOR].fill(0));
+        db.assert_refused(&db.wal(), |wal| wal[..SECTOR].fill(0));
+    }
+}
+
+#[test]
+fn any_subset_of_the_sectors_of_an_interrupted_sync_opens() {
+    for db in presets().map(Database::new) {
+        // The next records cross a block boundary.
+        let start = db.put("synced", 31_800, Sync).end;
+        let mut old = fs::read(db.wal()).unwrap();
+        db.put("a", 600, Buffered);
+        db.put("b", 600, Buffered);
+        let end = db.put("c", 600, Sync).end;
+        old.resize(end, 0);
+        let sectors = start / SECTOR..end.div_ceil(SECTOR);
+        for lost in 0..1_u32 << sectors.len() {
+            let is_lost = |at: &usize| (lost >> (at / SECTOR - sectors.start)) & 1 == 1;
+            db.assert_opens(&db.wal(), |wal| (start..end).filter(is_lost).for_each(|at| wal[at] = old[at]));
+        }
+        for len in [start + 3, start + 9, start + 100, 32 << 10, end - 1] {
+            db.assert_opens(&db.wal(), |wal| wal.truncate(len));
+        }
+    }
+}
+
+#[test]
+fn a_lost_sector_that_changes_one_byte_is_no_corruption() {
+    let db = Database::new(RocksOptions::kv());
+    db.put("synced", 10, Sync);
+    db.put_value("sparse", (0..2_000).map(|at| u8::from(at == 700)).collect(), Sync);
+    db.assert_opens(&db.wal(), |wal| wal[SECTOR..2 * SECTOR].fill(0));
+}
+
+#[test]
+fn a_later_file_vouches_for_an_earlier_one() {
+    for db in presets().map(Database::new) {
+        db.put("synced", 10, Sync);
+        let (last, earlier) = (db.put("a", 100, Sync), db.wal());
+        let stale = fs::read(&earlier).unwrap();
+        db.switch_wal();
+        db.put("b", 10, Sync);
+        db.put("c", 10, Sync);
+        db.assert_refused(&earlier, |wal| wal[last.start..].fill(0));
+        db.assert_refused(&earlier, |wal| wal.truncate(last.start + 20));
+        if db.options.recycled_wal_files > 0 {
+            db.assert_refused(&earlier, |wal| wal.truncate(last.start));
+            db.assert_opens(&earlier, |wal| wal.extend_from_slice(&stale[wal.len()..]));
+            db.engine.flush().unwrap();
+            db.put("d", 10, Sync);
+            db.assert_opens(&earlier, |obsolete| obsolete[last.start + 20] ^= 1);
+        }
+    }
+}
+
+#[test]
+fn sequence_numbers_of_ingested_files_are_no_lost_writes() {
+    let db = Database::new(RocksOptions::kv());
+    db.put("synced", 10, Sync);
+    for _ in 0..3 {
+        let mut tables = db.engine.table_writer("t", Cf::Raw).unwrap();
+        tables.put(b"key", b"value").unwrap();
+        tables.finish().unwrap();
+        db.engine.ingest("t", &[Cf::Raw]).unwrap();
+        db.engine.remove_tables("t").unwrap();
+    }
+    db.engine.sync().unwrap();
+    let torn = db.put("a", 600, Buffered);
+    db.put("b", 10, Buffered);
+    db.assert_opens(&db.wal(), |wal| wal[torn.start..SECTOR].fill(0));
+}
+
+#[test]
+fn a_record_type_at_which_rocksdb_would_loop_is_corruption() {
+    let db = Database::new(RocksOptions::kv());
+    let [_, second] = ["a", "b"].map(|key| db.put(key, 10, Buffered));
+    db.assert_refused(&db.wal(), |wal| wal[second.start + 6] ^= 4);
+}
+
+#[test]
+fn a_flipped_length_in_the_manifest_is_not_its_end() {
+    let db = Database::new(RocksOptions::kv());
+    let current = fs::read_to_string(db.directory.path().join("CURRENT")).unwrap();
+    let manifest = db.directory.path().join(current.trim_end());
+    let flush = fs::read(&manifest).unwrap().len();
+    db.put("synced", 10, Sync);
+    db.assert_opens(&manifest, |torn| torn.extend_from_slice(&[9, 9, 9, 9, 90, 0, 1, 2]));
+    db.engine.flush().unwrap();
+    db.assert_refused(&manifest, |bytes| bytes[flush + 5] ^= 0xFF);
+}
+
+#[test]
+fn a_loss_is_accepted_only_once() {
+    let db = Database::new(RocksOptions::kv());
+    let [_, second, _] = ["a", "b", "c"].map(|key| db.put(key, 10, Sync));
+    let copy = db.assert_refused(&db.wal(), |wal| wal[second].fill(7));
+    assert!(matches!(RocksEngine::open_read_only(copy.path(), db.options.clone()), Err(Error::Corrupted { .. })));
+    fs::write(copy.path().join(ACCEPT_LOSS), "").unwrap();
+    for _ in 0..2 {
+        let engine = RocksEngine::open(copy.path(), db.options.clone()).unwrap();
+        assert_eq!([b"a", b"b", b"c"].map(|key| engine.get(Cf::Raft, key).unwrap().is_some()), [true, false, false]);
+        assert_eq!(files_with(copy.path(), ".corrupted").len(), 1);
+        assert!(!copy.path().join(ACCEPT_LOSS).exists());
+    }
+}
