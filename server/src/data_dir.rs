@@ -296,7 +296,8 @@ fn check_new(path: &Path) -> Result<State> {
         // Left over from a process that was stopped between locking and its first record, or its log file.
         let is_ours =
             name == "LOCK" || name == "KIND.new" || Path::new(&name).extension().is_some_and(|end| end == "log");
-        if !is_ours {
+        // The root of a new ext4 volume has `lost+found`.
+        if !is_ours && name != "lost+found" {
             return refuse(format!(
                 "it has no KIND file but contains `{}`: it is not a data directory, or only part of one; specify an \
                  empty directory",
@@ -364,6 +365,14 @@ mod tests {
         assert!(error.contains("standalone"), "{error}");
         assert_eq!(listing(tmp.path()), before);
         DataDir::open(tmp.path(), Kind::Standalone).unwrap();
+    }
+
+    #[test]
+    fn the_root_of_a_new_volume_counts_as_empty() {
+        let tmp = tempfile::tempdir().unwrap();
+        fs::create_dir(tmp.path().join("lost+found")).unwrap();
+        DataDir::open(tmp.path(), Kind::Replicated).unwrap();
+        assert_eq!(listing(tmp.path()), ["KIND", "LOCK", "lost+found"]);
     }
 
     #[test]

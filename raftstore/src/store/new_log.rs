@@ -3,7 +3,7 @@
 //! | A region's other replicas | The replica on this store |
 //! |---|---|
 //! | form a quorum | becomes unavailable, and is replaced ([`super::out_of_order`]) |
-//! | do not exist | continues from its applied state |
+//! | do not exist | continues from its applied state, if an operator accepts the loss ([`super::repair`]) |
 //! | exist, but form no quorum | is needed and must not vote, so the store does not start |
 //!
 //! Owner: the start-up code, before the store runs. Invariant (WRITE-ORDER): the new log gets the store's
@@ -87,7 +87,7 @@ fn restore_uninitialized_votes<E: Engine>(kv: &E, raft: &mut WriteBatch) -> Resu
 }
 
 /// The replicas that others can replace, and those without others.
-fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
+pub(super) fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
     let ident: StoreIdent = read(kv, Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
     let (mut replaceable, mut alone) = (Vec::new(), Vec::new());
     for state in region_states(kv)? {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use proto::raft_serverpb::{PeerState, RegionLocalState};
 use storage::Engine;
 
-use super::{begin_new_log, check_new_log, load::gaps};
+use super::{begin_new_log, check_new_log, load::gaps, new_log::sort};
 use crate::{
     env::Engines,
     error::{Error, Result},
@@ -27,6 +27,16 @@ pub fn log_error(error: storage::Error) -> Error {
 /// Whether a store that has failed with this error needs [`reset_log`].
 pub fn is_log_lost(error: &Error) -> bool {
     matches!(error, Error::LogLost(_))
+}
+
+/// Checks that [`reset_log`] would lose no acknowledged write. A region's only replica loses those that its applied
+/// state lacks, so the driver resets its log only with an operator's consent.
+///
+/// # Errors
+/// [`Error::Corrupted`] with a region that needs the old log; the errors of the engine.
+pub fn check_lossless_reset<E: Engine>(kv: &E) -> Result<()> {
+    let (_, alone) = sort(kv)?;
+    alone.first().map_or(Ok(()), |region| Err(Error::Corrupted(format!("region {} has no other replica", region.id))))
 }
 
 /// Begins a new log, if every region can do without the old one. `replace_log` puts an empty Raft engine in its place.
@@ -118,6 +128,7 @@ mod tests {
             let mut batch = WriteBatch::new();
             put_first_state(&mut batch, &Region { id: 9, peers: peers.collect(), ..Default::default() });
             engines.kv.write(batch, Durability::Sync).unwrap();
+            assert_eq!(check_lossless_reset(&engines.kv).is_ok(), is_allowed && roles.len() > 1, "{roles:?}");
             let mut is_replaced = false;
             let result = reset_log(&engines.kv, || {
                 is_replaced = true;

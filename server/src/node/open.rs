@@ -10,7 +10,6 @@ use raftstore::store::bootstrap::read_ident;
 use raftstore::store::repair::log_error;
 use security::Security;
 use slog::Logger;
-use storage::engine::rocks::damaged_table;
 use storage::raw::WallClock;
 use storage::{Engine, RocksEngine, RocksOptions};
 
@@ -48,7 +47,7 @@ pub(crate) async fn open_standalone_with(settings: &Settings, log: &Logger) -> R
     // decide otherwise than the others if a compaction had dropped the pair. So a replicated store deletes expired
     // pairs through the log (`raftstore::expiry`).
     options.expiry = Some(storage::engine::rocks::Expiry::new(Arc::new(|| SystemClock.unix_seconds())));
-    let kv = open_engine(dir.kv(), options).await?;
+    let kv = open_engine(dir.kv(), options).await.map_err(|error| repair::kv_error(&dir, error))?;
     dir.mark_complete(None)?;
     let engine = kv.clone();
     let reclaimer = Reclaimer::start(vec![kv.clone()], config, log)?;
@@ -84,19 +83,19 @@ pub(crate) async fn open_replicated_with(settings: &Settings, log: &Logger) -> R
     }
     ports.readiness().set_not_ready(OPENING);
     let mut dir = repaired(dir, kv_options(settings), log.clone()).await?;
-    let kv = open_engine(dir.kv(), kv_options(settings)).await.map_err(|error| match error {
-        // A table is another matter: the next start gets rid of it.
-        Error::Storage(storage::Error::Corrupted { message }) if damaged_table(&message).is_none() => {
-            repair::beyond_repair(&dir, &message)
-        }
-        other => other,
-    })?;
+    let kv = open_engine(dir.kv(), kv_options(settings)).await.map_err(|error| repair::kv_error(&dir, error))?;
     let mut raft_options = RocksOptions::raft_log();
     raft_options.max_open_files = FileBudget::of_process().log_tables(raft_options.max_open_files);
     let raft = open_engine(dir.raft(), raft_options).await.map_err(|error| match error {
         Error::Storage(error) => raftstore_error(log_error(error)),
         other => other,
-    })?;
+    });
+    if let Err(Error::RaftLog(damage)) = &raft {
+        // Before a repair is noted, so that every start names the file, and succeeds once the file is restored.
+        repair::check_reset(&dir, &kv, damage)?;
+    }
+    let raft = raft?;
+    repair::withdraw_consent(&dir)?;
     let engines = Engines { kv: kv.clone(), raft: raft.clone() };
     if dir.owner().is_some() && read_ident(&engines).map_err(raftstore_error)?.is_none() {
         return Err(repair::beyond_repair(&dir, "the store's identity and its acknowledged writes are missing"));

@@ -8,6 +8,9 @@
 //! **The raft engine.** Whatever is damaged there, the store may have forgotten votes, and entries that others count on. It stops in the same way, and
 //! the start begins a new log, without the replicas that others can replace. The old one is moved aside, for whoever wants to look at it.
 //!
+//! **The KV engine's WAL.** The store may have forgotten which replicas it has, so it cannot give them up, and does not
+//! start.
+//!
 //! The note goes last, so a crash at any place leads to the same work being done again, or the rest of it. If a start cannot get rid of the
 //! damage, it ends with an error, and there is no other one by itself.
 
@@ -16,10 +19,11 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
-use raftstore::store::repair::{kept_ranges, reset_log};
-use raftstore::store::{give_up, region_states};
+use raftstore::store::repair::{check_lossless_reset, kept_ranges, reset_log};
+use raftstore::store::{check_new_log, give_up, region_states};
 use slog::{Logger, error, info, warn};
-use storage::engine::rocks::{RocksRenewal, damaged_table};
+use storage::engine::folder::ACCEPT_LOSS;
+use storage::engine::rocks::{RocksRenewal, damaged_table, is_wal_corruption};
 use storage::hex::hex;
 use storage::{Cf, RocksEngine, RocksOptions};
 
@@ -39,6 +43,8 @@ pub fn note(data: &Path, error: &Error) -> Result<bool> {
     };
     let is_log = matches!(error, Error::RaftLog(_)) || table_of("raft").is_some();
     match if is_log { Some(RAFT_LOG) } else { table_of("kv") } {
+        // The repair was refused.
+        Some(_) if matches!(error, Error::DataDir { .. }) => Ok(false),
         // The last start has tried.
         Some(_) if data.join(NOTE).exists() => Ok(false),
         Some(damaged) => replace_file(data, NOTE, damaged).map(|()| true),
@@ -66,17 +72,70 @@ pub(super) fn repair(dir: &DataDir, options: RocksOptions, log: &Logger) -> Resu
 
 /// Begins a new log, unless a region needs the old one.
 fn renew_log(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
-    let kv = RocksEngine::open(dir.kv(), options)?;
-    reset_log(&kv, || replace_log(dir, log)).map_err(|error| {
+    let kv = RocksEngine::open(dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
+    check_reset(dir, &kv, &format!("{} is unreadable or incomplete", dir.raft().display()))?;
+    reset_log(&kv, || replace_log(dir, log)).map_err(raftstore_error)
+}
+
+/// Refuses a new log if a region needs the old one, unless only sole replicas do and the operator accepts their loss.
+pub(super) fn check_reset(dir: &DataDir, kv: &RocksEngine, damage: &str) -> Result<()> {
+    let refuse = |error, remedy: String| {
         let raftstore::Error::Corrupted(cause) = error else { return raftstore_error(error) };
-        let store = dir.owner().map_or(0, |owner| owner.store_id);
         let reason = format!(
-            "its Raft log is corrupted and cannot be reset: {cause}. Nothing was changed. Keep this directory: it may \
-             hold the only copy of some regions. If other stores have the data of all its regions, remove the store \
-             (tinykv-ctl store remove {store} --force --accept-loss)"
+            "its Raft log is corrupted and cannot be reset: {damage}, and {cause}. Nothing was changed. Keep this \
+             directory: it may hold the only copy of some regions. {remedy}"
         );
         Error::DataDir { path: dir.path().to_path_buf(), reason }
-    })
+    };
+    check_new_log(kv).map_err(|error| {
+        let store = dir.owner().map_or(0, |owner| owner.store_id);
+        let command = format!("tinykv-ctl store remove {store} --force --accept-loss");
+        refuse(error, format!("If other stores have the data of all its regions, remove the store ({command})"))
+    })?;
+    if is_log_loss_accepted(dir) {
+        return Ok(());
+    }
+    check_lossless_reset(kv).map_err(|error| refuse(error, format!("To recover, {}", sole_copy_remedy(dir.path()))))
+}
+
+/// The consent is a file in the data directory, not in the engine's. There it would let the shortened log open, and its
+/// replicas vote.
+fn is_log_loss_accepted(dir: &DataDir) -> bool {
+    dir.path().join(ACCEPT_LOSS).exists()
+}
+
+/// Removes the operator's consent, so that it does not cover a later corruption.
+pub(super) fn withdraw_consent(dir: &DataDir) -> Result<()> {
+    let consent = dir.path().join(ACCEPT_LOSS);
+    match is_log_loss_accepted(dir) {
+        true => fs::remove_file(&consent).map_err(Error::io("remove", &consent)),
+        false => Ok(()),
+    }
+}
+
+fn sole_copy_remedy(directory: &Path) -> String {
+    let consent = directory.join(ACCEPT_LOSS);
+    format!("restore a backup, or create the file {} to continue without the lost writes", consent.display())
+}
+
+/// Adds the remedy to an error of opening the KV engine.
+pub(super) fn kv_error(dir: &DataDir, error: Error) -> Error {
+    let Error::Storage(storage::Error::Corrupted { message }) = &error else { return error };
+    let remedy = sole_copy_remedy(&dir.kv());
+    match (is_wal_corruption(message), dir.owner()) {
+        (true, Some(owner)) => {
+            let reason = format!(
+                "{message}; remove the store (tinykv-ctl store remove {} --force), and start with an empty directory \
+                 to join as a new store. Only if the cluster has no other store, {remedy}",
+                owner.store_id
+            );
+            Error::DataDir { path: dir.path().to_path_buf(), reason }
+        }
+        (true, None) => Error::DataDir { path: dir.path().to_path_buf(), reason: format!("{message}; {remedy}") },
+        // The next start gets rid of a corrupted SST file.
+        (false, Some(_)) if damaged_table(message).is_none() => beyond_repair(dir, message),
+        (false, _) => error,
+    }
 }
 
 /// Moves the Raft engine aside, and opens an empty one.
@@ -96,7 +155,7 @@ fn replace_log(dir: &DataDir, log: &Logger) -> storage::Result<RocksEngine> {
 /// Puts what can be read of a column family in the place of its tables, one of which is damaged.
 fn renew_family(dir: &DataDir, table: &str, options: RocksOptions, log: &Logger) -> Result<()> {
     warn!(log, "the KV engine has a corrupted SST file, rebuilding its column family"; "file" => table);
-    let mut renewal = RocksRenewal::open(&dir.kv(), options)?;
+    let mut renewal = RocksRenewal::open(&dir.kv(), options).map_err(|error| kv_error(dir, error.into()))?;
     let family = renewal.family_of(table)?;
     for cf in Cf::ALL.into_iter().filter(|cf| Some(*cf) == family || renewal.is_read(*cf)).collect::<Vec<_>>() {
         if cf == Cf::Raft || !renewal.is_replaceable(cf) {

@@ -6,6 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use tikv_client::RawClient;
 
+use crate::bad_start::{folder, run_to_end};
+use crate::cluster::process::server_binary;
 use crate::cluster::wait::wait_until;
 use crate::cluster::{Cluster, Options, START_BOUND, engine};
 use crate::splits::{look, run};
@@ -19,7 +21,7 @@ const WRITES: u32 = 1500;
 /// What goes bad.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Damage {
-    /// Some bytes of the engine's log, written a while ago. RocksDB takes what comes before for all there is.
+    /// Some bytes of the engine's log, written a while ago.
     Log,
     /// The end of a table, without which none of it can be read.
     Table,
@@ -105,4 +107,43 @@ async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
         assert!(cluster.stop_store(store).await.success(), "store {store}");
     }
     assert!(engine::assert_equal_data(&cluster) >= 2 * WRITES as usize);
+}
+
+/// Inverts a byte of the WAL record that holds `value`. Returns the file.
+fn flip(engine: &Path, value: &[u8]) -> PathBuf {
+    let wal = file(engine, "log", true);
+    let mut bytes = std::fs::read(&wal).expect("read the WAL");
+    let at = bytes.windows(value.len()).position(|found| found == value).expect("the value is in the WAL");
+    bytes[at] ^= 0xFF;
+    std::fs::write(&wal, bytes).expect("write the WAL");
+    wal
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_copy_keeps_its_corrupted_wal_until_the_loss_is_accepted() {
+    let (scheduler_args, store_config) = (vec!["--max-replicas=1".to_owned()], Some(SETTINGS.to_owned()));
+    let mut cluster =
+        Cluster::start_with(Options { stores: 1, scheduler_args, store_config, ..Options::default() }).await;
+    let (data, args) = (cluster.data_dir(0).to_owned(), cluster.store_args(0));
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    for (engine, consent) in [("raft", data.join("ACCEPT_LOSS")), ("kv", data.join("kv/ACCEPT_LOSS"))] {
+        let client = cluster.raw_client().await;
+        client.put(key(0), engine).await.expect("put");
+        client.put(key(1), "to be flipped").await.expect("put");
+        // A split syncs the KV engine.
+        run(&cluster, &["region", "split", engine]);
+        cluster.kill_store(0);
+        let wal = flip(&data.join(engine), b"to be flipped");
+        let kept = std::fs::read(&wal).expect("read the WAL");
+        for _ in 0..2 {
+            let named = [&wal, &consent].map(|path| path.to_str().expect("a path in UTF-8"));
+            run_to_end(server_binary(), &args, &folder()).await.assert(1, &named);
+        }
+        assert!(std::fs::read(&wal).expect("the WAL is kept") == kept);
+        std::fs::write(&consent, "").expect("accept the loss");
+        cluster.start_store(0);
+        cluster.wait_serving(START_BOUND).await;
+        assert_eq!(cluster.raw_client().await.get(key(0)).await.expect("get"), Some(engine.into()));
+        assert!(!consent.exists(), "it does not cover the next corruption");
+    }
 }
