@@ -12,6 +12,7 @@
 //! writes of both alike.
 
 use std::ops::RangeInclusive;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use prost::Message;
@@ -112,6 +113,8 @@ struct Standing {
 pub(super) struct Log<E> {
     engine: E,
     now: Standing,
+    /// The first corruption that a read has found.
+    corruption: OnceLock<storage::Error>,
 }
 
 /// Writes that belong together, and where the log stands behind them.
@@ -140,7 +143,23 @@ impl<E: Engine> Log<E> {
             applied: applied.index,
             members: applied.members.unwrap_or_default(),
         };
-        Ok(Self { engine, now })
+        Ok(Self { engine, now, corruption: OnceLock::new() })
+    }
+
+    pub(super) fn corruption(&self) -> Option<&storage::Error> {
+        self.corruption.get()
+    }
+
+    pub(super) fn mark_corrupted(&self, error: &storage::Error) {
+        self.corruption.get_or_init(|| error.clone());
+    }
+
+    /// Raft only retries a failed read for a follower, so corruption is recorded here.
+    fn failed(&self, error: storage::Error) -> Error {
+        if matches!(error, storage::Error::Corrupted { .. }) {
+            self.mark_corrupted(&error);
+        }
+        Error::Storage(Box::new(error))
     }
 
     pub(super) fn engine(&self) -> &E {
@@ -256,11 +275,14 @@ impl<E: Engine> Storage for Log<E> {
             return Ok(Vec::new());
         }
         self.check(low..=high - 1)?;
-        let mut cursor = self.engine.cursor(Cf::Raft, Some(&entry_key(low)), Some(&entry_key(high))).map_err(failed)?;
+        let mut cursor = self
+            .engine
+            .cursor(Cf::Raft, Some(&entry_key(low)), Some(&entry_key(high)))
+            .map_err(|error| self.failed(error))?;
         cursor.seek_to_first();
         let (mut entries, mut size) = (Vec::new(), 0);
         while cursor.valid() {
-            let entry: Entry = decode(cursor.key(), cursor.value()).map_err(failed)?;
+            let entry: Entry = decode(cursor.key(), cursor.value()).map_err(|error| self.failed(error))?;
             size += entry_size(&entry) as u64;
             if size > max_size && !entries.is_empty() {
                 return Ok(entries);
@@ -268,10 +290,10 @@ impl<E: Engine> Storage for Log<E> {
             entries.push(entry);
             cursor.next();
         }
-        cursor.status().map_err(failed)?;
+        cursor.status().map_err(|error| self.failed(error))?;
         match entries.len() as u64 == high - low {
             true => Ok(entries),
-            false => Err(failed(corrupted(ENTRIES, "the log has a gap"))),
+            false => Err(self.failed(corrupted(ENTRIES, "the log has a gap"))),
         }
     }
 
@@ -280,8 +302,8 @@ impl<E: Engine> Storage for Log<E> {
             return Ok(self.now.truncated.term);
         }
         self.check(index..=index)?;
-        let entry: Option<Entry> = load(&self.engine, &entry_key(index)).map_err(failed)?;
-        entry.map(|entry| entry.term).ok_or_else(|| failed(corrupted(&entry_key(index), "the entry is missing")))
+        let entry: Option<Entry> = load(&self.engine, &entry_key(index)).map_err(|error| self.failed(error))?;
+        entry.map(|entry| entry.term).ok_or_else(|| self.failed(corrupted(&entry_key(index), "the entry is missing")))
     }
 
     fn first_index(&self) -> raft_core::Result<u64> {
@@ -299,14 +321,14 @@ impl<E: Engine> Storage for Log<E> {
             return Err(Error::SnapshotTemporarilyUnavailable);
         }
         let metadata = SnapshotMetadata { conf_state: Some(self.now.members.clone()), index, term: self.term(index)? };
-        let mut cursor = self.engine.passing_cursor(Cf::Default, None, None).map_err(failed)?;
+        let mut cursor = self.engine.passing_cursor(Cf::Default, None, None).map_err(|error| self.failed(error))?;
         cursor.seek_to_first();
         let data = change::encode_pairs(std::iter::from_fn(|| {
             let pair = cursor.valid().then(|| (cursor.key().to_vec().into(), cursor.value().to_vec().into()));
             cursor.next();
             pair
         }));
-        cursor.status().map_err(failed)?;
+        cursor.status().map_err(|error| self.failed(error))?;
         Ok(Snapshot { data, metadata: Some(metadata) })
     }
 }
@@ -334,8 +356,4 @@ fn decode<M: Message + Default>(key: &[u8], value: &[u8]) -> storage::Result<M> 
 
 fn corrupted(key: &[u8], reason: &str) -> storage::Error {
     storage::Error::Corrupted { message: format!("scheduler log, {}: {reason}", key.escape_ascii()) }
-}
-
-fn failed(error: storage::Error) -> Error {
-    Error::Storage(Box::new(error))
 }

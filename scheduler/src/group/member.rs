@@ -17,6 +17,7 @@ use raft_core::{RawNode, Ready, decode_conf_change, is_conf_change};
 use slog::{Logger, error, info, warn};
 use storage::{Durability, Engine, WriteBatch};
 
+use super::corruption::{CORRUPTED, Tenure};
 use super::engine::not_leading;
 use super::log::{Identity, Log, Update};
 use super::reach::Reach;
@@ -47,7 +48,7 @@ pub struct View {
     pub term: u64,
     /// The last entry that is in its state.
     pub applied: u64,
-    /// What the disk has refused to write, until it does.
+    /// What the disk has refused to write, until it does; or the corruption that a sole member has found.
     pub failure: Option<storage::Error>,
 }
 
@@ -78,7 +79,10 @@ pub struct Member<E: Engine> {
     /// Number of the last session.
     sessions: u64,
     /// In this term it has given its leadership away, or tried to.
-    handed_over_in: u64,
+    pub(super) handed_over_in: u64,
+    /// See [`Member::corrupted_members`].
+    pub(super) corrupted_followers: BTreeSet<u64>,
+    pub(super) tenure: Tenure,
     /// What the disk has refused. Nothing else is begun before it is written.
     unwritten: Option<(Ready, Update)>,
     failure: Option<storage::Error>,
@@ -105,6 +109,8 @@ impl<E: Engine> Member<E> {
             session: None,
             sessions: 0,
             handed_over_in: 0,
+            corrupted_followers: BTreeSet::new(),
+            tenure: Tenure::default(),
             unwritten: None,
             failure: None,
             reach: Reach::default(),
@@ -122,7 +128,9 @@ impl<E: Engine> Member<E> {
     pub fn tick(&mut self, now_ms: u64) {
         self.node.tick();
         self.reach.tick(now_ms, self.node.raft.leader_id());
-        if self.node.raft.is_leader() {
+        if self.corruption().is_some() {
+            self.tick_corrupted();
+        } else if self.node.raft.is_leader() {
             if self.handed_over_in == self.node.raft.term() && self.node.raft.transfer_target().is_none() {
                 // Nobody has taken it, and this member cannot answer in this term any more.
                 self.hand_over();
@@ -144,6 +152,11 @@ impl<E: Engine> Member<E> {
             MessageType::MsgHeartbeat if from == raft.leader_id() => self.is_state_current |= priority > 0,
             MessageType::MsgHeartbeatResponse if raft.is_leader() => {
                 self.reach.record_report(from, usize::try_from(priority).unwrap_or(0));
+                if priority == CORRUPTED {
+                    self.corrupted_followers.insert(from);
+                } else {
+                    self.corrupted_followers.remove(&from);
+                }
             }
             _ => {}
         }
@@ -153,10 +166,15 @@ impl<E: Engine> Member<E> {
     fn annotate(&self, mut message: Message) -> Message {
         match message.msg_type() {
             MessageType::MsgHeartbeat => message.priority = i64::from(self.is_state_current),
+            MessageType::MsgHeartbeatResponse if self.corruption().is_some() => message.priority = CORRUPTED,
             MessageType::MsgHeartbeatResponse => message.priority = self.reach.stores() as i64,
             _ => {}
         }
         message
+    }
+
+    fn outgoing(&self, messages: &mut Vec<Message>) -> impl Iterator<Item = Message> {
+        messages.drain(..).filter(|message| !self.withholds(message)).map(|message| self.annotate(message))
     }
 
     /// Records that a store reaches this member.
@@ -208,7 +226,7 @@ impl<E: Engine> Member<E> {
         }
         let proposed = self.node.propose(Bytes::new(), change::encode(changes)?);
         let (index, term) = proposed.map_err(|error| match error {
-            raft_core::Error::ProposalDropped => storage::Error::Io { message: error.to_string() },
+            raft_core::Error::ProposalDropped => storage::Error::Engine { message: error.to_string() },
             _ => not_leading(),
         })?;
         Ok(Position { index, term })
@@ -232,6 +250,7 @@ impl<E: Engine> Member<E> {
     pub fn hand_over(&mut self) -> bool {
         let raft = &self.node.raft;
         let others = raft.tracker().iter().filter(|(id, _)| *id != raft.id() && raft.tracker().voters().contains(*id));
+        let others = others.filter(|(id, _)| !self.corrupted_followers.contains(id));
         // Nobody counts as active at the moment at which the leader begins to count anew.
         let best = others.max_by_key(|(_, progress)| (progress.recent_active, progress.matched));
         let Some((to, _)) = best.filter(|_| raft.is_leader()) else { return false };
@@ -252,13 +271,14 @@ impl<E: Engine> Member<E> {
     /// Those of the disk. The same is tried again with the next call; until it succeeds, nothing else is.
     pub fn work(&mut self, now_ms: u64, mut send: impl FnMut(Message)) -> storage::Result<()> {
         loop {
+            self.resign_if_corrupted();
             while self.unwritten.is_some() || self.node.has_ready() {
                 let (mut ready, update) = match self.unwritten.take() {
                     Some(refused) => refused,
                     None => {
                         let mut ready = self.node.ready();
                         // These need not wait for the disk.
-                        ready.messages.drain(..).for_each(|message| send(self.annotate(message)));
+                        self.outgoing(&mut ready.messages).for_each(&mut send);
                         self.extend_lease(&ready);
                         let update = self.plan(&ready);
                         (ready, update)
@@ -272,7 +292,7 @@ impl<E: Engine> Member<E> {
                     return Err(error);
                 }
                 self.failure = None;
-                ready.persisted_messages.drain(..).for_each(|message| send(self.annotate(message)));
+                self.outgoing(&mut ready.persisted_messages).for_each(&mut send);
                 if update.changes_members() {
                     self.members = load_members(self.node.store().engine())?;
                 }
@@ -376,7 +396,7 @@ impl<E: Engine> Member<E> {
             learners: self.node.raft.tracker().configuration().learners.clone(),
             term: self.node.raft.term(),
             applied: self.node.raft.applied(),
-            failure: self.failure.clone(),
+            failure: self.failure.as_ref().or(self.corruption().filter(|_| self.is_alone())).cloned(),
         }
     }
 }

@@ -20,6 +20,7 @@
 //! A new scheduler joins with an empty log, and gets the state as a snapshot. It votes once it has caught up.
 
 mod change;
+mod corruption;
 mod engine;
 mod joining;
 mod log;

@@ -51,10 +51,11 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// This scheduler is not the leader, or cannot read its state.
     pub(super) fn with_health<R>(&self, show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R) -> Result<R> {
+        let corrupted = self.replica.with_member(|member| member.corrupted_members());
         let observations = Observations {
             restore_markers: self.restore_markers()?,
             unreachable_schedulers: self.members().0.into_iter().filter(|it| !self.hears(it.member_id)).collect(),
-            ..Observations::default()
+            corrupted_schedulers: self.members().0.into_iter().filter(|it| corrupted.contains(&it.member_id)).collect(),
         };
         self.with_cluster(|cluster| {
             cluster.observe(observations);

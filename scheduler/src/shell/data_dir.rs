@@ -18,6 +18,7 @@ use storage::engine::folder::has_log;
 use storage::{Cf, RocksEngine, RocksOptions};
 
 use super::error::{Error, Result};
+use super::replica::CORRUPTION_REMEDY;
 
 const LABEL: &str = "scheduler.toml";
 /// The next one, before it takes the other's place.
@@ -163,6 +164,7 @@ fn open_database(path: &Path) -> Result<RocksEngine> {
         storage::Error::Busy { .. } => {
             at("it is in use by another process: stop that process or choose another with --data-dir".into())
         }
+        storage::Error::Corrupted { .. } => at(format!("{error}. {CORRUPTION_REMEDY}")),
         error => at(error.to_string()),
     })
 }
@@ -187,7 +189,9 @@ fn options() -> RocksOptions {
 fn is_empty(path: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
-        if entry.file_name() != NEW_LABEL && entry.path().extension().is_none_or(|extension| extension != "log") {
+        // The root of a new ext4 volume has `lost+found`.
+        let is_expected = entry.file_name() == NEW_LABEL || entry.file_name() == "lost+found";
+        if !is_expected && entry.path().extension().is_none_or(|extension| extension != "log") {
             return Ok(false);
         }
     }
@@ -244,6 +248,7 @@ mod tests {
     fn a_first_start_that_was_interrupted_is_done_again() {
         let tmp = tempfile::tempdir().unwrap();
         fs::write(tmp.path().join(NEW_LABEL), "").unwrap();
+        fs::create_dir(tmp.path().join("lost+found")).unwrap();
         fs::write(tmp.path().join("scheduler.log"), "it starts\n").unwrap();
         assert!(DataDir::open(tmp.path()).unwrap().is_new());
         let other = tempfile::tempdir().unwrap();

@@ -161,7 +161,12 @@ impl<E: Engine> Node<E> {
             // Not both in memory at a time.
             *loaded = None;
             let engine = Replicated::new(self.replica.engine.clone(), session, self.replica.clone());
-            *loaded = Some((session, load(engine)?));
+            let state = load(engine).inspect_err(|error| {
+                if let Error::Storage(cause) = error {
+                    self.replica.report_error(cause);
+                }
+            })?;
+            *loaded = Some((session, state));
         }
         Ok(Taken(loaded))
     }
@@ -328,6 +333,7 @@ impl<E: Engine> Node<E> {
             return Status::unavailable(refusal.message.clone());
         }
         error!(self.logger, "storage failed"; "error" => %cause);
+        self.replica.report_error(cause);
         Status::internal(format!("the scheduler's storage failed: {cause}"))
     }
 }

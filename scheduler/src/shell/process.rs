@@ -12,6 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::clock::SystemClock;
 use super::config::{Config, Settings};
 use super::data_dir::DataDir;
+use super::replica::CORRUPTION_REMEDY;
 use super::server::serve_with;
 use super::{Error, Identity, Result, ServeOptions, bind};
 use crate::state::{LocationLabels, Options};
@@ -82,6 +83,12 @@ async fn start(config: Config, location_labels: LocationLabels, logger: Logger) 
     serve_with(engine, options, location_labels, listener, logger, ready, shutdown).await.map_err(|error| match error {
         Error::State(error @ crate::state::Error::ForeignData { .. }) => {
             Error::DataDir { path, reason: error.to_string() }
+        }
+        Error::State(crate::state::Error::Storage(error @ storage::Error::Corrupted { .. })) => {
+            Error::DataDir { path, reason: format!("{error}. {CORRUPTION_REMEDY}") }
+        }
+        Error::State(crate::state::Error::Storage(error @ storage::Error::Io { .. })) => {
+            Error::DataDir { path, reason: format!("{error}; check the disk, and start the scheduler again") }
         }
         error => error,
     })

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -25,6 +25,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Members that are there exchange messages with every tick.
 const SILENCE: Duration = Duration::from_secs(2);
 
+/// What to do about a corrupted database.
+pub(super) const CORRUPTION_REMEDY: &str = "Stop this scheduler and move its data directory aside. If a majority of \
+    the schedulers is intact, start it with --join; otherwise run `tinykv-ctl scheduler recover`";
+
 /// See the module's documentation.
 pub(crate) struct Replica<E: Engine> {
     pub(crate) engine: E,
@@ -34,6 +38,10 @@ pub(crate) struct Replica<E: Engine> {
     view: watch::Sender<View>,
     /// When each of the others was last heard.
     heard: Mutex<BTreeMap<u64, Instant>>,
+    /// A copy of [`Member::corruption`], for probes that must not wait for the mutex.
+    corruption: OnceLock<storage::Error>,
+    /// The first error after which the process must exit.
+    fatal: watch::Sender<Option<storage::Error>>,
     pub(super) transport: Transport,
     begin: Instant,
     logger: Logger,
@@ -49,6 +57,8 @@ impl<E: Engine> Replica<E> {
             changed: Condvar::new(),
             view,
             heard: Mutex::default(),
+            corruption: OnceLock::new(),
+            fatal: watch::Sender::new(None),
             transport,
             begin,
             logger,
@@ -76,10 +86,40 @@ impl<E: Engine> Replica<E> {
         let now_ms = self.now_ms();
         let mut member = self.lock();
         let result = tell(&mut member, now_ms);
-        if let Err(error) = self.work(&mut member) {
+        if let Err(error @ storage::Error::DiskFull { .. }) = self.work(&mut member) {
             error!(self.logger, "disk write failed, will retry"; "error" => %error);
         }
         result
+    }
+
+    /// Reacts to a failed access to the state. A restart may cure an I/O error, but not corruption.
+    pub(crate) fn report_error(&self, error: &storage::Error) {
+        match error {
+            storage::Error::Corrupted { .. } => self.drive(|member, _| member.mark_corrupted(error)),
+            storage::Error::Io { .. } => self.drive(|_, _| self.fail(error)),
+            _ => {}
+        }
+    }
+
+    /// Why this member no longer leads.
+    pub(crate) fn corruption(&self) -> Option<&storage::Error> {
+        self.corruption.get()
+    }
+
+    /// Waits for an error after which the process must exit.
+    pub(crate) async fn failed(&self) -> storage::Error {
+        let error = self.fatal.subscribe().wait_for(Option::is_some).await.ok().and_then(|error| error.clone());
+        error.expect("invariant: the sender outlives this call")
+    }
+
+    /// The caller holds the mutex, so that no waiting write misses the notification.
+    fn fail(&self, error: &storage::Error) {
+        self.fatal.send_modify(|fatal| *fatal = fatal.take().or_else(|| Some(error.clone())));
+        self.changed.notify_all();
+    }
+
+    fn check_not_failed(&self) -> storage::Result<()> {
+        self.fatal.borrow().clone().map_or(Ok(()), Err)
     }
 
     /// Calls the member for something that produces no messages and no writes.
@@ -94,11 +134,27 @@ impl<E: Engine> Replica<E> {
 
     /// Held across writes to disk, and never across a wait for others.
     fn lock(&self) -> MutexGuard<'_, Member<E>> {
-        self.member.lock().unwrap_or_else(PoisonError::into_inner)
+        self.member.lock().unwrap_or_else(|poisoned| {
+            // Raft panics if it cannot read a committed entry, and its state is then undefined.
+            let member = poisoned.into_inner();
+            self.fail(member.corruption().unwrap_or(&storage::Error::Engine { message: "Raft panicked".to_owned() }));
+            member
+        })
     }
 
     fn work(&self, member: &mut Member<E>) -> storage::Result<()> {
+        self.check_not_failed()?;
         let worked = member.work(self.now_ms(), |message| self.transport.send(message));
+        match &worked {
+            Ok(()) | Err(storage::Error::DiskFull { .. }) => {}
+            // After a failed sync, only reopening the engine reveals what is on disk.
+            Err(error) => self.fail(error),
+        }
+        if let (Some(error), None) = (member.corruption(), self.corruption()) {
+            error!(self.logger, "cannot read its state, and will not lead";
+                "error" => %error, "remedy" => CORRUPTION_REMEDY);
+            self.corruption.get_or_init(|| error.clone());
+        }
         let view = member.view();
         if !Arc::ptr_eq(&view.members, &self.view.borrow().members) {
             self.transport.know(view.members.values());
@@ -174,6 +230,7 @@ impl<E: Engine> Proposer for Replica<E> {
                 if let Some(outcome) = judge(&mut member) {
                     return outcome;
                 }
+                self.check_not_failed()?;
                 member = self.changed.wait(member).unwrap_or_else(PoisonError::into_inner);
             }
         })

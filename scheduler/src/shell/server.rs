@@ -54,7 +54,7 @@ use super::members::{self, MemberService};
 use super::node::{Identity, Node};
 use super::operators::OperatorService;
 use super::pd::PdService;
-use super::replica::{Replica, Ticker};
+use super::replica::{CORRUPTION_REMEDY, Replica, Ticker};
 use super::requests::Bounded;
 use super::resource_groups::ResourceGroups;
 use super::tinysql::TinySql;
@@ -160,6 +160,10 @@ pub(super) async fn serve_with<E: Engine>(
     tokio::select! {
         () = &mut serving => return Ok(()),
         result = members::stay_known(node.clone(), options.join, options.security.clone()) => return result,
+        error = node.replica.failed() => {
+            stop.send_replace(true);
+            return Err(Error::State(error.into()));
+        }
         () = hand_over_at(shutdown, &node, &logger) => {}
     }
     stop.send_replace(true);
@@ -204,7 +208,9 @@ fn services<E: Engine>(node: &Arc<Node<E>>, options: &ServeOptions, stopped: wat
 /// Why `/ready` fails. A member without a vote counts as ready, because it may have to wait for others to get one.
 fn obstacle<E: Engine>(node: &Node<E>) -> Option<String> {
     let view = node.replica.view().borrow().clone();
-    if let Some(failure) = view.failure {
+    if let Some(error) = node.replica.corruption() {
+        Some(format!("cannot read its state: {error}. {CORRUPTION_REMEDY}"))
+    } else if let Some(failure) = view.failure {
         Some(format!("cannot write to the data directory: {failure}"))
     } else if !view.members.contains_key(&node.own.member_id) {
         Some("joining: waiting for the state of the scheduler group".to_owned())

@@ -61,7 +61,7 @@ pub struct TestScheduler {
     pub engine: MemEngine,
     pub clock: HandClock,
     stop: oneshot::Sender<()>,
-    serving: JoinHandle<()>,
+    serving: JoinHandle<scheduler::shell::Result<()>>,
 }
 
 pub fn logger() -> Logger {
@@ -109,16 +109,20 @@ impl TestScheduler {
             let _dropped = stopped.await;
         };
         let task_engine = engine.clone();
-        let serving = tokio::spawn(async move {
-            serve(task_engine, options, listener, logger(), |_| Ok(()), shutdown).await.unwrap();
-        });
+        let serving = tokio::spawn(serve(task_engine, options, listener, logger(), |_| Ok(()), shutdown));
         Self { address, engine, clock, stop, serving }
     }
 
     pub async fn stop(self) -> (MemEngine, HandClock, String) {
         drop(self.stop);
-        self.serving.await.unwrap();
+        self.serving.await.unwrap().unwrap();
         (self.engine, self.clock, self.address)
+    }
+
+    /// Waits until it stops by itself.
+    pub async fn failure(self) -> scheduler::shell::Error {
+        let ended = tokio::time::timeout(std::time::Duration::from_secs(20), self.serving).await;
+        ended.expect("the scheduler stops").unwrap().unwrap_err()
     }
 
     /// Stops it and starts another one on what a crash without any luck would have left, on the same port.

@@ -6,6 +6,7 @@ mod certificates;
 mod client_calls;
 mod clocks;
 mod common;
+mod disk_failures;
 mod etcd;
 mod fields;
 mod gc;

@@ -1,6 +1,7 @@
 //! Schedulers in virtual time: they crash, lose what was not synced, stand still, are cut off, and their clocks do not run alike.
 
 mod clients;
+mod corruption;
 mod etcd;
 mod faults;
 mod members;
