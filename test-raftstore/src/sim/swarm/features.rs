@@ -53,6 +53,7 @@ features! {
     LogRepair "log-repair" 300,
 
     StoreOutage "store-outage" 400,
+    LostLog "lost-log" 200,
     Crashes "crash" 450,
     Partitions "partition" 400,
     LossyNetwork "lossy-network" 350,

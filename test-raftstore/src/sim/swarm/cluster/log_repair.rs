@@ -35,41 +35,53 @@ impl LogRepair {
             false => Vec::new(),
         };
         let store = *self.0.rng.pick(&stores)?;
-        // A peer that has just responded to a leader's probe may be part of the next quorum.
-        let may_probe = sim.outstanding.keys().any(|call| call.client == OPERATOR)
-            && sim.scheduler.running_operators().iter().any(|(_, kind)| *kind != OperatorKind::Split);
-        let is_settled = !may_probe
-            && sim.stores.values().all(|store| store.running.is_some())
-            && sim.view.peers.values().all(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
-        (is_settled && is_dispensable(sim, store)).then_some(store)
+        may_lose_log(sim, store).then_some(store)
     }
 }
 
 impl Workload for LogRepair {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
         let Some(id) = self.draw_victim(sim) else { return Ok(()) };
-        note(sim, id, "corrupt_log", format!("store {id} crashes, and its Raft log is corrupted"));
-        sim.crash(BTreeSet::from([id]), self.0.rng.within(10_000..=500_000))?;
-        let store = sim.stores.get_mut(&id).expect("invariant: the victim is a store of the run");
-        // An uninitialised peer keeps its vote, but may return to the term of that vote: it has acknowledged nothing.
-        let initialised = BTreeSet::from_iter(store.regions().iter().map(|region| region.id));
-        let loses_term =
-            |region| store.durable().hard_state(region).is_some_and(|state| state.term > 0 && state.vote == 0);
-        for (region, _) in
-            sim.view.stores.keys().filter(|(region, _)| !initialised.contains(region) && loses_term(*region))
-        {
-            sim.invariants.forget_region(*region);
-        }
-        repair(store, &mut self.0.rng).map_err(|error| {
-            let details = format!("store {id} cannot repair its Raft log: {error}");
-            Broken { kind: FailureKind::Contract, id: "RESTART", details }
-        })
+        corrupt_log(sim, id, &mut self.0.rng)
     }
 
     fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
-        let (store, region) = replicas_in(sim, PeerState::Unavailable).pop()?;
-        Some(("L-REPAIR", format!("store {store} still has an unavailable replica of region {region}")))
+        pending_repair(sim)
     }
+}
+
+/// Whether every region keeps its quorum if the store loses its log now.
+pub(super) fn may_lose_log(sim: &Simulation, store: u64) -> bool {
+    // A peer that has just responded to a leader's probe may be part of the next quorum.
+    let may_probe = sim.outstanding.keys().any(|call| call.client == OPERATOR)
+        && sim.scheduler.running_operators().iter().any(|(_, kind)| *kind != OperatorKind::Split);
+    let is_settled = !may_probe
+        && sim.stores.values().all(|store| store.running.is_some())
+        && sim.view.peers.values().all(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
+    is_settled && is_dispensable(sim, store)
+}
+
+/// Crashes a store, which restarts soon with a new log.
+pub(super) fn corrupt_log(sim: &mut Simulation, id: u64, rng: &mut SeededRng) -> Result<(), Broken> {
+    note(sim, id, "corrupt_log", format!("store {id} crashes, and its Raft log is corrupted"));
+    sim.crash(BTreeSet::from([id]), rng.within(10_000..=500_000))?;
+    let store = sim.stores.get_mut(&id).expect("invariant: the victim is a store of the run");
+    // An uninitialised peer keeps its vote, but may return to the term of that vote: it has acknowledged nothing.
+    let initialised = BTreeSet::from_iter(store.regions().iter().map(|region| region.id));
+    let loses_term = |region| store.durable().hard_state(region).is_some_and(|state| state.term > 0 && state.vote == 0);
+    for (region, _) in sim.view.stores.keys().filter(|(region, _)| !initialised.contains(region) && loses_term(*region))
+    {
+        sim.invariants.forget_region(*region);
+    }
+    repair(store, rng).map_err(|error| {
+        let details = format!("store {id} cannot repair its Raft log: {error}");
+        Broken { kind: FailureKind::Contract, id: "RESTART", details }
+    })
+}
+
+pub(super) fn pending_repair(sim: &Simulation) -> Option<(&'static str, String)> {
+    let (store, region) = replicas_in(sim, PeerState::Unavailable).pop()?;
+    Some(("L-REPAIR", format!("store {store} still has an unavailable replica of region {region}")))
 }
 
 fn repair(store: &mut SimStore, rng: &mut SeededRng) -> raftstore::Result<()> {

@@ -3,6 +3,7 @@
 mod full_disks;
 mod jobs;
 mod log_repair;
+mod lost_log;
 mod merges;
 mod outage;
 mod scheduler_recovery;
@@ -39,6 +40,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
             Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),
+            Feature::LostLog => Box::new(lost_log::LostLog::new(pace(feature, 500..=3_000))),
             Feature::StoreOutage => Box::new(outage::Outage::new(run, pace(feature, 1_500..=6_000))),
             Feature::FullDisks => Box::new(full_disks::FullDisks::new(pace(feature, 100..=1_500))),
             _ => continue,
