@@ -285,6 +285,22 @@ mod tests {
     }
 
     #[test]
+    fn a_corrupted_wal_is_named_and_kept() {
+        let tmp = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(tmp.path()).unwrap();
+        storage::Engine::write(&dir.engine, some_record(), storage::Durability::Sync).unwrap();
+        drop(dir);
+        let files = fs::read_dir(tmp.path().join(DATABASE)).unwrap().map(|file| file.unwrap().path());
+        let wal = files.filter(|file| file.extension().is_some_and(|extension| extension == "log")).max().unwrap();
+        let mut bytes = fs::read(&wal).unwrap();
+        bytes[25] ^= 1;
+        fs::write(&wal, &bytes).unwrap();
+        let refusal = DataDir::open(tmp.path()).err().expect("a synced write is lost").to_string();
+        assert!(refusal.contains(wal.to_str().unwrap()) && refusal.contains("--join"), "{refusal}");
+        assert!(fs::read(&wal).unwrap() == bytes);
+    }
+
+    #[test]
     fn a_recovery_that_was_interrupted_founds_no_other_cluster() {
         let tmp = tempfile::tempdir().unwrap();
         drop(DataDir::open_for_recovery(tmp.path()).unwrap());
