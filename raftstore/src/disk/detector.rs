@@ -25,6 +25,8 @@ const WARM_UP_TICKS: u32 = 4 * WINDOW_TICKS;
 const CONFIRM_TICKS: u32 = 20;
 /// How long a disk must keep up with the others before it is healthy again.
 const PROBATION_TICKS: u32 = 200;
+/// A relapse within this time doubles the probation, up to this length.
+const MAX_PROBATION_TICKS: u32 = 12_000;
 
 /// How well a store's disk responds, from best to worst. The numbers are sent to other stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +72,9 @@ pub(super) struct Detector {
     probing_ticks: u32,
     outpaced_ticks: u32,
     probation_left: u32,
+    /// The length of the current or last probation, and the time since its end.
+    probation_ticks: u32,
+    healthy_ticks: u32,
 }
 
 impl Detector {
@@ -82,19 +87,23 @@ impl Detector {
     pub(super) fn tick(&mut self, wait: u32) {
         let [_, good, .., bad, _, worst] = self.record(wait);
         let is_stuck = wait >= STUCK_TICKS;
-        let faster = self.faster_than(if is_stuck { wait } else { good }, SLOW_FACTOR);
-        let is_outpaced = if is_stuck { !faster.is_empty() } else { self.are_most(&faster) };
-        self.outpaced_ticks = if is_outpaced { self.outpaced_ticks.saturating_add(1) } else { 0 };
-        let still_lags = self.probation_left > 0 && self.are_most(&self.faster_than(bad, RECOVERY_FACTOR));
-        self.probation_left = match self.outpaced_ticks >= CONFIRM_TICKS || still_lags {
-            true => PROBATION_TICKS,
-            false => self.probation_left.saturating_sub(1),
-        };
-        let is_evicted = self.probation_left > 0;
+        let own = if is_stuck { wait } else { good };
+        // A sample may exceed the real wait by one tick.
+        let mut faster = self.stores_with(|ticks| (ticks - 1).max(1).saturating_mul(SLOW_FACTOR) < own);
+        if wait >= HUNG_TICKS {
+            // By now, a disk of unknown speed is the better choice.
+            let is_unknown = |other: &LatencyReport| other.ticks == 0 && other.condition != DiskCondition::Hung;
+            faster.extend(self.others.iter().filter(|(_, other)| is_unknown(other)).map(|(id, _)| *id));
+        }
+        let still_lags = self.are_most(&self.stores_with(|ticks| ticks.saturating_mul(RECOVERY_FACTOR) < bad));
+        let is_evicted = self.update_probation(self.are_most(&faster), still_lags);
         self.successors = if is_evicted { faster } else { Vec::new() };
 
+        // One completed write does not end a hang if the next takes as long.
+        let recent = self.open_window.max(self.windows[0]).max(self.windows[1]);
+        let stays_hung = self.own.condition == DiskCondition::Hung && recent >= WINDOW_TICKS;
         let condition = match is_evicted {
-            _ if wait >= HUNG_TICKS => DiskCondition::Hung,
+            _ if wait >= HUNG_TICKS || stays_hung => DiskCondition::Hung,
             true if is_stuck => DiskCondition::Hung,
             true => DiskCondition::Slow,
             false => DiskCondition::Healthy,
@@ -105,6 +114,23 @@ impl Detector {
         let latency = bad.max(if wait >= WINDOW_TICKS { wait } else { 1 });
         let ticks = if self.probing_ticks >= WARM_UP_TICKS { latency } else { 0 };
         self.own = LatencyReport { condition, is_suspect, ticks };
+    }
+
+    /// Returns whether the store has to avoid leadership.
+    fn update_probation(&mut self, is_outpaced: bool, still_lags: bool) -> bool {
+        self.outpaced_ticks = if is_outpaced { self.outpaced_ticks.saturating_add(1) } else { 0 };
+        let is_confirmed = self.outpaced_ticks >= CONFIRM_TICKS;
+        if is_confirmed && self.probation_left == 0 {
+            // A disk that is slow only under a leader's load passes every probation.
+            let doubled = if self.healthy_ticks < MAX_PROBATION_TICKS { 2 * self.probation_ticks } else { 0 };
+            self.probation_ticks = doubled.clamp(PROBATION_TICKS, MAX_PROBATION_TICKS);
+        }
+        self.probation_left = match is_confirmed || (self.probation_left > 0 && still_lags) {
+            true => self.probation_ticks,
+            false => self.probation_left.saturating_sub(1),
+        };
+        self.healthy_ticks = if self.probation_left == 0 { self.healthy_ticks.saturating_add(1) } else { 0 };
+        self.probation_left > 0
     }
 
     /// Adds a sample, and returns the completed windows from best to worst.
@@ -120,13 +146,13 @@ impl Detector {
         sorted
     }
 
+    /// The stores to compare with.
     fn measured(&self) -> impl Iterator<Item = (&u64, &LatencyReport)> {
-        self.others.iter().filter(|(_, other)| other.ticks > 0)
+        self.others.iter().filter(|(_, other)| other.ticks > 0 && other.condition != DiskCondition::Hung)
     }
 
-    fn faster_than(&self, latency: u32, factor: u32) -> Vec<u64> {
-        let working = self.measured().filter(|(_, other)| other.condition != DiskCondition::Hung);
-        working.filter(|(_, other)| other.ticks.saturating_mul(factor) < latency).map(|(id, _)| *id).collect()
+    fn stores_with(&self, is_wanted_latency: impl Fn(u32) -> bool) -> Vec<u64> {
+        self.measured().filter(|(_, other)| is_wanted_latency(other.ticks)).map(|(id, _)| *id).collect()
     }
 
     fn are_most(&self, stores: &[u64]) -> bool {
@@ -138,10 +164,10 @@ impl Detector {
 mod tests {
     use super::{DiskCondition::*, *};
 
-    /// Runs three stores for 100 s, with the waits that `wait(store, tick)` gives. Returns the conditions that store 0
+    /// Runs five stores for 100 s, with the waits that `wait(store, tick)` gives. Returns the conditions that store 0
     /// passes through, and whether it ever has a successor.
     fn run(wait: impl Fn(u32, u32) -> u32) -> (Vec<DiskCondition>, bool) {
-        let (mut stores, mut conditions, mut has_successor) = (<[Detector; 3]>::default(), Vec::new(), false);
+        let (mut stores, mut conditions, mut has_successor) = (<[Detector; 5]>::default(), Vec::new(), false);
         for tick in 0..2_000 {
             let reports = stores.each_ref().map(|store| store.own);
             for (id, store) in (0..).zip(&mut stores) {
@@ -172,6 +198,36 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_disk_stands_out_from_noisy_ones() {
+        assert_eq!(run(|store, tick| tick % if store == 0 { 5 } else { 2 } + 1), (vec![Healthy, Slow], true));
+    }
+
+    #[test]
+    fn a_disk_whose_writes_all_take_seconds_stays_hung() {
+        assert_eq!(run(|store, tick| if store == 0 { tick % 120 + 1 } else { 0 }), (vec![Healthy, Hung], true));
+    }
+
+    #[test]
+    fn a_relapse_lengthens_the_probation() {
+        let wait = |store, tick| if store == 0 && tick % 560 < 200 { tick % 5 + 1 } else { 0 };
+        assert_eq!(run(wait), (vec![Healthy, Slow, Healthy, Slow], true));
+    }
+
+    #[test]
+    fn a_write_stall_on_the_replicas_of_a_busy_region_is_ignored() {
+        assert_eq!(run(|store, tick| if store < 3 { hang(0..160, tick % 200) } else { 0 }), (vec![Healthy], false));
+    }
+
+    #[test]
+    fn a_store_of_an_earlier_release_succeeds_a_hung_one_in_the_end() {
+        let mut detector = Detector { others: [(2, LatencyReport::default())].into(), ..Default::default() };
+        (1..HUNG_TICKS).for_each(|wait| detector.tick(wait));
+        assert!(detector.successors.is_empty());
+        (HUNG_TICKS..HUNG_TICKS + CONFIRM_TICKS).for_each(|wait| detector.tick(wait));
+        assert_eq!(detector.successors, [2]);
+    }
+
+    #[test]
     fn short_stalls_and_small_differences_are_ignored() {
         assert_eq!(run(|store, tick| if store == 0 { hang(0..60, tick % 200) } else { 0 }), (vec![Healthy], false));
         assert_eq!(run(|store, tick| tick % if store == 0 { 12 } else { 5 } + 1), (vec![Healthy], false));
@@ -181,7 +237,7 @@ mod tests {
     fn a_stall_of_all_disks_evicts_no_store() {
         for end in (50..400).step_by(7) {
             // Store 0 is the first to notice the stall, and the last to recover.
-            let (conditions, has_successor) = run(|store, tick| hang(8 * store..end - 8 * store, tick));
+            let (conditions, has_successor) = run(|store, tick| hang(4 * store..end - 4 * store, tick));
             let expected = if end < HUNG_TICKS { vec![Healthy] } else { vec![Healthy, Hung, Healthy] };
             assert_eq!((conditions, has_successor), (expected, false), "a stall of {end} ticks");
         }

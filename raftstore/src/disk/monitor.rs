@@ -19,6 +19,8 @@ pub(crate) const PROBE_REGION: u64 = 0;
 /// Ticks between two probes while some store is suspect, and otherwise.
 const PROBE_TICKS: u64 = 10;
 const IDLE_PROBE_TICKS: u64 = 100;
+/// Shorter waits of an apply worker are ignored: they include CPU time and ordinary write stalls.
+const MIN_APPLY_WAIT: u32 = 20;
 
 /// Watches the latency of a store's disk.
 #[derive(Debug, Default)]
@@ -40,7 +42,7 @@ struct State {
 
 impl State {
     fn wait(&self) -> u32 {
-        self.apply.iter().map(|(_, wait)| *wait).fold(self.log_wait, u32::max)
+        self.apply.iter().map(|(_, wait)| *wait).filter(|wait| *wait >= MIN_APPLY_WAIT).fold(self.log_wait, u32::max)
     }
 }
 
@@ -94,6 +96,9 @@ impl DiskMonitor {
 
         let (wait, known) = (state.wait(), state.detector.successors.clone());
         state.detector.tick(wait);
+        if !may_probe {
+            state.detector.own.ticks = 0; // an unused disk only seems fast
+        }
         let has_new_successor = state.detector.successors.iter().any(|store_id| !known.contains(store_id));
         let (condition, engine) = (state.detector.own.condition, if state.log_wait == wait { "raft" } else { "kv" });
         drop(state);
@@ -146,7 +151,8 @@ impl DiskMonitor {
 
     /// Whether an apply worker hangs while the Raft log works, so that this store still counts for a quorum.
     pub(crate) fn is_only_apply_hung(&self) -> bool {
-        self.condition() == DiskCondition::Hung && u64::from(self.lock().log_wait) < PROBE_TICKS
+        let state = self.lock();
+        self.condition() == DiskCondition::Hung && state.log_wait < MIN_APPLY_WAIT && state.wait() >= MIN_APPLY_WAIT
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

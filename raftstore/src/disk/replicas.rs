@@ -40,6 +40,11 @@ impl Disks {
         self.is_other_short.store(others.values().any(|state| *state != DiskState::Normal), Ordering::Relaxed);
     }
 
+    /// Whether another store would accept all writes as a leader.
+    pub(crate) fn has_space_on(&self, store_id: u64) -> bool {
+        self.others().get(&store_id).is_none_or(|state| *state == DiskState::Normal)
+    }
+
     /// Records the followers that cannot help a region's quorum.
     pub(crate) fn set_silent(&self, region_id: u64, peer_ids: Vec<u64>) {
         match peer_ids.is_empty() {

@@ -266,7 +266,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);
-        let Some(inner) = inner.filter(|_| !self.is_out_of_order() && !self.is_paused_by_disk()) else {
+        let Some(inner) = inner.filter(|inner| !self.is_out_of_order() && !self.drops_while_paused(inner)) else {
             debug!(self.logger, "dropped a Raft message that this peer cannot handle");
             return self.context.metrics.messages_dropped.inc();
         };

@@ -62,8 +62,12 @@ impl<E: Engine> Peer<E> {
         let condition = self.disk_monitor().condition();
         self.node.set_priority(if self.damaged || condition != DiskCondition::Healthy { LAST_CHOICE } else { 0 });
         let mut targets = self.faster_voters();
-        // A slow leader serves more than a partitioned one, which would also transfer leadership straight back.
-        targets.retain(|peer| condition == DiskCondition::Hung || self.check_reachable(peer.id).is_ok());
+        // A slow leader serves more than a partitioned or full one, which would not keep the leadership either.
+        let disks = &self.context.meta.disks;
+        let serves = |peer: &metapb::Peer| self.check_reachable(peer.id).is_ok() && disks.has_space_on(peer.store_id);
+        if condition != DiskCondition::Hung || targets.iter().any(|peer| serves(peer) && !self.was_tried(peer.id)) {
+            targets.retain(serves);
+        }
         if let Some(to) = self.most_responsive(targets.iter()) {
             self.escape_to(to, "this store's disk is slow or hung");
         }
@@ -91,6 +95,12 @@ impl<E: Engine> Peer<E> {
             && !self.is_leader()
             && self.leadership.leader_id != 0
             && !self.disk_monitor().successors().is_empty()
+    }
+
+    /// Whether a paused peer drops this message. It still follows a new leader, which costs one `Ready` per term.
+    pub(super) fn drops_while_paused(&self, message: &Message) -> bool {
+        self.is_paused_by_disk()
+            && (message.msg_type() != MessageType::MsgHeartbeat || message.term <= self.leadership.term)
     }
 
     /// Rejects a requested transfer to a worse disk. The scheduler learns of it later than this store does.

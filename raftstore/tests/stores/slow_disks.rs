@@ -112,6 +112,8 @@ fn a_hung_log_ends_leadership_releases_clients_and_bounds_its_queue() {
         cluster.store(hung).parts.as_ref().unwrap().log_writer.as_ref().unwrap().tasks().len()
     });
     assert_eq!(queued[0], queued[1]);
+    let third = 6 - hung - cluster.leader().unwrap();
+    run(&mut cluster, &[hung], HUNG, 1, |cluster, _| request_transfer(cluster, third).unwrap());
     assert_eq!(status(&cluster, hung).leader.map(|peer| peer.store_id), cluster.leader());
 
     cluster.tick(20 * SECOND);
@@ -133,7 +135,7 @@ fn a_hibernating_leader_leaves_a_hung_disk_without_any_request() {
 fn a_store_that_cannot_apply_still_votes_but_is_not_elected() {
     let (mut cluster, hung, _) = cluster();
     cluster.lazy.insert(hung);
-    run(&mut cluster, &[], 0, 7, write_each_second);
+    run(&mut cluster, &[], 0, 8, write_each_second);
     for _ in 0..8 {
         cluster.must_put("k", "w");
         let leader = cluster.leader().unwrap();
@@ -141,6 +143,16 @@ fn a_store_that_cannot_apply_still_votes_but_is_not_elected() {
         assert_ne!(cluster.elect(Some(leader)), hung);
         cluster.isolated.clear();
         cluster.tick(2 * SECOND);
+    }
+}
+
+#[test]
+fn a_slow_leader_does_not_yield_to_an_almost_full_store() {
+    for position in 0..2 {
+        let (mut cluster, slow, followers) = cluster();
+        router(&cluster, followers[position]).disk().report(128 << 20, 256 << 20);
+        run(&mut cluster, &[slow], SLOW, 12, write_each_second);
+        assert_eq!(cluster.leader(), Some(followers[1 - position]));
     }
 }
 

@@ -218,6 +218,9 @@ impl<E: Engine> Cluster<E> {
         let step = operator.next_step(&self.with_lagging(region, may_not_lead));
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };
         let is_all = matches!(operator.kind, OperatorKind::TransferLeader { .. });
+        if is_all && self.has_slow_disk(store_id) {
+            return Some(Step::Impossible("the target store's disk is slow or hung"));
+        }
         if !is_all && !self.stores.get(store_id).is_ok_and(StoreInfo::may_lead) {
             self.operators.running.entry(region_id).and_modify(|operator| operator.heir = (0, 0));
             return Some(Step::Wait);

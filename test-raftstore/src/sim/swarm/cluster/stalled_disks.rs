@@ -28,7 +28,7 @@ const SLOW_BOUND_MS: u64 = 30_000;
 /// How long all disks stay slow: longer than it takes to detect a single one.
 const ALL_SLOW_MS: u64 = 12_000;
 /// How long a store may take to find its disk healthy again.
-const RECOVERY_MS: u64 = 20_000;
+const RECOVERY_MS: u64 = 30_000;
 const RETRY_MS: u64 = 500;
 
 struct Stall {
@@ -74,7 +74,8 @@ impl StalledDisks {
         let victim = rng.pick(&Vec::from_iter(leaders.map(|peer| peer.key.store))).copied().filter(|_| rng.chance(850));
         let log = sim.layout.log_writer && rng.chance(750);
         let apply = !log || rng.chance(300);
-        let delay_ms = (victim.is_none() || rng.chance(400)).then(|| rng.within(250..=500));
+        // Stores tolerate a KV engine that is merely slow.
+        let delay_ms = (victim.is_none() || (log && rng.chance(500))).then(|| rng.within(250..=500));
         let effect = delay_ms.map_or("hang".to_owned(), |delay| format!("take {delay} ms"));
         let place = victim.map_or("all stores".to_owned(), |store| format!("store {store}"));
         let how = format!("writes {effect} on {place} (Raft log: {log}, KV engine: {apply})");
