@@ -34,6 +34,11 @@ pub trait Source: Clone + Send + Sync + 'static {
 
     /// The entries of a range in key order, in pages of bounded size. `timestamp` applies to transactional data.
     fn scan(&self, dataset: Dataset, range: KeyRange, timestamp: u64) -> BoxStream<'static, Result<Vec<Entry>>>;
+
+    /// The descriptions of the restores into this cluster that are running or were interrupted.
+    fn unfinished_restores(&self) -> impl Future<Output = Result<Vec<String>>> + Send {
+        async { Ok(Vec::new()) }
+    }
 }
 
 /// A service safe point. It is renewed while this value exists, and expires some time after it is dropped.

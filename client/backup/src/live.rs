@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{CallError, Client, SafePointHold};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use proto::RESTORE_MARKER_PREFIX as MARKER_PREFIX;
 use proto::keyspacepb::KeyspaceState;
 
 use crate::cluster::{Hold, Source, Target};
@@ -13,8 +14,6 @@ use crate::model::{Dataset, Entry, KeyRange, Keyspace, Kind, State};
 
 /// How long a killed backup holds back garbage collection, and so how long it can certainly be resumed.
 const HOLD_TTL: Duration = Duration::from_secs(3600);
-/// The etcd keys that mark unfinished restores.
-const MARKER_PREFIX: &str = "/tinykv/restore/";
 /// The suffix of the etcd keys in which SQL layers publish a GC safe point, which means nothing in another cluster.
 const SAVED_SAFE_POINT: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 const ETCD_PAGE_KEYS: usize = 256;
@@ -69,6 +68,12 @@ impl Source for LiveCluster {
             Keyspace { id: meta.id, name: meta.name, state, config: meta.config }
         });
         Ok(all.collect())
+    }
+
+    async fn unfinished_restores(&self) -> Result<Vec<String>> {
+        let (_revision, pairs) = self.client.scheduler().etcd_snapshot().await?;
+        let markers = pairs.into_iter().filter(|(key, _)| key.starts_with(MARKER_PREFIX.as_bytes()));
+        Ok(markers.map(|(_, description)| description.escape_ascii().to_string()).collect())
     }
 
     async fn boundaries(&self, dataset: Dataset) -> Result<Vec<Bytes>> {

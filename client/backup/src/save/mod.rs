@@ -48,6 +48,8 @@ pub async fn back_up<S: Source>(source: &S, destination: &Destination, options: 
     if options.incremental && chain.length() == 0 {
         observer.note(&format!("{destination} holds no complete backup yet, so this one is a full backup"));
     }
+    // Before the timestamp is chosen, because a restore may finish in between.
+    report_unfinished_restores(source, &options.work).await;
     let (attempt, hold) = match unfinished.resume(source, &chain, options).await? {
         Some(resumed) => resumed,
         None => Attempt::start(source, &chain, options).await?,
@@ -68,6 +70,19 @@ pub async fn back_up<S: Source>(source: &S, destination: &Destination, options: 
         unfinished.release_holds(source, &run.attempt).await;
     }
     outcome
+}
+
+/// Only warns, because the rest of the cluster's data still needs its backup.
+async fn report_unfinished_restores<S: Source>(source: &S, work: &Work) {
+    match source.unfinished_restores().await {
+        Ok(restores) => restores.iter().for_each(|restore| {
+            work.observer.note(&format!(
+                "Warning: the cluster has an unfinished restore ({restore}), so this backup may hold only part of \
+                 that data. Finish the restore, and back up again"
+            ));
+        }),
+        Err(error) => work.observer.note(&format!("Cannot check for unfinished restores: {error}")),
+    }
 }
 
 fn check_destination(survey: &Survey, cluster_id: u64, options: &BackupOptions) -> Result<()> {

@@ -144,6 +144,10 @@ impl Source for MemoryCluster {
         Ok(self.state().keyspaces.clone())
     }
 
+    async fn unfinished_restores(&self) -> Result<Vec<String>> {
+        Ok(self.state().markers.values().cloned().collect())
+    }
+
     async fn boundaries(&self, _: Dataset) -> Result<Vec<Bytes>> {
         Ok(self.state().boundaries.clone())
     }

@@ -189,3 +189,18 @@ async fn a_restore_that_another_run_has_finished_does_not_overwrite_later_writes
     assert_eq!(target.data(), changed);
     assert!(target.state().markers.is_empty());
 }
+
+#[tokio::test]
+async fn a_backup_reports_an_unfinished_restore() {
+    let (target, (_, destination)) = (MemoryCluster::new(2), MemoryFiles::new());
+    back_up(&sample(), &destination, &full()).await.unwrap();
+    for (requests_left, warnings) in [(Some(10), 1), (None, 0)] {
+        target.state().requests_left = requests_left;
+        assert_eq!(restore(&target, &destination, &everything()).await.is_ok(), warnings == 0);
+        target.state().requests_left = None;
+        let mut options = full();
+        let notes = Notes::of(&mut options.work);
+        back_up(&target, &MemoryFiles::new().1, &options).await.unwrap();
+        assert_eq!(notes.0.lock().unwrap().matches("unfinished restore (backup 1 in").count(), warnings);
+    }
+}
