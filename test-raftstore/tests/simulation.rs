@@ -65,6 +65,7 @@ fn a_slice_of_the_combined_campaign_is_clean() {
     let coverage = swarm::run_seeds(0..12, 2, &default_folder(), |_, _| {}).unwrap_or_else(|it| panic!("{it}"));
     let (missing, possible) = (coverage.missing().len(), swarm::Coverage::default().missing().len());
     assert!(3 * missing < 2 * possible, "a third of the pairs must overlap:\n{coverage}");
+    assert!(coverage.long_outages >= 2, "some seeds must exercise H-NAMED:\n{coverage}");
 }
 
 #[test]

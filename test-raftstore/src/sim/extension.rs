@@ -19,6 +19,12 @@ pub(super) trait Workload {
     fn pending(&self, _sim: &Simulation) -> Option<(&'static str, String)> {
         None
     }
+
+    /// Called whenever the run has passed its checks and would end. A workload that continues it returns the
+    /// microseconds within which the run must settle again.
+    fn begin_epilogue(&mut self, _sim: &Simulation) -> Option<u64> {
+        None
+    }
 }
 
 /// Watches the cluster, and never changes it.
@@ -54,6 +60,17 @@ impl Simulation {
             self.push_in(INTERVAL, Event::Extensions);
         }
         Ok(())
+    }
+
+    /// Whether a workload continues the run.
+    pub(super) fn begin_epilogue(&mut self) -> bool {
+        let mut workloads = std::mem::take(&mut self.extensions.workloads);
+        let micros = workloads.iter_mut().find_map(|workload| workload.begin_epilogue(self));
+        self.extensions.workloads = workloads;
+        if let Some(micros) = micros {
+            self.options.heal_limit = self.clock.now().as_micros() - self.heal_at.as_micros() + micros;
+        }
+        micros.is_some()
     }
 
     pub(super) fn pending_workloads(&self) -> impl Iterator<Item = (&'static str, String)> {

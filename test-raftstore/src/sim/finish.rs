@@ -135,7 +135,9 @@ impl Simulation {
                 if !self.transactions.desk.has_extensions && self.begin_trial() {
                     return Ok(());
                 }
-                self.stage = Stage::Done;
+                if !self.begin_epilogue() {
+                    self.stage = Stage::Done;
+                }
             }
             _ => {}
         }

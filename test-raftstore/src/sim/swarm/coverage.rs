@@ -36,19 +36,23 @@ fn is_possible(pair: Pair) -> bool {
 
 /// The pairs of features that have overlapped in a campaign. It is displayed as a table.
 #[derive(Clone, Debug, Default)]
-pub struct Coverage(BTreeMap<Pair, u64>);
+pub struct Coverage {
+    pairs: BTreeMap<Pair, u64>,
+    /// The seeds in which a region was unavailable for so long that health had to name it.
+    pub long_outages: u64,
+}
 
 impl Coverage {
     /// A campaign with at least this many seeds must cover every possible pair.
     pub const SEEDS_FOR_ALL_PAIRS: u64 = 5_000;
 
     pub(super) fn add(&mut self, pairs: &BTreeSet<Pair>) {
-        pairs.iter().for_each(|pair| *self.0.entry(*pair).or_default() += 1);
+        pairs.iter().for_each(|pair| *self.pairs.entry(*pair).or_default() += 1);
     }
 
     /// The possible pairs that no seed had, such as `merge + flashback`.
     pub fn missing(&self) -> Vec<String> {
-        let missing = possible_pairs().filter(|pair| !self.0.contains_key(pair));
+        let missing = possible_pairs().filter(|pair| !self.pairs.contains_key(pair));
         missing.map(|(one, other)| format!("{} + {}", one.name(), other.name())).collect()
     }
 }
@@ -67,7 +71,7 @@ impl fmt::Display for Coverage {
         for (number, feature) in (1..).zip(Feature::ALL) {
             write!(formatter, "{:>20}{number:>3} |", feature.name())?;
             for pair in row(*feature) {
-                match self.0.get(&pair).copied().unwrap_or(0) {
+                match self.pairs.get(&pair).copied().unwrap_or(0) {
                     _ if !is_possible(pair) => formatter.write_str("  -")?,
                     100.. => formatter.write_str("  +")?,
                     seeds => write!(formatter, "{seeds:>3}")?,
@@ -77,6 +81,7 @@ impl fmt::Display for Coverage {
         }
         write!(formatter, "{:25}", "")?;
         (1..=Feature::ALL.len()).try_for_each(|number| write!(formatter, "{number:>3}"))?;
+        write!(formatter, "\nseeds with a long outage that health named: {}", self.long_outages)?;
         let possible = possible_pairs().count();
         write!(formatter, "\npairs covered: {} of {possible}", possible - self.missing().len())
     }

@@ -10,11 +10,13 @@
 //! | `cluster/` | operations and faults that act on stores and the scheduler, and the stores' background jobs |
 //! | `run.rs` | the state that they share |
 //! | `history_check.rs` | the safety invariants |
+//! | `health/` | the health model, its invariants, and the long outages that test them |
 //! | `overlaps.rs`, `coverage.rs` | which pairs of features have met, in a seed and in a campaign |
 
 mod cluster;
 mod coverage;
 mod features;
+mod health;
 mod history_check;
 mod overlaps;
 mod programs;
@@ -65,6 +67,7 @@ pub fn run_seeds(
     let mut coverage = Coverage::default();
     run_each(seeds, threads, directory, prepare, |report, simulation, run| {
         coverage.add(&run.pairs.borrow());
+        coverage.long_outages += u64::from(run.had_long_outage.get());
         on_clean(report, simulation);
     })?;
     Ok(coverage)
@@ -94,6 +97,7 @@ fn prepare(seed: u64) -> (Simulation, Rc<Run>) {
     sim.extensions.workloads = cluster::workloads(&mut sim, &run);
     sim.extensions.workloads.insert(0, Box::new(programs));
     sim.extensions.checkers = vec![Box::new(Overlaps::new(&run)), Box::new(HistoryCheck::new(&run))];
+    health::install(&mut sim, &run);
     (sim, run)
 }
 

@@ -40,6 +40,8 @@ pub(super) struct Run {
     pub(super) outage: Cell<Option<u64>>,
     /// The store whose wall clock is wrong, or 0 for the scheduler.
     pub(super) wrong_clock: Cell<Option<u64>>,
+    /// Whether a region was unavailable for so long that health had to name it.
+    pub(super) had_long_outage: Cell<bool>,
     pub(super) pairs: RefCell<BTreeSet<Pair>>,
     pub(super) calls: RefCell<Vec<Weak<Call>>>,
 }

@@ -1,0 +1,56 @@
+//! Runs the production health model in every seed, and compares it with what the simulator knows.
+//!
+//! Owner: the driver. Invariant: until a run has passed all other checks, this module draws no random number and
+//! schedules no event.
+
+mod epilogue;
+mod outage_check;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use raftstore::health::HealthReporter;
+use scheduler::state::Cluster;
+use scheduler::state::health::TICK_MS;
+
+use super::run::Run;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::extension::Workload;
+use crate::sim::partitions::Node;
+
+/// Adds the health model and its checks to a run.
+pub(super) fn install(sim: &mut Simulation, run: &Rc<Run>) {
+    sim.extensions.workloads.push(Box::<Reports>::default());
+    sim.extensions.workloads.push(Box::new(epilogue::Epilogue::new(sim.seed)));
+    sim.extensions.checkers.push(Box::new(outage_check::OutageCheck::new(run)));
+}
+
+fn now_ms(sim: &Simulation) -> u64 {
+    sim.clock.now().as_micros() / 1_000
+}
+
+/// Delivers the stores' reports and the scheduler's ticks, as their processes do.
+#[derive(Default)]
+struct Reports {
+    /// By store and incarnation.
+    reporters: BTreeMap<(u64, u64), HealthReporter>,
+    next_ms: u64,
+}
+
+impl Workload for Reports {
+    fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
+        if now_ms(sim) < self.next_ms {
+            return Ok(());
+        }
+        self.next_ms += TICK_MS;
+        for store in sim.stores.values().filter(|store| sim.are_connected(Node::Store(store.id), Node::Scheduler)) {
+            let Some(running) = &store.running else { continue };
+            let reporter = self.reporters.entry((store.id, store.incarnation));
+            let report = reporter.or_insert_with(|| HealthReporter::new(store.id)).report(&running.parts.router);
+            // A rebuilt scheduler rejects the report until the store has registered again.
+            let _rejected = sim.scheduler.call(|cluster| cluster.report_health(report));
+        }
+        sim.scheduler.call(Cluster::tick_health);
+        Ok(())
+    }
+}
