@@ -406,3 +406,23 @@ tests:
             exp_annotations:
               summary: "The cluster has run 2 versions for six hours. Finish the upgrade."
               manual: docs/operate/upgrade.md
+
+  - interval: 1m
+    input_series:
+      - series: 'tinykv_scheduler_health_problems{cluster="bad",kind="region-closed",severity="critical"}'
+        values: 1x70
+      - series: 'tinykv_scheduler_health_problems{cluster="bad",kind="region-no-quorum",severity="critical"}'
+        values: 1x70
+      - series: 'tinykv_scheduler_health_problems{cluster="good",kind="region-closed",severity="critical"}'
+        values: 0x70
+      - series: 'tinykv_scheduler_health_problems{cluster="good",kind="low-disk",severity="warning"}'
+        values: 1x70
+    alert_rule_test:
+      - { alertname: TinyKVCriticalProblem, eval_time: 0m, exp_alerts: [] }
+      - alertname: TinyKVCriticalProblem
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: bad, kind: region-closed }
+            exp_annotations:
+              summary: "The cluster has the critical problem region-closed. Run tinykv-ctl health."
+              manual: docs/operate/health.md#kinds-of-problems

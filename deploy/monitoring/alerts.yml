@@ -46,6 +46,18 @@ groups:
           summary: "Regions without a leader: {{ $value }}. Their keys cannot be read or written."
           manual: docs/operate/disaster-recovery.md
 
+      # The excluded kinds raise TinyKVRegionsLeaderless.
+      - alert: TinyKVCriticalProblem
+        expr: |
+          max by (cluster, kind) (
+            tinykv_scheduler_health_problems{severity="critical",kind!~"region-(no-quorum|no-leader|recovering|lost)"}
+          ) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has the critical problem {{ $labels.kind }}. Run tinykv-ctl health."
+          manual: docs/operate/health.md#kinds-of-problems
+
       - alert: TinyKVRegionsUnderReplicated
         expr: max by (cluster) (tinykv_scheduler_regions_under_replicated) > 0
         for: 10m

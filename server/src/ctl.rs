@@ -10,6 +10,7 @@ mod destroy;
 mod error;
 mod flashback;
 mod gc;
+mod health;
 mod keyspaces;
 mod locks;
 mod merges;
@@ -44,6 +45,7 @@ use storage::mvcc::timestamp;
 pub use aside::show_aside;
 pub use error::{Error, Result};
 pub use gc::Collected;
+pub use health::HealthReport;
 pub use operators::Order;
 pub use output::{Cell, Output, print_pairs};
 #[cfg(feature = "rocksdb")]
@@ -100,6 +102,14 @@ impl Ctl {
     /// # Errors
     /// The scheduler.
     pub async fn status(&self) -> Result<Output> {
+        Ok(self.status_with_health().await?.0)
+    }
+
+    /// [`Ctl::status`], and the problems that it shows.
+    ///
+    /// # Errors
+    /// The scheduler.
+    pub async fn status_with_health(&self) -> Result<(Output, HealthReport)> {
         let bootstrapped = self.scheduler.is_bootstrapped().await?;
         let (id, leader) = (self.scheduler.cluster_id(), self.scheduler.get_members().await?.1);
         let url = leader.and_then(|leader| leader.client_urls.into_iter().next()).unwrap_or_default();
@@ -111,20 +121,9 @@ impl Ctl {
         if bootstrapped {
             page.push(("regions", self.regions().await?));
         }
-        // The rest of the status is still useful with a released scheduler or a client's certificate, which get an error.
-        if let Some(problems) = self.scheduler.explain(0, 0).await.ok().filter(|text| bootstrapped && !text.is_empty())
-        {
-            page.push(("problems", Output::words(problems)));
-        } else if self
-            .scheduler
-            .get_members()
-            .await?
-            .1
-            .is_some_and(|leader| proto::format::of_version(&leader.binary_version) < proto::format::SECOND)
-        {
-            let problem = "The scheduler leader runs an earlier release, which does not report problems here. Keyspaces, \
-                           exact splits, shared locks and pipelined transactions are off until all members are upgraded.";
-            page.push(("problems", Output::words(problem.to_owned())));
+        let health = self.health().await;
+        if bootstrapped && !health.is_empty() {
+            page.push(("problems", health.to_words()));
         }
         if let Some(old) = self.old_certificates().await? {
             page.push(("certificates to replace", old));
@@ -132,7 +131,7 @@ impl Ctl {
         if let Some(versions) = self.mixed_versions().await? {
             page.push(("versions", versions));
         }
-        Ok(Output::Page(page))
+        Ok((Output::Page(page), health))
     }
 
     /// A timestamp later than all that is committed.

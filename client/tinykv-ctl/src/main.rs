@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 use security::{CertificateFlags, Settings as SecuritySettings};
-use server::ctl::{self, Ctl, Output};
+use server::ctl::{self, Ctl, HealthReport, Output};
 
 /// Inspects and administers a tinykv cluster.
 ///
@@ -49,7 +49,13 @@ struct Flags {
 #[derive(Subcommand, Clone, Debug)]
 enum Command {
     /// Shows the stores, the regions, problems, certificates that expire soon, and versions that differ.
+    ///
+    /// Exits with 1 if a problem is critical, such as a region without a quorum.
     Status,
+    /// Lists the cluster's problems, with their causes and remedies.
+    ///
+    /// Exits with 1 if a problem needs an operator, or if no scheduler leader responds.
+    Health,
     /// Lists, shows, labels and removes stores.
     #[command(subcommand)]
     Store(stores::Command),
@@ -103,7 +109,7 @@ impl Command {
     /// Does it only look, so that it may be done again and again?
     fn only_looks(&self) -> bool {
         match self {
-            Self::Status | Self::Quarantine(_) | Self::Raft(_) => true,
+            Self::Status | Self::Health | Self::Quarantine(_) | Self::Raft(_) => true,
             Self::Store(command) => command.only_looks(),
             Self::Region(command) => command.only_looks(),
             Self::Keyspace(command) => command.only_looks(),
@@ -168,12 +174,14 @@ fn main() -> ExitCode {
 async fn run(flags: Flags) -> ExitCode {
     let mut settings = SecuritySettings::default();
     flags.certificates.override_settings(&mut settings);
-    let mut cluster = Cluster { addresses: flags.scheduler, keyspace: flags.keyspace, settings, connected: None };
+    let mut cluster =
+        Cluster { addresses: flags.scheduler, keyspace: flags.keyspace, settings, connected: None, has_failed: false };
     loop {
-        let found = execute(&mut cluster, flags.command.clone()).await;
+        let found = execute(&mut cluster, flags.command.clone(), flags.json).await;
+        let verdict = if std::mem::take(&mut cluster.has_failed) { ExitCode::FAILURE } else { ExitCode::SUCCESS };
         let (text, code) = match &found {
-            Ok(Some(output)) if flags.json => (output.to_json(), ExitCode::SUCCESS),
-            Ok(Some(output)) => (output.to_text(), ExitCode::SUCCESS),
+            Ok(Some(output)) if flags.json => (output.to_json(), verdict),
+            Ok(Some(output)) => (output.to_text(), verdict),
             Ok(None) => (if flags.json { "null\n" } else { "" }.to_owned(), ExitCode::FAILURE),
             Err(_) => (String::new(), ExitCode::FAILURE),
         };
@@ -198,6 +206,8 @@ struct Cluster {
     keyspace: Option<String>,
     settings: SecuritySettings,
     connected: Option<Ctl>,
+    /// Set by a command whose output describes a failure, for the exit code.
+    has_failed: bool,
 }
 
 impl Cluster {
@@ -217,9 +227,21 @@ impl Cluster {
 }
 
 /// What the command comes to; `None` = there is nothing of the kind.
-async fn execute(cluster: &mut Cluster, command: Command) -> ctl::Result<Option<Output>> {
+async fn execute(cluster: &mut Cluster, command: Command, is_json: bool) -> ctl::Result<Option<Output>> {
     match command {
-        Command::Status => cluster.connect().await?.status().await.map(Some),
+        Command::Status => {
+            let (status, health) = cluster.connect().await?.status_with_health().await?;
+            cluster.has_failed = health.is_critical();
+            Ok(Some(status))
+        }
+        Command::Health => {
+            let health = match cluster.connect().await {
+                Ok(ctl) => ctl.health().await,
+                Err(error) => HealthReport::of_error(&error),
+            };
+            cluster.has_failed = !health.is_healthy();
+            Ok(Some(if is_json { health.to_list() } else { health.to_words() }))
+        }
         Command::Store(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Region(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Keyspace(command) => command.run(cluster.connect().await?).await.map(Some),

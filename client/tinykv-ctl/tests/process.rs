@@ -45,3 +45,9 @@ fn an_empty_keyspace_name_issues_no_unlimited_certificates() {
     let (code, said) = ctl(&["certificates", &directory, "--keyspace", ""]);
     assert!(code == Some(1) && said.contains("invalid keyspace names"), "{code:?} {said}");
 }
+
+#[test]
+fn health_prints_a_list_even_without_a_cluster() {
+    let (code, said) = ctl(&["--scheduler", "nowhere", "--json", "health"]);
+    assert!(code == Some(1) && said.starts_with('[') && said.contains("port is missing"), "{code:?} {said}");
+}

@@ -17,6 +17,7 @@ mod exact_splits;
 mod expiry;
 mod flashback;
 mod full_disks;
+mod health;
 mod interleavings;
 mod lease;
 mod locks;

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use proto::healthpb::health_server::Health;
 use proto::healthpb::{GetHealthRequest, GetHealthResponse, ReportHealthRequest, ReportHealthResponse};
+use proto::pdpb::RequestHeader;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use super::node::{Cluster, Node};
 use super::replica::blocking;
+use super::reply::Reply;
 use crate::state::Result;
 use crate::state::health::{HealthProblem, Observations, TICK_MS};
 
@@ -32,20 +34,25 @@ impl<E: Engine> Health for HealthService<E> {
     }
 
     async fn get_health(&self, request: Request<GetHealthRequest>) -> Answer<GetHealthResponse> {
-        self.0.check_cluster(request.get_ref().header.as_ref())?;
-        let response = self.0.with_health(|cluster, problems| GetHealthResponse {
-            header: self.0.header(None),
+        self.0.answer_with_health(request.get_ref().header.as_ref(), |cluster, problems| GetHealthResponse {
+            header: None,
             problems: problems.iter().map(HealthProblem::to_wire).collect(),
             store_states: cluster.store_states().into_iter().map(|(id, state)| (id, state.to_owned())).collect(),
-        });
-        Ok(Response::new(match response {
-            Ok(response) => response,
-            Err(error) => GetHealthResponse { header: self.0.refuse(&error)?, ..Default::default() },
-        }))
+        })
     }
 }
 
 impl<E: Engine> Node<E> {
+    /// Like [`Node::answer`], for a response that shows the problems.
+    pub(super) fn answer_with_health<R: Reply>(
+        &self,
+        header: Option<&RequestHeader>,
+        show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R,
+    ) -> Answer<R> {
+        let reply = self.with_health(show);
+        self.answer(header, |_| reply)
+    }
+
     /// Calls `show` with the state and its current problems.
     ///
     /// # Errors

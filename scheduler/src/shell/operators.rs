@@ -14,9 +14,6 @@ use tonic::{Request, Response, Status};
 use super::node::Node;
 use crate::state::{Error, Merge, Operator, OperatorKind};
 
-/// How many regions an `Explain` without ids inspects for the cluster's problems. It holds the state's lock meanwhile.
-const INSPECTED_REGIONS: usize = 20_000;
-
 type Answer<T> = Result<Response<T>, Status>;
 
 /// Implements the service.
@@ -162,16 +159,16 @@ impl<E: Engine> Operators for OperatorService<E> {
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Answer<ExplainResponse> {
         let ExplainRequest { header, region_id, store_id } = request.into_inner();
+        // The `status` of earlier releases asks for the cluster's problems in this way.
+        if (region_id, store_id) == (0, 0) {
+            return self.0.answer_with_health(header.as_ref(), |_, problems| {
+                let lines = Vec::from_iter(problems.iter().map(|it| format!("{} {}", it.cause, it.remedy)));
+                ExplainResponse { text: lines.join("\n"), ..Default::default() }
+            });
+        }
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             let text = match store_id {
-                0 if region_id == 0 => {
-                    let problems = cluster.condition(INSPECTED_REGIONS).problems.into_iter();
-                    problems
-                        .map(|problem| format!("{} {}", problem.what, problem.remedy))
-                        .collect::<Vec<_>>()
-                        .join("\n")
-                }
                 0 => cluster.why_region(region_id, now_ms)?,
                 store_id => cluster.why_store(store_id)?,
             };

@@ -76,4 +76,4 @@ replies!(
 );
 
 replies!(featurepb: FeaturesResponse);
-replies!(healthpb: CompareClocksResponse, ReportHealthResponse);
+replies!(healthpb: CompareClocksResponse, GetHealthResponse, ReportHealthResponse);

@@ -113,6 +113,11 @@ impl<E: Engine> Cluster<E> {
         self.features.reports.get(&store_id).map(|report| report.safe_ts)
     }
 
+    /// Whether a store's release sends health reports, which came with the fourth format.
+    pub(super) fn sends_health_reports(&self, store_id: u64) -> bool {
+        self.features.reports.get(&store_id).is_some_and(|report| report.format >= format::FOURTH)
+    }
+
     /// Records a store's report, and raises the cluster format if it was the last outdated member.
     ///
     /// # Errors

@@ -3,6 +3,9 @@
 mod browser;
 mod dashboard;
 
+use std::time::Duration;
+
+use proto::healthpb::StoreHealth;
 use proto::metapb::Region;
 use proto::pdpb::{QueryStats, RegionHeartbeatRequest, StoreHeartbeatRequest, StoreStats, TimeInterval};
 use serde_json::{Value, json};
@@ -45,7 +48,18 @@ async fn with_reports() -> TestScheduler {
     let report = RegionHeartbeatRequest { approximate_size: 64 << 20, approximate_keys: 7, ..heartbeat(region, 2) };
     let mut answers = client.region_heartbeat(tokio_stream::iter([report])).await.unwrap().into_inner();
     assert_eq!(answers.message().await.unwrap().unwrap().region_id, 1);
+    tokio::spawn(report_health(scheduler.scheduler_client().await));
     scheduler
+}
+
+/// Keeps the cluster healthy however long a test takes.
+async fn report_health(client: client::SchedulerClient) -> Result<(), client::Error> {
+    loop {
+        for (store_id, serving_regions) in [(1, vec![]), (2, vec![1, 2]), (3, vec![])] {
+            client.report_health(StoreHealth { store_id, serving_regions, ..Default::default() }).await?;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 #[tokio::test]
@@ -166,12 +180,32 @@ async fn metrics_count_the_regions_that_stopped_stores_affect() {
 }
 
 #[tokio::test]
-async fn the_silence_of_all_stores_counts_as_a_problem() {
+async fn every_view_shows_an_unfinished_restore_but_the_member_stays_ready() {
     let scheduler = with_reports().await;
-    scheduler.clock.set(1_100_000);
-    assert_eq!(get(&scheduler, "/status").await["cluster"]["problems"].as_array().unwrap().len(), 1);
+    let (client, marker) = (scheduler.scheduler_client().await, "/tinykv/restore/1");
+    client.etcd_put(marker.into(), "backup 3 in /backups".into()).await.unwrap();
+    let [problem] = &client.get_health().await.unwrap().problems[..] else { panic!("one problem was expected") };
+    assert!(problem.cause.contains("backup 3 in /backups") && problem.remedy.contains(marker), "{problem:?}");
+    assert_eq!(client.explain(0, 0).await.unwrap(), format!("{} {}", problem.cause, problem.remedy));
+    let shown = &get(&scheduler, "/status").await["cluster"]["problems"][0];
+    assert_eq!((&shown["what"], &shown["heals"]), (&json!(problem.cause), &json!(false)));
     let (_, text) = ask(&scheduler, "GET /metrics", "").await;
     assert!(text.contains("\ntinykv_scheduler_problems{for=\"people\"} 1\n"), "{text}");
+    assert!(text.contains("_health_problems{kind=\"restore-unfinished\",severity=\"warning\"} 1\n"), "{text}");
+    let (head, list) = ask(&scheduler, "GET /health/cluster", "").await;
+    assert!(head.contains(" 503 ") && list.contains("restore-unfinished"), "{head} {list}");
+    assert!(ask(&scheduler, "GET /ready", "").await.0.contains(" 200 "));
+
+    client.etcd_delete(marker.into()).await.unwrap();
+    assert_eq!(get(&scheduler, "/health/cluster").await, json!([]));
+}
+
+#[test]
+fn the_manual_lists_every_kind_of_problem() {
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operate/health.md")).unwrap();
+    for kind in scheduler::state::health::Kind::ALL {
+        assert!(page.contains(&format!("| `{}` |", kind.name())), "add {} to the table", kind.name());
+    }
 }
 
 /// Web sites can have a browser send requests to this port, if it runs on the same machine. They must neither change nor read anything.

@@ -3,6 +3,7 @@
 //! No socket and no clock: the cluster is the state machine with regions whose leaders obey (`obedient.rs`).
 
 mod any_order;
+mod availability;
 mod clients;
 mod health;
 mod leaders;

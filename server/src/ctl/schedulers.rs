@@ -1,5 +1,6 @@
 //! The schedulers themselves: who they are, and who has to go.
 
+use proto::healthpb::Problem;
 use proto::pdpb::Member;
 
 use super::{Cell, Ctl, Error, Output, Result, versions};
@@ -12,6 +13,7 @@ impl Ctl {
     pub async fn schedulers(&self) -> Result<Output> {
         let (members, leader) = self.scheduler.get_members().await?;
         let leader_id = leader.map_or(0, |leader| leader.member_id);
+        let health = self.scheduler.get_health().await.ok();
         let rows = members.iter().map(|member| {
             let leads = member.member_id == leader_id;
             let leads = Cell::new(if leads { "yes" } else { "" }, leads);
@@ -21,10 +23,18 @@ impl Ctl {
                 address(member).into(),
                 leads,
                 versions::cell(&member.git_hash),
+                health.as_ref().map_or_else(Cell::none, |health| state(member, &members, &health.problems).into()),
             ]
         });
         Ok(Output::list_with_headings(
-            [("id", "id"), ("name", "name"), ("address", "address"), ("leads", "leader"), ("version", "version")],
+            [
+                ("id", "id"),
+                ("name", "name"),
+                ("address", "address"),
+                ("leads", "leader"),
+                ("version", "version"),
+                ("state", "state"),
+            ],
             rows,
         ))
     }
@@ -45,6 +55,17 @@ impl Ctl {
         };
         self.scheduler.remove_scheduler(member.member_id).await?;
         Ok(Output::words(format!("removed scheduler {} at {}; its process will exit", member.name, address(member))))
+    }
+}
+
+fn state(member: &Member, members: &[Member], problems: &[Problem]) -> &'static str {
+    // Schedulers that keep the default name differ only in their addresses.
+    let has_namesake = members.iter().filter(|other| other.name == member.name).count() > 1;
+    let is_meant = |problem: &Problem| !has_namesake || problem.cause.contains(&format!("//{} ", address(member)));
+    match problems.iter().find(|problem| problem.scheduler == member.name && is_meant(problem)) {
+        None => "Up",
+        Some(problem) if problem.kind == "scheduler-unreachable" => "Unreachable",
+        Some(_) => "Unhealthy",
     }
 }
 

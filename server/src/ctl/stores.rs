@@ -35,17 +35,20 @@ struct Load {
 /// The loads by store id; `None` if the caller may not list all regions.
 type Loads = Option<BTreeMap<u64, Load>>;
 
+/// The scheduler's verdicts by store id; empty for an earlier release, or a certificate that is limited to keyspaces.
+type States = BTreeMap<u64, String>;
+
 impl Ctl {
     /// One line for each store.
     ///
     /// # Errors
     /// The scheduler.
     pub async fn stores(&self) -> Result<Output> {
-        let (loads, mut rows) = (self.loads().await?, Vec::new());
+        let (loads, states, mut rows) = (self.loads().await?, self.states().await, Vec::new());
         let now = self.scheduler.cluster_time().await?;
         for store in self.scheduler.get_all_stores().await? {
             let stats = self.scheduler.get_store_stats(store.id).await?;
-            rows.push(summary(&store, stats.as_ref(), &loads, now));
+            rows.push(summary(&store, stats.as_ref(), &loads, &states, now));
         }
         Ok(Output::list_with_headings(COLUMNS, rows))
     }
@@ -58,7 +61,8 @@ impl Ctl {
         let (store, stats) = (self.scheduler.get_store(id).await?, self.scheduler.get_store_stats(id).await?);
         let now = self.scheduler.cluster_time().await?;
         let headings = COLUMNS.into_iter().map(|(_, heading)| heading);
-        let mut facts: Vec<_> = headings.zip(summary(&store, stats.as_ref(), &self.loads().await?, now)).collect();
+        let mut facts: Vec<_> =
+            headings.zip(summary(&store, stats.as_ref(), &self.loads().await?, &self.states().await, now)).collect();
         let leadership = match store.leadership() {
             Leadership::Balanced => "balanced",
             Leadership::Evicted => "none",
@@ -75,6 +79,10 @@ impl Ctl {
             ("seconds since heartbeat", age(last_heartbeat(&store), now)),
         ]);
         Ok(Output::Facts(facts))
+    }
+
+    async fn states(&self) -> States {
+        self.scheduler.get_health().await.unwrap_or_default().store_states
     }
 
     async fn loads(&self) -> Result<Loads> {
@@ -97,12 +105,12 @@ impl Ctl {
 }
 
 /// The cells for [`COLUMNS`].
-fn summary(store: &Store, stats: Option<&StoreStats>, loads: &Loads, now: Duration) -> [Cell; 10] {
+fn summary(store: &Store, stats: Option<&StoreStats>, loads: &Loads, states: &States, now: Duration) -> [Cell; 10] {
     let load = loads.as_ref().map(|loads| loads.get(&store.id).copied().unwrap_or_default());
     let count = |field: fn(Load) -> u64| load.map_or_else(Cell::none, |load| field(load).into());
     [
         store.id.into(),
-        state_of(store, now).into(),
+        state_of(store, states, now).into(),
         store.address.as_str().into(),
         store.status_address.as_str().into(),
         Cell::ids(stats.into_iter().flat_map(|stats| stats.damaged_regions_id.iter().copied())),
@@ -122,13 +130,22 @@ fn labels(store: &Store) -> Cell {
 
 /// A running store sends heartbeats at the interval that it registered, and at once to a new scheduler leader. So a
 /// store without any heartbeat is disconnected too.
-fn state_of(store: &Store, now: Duration) -> &'static str {
-    let silence = Duration::from_secs(30).max(3 * Duration::from_millis(store.report_every_ms));
+fn state_of(store: &Store, states: &States, now: Duration) -> &'static str {
+    let is_connected = match states.get(&store.id) {
+        Some(state) => state == "Up" && store.last_heartbeat != 0,
+        None => !is_overdue(store, now),
+    };
     match StoreState::try_from(store.state) {
-        Ok(StoreState::Up) if now > last_heartbeat(store) + silence => "Disconnected",
+        Ok(StoreState::Up) if !is_connected => "Disconnected",
         Ok(state) => state.as_str_name(),
         Err(_) => "?",
     }
+}
+
+/// Judges a store by its last heartbeat, for want of the scheduler's verdict.
+pub(super) fn is_overdue(store: &Store, now: Duration) -> bool {
+    let silence = Duration::from_secs(30).max(3 * Duration::from_millis(store.report_every_ms));
+    now > last_heartbeat(store) + silence
 }
 
 fn last_heartbeat(store: &Store) -> Duration {
@@ -147,9 +164,17 @@ mod tests {
     #[test]
     fn only_a_store_with_a_recent_heartbeat_is_up() {
         let now = Duration::from_secs(1_000);
-        let state = |at: Duration| state_of(&Store { last_heartbeat: at.as_nanos() as i64, ..Store::default() }, now);
+        let state = |at: Duration| {
+            state_of(&Store { last_heartbeat: at.as_nanos() as i64, ..Store::default() }, &States::new(), now)
+        };
         assert_eq!(state(now), "Up");
         assert_eq!(state(now - Duration::from_secs(31)), "Disconnected");
         assert_eq!(state(Duration::ZERO), "Disconnected", "this scheduler leader has never heard from it");
+        let store = Store { id: 1, last_heartbeat: 1, ..Store::default() };
+        assert_eq!(
+            state_of(&store, &[(1, "Up".to_owned())].into(), now),
+            "Up",
+            "the scheduler's verdict needs no clock"
+        );
     }
 }

@@ -27,6 +27,7 @@
 //! | `snapshots` | a store that was away too long, or is killed while it catches up |
 //! | `members` | leaders are handed over, peers are removed and added under an official client |
 //! | `healing` | a store dies for good, another one comes, a third one is to leave, under load: every region keeps its replicas |
+//! | `health` | the problems and exit codes of `tinykv-ctl health` and `status` |
 //! | `turnover` | much of that at the same time, with 300 regions and a scheduler that is killed |
 //! | `splits` | regions are split under an official client that goes on |
 //! | `merges` | regions merge under a bank and a change feed |
@@ -71,6 +72,7 @@ mod forgotten_store;
 mod full_disk;
 mod garbage;
 mod healing;
+mod health;
 mod hostile_clients;
 mod identity;
 mod in_memory_locks;

@@ -1,6 +1,6 @@
 //! `/metrics`, in the text format of Prometheus. What happens is counted while it does; how the cluster is, is looked up for each answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::State;
 use axum::http::header;
@@ -14,9 +14,10 @@ use security::expiry::Expiry;
 use storage::Engine;
 use storage::mvcc::physical;
 
-use super::{REGIONS, Shared};
+use super::Shared;
 use crate::shell::node::Cluster;
-use crate::state::{Condition, GcCaller};
+use crate::state::GcCaller;
+use crate::state::health::{HealthProblem, Kind, Severity};
 
 /// What this process has done.
 pub(crate) struct Counters {
@@ -76,15 +77,12 @@ impl Moment {
 pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
     let (node, moment) = (&site.node, Moment::default());
     let now_ms = node.now_ms();
-    let unreachable = node.members().0.iter().filter(|member| !node.hears(member.member_id)).count();
-    let looked = node.with_cluster(|cluster| {
-        let mut condition = cluster.condition(REGIONS);
-        condition.problems.extend(cluster.silence(node.started_ms(), now_ms));
-        look(cluster, &condition, &moment);
-        add_problems(&condition, unreachable, &moment);
-        add_region_health(cluster, &condition, &moment);
+    let looked = node.with_health(|cluster, problems| {
+        let states = cluster.store_states();
+        look(cluster, &states, &moment);
+        add_problems(&problems, &moment);
+        add_region_health(cluster, &states, &problems, &moment);
         add_safe_points(cluster, now_ms, &moment);
-        Ok(())
     });
     let leads = looked.is_ok();
     let build = [(program::version(), 1)];
@@ -109,14 +107,14 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
 }
 
 /// The cluster in numbers.
-fn look<E: Engine>(cluster: &Cluster<E>, condition: &Condition, moment: &Moment) {
+fn look<E: Engine>(cluster: &Cluster<E>, states: &BTreeMap<u64, &str>, moment: &Moment) {
     let stores = || cluster.stores().iter().filter(|store| !store.is_tombstone());
     let of_stores = |name: &str, help: &str, number: &dyn Fn(u64) -> u64| {
         moment.add(name, help, "store", stores().map(|store| (store.meta.id, number(store.meta.id))));
     };
     let load = |id| cluster.regions().load_of(id);
     of_stores("tinykv_scheduler_store_up", "1 if the store's state is Up", &|id| {
-        u64::from(condition.stores.get(&id) == Some(&"Up"))
+        u64::from(states.get(&id) == Some(&"Up"))
     });
     of_stores("tinykv_scheduler_store_regions", "Regions with a replica on the store", &|id| {
         load(id).region_count as u64
@@ -143,28 +141,42 @@ fn look<E: Engine>(cluster: &Cluster<E>, condition: &Condition, moment: &Moment)
     moment.add_one("tinykv_scheduler_merges", "Running region merges", merges as u64);
 }
 
-/// The problems that the dashboard lists, which include each unreachable scheduler.
-fn add_problems(condition: &Condition, unreachable_schedulers: usize, moment: &Moment) {
-    let heals = |heals: bool| condition.problems.iter().filter(|problem| problem.heals == heals).count();
+/// Every kind has a series for every severity, so that a problem's end is a sample too.
+fn add_problems(problems: &[HealthProblem], moment: &Moment) {
+    let options = Opts::new("tinykv_scheduler_health_problems", "The problems that tinykv-ctl health lists");
+    let gauge = IntGaugeVec::new(options, &["kind", "severity"]).expect("invariant: metric names are constants");
+    for kind in Kind::ALL {
+        for severity in [Severity::Notice, Severity::Warning, Severity::Critical] {
+            let count = problems.iter().filter(|problem| (problem.kind, problem.severity) == (*kind, severity)).count();
+            gauge.with_label_values(&[kind.name(), severity.name()]).set(count as i64);
+        }
+    }
+    register(&moment.0, gauge);
+    let heals = |heals: bool| problems.iter().filter(|problem| problem.heals() == heals).count();
     moment.add(
         "tinykv_scheduler_problems",
         "Problems that need an administrator (people) or that the scheduler is repairing (scheduler)",
         "for",
-        [("people", (heals(false) + unreachable_schedulers) as u64), ("scheduler", heals(true) as u64)],
+        [("people", heals(false) as u64), ("scheduler", heals(true) as u64)],
     );
 }
 
-/// Visits every region, not only the first [`REGIONS`]: an alert must not miss the others.
-fn add_region_health<E: Engine>(cluster: &Cluster<E>, condition: &Condition, moment: &Moment) {
-    let is_live = |peer: &Peer| matches!(condition.stores.get(&peer.store_id), Some(&("Up" | "Offline")));
+/// Visits every region, not only the first [`super::REGIONS`]: an alert must not miss the others.
+fn add_region_health<E: Engine>(
+    cluster: &Cluster<E>,
+    states: &BTreeMap<u64, &str>,
+    problems: &[HealthProblem],
+    moment: &Moment,
+) {
+    let is_live = |peer: &Peer| matches!(states.get(&peer.store_id), Some(&("Up" | "Offline")));
+    let outages = problems.iter().filter(|problem| problem.kind.is_leaderless());
+    let named: BTreeSet<u64> = outages.flat_map(HealthProblem::regions).copied().collect();
     let wanted = cluster.config().max_peer_count as usize;
     let (mut leaderless, mut under_replicated) = (0, 0);
     for region in cluster.regions().iter() {
         let voters = || region.meta.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
         let live = voters().filter(|peer| is_live(peer)).count();
-        // A leader that has lost its quorum steps down without a heartbeat that would say so.
-        let is_led = region.leader.as_ref().is_some_and(is_live) && 2 * live > voters().count();
-        leaderless += u64::from(!is_led);
+        leaderless += u64::from(region.leader.is_none() || named.contains(&region.id()));
         under_replicated += u64::from(live < wanted);
     }
     moment.add_one("tinykv_scheduler_regions_leaderless", "Regions without a live leader or a quorum", leaderless);

@@ -7,6 +7,7 @@
 //! | `/why/region/ID`, `/why/store/ID` | why something moves, or does not, in words |
 //! | `/metrics` | for Prometheus ([`metrics`]) |
 //! | `/health`, `/ready` | probes; the server responds to them itself, also during the start |
+//! | `/health/cluster` | the probe of the whole cluster ([`problems`]) |
 //! | `/pd/api/v1/…` | what tools ask TiKV's own scheduler ([`pd_api`]) |
 //! | `/pd/api/v2/keyspaces` | PD's routes for keyspaces ([`keyspaces`]) |
 //!
@@ -21,6 +22,7 @@ mod label_rules;
 mod metrics;
 mod page;
 mod pd_api;
+mod problems;
 mod region_scan;
 mod resolved_ts;
 mod safe_points;
@@ -61,6 +63,7 @@ pub(crate) fn pages<E: Engine>(node: Arc<Node<E>>, security: Security) -> Routes
         .route("/", get(page::show))
         .route("/status", get(status::show::<E>))
         .route("/why/{what}/{id}", get(why::<E>))
+        .route("/health/cluster", get(problems::probe::<E>))
         .route("/metrics", get(metrics::show::<E>))
         .nest("/pd/api/v1", pd_api::routes().route("/gc/safepoint", get(safe_points::show::<E>)))
         .nest("/pd/api/v2/keyspaces", keyspaces::routes())

@@ -130,15 +130,15 @@ fn replication<E: Engine>(cluster: &Cluster<E>) -> Value {
 }
 
 fn stores<E: Engine>(cluster: &Cluster<E>) -> Value {
-    let condition = cluster.condition(0);
-    let name = |store: &StoreInfo| condition.stores.get(&store.meta.id).copied().unwrap_or_default();
+    let states = cluster.store_states();
+    let name = |store: &StoreInfo| states.get(&store.meta.id).copied().unwrap_or_default();
     let there = cluster.stores().iter().filter(|store| !store.is_tombstone());
     let stores: Vec<Value> = there.map(|info| store(cluster, info, name(info))).collect();
     json!({ "count": stores.len(), "stores": stores })
 }
 
 fn name<E: Engine>(cluster: &Cluster<E>, store_id: u64) -> &'static str {
-    cluster.condition(0).stores.get(&store_id).copied().unwrap_or_default()
+    cluster.store_states().get(&store_id).copied().unwrap_or_default()
 }
 
 fn store<E: Engine>(cluster: &Cluster<E>, info: &StoreInfo, state_name: &str) -> Value {

@@ -8,13 +8,15 @@ use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{self, OperatorStatus};
 use security::expiry::Expiry;
 use serde::Serialize;
+use serde_json::Value;
 use storage::Engine;
 use storage::hex::hex;
 
 use super::history::Load;
 use super::{REGIONS, Shared, Site};
 use crate::shell::node::Cluster;
-use crate::state::{Condition, Operator, Problem, RegionInfo, StoreInfo};
+use crate::state::health::{HealthProblem, Kind};
+use crate::state::{Operator, RegionInfo, StoreInfo};
 
 /// Operators that have ended and are told.
 const ENDED: usize = 40;
@@ -54,20 +56,15 @@ struct ClusterStatus {
     now_ms: u64,
     /// How many a region should have.
     replicas: u32,
-    problems: Vec<ProblemStatus>,
+    problems: Vec<Value>,
+    /// The regions that serve nothing according to `problems`.
+    unavailable_regions: Vec<u64>,
     stores: Vec<StoreStatus>,
     region_count: usize,
     /// In the order of their keys; only the first of very many.
     regions: Vec<RegionStatus>,
     /// Those that run, then those that have ended, the newest first.
     operators: Vec<OperatorInfo>,
-}
-
-#[derive(Serialize)]
-struct ProblemStatus {
-    what: String,
-    remedy: String,
-    heals: bool,
 }
 
 #[derive(Serialize)]
@@ -123,7 +120,7 @@ struct OperatorInfo {
 pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Json<Status> {
     let node = &site.node;
     let now_ms = node.now_ms();
-    let mut cluster = node.with_cluster(|cluster| Ok(cluster_status(cluster, &site, now_ms))).ok();
+    let cluster = node.with_health(|cluster, problems| cluster_status(cluster, &problems, &site, now_ms)).ok();
     let (members, leader) = node.members();
     let leader_id = leader.map_or(0, |leader| leader.member_id);
     let scheduler = |member: pdpb::Member| Scheduler {
@@ -134,9 +131,6 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Json<Status> {
         version: member.git_hash,
     };
     let schedulers: Vec<Scheduler> = members.into_iter().map(scheduler).collect();
-    if let Some(cluster) = &mut cluster {
-        cluster.problems.splice(0..0, schedulers.iter().filter(|scheduler| !scheduler.answers).map(silent));
-    }
     Json(Status {
         name: node.own.name.clone(),
         member_id: node.own.member_id,
@@ -151,12 +145,12 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Json<Status> {
     })
 }
 
-fn silent(Scheduler { name, url, .. }: &Scheduler) -> ProblemStatus {
-    ProblemStatus {
-        what: format!("Scheduler {name} at {url} is unreachable."),
-        remedy: format!("Restart it, or remove it permanently: tinykv-ctl scheduler member remove {name}"),
-        heals: false,
-    }
+/// A problem with the fields `what` and `heals`, which are released.
+fn problem_status(problem: &HealthProblem) -> Value {
+    let mut status = super::problems::to_json(problem);
+    status["what"] = problem.cause.as_str().into();
+    status["heals"] = problem.heals().into();
+    status
 }
 
 /// Where a scheduler's pages are.
@@ -164,14 +158,20 @@ pub(super) fn url(member: &pdpb::Member) -> &str {
     member.client_urls.first().map_or("", String::as_str)
 }
 
-fn cluster_status<E: Engine>(cluster: &Cluster<E>, site: &Site<E>, now_ms: u64) -> ClusterStatus {
-    let Condition { stores, problems } = cluster.condition(REGIONS);
-    let problem = |Problem { what, remedy, heals }| ProblemStatus { what, remedy, heals };
+fn cluster_status<E: Engine>(
+    cluster: &Cluster<E>,
+    problems: &[HealthProblem],
+    site: &Site<E>,
+    now_ms: u64,
+) -> ClusterStatus {
+    let stores = cluster.store_states();
+    let outages = problems.iter().filter(|problem| problem.kind.is_leaderless() || problem.kind == Kind::RegionClosed);
     let all = cluster.stores().iter().filter(|store| !store.is_tombstone());
     ClusterStatus {
         now_ms,
         replicas: cluster.config().max_peer_count,
-        problems: cluster.silence(site.node.started_ms(), now_ms).into_iter().chain(problems).map(problem).collect(),
+        problems: problems.iter().map(problem_status).collect(),
+        unavailable_regions: outages.flat_map(|problem| problem.regions().iter().take(REGIONS)).copied().collect(),
         stores: all.map(|store| store_status(store, &stores, site.node.history.of(store.meta.id))).collect(),
         region_count: cluster.regions().len(),
         regions: cluster.regions().iter().take(REGIONS).map(|region| region_status(cluster, region)).collect(),

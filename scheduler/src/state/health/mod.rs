@@ -77,12 +77,13 @@ fn unreachable_scheduler(member: &Member) -> HealthProblem {
     )
 }
 
-fn corrupted_scheduler(Member { name, .. }: &Member) -> HealthProblem {
+fn corrupted_scheduler(member: &Member) -> HealthProblem {
+    let (name, url) = (&member.name, member.client_urls.first().map_or("", String::as_str));
     HealthProblem::new(
         Kind::SchedulerCorrupted,
         Severity::Warning,
         Subject::Scheduler(name.clone()),
-        format!("Scheduler {name} cannot read its state and cannot lead."),
+        format!("Scheduler {name} at {url} cannot read its state and cannot lead."),
         "Stop it, move its data directory aside, and start it with --join.",
     )
 }

@@ -44,6 +44,12 @@ struct Contact {
     age_ms: u64,
 }
 
+impl Contact {
+    fn has_new_heartbeat(&self, store: &StoreInfo) -> bool {
+        self.report.is_none() && self.heartbeat_ms != store.last_heartbeat_ms
+    }
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Monitor {
@@ -63,16 +69,6 @@ impl Monitor {
     /// The regions that had a symptom when a tick last visited them.
     pub(in crate::state) fn suspects(&self) -> impl Iterator<Item = u64> {
         self.suspects.keys().copied()
-    }
-
-    /// How long a store has been silent, if its report is overdue.
-    pub(in crate::state) fn overdue_ms(&self, store: &StoreInfo) -> Option<u64> {
-        let contact = self.contacts.get(&store.meta.id)?;
-        let is_overdue = match contact.report {
-            Some(_) => contact.age_ms >= GRACE_MS,
-            None => contact.age_ms >= store.longest_silence_ms() && contact.heartbeat_ms == store.last_heartbeat_ms,
-        };
-        is_overdue.then_some(contact.age_ms)
     }
 }
 
@@ -102,9 +98,8 @@ impl<E: Engine> Cluster<E> {
         self.monitor.now_ms += TICK_MS;
         for store in self.stores.iter() {
             let contact = self.monitor.contacts.entry(store.meta.id).or_default();
-            let has_new_heartbeat = contact.report.is_none() && contact.heartbeat_ms != store.last_heartbeat_ms;
+            contact.age_ms = if contact.has_new_heartbeat(store) { 0 } else { contact.age_ms + TICK_MS };
             contact.heartbeat_ms = store.last_heartbeat_ms;
-            contact.age_ms = if has_new_heartbeat { 0 } else { contact.age_ms + TICK_MS };
         }
         let mut regions = self.regions.from_id(self.monitor.next_region);
         for region in regions.by_ref().take(REGIONS_PER_TICK) {
@@ -118,10 +113,17 @@ impl<E: Engine> Cluster<E> {
         self.monitor.suspects.retain(|id, _| self.regions.get(*id).is_some());
     }
 
+    /// How long a store has been silent, if its report is overdue.
+    pub(in crate::state) fn overdue_ms(&self, store: &StoreInfo) -> Option<u64> {
+        let contact = self.monitor.contacts.get(&store.meta.id)?;
+        let limit_ms = if self.sends_health_reports(store.meta.id) { GRACE_MS } else { store.longest_silence_ms() };
+        (contact.age_ms >= limit_ms && !contact.has_new_heartbeat(store)).then_some(contact.age_ms)
+    }
+
     /// Whether a store runs and reaches this scheduler.
     pub(in crate::state) fn is_reporting(&self, store_id: u64) -> bool {
         self.stores.get_live(store_id).is_ok_and(|store| {
-            !store.is_silent() && !store.is_down(self.max_down_ms()) && self.monitor.overdue_ms(store).is_none()
+            !store.is_silent() && !store.is_down(self.max_down_ms()) && self.overdue_ms(store).is_none()
         })
     }
 
@@ -149,7 +151,7 @@ impl<E: Engine> Cluster<E> {
     /// A leader whose store sends no health reports is assumed to serve while a quorum of the stores runs.
     fn is_led_by_earlier_release(&self, region: &RegionInfo) -> bool {
         region.leader.is_some_and(|leader| {
-            self.monitor.contacts.get(&leader.store_id).is_none_or(|contact| contact.report.is_none())
+            !self.sends_health_reports(leader.store_id)
                 && self.is_reporting(leader.store_id)
                 && region.has_majority(|store_id| self.is_reporting(store_id))
         })

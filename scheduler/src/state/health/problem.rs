@@ -47,7 +47,6 @@ kinds! {
     HungDisk "hung-disk" "A disk does not complete writes.",
     UnusedLabel "unused-label" "A label has no effect on placement.",
     ReplicaCorrupted "replica-corrupted" "A store has replicas that it cannot read.",
-    ReplicaMismatch "replica-mismatch" "Replicas hold different data at one applied index.",
 
     RegionLost "region-lost" "All replicas were on removed stores.",
     RegionNoQuorum "region-no-quorum" "Most voters are on stores that do not report.",

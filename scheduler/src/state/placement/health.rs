@@ -49,7 +49,7 @@ impl From<HealthProblem> for Problem {
 }
 
 impl<E: Engine> Cluster<E> {
-    /// [`Cluster::store_states`], and [`Cluster::problems`] as text. Inspects the placement of the first `regions` regions.
+    /// The store states, and [`Cluster::problems`] as text. Inspects the placement of the first `regions` regions.
     pub fn condition(&self, regions: usize) -> Condition {
         let mut problems: Vec<Problem> = self.problems_within(regions).into_iter().map(Problem::from).collect();
         problems.sort_by_key(|problem| problem.heals);
@@ -82,7 +82,7 @@ impl<E: Engine> Cluster<E> {
         let mut problems = self.region_problems(&view, regions);
         let live = self.stores.iter().filter(|store| !store.is_tombstone());
         // `None` is the minimum, so this is empty unless every store is overdue.
-        problems.extend(live.map(|store| self.monitor.overdue_ms(store)).min().flatten().map(all_stores_silent));
+        problems.extend(live.map(|store| self.overdue_ms(store)).min().flatten().map(all_stores_silent));
         problems.extend(self.stores.iter().flat_map(|store| self.problems_of(&view, store)));
         problems.extend(self.regions.stores().into_iter().filter(|id| self.stores.get(*id).is_err()).map(|id| {
             HealthProblem::new(
@@ -182,7 +182,7 @@ impl<E: Engine> Cluster<E> {
         match self.shown_health(view, id) {
             Health::Up | Health::Gone => None,
             Health::Silent => {
-                let silent = self.monitor.overdue_ms(store).unwrap_or_default().max(store.silent_ms()) / 1000;
+                let silent = self.overdue_ms(store).unwrap_or_default().max(store.silent_ms()) / 1000;
                 let limit = store.patience_ms(self.max_down_ms()) / 1000;
                 let cause = format!("Store {id} at {address} is disconnected. Its last heartbeat was {silent} s ago.");
                 let rebuild = format!("After {limit} s without a heartbeat, its replicas are rebuilt on other stores.");

@@ -3,6 +3,7 @@
 use proto::keyspace::{Mode, marked_version};
 use proto::metapb::{Region, Store, StoreLabel};
 use proto::operatorpb::{AddOperatorRequest, OperatorKind};
+use proto::pdpb::{StoreHeartbeatRequest, StoreStats};
 use serde_json::json;
 
 use super::browser::Browser;
@@ -225,4 +226,32 @@ async fn versions_are_shown_and_a_mix_is_pointed_out() {
         client.put_store(Store { git_hash: own.into(), ..store(id) }).await.unwrap();
     }
     browser.expect("$('#versions').hidden");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_region_without_a_quorum_loses_the_colour_of_its_running_leader() {
+    let scheduler = with_reports().await;
+    let Some(browser) = &mut open(&scheduler, "#region=1") else { return };
+    // Store 2's colour, #e69f00, as an opaque little-endian pixel.
+    let pixels = "$('#cells').getContext('2d').getImageData(0, 0, $('#cells').width, $('#cells').height).data.buffer";
+    let shows_leader = format!("new Uint32Array({pixels}).includes(0xff009fe6)");
+    browser.expect(&shows_leader);
+    for store_id in [1, 3] {
+        let stats = Some(StoreStats { store_id, is_stopping: true, ..Default::default() });
+        scheduler.client().await.store_heartbeat(StoreHeartbeatRequest { header: header(), stats }).await.unwrap();
+    }
+    browser.expect(&format!("!{shows_leader}"));
+    browser.expect_text("#verdict", "2 regions unavailable");
+    browser.expect_text("#stores article:nth-child(2)", "leads 0 of 2 regions");
+    browser.expect_text("#picked", "last on store 2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_browser_that_reaches_only_a_follower_is_told_the_leader() {
+    let scheduler = with_reports().await;
+    let Some(browser) = &mut open(&scheduler, "") else { return };
+    let follower = json!({ "schedulers": [{ "name": "s2", "url": "http://s2.invalid", "leads": true }] });
+    let status = "{ status: url.startsWith(location.origin) ? 200 : 502 }";
+    browser.evaluate(&format!("void (fetch = async url => new Response('{follower}', {status}))"));
+    browser.expect_text("#verdict", "cannot reach the scheduler leader, s2 at http://s2.invalid");
 }

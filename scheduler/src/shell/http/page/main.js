@@ -26,6 +26,8 @@ const span = ms => ms < 60_000 ? `${Math.max(0, Math.round(ms / 1000))} s` : ms 
 // ---- who knows the cluster ----
 
 let leading = location.origin, schedulers = [location.origin];
+/** The leader that a follower named in the last round of requests. */
+let namedLeader;
 
 async function get(url) {
   try {
@@ -39,12 +41,14 @@ async function get(url) {
 /** Asks the scheduler that has led last, then all others: one of them may have taken over. */
 async function ask() {
   const urls = [leading, location.origin, ...schedulers];
+  namedLeader = undefined;
   for (let at = 0; at < urls.length; at++) {
     if (urls.indexOf(urls[at]) < at) continue;
     const answer = await get(`${urls[at]}/status`);
     if (answer === null) continue;
     const status = JSON.parse(answer);
     schedulers = status.schedulers.map(scheduler => scheduler.url);
+    namedLeader ??= status.schedulers.find(scheduler => scheduler.leads);
     urls.push(...schedulers);
     if (status.cluster) {
       leading = urls[at];
@@ -60,9 +64,14 @@ async function look() {
   // A click is lost if its element is replaced while the button is down.
   if (status && isLive() && !document.querySelector('#stores :active, #work li:active')) {
     cluster = status.cluster;
+    const unavailable = new Set(cluster.unavailable_regions);
+    cluster.regions.forEach(region => region.unavailable = unavailable.has(region.id));
     show(status);
   } else if (status === null && isLive()) {
-    verdict('wrong', cluster ? 'No scheduler leader is reachable. Showing the last known state.' : 'No scheduler leader is reachable: a majority of the schedulers must be running.');
+    const cause = namedLeader
+      ? `This browser cannot reach the scheduler leader, ${namedLeader.name} at ${namedLeader.url}: open its dashboard.`
+      : 'No scheduler leader is reachable: a majority of the schedulers must be running.';
+    verdict('wrong', cluster ? `${cause} Showing the last known state.` : cause);
     document.body.classList.add('stale');
   }
   setTimeout(look, 1000);
@@ -79,7 +88,9 @@ function verdict(how, told) {
 function show(status) {
   document.body.classList.remove('stale');
   const wrong = cluster.problems.filter(problem => !problem.heals).length, regions = many(cluster.region_count, 'region');
-  if (wrong) verdict('wrong', `${many(wrong, 'problem')} ${wrong === 1 ? 'needs' : 'need'} attention`);
+  const unavailable = cluster.unavailable_regions?.length;
+  if (unavailable) verdict('wrong', `${many(unavailable, 'region')} unavailable`);
+  else if (wrong) verdict('wrong', `${many(wrong, 'problem')} ${wrong === 1 ? 'needs' : 'need'} attention`);
   else if (cluster.problems.length) verdict('heals', 'The scheduler is repairing the cluster');
   else verdict('well', `${regions} on ${many(cluster.stores.length, 'store')}, all healthy`);
   fill('schedulers', ...status.schedulers.map(({ name, leads, answers, url, version }) =>
@@ -118,7 +129,7 @@ function showKeyspaces() {
 const held = store => cluster.regions.filter(region => region.stores.includes(store.id));
 
 function head(store) {
-  const regions = held(store), leads = regions.filter(region => region.leader === store.id).length;
+  const regions = held(store), leads = regions.filter(region => region.leader === store.id && !region.unavailable).length;
   const away = !answers(store), states = { Disconnected: 'disconnected', Down: 'down', Offline: 'being removed' };
   const article = el('article', { className: `${away ? 'wrong' : ''} ${picked.store === store.id ? 'picked' : ''}`, onclick: () => pick({ store: store.id }) },
     el('h3', {}, `Store ${store.id}`),
@@ -170,7 +181,7 @@ async function showPicked() {
   const facts = region
     ? [...(region.keyspace ? [['keyspace', `${region.keyspace}, ${kindOf(region)} keys`]] : []),
       ['range', rangeText(region)], ['size', `${size(region.mib)}, about ${many(region.keys, 'key')}`],
-      ['leader', region.leader ? `store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
+      ['leader', region.leader ? `${region.unavailable ? 'not serving; last on ' : ''}store ${region.leader}` : 'none'], ['replicas', `on ${region.stores.length === 1 ? 'store' : 'stores'} ${region.stores.join(', ')}`], ['epoch', `conf_ver ${region.conf_ver}, version ${region.version}`]]
     : [['address', store.address], ['status port', store.status_address || '–'], ['disk', `${size(store.available / 1024 ** 2)} of ${size(store.capacity / 1024 ** 2)} free`],
       ['version', versionText(store.version)], ['labels', Object.entries(store.labels ?? {}).map(label => label.join('=')).join(', ') || '–']];
   const asked = picked, list = facts.flatMap(([name, fact]) => [el('dt', {}, name), el('dd', {}, fact)]);

@@ -20,6 +20,7 @@ function colourOf(store) {
 }
 
 const answers = store => store !== undefined && (store.state === 'Up' || store.state === 'Offline');
+const serves = (region, stores) => !region.unavailable && answers(stores.get(region.leader));
 
 /** Places all cells for a cluster, in columns that are as wide as the heads above them. */
 function place(cluster) {
@@ -40,7 +41,7 @@ function place(cluster) {
   cluster.stores.forEach((store, at) => {
     const held = columns.get(store.id);
     // First what nobody leads, then what this store does, then one store after the other; within these in the order of keys.
-    const rank = region => !answers(stores.get(region.leader)) ? -2 : region.leader === store.id ? -1 : coloured.indexOf(region.leader);
+    const rank = region => !serves(region, stores) ? -2 : region.leader === store.id ? -1 : coloured.indexOf(region.leader);
     held.sort((a, b) => rank(a) - rank(b));
     const head = heads[at], room = { x: head.offsetLeft, y: 0, width: head.offsetWidth, height: height * weights.get(store.id) / fullest };
     cut(held.map(weight), room).forEach((cell, place) => next.push({ ...cell, ...appearance(held[place], store, stores) }));
@@ -51,7 +52,7 @@ function place(cluster) {
 /** What a replica looks like, and what is told of it. */
 function appearance(region, store, stores) {
   const key = `${store.id}:${region.id}`, leads = region.leader === store.id;
-  const is = !answers(store) ? 'away' : !answers(stores.get(region.leader)) ? 'lost'
+  const is = !answers(store) ? 'away' : !serves(region, stores) ? 'lost'
     : region.unready.includes(store.id) ? 'striped' : leads ? 'full' : 'pale';
   return { key, region: region.id, is, colour: colourOf(region.leader) };
 }

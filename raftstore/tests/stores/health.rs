@@ -1,0 +1,58 @@
+//! A store's health report confirms only the regions that serve.
+
+use proto::eraftpb::MessageType;
+use raftstore::{Config, Router, health::HealthReporter, store::Layout};
+use storage::MemEngine;
+
+use crate::common::{Cluster, put};
+
+/// A cluster, the store that leads its first region, and that store's router.
+fn cluster() -> (Cluster, u64, Router<MemEngine>) {
+    let config = Config { hibernate_ticks: 20, store_heartbeat_ticks: 10, ..Config::default() };
+    let mut cluster = Cluster::with_config(Layout::default(), config);
+    let leader = cluster.elect(None);
+    let router = cluster.store(leader).parts.as_ref().unwrap().router.clone();
+    (cluster, leader, router)
+}
+
+#[test]
+fn a_hibernating_leader_is_confirmed_only_while_it_has_a_quorum() {
+    let (mut cluster, leader, router) = cluster();
+    let (id, mut reporter) = (cluster.regions[0].id, HealthReporter::new(leader));
+    cluster.tick(400);
+    for (follower, has_quorum) in (1..=3).filter(|store| *store != leader).zip([true, false]) {
+        cluster.crash(follower, 0);
+        cluster.tick(50);
+        assert!(router.statuses().iter().any(|status| status.region.id == id && status.asleep));
+        assert_eq!(reporter.report(&router).serving_regions.contains(&id), has_quorum);
+    }
+}
+
+#[test]
+fn a_leader_with_pending_entries_is_confirmed_only_while_it_advances() {
+    let (mut cluster, leader, router) = cluster();
+    let (id, mut reporter) = (cluster.regions[0].id, HealthReporter::new(leader));
+    let mut is_confirmed = |cluster: &mut Cluster| {
+        cluster.tick(20);
+        reporter.report(&router).serving_regions.contains(&id)
+    };
+    assert!(is_confirmed(&mut cluster));
+    cluster.must_put("a", "1");
+    cluster.lost = Box::new(|it| it.message.as_ref().is_some_and(|inner| inner.msg_type() == MessageType::MsgAppend));
+    let _pending = cluster.write(cluster.header(leader), vec![put("a", "2")]);
+    assert!(is_confirmed(&mut cluster), "the first write was applied since the last report");
+    assert!(!is_confirmed(&mut cluster));
+    cluster.lost = Box::new(|_| false);
+    assert!(is_confirmed(&mut cluster));
+}
+
+#[test]
+fn a_leader_without_disk_space_reports_its_region_as_read_only() {
+    let (mut cluster, leader, router) = cluster();
+    let (id, mut reporter) = (cluster.regions[0].id, HealthReporter::new(leader));
+    cluster.tick(2);
+    for (free_bytes, is_read_only) in [(1 << 29, true), (1 << 40, false)] {
+        router.disk().report(free_bytes, 1 << 30);
+        assert_eq!(reporter.report(&router).read_only_regions.contains(&id), is_read_only);
+    }
+}

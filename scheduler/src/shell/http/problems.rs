@@ -1,0 +1,34 @@
+//! The cluster's problems as JSON, and `/health/cluster`, the probe for external monitors.
+//!
+//! Invariant: a member's own `/health` and `/ready` do not depend on this list, so that a supervisor never restarts a
+//! healthy member because another one is sick.
+
+use axum::Json;
+use axum::extract::{OriginalUri, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde_json::{Value, json};
+use storage::Engine;
+
+use super::{REGIONS, Shared, failure};
+use crate::state::health::{HealthProblem, Severity, Subject};
+
+pub(super) async fn probe<E: Engine>(State(site): Shared<E>, OriginalUri(uri): OriginalUri) -> Response {
+    let response = site.node.with_health(|_, problems| {
+        let is_healthy = problems.iter().all(|problem| problem.severity == Severity::Notice);
+        let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        (status, Json(problems.iter().map(to_json).collect::<Value>()))
+    });
+    response.map_or_else(|error| failure(&site.node, &uri, error), IntoResponse::into_response)
+}
+
+/// The form that `tinykv-ctl --json health` prints too.
+pub(super) fn to_json(HealthProblem { kind, severity, subject, cause, remedy }: &HealthProblem) -> Value {
+    let subject = match subject {
+        Subject::Cluster => json!({}),
+        Subject::Store(id) => json!({ "store": id }),
+        Subject::Scheduler(name) => json!({ "scheduler": name }),
+        Subject::Regions(ids) => json!({ "regions": &ids[..ids.len().min(REGIONS)] }),
+    };
+    json!({ "kind": kind.name(), "severity": severity.name(), "subject": subject, "cause": cause, "remedy": remedy })
+}

@@ -1,0 +1,170 @@
+//! `health`, and the problems in `status`.
+//!
+//! The scheduler leader computes the problems. The tool adds only what no leader can report: that there is none, or
+//! that it is of an earlier release. Invariant: a cluster whose health is unknown is not reported as healthy.
+
+use std::cmp::Reverse;
+
+use proto::healthpb::{Problem, Severity};
+use proto::metapb::{PeerRole, Region};
+use serde_json::{Value, json};
+
+use super::stores::is_overdue;
+use super::{Cell, Ctl, Error, Output, Result};
+
+/// The kind of problem which says that the list is incomplete.
+const UNKNOWN: &str = "health-unknown";
+
+/// A cluster's problems, the most severe first.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HealthReport(Vec<Problem>);
+
+impl HealthReport {
+    fn new(mut problems: Vec<Problem>) -> Self {
+        problems.sort_by_key(|problem| Reverse((problem.severity() == Severity::Critical, needs_operator(problem))));
+        Self(problems)
+    }
+
+    /// The report on a cluster that could not be asked.
+    pub fn of_error(error: &Error) -> Self {
+        Self(vec![match error {
+            Error::Scheduler(cause) if cause.is_retryable() => problem(
+                "no-scheduler-leader",
+                Severity::Critical,
+                format!("No scheduler leader responds ({cause})."),
+                "Check --scheduler and the certificates, and start a majority of the schedulers.",
+            ),
+            _ => problem(
+                UNKNOWN,
+                Severity::Warning,
+                format!("The cluster's health cannot be read ({error})."),
+                "Check --scheduler, the certificates and the scheduler's log.",
+            ),
+        }])
+    }
+
+    /// Whether no problem needs an operator.
+    pub fn is_healthy(&self) -> bool {
+        !self.0.iter().any(needs_operator)
+    }
+
+    /// Whether some data is unavailable or wrong.
+    pub fn is_critical(&self) -> bool {
+        self.0.iter().any(|problem| problem.severity() == Severity::Critical)
+    }
+
+    /// The list for programs.
+    pub fn to_list(&self) -> Output {
+        let row = |problem: &Problem| {
+            let [kind, severity, cause, remedy] =
+                [problem.kind.as_str(), severity(problem), &problem.cause, &problem.remedy].map(Cell::from);
+            [kind, severity, Cell::new(subject(problem).to_string(), subject(problem)), cause, remedy]
+        };
+        Output::list(["kind", "severity", "subject", "cause", "remedy"], self.0.iter().map(row))
+    }
+
+    /// Two lines for each problem. As JSON, it has the problems as one `message`, and as a `list`.
+    pub fn to_words(&self) -> Output {
+        let joined = |line: fn(&Problem) -> String| self.0.iter().map(line).collect::<Vec<_>>().join("\n");
+        let text =
+            joined(|it| format!("{} {}: {}\n  {}", severity(it), it.kind, it.cause, it.remedy).trim_end().into());
+        let message = joined(|it| format!("{} {}", it.cause, it.remedy).trim_end().into());
+        let facts = vec![("message", message.into()), ("list", Cell::new("", json!(self.to_list())))];
+        Output::Words(if self.0.is_empty() { "healthy: no problems".to_owned() } else { text }, facts)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Ctl {
+    /// The cluster's problems. A failure to read them is itself a problem.
+    pub async fn health(&self) -> HealthReport {
+        let problems = match self.scheduler.get_health().await {
+            Ok(response) => Ok(response.problems),
+            Err(client::Error::Status { code: tonic::Code::Unimplemented, .. }) => self.earlier_problems().await,
+            Err(error) => Err(error.into()),
+        };
+        problems.map_or_else(|error| HealthReport::of_error(&error), HealthReport::new)
+    }
+
+    /// What can be learned from a scheduler leader without the health service.
+    async fn earlier_problems(&self) -> Result<Vec<Problem>> {
+        let cause = "The scheduler leader runs an earlier release, which does not report all problems.";
+        let remedy = "Upgrade all members. The newer features are off until then.";
+        let mut problems = vec![problem(UNKNOWN, Severity::Warning, cause, remedy)];
+        // The first releases reject this request, and all do without an operator's certificate.
+        let text = self.scheduler.explain(0, 0).await.unwrap_or_default();
+        problems.extend(text.lines().map(|line| problem("unclassified", Severity::Warning, line, "")));
+        if self.scheduler.is_bootstrapped().await? {
+            let stores = self.scheduler.get_all_stores().await?;
+            let live: Vec<u64> = stores.iter().filter(|store| !is_overdue(store)).map(|store| store.id).collect();
+            let regions = self.scan_regions(b"", b"").await?.into_iter().filter_map(|known| known.region);
+            problems.extend(missing_quorums(regions, &live));
+        }
+        Ok(problems)
+    }
+}
+
+fn missing_quorums(regions: impl Iterator<Item = Region>, live_stores: &[u64]) -> Option<Problem> {
+    let lacks_quorum = |region: &Region| {
+        let voters = || region.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
+        2 * voters().filter(|peer| live_stores.contains(&peer.store_id)).count() <= voters().count()
+    };
+    let region_ids: Vec<u64> = regions.filter(lacks_quorum).map(|region| region.id).collect();
+    let cause = format!("Regions without a quorum of connected stores: {}.", region_ids.len());
+    let found = problem("region-no-quorum", Severity::Critical, cause, "Restart the disconnected stores.");
+    (!region_ids.is_empty()).then_some(Problem { region_ids, ..found })
+}
+
+fn problem(kind: &str, severity: Severity, cause: impl Into<String>, remedy: impl Into<String>) -> Problem {
+    let (cause, remedy) = (cause.into(), remedy.into());
+    Problem { kind: kind.to_owned(), severity: severity.into(), cause, remedy, ..Default::default() }
+}
+
+fn needs_operator(problem: &Problem) -> bool {
+    problem.severity() != Severity::Notice
+}
+
+fn severity(problem: &Problem) -> &'static str {
+    match problem.severity() {
+        Severity::Notice => "notice",
+        Severity::Warning => "warning",
+        Severity::Critical => "critical",
+    }
+}
+
+fn subject(problem: &Problem) -> Value {
+    match problem {
+        Problem { store_id: id @ 1.., .. } => json!({ "store": id }),
+        Problem { scheduler, .. } if !scheduler.is_empty() => json!({ "scheduler": scheduler }),
+        Problem { region_ids, .. } if !region_ids.is_empty() => json!({ "regions": region_ids }),
+        _ => json!({}),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::metapb::Peer;
+
+    use super::*;
+
+    #[test]
+    fn only_notices_leave_a_cluster_healthy() {
+        let verdict = |severity: i32| {
+            let report = HealthReport::new(vec![Problem { severity, ..Default::default() }]);
+            (report.is_healthy(), report.is_critical())
+        };
+        let severities = [Severity::Notice.into(), Severity::Warning.into(), Severity::Critical.into(), 99];
+        assert_eq!(severities.map(verdict), [(true, false), (false, false), (false, true), (false, false)]);
+    }
+
+    #[test]
+    fn under_an_earlier_scheduler_the_tool_finds_missing_quorums() {
+        let peer = |store_id| Peer { store_id, role: i32::from(store_id == 4), ..Default::default() };
+        let region = Region { id: 7, peers: (1..=4).map(peer).collect(), ..Default::default() };
+        let named = |live: &[u64]| missing_quorums([region.clone()].into_iter(), live).map(|it| it.region_ids);
+        assert_eq!((named(&[1, 2]), named(&[1, 4])), (None, Some(vec![7])), "store 4 has a learner");
+    }
+}

@@ -1,0 +1,51 @@
+//! `tinykv-ctl health` and `status` while members die and return.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::cluster::wait::wait_until;
+use crate::cluster::{Cluster, Options};
+use crate::splits::{ctl, look};
+
+/// Waits until `health` lists exactly these kinds, and checks its exit code.
+async fn wait_for_problems(cluster: &Cluster, kinds: &[&str]) -> Vec<Value> {
+    wait_until(&format!("the problems {kinds:?}"), Duration::from_secs(60), || async {
+        let output = ctl(cluster, &["--json", "health"]);
+        let problems: Vec<Value> = serde_json::from_slice(&output.stdout).expect("a list");
+        if !problems.iter().filter_map(|problem| problem["kind"].as_str()).eq(kinds.iter().copied()) {
+            return Err(format!("{problems:?}"));
+        }
+        assert_eq!(output.status.code(), Some(i32::from(!kinds.is_empty())), "{output:?}");
+        Ok(problems)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_schedulers_and_lost_quorums_decide_the_exit_codes() {
+    let mut cluster = Cluster::start_with(Options { schedulers: 3, ..Options::default() }).await;
+    wait_for_problems(&cluster, &[]).await;
+
+    let follower = (cluster.leading_scheduler().await + 1) % 3;
+    cluster.kill_scheduler_number(follower);
+    let problems = wait_for_problems(&cluster, &["scheduler-unreachable"]).await;
+    assert_eq!(look(&cluster, &["status"])["problems"]["list"], json!(problems), "a warning does not fail `status`");
+    let members = look(&cluster, &["scheduler", "member", "list"]);
+    let dead = members.as_array().expect("a list").iter().find(|member| member["state"] == "Unreachable");
+    assert_eq!(dead.expect("a dead member")["address"], cluster.scheduler_addrs()[follower]);
+    cluster.start_scheduler_number(follower).await;
+
+    (1..3).for_each(|number| cluster.kill_store(number));
+    wait_for_problems(&cluster, &["region-no-quorum", "store-disconnected", "store-disconnected"]).await;
+    let output = ctl(&cluster, &["--json", "status"]);
+    let status: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(output.status.code(), Some(1), "{status}");
+    assert!(status["problems"]["message"].as_str().expect("text").contains("without a quorum"), "{status}");
+    assert_eq!(status["stores"].to_string().matches("Disconnected").count(), 2, "{status}");
+
+    (1..3).for_each(|number| cluster.start_store(number));
+    wait_for_problems(&cluster, &[]).await;
+    (0..2).for_each(|number| cluster.kill_scheduler_number(number));
+    wait_for_problems(&cluster, &["no-scheduler-leader"]).await;
+}
