@@ -49,6 +49,12 @@ impl SchedulerClient {
         self.read_etcd_pages().await
     }
 
+    /// The values of the first 1024 etcd keys in `[key, range_end)`.
+    pub async fn etcd_values(&self, key: Bytes, range_end: Bytes) -> Result<Vec<Bytes>> {
+        let page = self.etcd_range(RangeRequest { key, range_end, limit: PAGE, ..Default::default() }).await?;
+        Ok(page.kvs.into_iter().map(|found| found.value).collect())
+    }
+
     /// The value of an etcd key.
     pub async fn etcd_get(&self, key: Bytes) -> Result<Option<Bytes>> {
         Ok(self.etcd_range(RangeRequest { key, ..Default::default() }).await?.kvs.pop().map(|found| found.value))

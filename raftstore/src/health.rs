@@ -3,13 +3,27 @@
 //! Owner: the driver's reporting task. Invariant: a report only reads what the peers have published, so it wakes no
 //! hibernating region and is not blocked by a hung disk.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Mutex};
 
 use proto::healthpb::{self, StoreHealth};
 use raft_core::Role;
 use storage::Engine;
 
 use crate::{batch::Router, disk::DiskCondition, region::has_quorum_without};
+
+/// Shows that the store has ticked since the last report, and which regions were frozen for a merge then.
+#[derive(Debug, Default)]
+pub(crate) struct LastTick(Mutex<Option<Vec<u64>>>);
+
+impl LastTick {
+    pub(crate) fn publish(&self, frozen: Vec<u64>) {
+        *self.0.lock().expect("invariant: the lock is not poisoned") = Some(frozen);
+    }
+
+    fn take(&self) -> Option<Vec<u64>> {
+        self.0.lock().expect("invariant: the lock is not poisoned").take()
+    }
+}
 
 /// Builds the reports of one store.
 #[derive(Debug)]
@@ -35,6 +49,8 @@ impl HealthReporter {
             DiskCondition::Slow => healthpb::DiskCondition::Slow,
             DiskCondition::Hung => healthpb::DiskCondition::Hung,
         });
+        // While the pollers are blocked, the published statuses prove nothing.
+        let Some(frozen) = router.meta().last_tick.take() else { return report };
         for leader in router.statuses().into_iter().filter(|status| status.role == Role::Leader) {
             let (region, id) = (&leader.region, leader.region.id);
             self.applied.insert(id, leader.applied);
@@ -42,7 +58,7 @@ impl HealthReporter {
             let has_quorum = !leader.asleep || has_quorum_without(region, |peer| unheard.contains(&peer.store_id));
             let has_advanced = applied_before.get(&id).is_some_and(|before| *before < leader.applied);
             let is_stalled = leader.applied < leader.last && !has_advanced;
-            if !has_quorum || is_stalled || router.meta().lock().is_merge_source(id) {
+            if !has_quorum || is_stalled || frozen.contains(&id) {
                 continue;
             }
             report.serving_regions.push(id);

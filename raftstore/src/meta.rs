@@ -34,6 +34,7 @@ pub struct SharedMeta {
     features: Features,
     /// The stores that share a region with this one and are not heard.
     unheard_stores: Mutex<Vec<u64>>,
+    pub(crate) last_tick: crate::health::LastTick,
     pub(crate) read_load: crate::read_load::ReadLoad,
     pub(crate) new_expiries: crate::expiry::NewExpiries,
     pub(crate) disks: crate::disk::Disks,

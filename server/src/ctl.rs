@@ -122,7 +122,7 @@ impl Ctl {
             page.push(("regions", self.regions().await?));
         }
         let health = self.health().await;
-        if bootstrapped && !health.is_empty() {
+        if bootstrapped && health.concerns_status() {
             page.push(("problems", health.to_words()));
         }
         if let Some(old) = self.old_certificates().await? {

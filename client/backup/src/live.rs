@@ -71,9 +71,9 @@ impl Source for LiveCluster {
     }
 
     async fn unfinished_restores(&self) -> Result<Vec<String>> {
-        let (_revision, pairs) = self.client.scheduler().etcd_snapshot().await?;
-        let markers = pairs.into_iter().filter(|(key, _)| key.starts_with(MARKER_PREFIX.as_bytes()));
-        Ok(markers.map(|(_, description)| description.escape_ascii().to_string()).collect())
+        let end = [MARKER_PREFIX.as_bytes(), &[0xff]].concat();
+        let descriptions = self.client.scheduler().etcd_values(MARKER_PREFIX.into(), end.into()).await?;
+        Ok(descriptions.iter().map(|description| description.escape_ascii().to_string()).collect())
     }
 
     async fn boundaries(&self, dataset: Dataset) -> Result<Vec<Bytes>> {

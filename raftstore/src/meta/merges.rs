@@ -18,9 +18,9 @@ impl StoreMeta {
         };
     }
 
-    /// Whether a region is frozen for a merge.
-    pub(crate) fn is_merge_source(&self, region_id: u64) -> bool {
-        self.merge_targets.contains_key(&region_id)
+    /// The regions that are frozen for a merge.
+    pub(crate) fn merge_sources(&self) -> Vec<u64> {
+        self.merge_targets.keys().copied().collect()
     }
 
     /// Whether a frozen region waits to merge into this one.

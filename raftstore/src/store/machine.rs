@@ -121,6 +121,8 @@ impl<E: Engine> StoreHandler<E> for StoreMachine {
         let contact = self.prober.tick(self.ticks, &*self.scheduler);
         self.neighbours.set_contact(self.store_id, contact, router);
         messages.extend(self.neighbours.tick(self.ticks, router));
+        let frozen = router.meta().lock().merge_sources();
+        router.meta().last_tick.publish(frozen);
         self.ticks += 1;
         self.ticks.is_multiple_of(self.snapshot_gc_ticks)
     }

@@ -50,9 +50,19 @@ fn a_leader_with_pending_entries_is_confirmed_only_while_it_advances() {
 fn a_leader_without_disk_space_reports_its_region_as_read_only() {
     let (mut cluster, leader, router) = cluster();
     let (id, mut reporter) = (cluster.regions[0].id, HealthReporter::new(leader));
-    cluster.tick(2);
     for (free_bytes, is_read_only) in [(1 << 29, true), (1 << 40, false)] {
         router.disk().report(free_bytes, 1 << 30);
+        cluster.tick(1);
         assert_eq!(reporter.report(&router).read_only_regions.contains(&id), is_read_only);
+    }
+}
+
+#[test]
+fn a_store_that_does_not_tick_confirms_nothing() {
+    let (mut cluster, leader, router) = cluster();
+    let mut reporter = HealthReporter::new(leader);
+    for ticks in [2, 0, 1] {
+        cluster.tick(ticks);
+        assert_eq!(reporter.report(&router).serving_regions.is_empty(), ticks == 0);
     }
 }

@@ -15,8 +15,8 @@ use tonic::{Request, Response, Status};
 use super::node::{Cluster, Node};
 use super::replica::blocking;
 use super::reply::Reply;
-use crate::state::Result;
 use crate::state::health::{HealthProblem, Observations, TICK_MS};
+use crate::state::{Error, Result};
 
 type Answer<T> = std::result::Result<Response<T>, Status>;
 
@@ -58,9 +58,18 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// This scheduler is not the leader, or cannot read its state.
     pub(super) fn with_health<R>(&self, show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R) -> Result<R> {
-        let corrupted = self.replica.with_member(|member| member.corrupted_members());
+        let mut corrupted = self.replica.with_member(|member| member.corrupted_members());
+        let restore_markers = match self.restore_markers() {
+            Ok(markers) => markers,
+            Err(not_leader @ Error::Storage(storage::Error::Region(_))) => return Err(not_leader),
+            // Unreadable etcd keys must not hide the other problems.
+            Err(_) => {
+                corrupted.insert(self.own.member_id);
+                Vec::new()
+            }
+        };
         let observations = Observations {
-            restore_markers: self.restore_markers()?,
+            restore_markers,
             unreachable_schedulers: self.members().0.into_iter().filter(|it| !self.hears(it.member_id)).collect(),
             corrupted_schedulers: self.members().0.into_iter().filter(|it| corrupted.contains(&it.member_id)).collect(),
         };

@@ -171,11 +171,6 @@ impl<E: Engine> Node<E> {
         Ok(Taken(loaded))
     }
 
-    /// When this scheduler began to listen.
-    pub(crate) fn started_ms(&self) -> u64 {
-        self.now_ms().saturating_sub(self.time.uptime_ms())
-    }
-
     /// The cluster time, in milliseconds since the Unix epoch.
     pub(crate) fn now_ms(&self) -> u64 {
         self.time.now_ms()

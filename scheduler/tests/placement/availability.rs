@@ -66,6 +66,14 @@ fn the_loss_of_most_or_all_stores_is_critical() {
 }
 
 #[test]
+fn followers_that_only_miss_the_scheduler_cost_no_quorum() {
+    let mut park = cluster();
+    park.alive.retain(|id| *id == 1);
+    run(&mut park, 30, &serving(&[1, 2, 3]));
+    assert_eq!(Vec::from_iter(park.cluster.problems().iter().map(|it| it.kind)), [Kind::StoreDisconnected; 2]);
+}
+
+#[test]
 fn a_rebuild_is_promised_only_if_a_store_can_take_the_replicas() {
     let mut park = cluster();
     park.alive.remove(&3);
@@ -117,6 +125,8 @@ fn a_new_scheduler_leader_does_not_assume_that_regions_serve() {
 #[test]
 fn stores_of_an_earlier_release_are_judged_by_their_heartbeats() {
     let mut park = Park::new(3, 3, &[vec![1, 2, 3]]);
+    // Store 1 was upgraded for a moment.
+    park.cluster.report_health(serving(&[1])).unwrap();
     for _ in 0..6 {
         park.round();
         (0..10).for_each(|_| park.cluster.tick_health());

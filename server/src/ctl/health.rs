@@ -4,16 +4,19 @@
 //! that it is of an earlier release. Invariant: a cluster whose health is unknown is not reported as healthy.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use proto::healthpb::{Problem, Severity};
-use proto::metapb::{PeerRole, Region};
+use proto::metapb::{PeerRole, Region, Store};
 use serde_json::{Value, json};
 
+use super::error::is_denied;
 use super::stores::is_overdue;
 use super::{Cell, Ctl, Error, Output, Result};
 
 /// The kind of problem which says that the list is incomplete.
 const UNKNOWN: &str = "health-unknown";
+const DENIED: &str = "health-denied";
 
 /// A cluster's problems, the most severe first.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,9 +37,15 @@ impl HealthReport {
                 format!("No scheduler leader responds ({cause})."),
                 "Check --scheduler and the certificates, and start a majority of the schedulers.",
             ),
+            Error::Scheduler(cause) if is_denied(cause) => problem(
+                DENIED,
+                Severity::Warning,
+                "This certificate may not read the cluster's health.",
+                "Use one that is not limited to keyspaces.",
+            ),
             _ => problem(
                 UNKNOWN,
-                Severity::Warning,
+                Severity::Critical,
                 format!("The cluster's health cannot be read ({error})."),
                 "Check --scheduler, the certificates and the scheduler's log.",
             ),
@@ -73,8 +82,9 @@ impl HealthReport {
         Output::Words(if self.0.is_empty() { "healthy: no problems".to_owned() } else { text }, facts)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether `status` shows the report. It leaves out whatever a certificate may not read.
+    pub(super) fn concerns_status(&self) -> bool {
+        self.0.iter().any(|problem| problem.kind != DENIED)
     }
 }
 
@@ -96,10 +106,16 @@ impl Ctl {
         let mut problems = vec![problem(UNKNOWN, Severity::Warning, cause, remedy)];
         // The first releases reject this request, and all do without an operator's certificate.
         let text = self.scheduler.explain(0, 0).await.unwrap_or_default();
-        problems.extend(text.lines().map(|line| problem("unclassified", Severity::Warning, line, "")));
+        let rate = |line: &str| if line.contains("without a quorum") { Severity::Critical } else { Severity::Warning };
+        problems.extend(text.lines().map(|line| problem("unclassified", rate(line), line, "")));
         if self.scheduler.is_bootstrapped().await? {
             let stores = self.scheduler.get_all_stores().await?;
-            let live: Vec<u64> = stores.iter().filter(|store| !is_overdue(store)).map(|store| store.id).collect();
+            // Either this machine's clock or the timestamps may be ahead of the clock that dated the heartbeats.
+            let timestamp_ms = self.now().await.map_or(u64::MAX, storage::mvcc::physical);
+            let now = self.scheduler.cluster_time().await?.min(Duration::from_millis(timestamp_ms));
+            // A leader that has just taken over has no heartbeats yet.
+            let may_run = |store: &&Store| store.last_heartbeat == 0 || !is_overdue(store, now);
+            let live: Vec<u64> = stores.iter().filter(may_run).map(|store| store.id).collect();
             let regions = self.scan_regions(b"", b"").await?.into_iter().filter_map(|known| known.region);
             problems.extend(missing_quorums(regions, &live));
         }

@@ -59,9 +59,11 @@ impl Ctl {
 }
 
 fn state(member: &Member, members: &[Member], problems: &[Problem]) -> &'static str {
-    // Schedulers that keep the default name differ only in their addresses.
+    // Schedulers that keep the default name differ only in their addresses. A cause without one may mean any of them.
     let has_namesake = members.iter().filter(|other| other.name == member.name).count() > 1;
-    let is_meant = |problem: &Problem| !has_namesake || problem.cause.contains(&format!("//{} ", address(member)));
+    let is_meant = |problem: &Problem| {
+        !has_namesake || !problem.cause.contains("//") || problem.cause.contains(&format!("//{} ", address(member)))
+    };
     match problems.iter().find(|problem| problem.scheduler == member.name && is_meant(problem)) {
         None => "Up",
         Some(problem) if problem.kind == "scheduler-unreachable" => "Unreachable",

@@ -72,7 +72,8 @@ fn unreachable_scheduler(member: &Member) -> HealthProblem {
         format!("Scheduler {name} at {url} is unreachable."),
         format!(
             "Check its log, disk and network. Restart it, or remove it permanently: tinykv-ctl scheduler member remove \
-             {name}"
+             {}",
+            member.member_id
         ),
     )
 }

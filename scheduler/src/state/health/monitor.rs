@@ -97,7 +97,11 @@ impl<E: Engine> Cluster<E> {
         }
         self.monitor.now_ms += TICK_MS;
         for store in self.stores.iter() {
+            let sends_reports = self.sends_health_reports(store.meta.id);
             let contact = self.monitor.contacts.entry(store.meta.id).or_default();
+            if !sends_reports && contact.age_ms >= REPORT_TTL_MS {
+                contact.report = None; // The store has gone back to an earlier release.
+            }
             contact.age_ms = if contact.has_new_heartbeat(store) { 0 } else { contact.age_ms + TICK_MS };
             contact.heartbeat_ms = store.last_heartbeat_ms;
         }
@@ -137,13 +141,26 @@ impl<E: Engine> Cluster<E> {
         }
     }
 
-    fn symptom(&self, region: &RegionInfo) -> Option<Symptom> {
-        let is_in = |ids: &[u64]| ids.binary_search(&region.id()).is_ok();
+    /// Whether most voters are on stores that do not report. Stores that only cannot reach the scheduler still vote,
+    /// which shows in that the leader confirms the region.
+    pub(in crate::state) fn has_lost_quorum(&self, region: &RegionInfo) -> bool {
+        let has_stopped =
+            |id| self.stores.get(id).is_ok_and(|store| store.stats.as_ref().is_some_and(|it| it.is_stopping));
+        !region.has_majority(|id| self.is_reporting(id))
+            && (self.confirmation(region).is_none() || !region.has_majority(|id| !has_stopped(id)))
+    }
+
+    /// The recent report that confirms a region as serving.
+    fn confirmation(&self, region: &RegionInfo) -> Option<&StoreHealth> {
         let mut reports = region.meta.peers.iter().filter_map(|peer| self.store_health(peer.store_id));
-        match reports.find(|report| report.disk() != DiskCondition::Hung && is_in(&report.serving_regions)) {
+        reports.find(|it| it.disk() != DiskCondition::Hung && it.serving_regions.binary_search(&region.id()).is_ok())
+    }
+
+    fn symptom(&self, region: &RegionInfo) -> Option<Symptom> {
+        match self.confirmation(region) {
             None if !self.is_led_by_earlier_release(region) => Some(Symptom::NoLeader),
             _ if region.meta.is_in_flashback => Some(Symptom::Closed),
-            Some(report) if is_in(&report.read_only_regions) => Some(Symptom::ReadOnly),
+            Some(report) if report.read_only_regions.binary_search(&region.id()).is_ok() => Some(Symptom::ReadOnly),
             _ => self.borders_gap(region).then_some(Symptom::Gap),
         }
     }

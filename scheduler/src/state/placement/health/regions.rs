@@ -56,7 +56,7 @@ impl<E: Engine> Cluster<E> {
             } else {
                 Diagnosis::NoQuorum
             })
-        } else if !region.has_majority(|store_id| self.is_reporting(store_id)) {
+        } else if self.has_lost_quorum(region) {
             Some(Diagnosis::NoQuorum)
         } else if !region.has_majority(|store_id| !is_corrupted(store_id)) {
             Some(Diagnosis::Corrupted)
