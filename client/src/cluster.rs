@@ -64,7 +64,7 @@ impl Client {
     /// # Errors
     /// As [`connect`](Self::connect).
     pub async fn connect_with(endpoints: impl Into<Endpoints>, patience: Duration, logger: Logger) -> Result<Self> {
-        let endpoints = endpoints.into().with_forwarding();
+        let endpoints = endpoints.into().with_forwarding().without_empty_minority();
         let security = endpoints.security().clone();
         let scheduler = SchedulerClient::connect(endpoints, logger).await?;
         Ok(Self::with_scheduler(scheduler, security, patience))

@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use crate::backoff::Backoff;
+use crate::choice::{choose_cluster, foreign};
 use crate::discovery::{Endpoints, Found, Leader, discover};
 use crate::error::{Error, Result};
 
@@ -33,6 +34,8 @@ const LONGEST_DELAY: Duration = Duration::from_millis(250);
 const ELECTION: Duration = Duration::from_secs(5);
 /// How often a client that sends through a follower tries the leader again.
 const FORWARDING_CHECK: Duration = Duration::from_secs(5);
+/// How every release of the scheduler begins its rejection of a request for another cluster.
+const MISMATCH: &str = "mismatched cluster id";
 
 /// Responses carry a header with the cluster id and, on failure, an error.
 pub(crate) trait Answer {
@@ -107,8 +110,9 @@ impl Connection {
     pub(crate) async fn open(endpoints: Endpoints, logger: Logger) -> Result<Arc<Self>> {
         let endpoints = endpoints.normalised()?;
         let begin = Instant::now();
+        let cluster_id = choose_cluster(&endpoints).await?;
         let found = loop {
-            match discover(&endpoints, &[], None).await {
+            match discover(&endpoints, &[], cluster_id).await {
                 Err(Error::NoLeader { .. }) if begin.elapsed() < ELECTION => tokio::time::sleep(ELECTION / 50).await,
                 result => break result?,
             }
@@ -154,6 +158,10 @@ impl Connection {
         addresses.sort_unstable();
         addresses.dedup();
         addresses
+    }
+
+    pub(crate) async fn foreign_endpoints(&self) -> Vec<(String, u64)> {
+        foreign(&self.endpoints, self.addresses(), self.cluster_id).await
     }
 
     pub(crate) fn logger(&self) -> &Logger {
@@ -221,6 +229,14 @@ impl Connection {
         Ok(())
     }
 
+    /// Turns a rejection by another cluster's scheduler into a transport error, so that the caller retries elsewhere.
+    /// Fails if every known address belongs to another cluster.
+    pub(crate) async fn skip_foreign(&self, error: Error) -> Result<Error> {
+        let Error::Status { code: Code::FailedPrecondition, message, .. } = &error else { return Ok(error) };
+        self.rediscover().await?;
+        Ok(if message.starts_with(MISMATCH) { Error::Unreachable { causes: message.clone() } } else { error })
+    }
+
     /// Returns to the leader once it can be reached again. Runs until the connection is dropped.
     async fn end_forwarding(connection: Weak<Self>) {
         loop {
@@ -253,14 +269,18 @@ impl Connection {
         let mut attempt = 1;
         loop {
             let error = match tokio::time::timeout(CALL_TIMEOUT, send(self.leader(), request.clone())).await {
-                Ok(Ok(response)) => return checked(method, response.into_inner()),
+                Ok(Ok(response)) => match response.get_ref().header().map_or(0, |header| header.cluster_id) {
+                    // A scheduler serves `GetMembers` and the etcd API to clients of any cluster.
+                    other if other != 0 && other != self.cluster_id => {
+                        let message = format!("{MISMATCH}: a scheduler of cluster {other} responded");
+                        Error::Status { method, code: Code::FailedPrecondition, message }
+                    }
+                    _ => return checked(method, response.into_inner()),
+                },
                 Ok(Err(status)) => Error::from_status(method, &status),
                 Err(_) => Error::Timeout { method, after: CALL_TIMEOUT },
             };
-            // That is how the scheduler of another cluster rejects a request.
-            if matches!(error, Error::Status { code: Code::FailedPrecondition, .. }) {
-                self.rediscover().await?;
-            }
+            let error = self.skip_foreign(error).await?;
             if !error.is_transport() {
                 return Err(error);
             }

@@ -26,12 +26,25 @@ pub struct Endpoints {
     security: Security,
     /// A follower may forward requests to a leader that cannot be reached.
     pub(crate) may_forward: bool,
+    pub(crate) cluster_id: Option<u64>,
+    pub(crate) distrusts_empty_minority: bool,
 }
 
 impl Endpoints {
     /// Schedulers at `addresses`: `host:port`, or a URL of it.
     pub fn new(addresses: Vec<String>, security: Security) -> Self {
-        Self { addresses, security, may_forward: false }
+        Self { addresses, security, ..Self::default() }
+    }
+
+    /// The same for a caller that knows its cluster. Schedulers of other clusters are ignored.
+    pub fn with_cluster_id(self, cluster_id: u64) -> Self {
+        Self { cluster_id: Some(cluster_id), ..self }
+    }
+
+    /// The same, but a cluster without data counts as unreachable unless it has a majority of the addresses. It may
+    /// be a scheduler that lost its disk while the others are down.
+    pub fn without_empty_minority(self) -> Self {
+        Self { distrusts_empty_minority: true, ..self }
     }
 
     /// The same for a client that sends through a follower while it cannot reach the leader. Followers forward only the
@@ -123,13 +136,15 @@ pub(crate) async fn discover(endpoints: &Endpoints, members: &[String], expected
             Err(error) => failures.push((count, Error::Unreachable { causes: error.to_string() })),
         }
     }
-    if let Some(found) = through_follower {
-        return Ok(found);
-    }
+    through_follower.ok_or_else(|| combine(failures, count))
+}
+
+/// One error for the failures of `count` endpoints, each with its position.
+pub(crate) fn combine(mut failures: Vec<(usize, Error)>, count: usize) -> Error {
     // With several endpoints one wrong address must not hide that the others are only down for a moment.
     let are_all_foreign = failures.iter().all(|(_, error)| matches!(error, Error::ClusterMismatch { .. }));
     match failures.pop() {
-        Some((_, error)) if count == 1 || are_all_foreign => Err(error),
+        Some((_, error)) if count == 1 || are_all_foreign => error,
         last => {
             failures.extend(last);
             failures.sort_by_key(|(at, _)| *at);
@@ -139,7 +154,7 @@ pub(crate) async fn discover(endpoints: &Endpoints, members: &[String], expected
                 error => error.to_string(),
             });
             let causes = causes.collect::<Vec<String>>().join("; ");
-            Err(if is_electing { Error::NoLeader { causes } } else { Error::Unreachable { causes } })
+            if is_electing { Error::NoLeader { causes } } else { Error::Unreachable { causes } }
         }
     }
 }
@@ -147,10 +162,7 @@ pub(crate) async fn discover(endpoints: &Endpoints, members: &[String], expected
 /// Asks one endpoint who leads, and connects to that member.
 async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<u64>) -> Result<Found> {
     let (channel, answer) = members_of(endpoints, endpoint).await?;
-    let cluster_id = answer.header.as_ref().map_or(0, |header| header.cluster_id);
-    if cluster_id == 0 {
-        return Err(Error::NotAScheduler { endpoint: endpoint.to_owned(), reason: "no cluster id".into() });
-    }
+    let cluster_id = cluster_of(endpoint, &answer)?;
     if let Some(expected) = expected
         && expected != cluster_id
     {
@@ -172,8 +184,10 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
         return Ok(found(endpoint.to_owned(), channel, false));
     }
     for address in &urls {
-        // The one that is named may be gone already, and the others not know it yet.
-        if let Ok((channel, _)) = members_of(endpoints, address).await {
+        // The one that is named may be gone or wiped already, and the others not know it yet.
+        if let Ok((channel, group)) = members_of(endpoints, address).await
+            && cluster_of(address, &group).is_ok_and(|id| id == cluster_id)
+        {
             return Ok(found(address.clone(), channel, false));
         }
     }
@@ -191,11 +205,28 @@ async fn leader_through(endpoints: &Endpoints, endpoint: &str, expected: Option<
     Err(Error::NoLeader { causes: format!("{endpoint} reports {named}") })
 }
 
-async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pdpb::GetMembersResponse)> {
+pub(crate) fn cluster_of(endpoint: &str, response: &pdpb::GetMembersResponse) -> Result<u64> {
+    let cluster_id = response.header.as_ref().map(|header| header.cluster_id).filter(|id| *id != 0);
+    cluster_id.ok_or_else(|| Error::NotAScheduler { endpoint: endpoint.to_owned(), reason: "no cluster id".into() })
+}
+
+pub(crate) async fn connect(endpoints: &Endpoints, address: &str) -> Result<Channel> {
+    let connected = proto::client::connect(endpoints.remote(address)?).await;
+    connected.map_err(|error| Error::Unreachable { causes: format!("{address}: {}", with_sources(&error)) })
+}
+
+pub(crate) async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pdpb::GetMembersResponse)> {
+    let channel = connect(endpoints, address).await?;
+    Ok((channel.clone(), members_over(channel, endpoints, address).await?))
+}
+
+pub(crate) async fn members_over(
+    channel: Channel,
+    endpoints: &Endpoints,
+    address: &str,
+) -> Result<pdpb::GetMembersResponse> {
     let unreachable = |reason: String| Error::Unreachable { causes: format!("{address}: {reason}") };
-    let channel =
-        proto::client::connect(endpoints.remote(address)?).await.map_err(|error| unreachable(with_sources(&error)))?;
-    let mut client = PdClient::new(channel.clone());
+    let mut client = PdClient::new(channel);
     let request = pdpb::GetMembersRequest::default();
     let response = match tokio::time::timeout(CALL_TIMEOUT, client.get_members(request)).await {
         Ok(Ok(response)) => response.into_inner(),
@@ -206,7 +237,7 @@ async fn members_of(endpoints: &Endpoints, address: &str) -> Result<(Channel, pd
         Ok(Err(status)) => return Err(unreachable(describe_failure(&status, endpoints.security.is_on()))),
         Err(_) => return Err(unreachable(format!("no response within {CALL_TIMEOUT:?}"))),
     };
-    Ok((channel, checked("GetMembers", response)?))
+    checked("GetMembers", response)
 }
 
 /// Describes the failure of the first call on a connection. The `Display` of a status would dump its source with

@@ -7,8 +7,8 @@ use client_core::Pair;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, request_op,
-    response_op,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp,
+    TxnRequest, TxnResponse, request_op, response_op,
 };
 use proto::pdpb::ResponseHeader;
 use tonic::transport::Channel;
@@ -25,7 +25,7 @@ const RESTARTS: usize = 5;
 /// As a range's start it is the least key, and as its end it means unbounded.
 const NUL: Bytes = Bytes::from_static(b"\0");
 
-/// An etcd response. Its errors are gRPC statuses, so its header is empty.
+/// An etcd response. Its errors are gRPC statuses, so its header has only the cluster id.
 struct Etcd<T>(T, ResponseHeader);
 
 impl<T> Answer for Etcd<T> {
@@ -33,6 +33,23 @@ impl<T> Answer for Etcd<T> {
         Some(&self.1)
     }
 }
+
+trait EtcdResponse: Sized {
+    fn with_header(self) -> Etcd<Self>;
+}
+
+macro_rules! etcd_responses {
+    ($($response:ident),*) => {
+        $(impl EtcdResponse for $response {
+            fn with_header(self) -> Etcd<Self> {
+                let cluster_id = self.header.as_ref().map_or(0, |header| header.cluster_id);
+                Etcd(self, ResponseHeader { cluster_id, error: None })
+            }
+        })*
+    };
+}
+
+etcd_responses!(DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse);
 
 impl SchedulerClient {
     /// A revision, and all keys that have no lease at that revision, in order.
@@ -117,7 +134,7 @@ impl SchedulerClient {
         self.call_etcd("Range", request, |mut kv, request| async move { kv.range(request).await }).await
     }
 
-    async fn call_etcd<Q: Clone, A, F: Future<Output = Result<Response<A>, Status>>>(
+    async fn call_etcd<Q: Clone, A: EtcdResponse, F: Future<Output = Result<Response<A>, Status>>>(
         &self,
         method: &'static str,
         request: Q,
@@ -125,7 +142,7 @@ impl SchedulerClient {
     ) -> Result<A> {
         let send = |_, request| {
             let sent = send(KvClient::new(self.connection.channel()).max_decoding_message_size(usize::MAX), request);
-            async move { Ok(sent.await?.map(|response| Etcd(response, ResponseHeader::default()))) }
+            async move { Ok(sent.await?.map(A::with_header)) }
         };
         Ok(self.connection.call(method, request, send).await?.0)
     }

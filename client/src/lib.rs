@@ -40,6 +40,7 @@
 
 mod backoff;
 mod change_feed;
+mod choice;
 pub mod clock;
 mod cluster;
 mod cluster_health;

@@ -27,7 +27,8 @@ pub struct SchedulerClient {
 }
 
 impl SchedulerClient {
-    /// Connects through the first endpoint that answers, `host:port` or a URL of it; learns the cluster id and the leader.
+    /// Connects through any of the endpoints, `host:port` or a URL of it; learns the cluster id and the leader. If they
+    /// belong to different clusters, it prefers a complete group of schedulers, and then a cluster with data.
     /// Must be called on a tokio runtime.
     ///
     /// # Errors
@@ -78,6 +79,12 @@ impl SchedulerClient {
     /// Where schedulers are, as far as this client knows: `host:port`.
     pub fn addresses(&self) -> Vec<String> {
         self.connection.addresses()
+    }
+
+    /// Those of the [`addresses`](Self::addresses) at which a scheduler of another cluster responds, each with that
+    /// cluster's id. It takes up to a second.
+    pub async fn foreign_endpoints(&self) -> Vec<(String, u64)> {
+        self.connection.foreign_endpoints().await
     }
 
     /// Looks up the leader now, instead of after the next failed call. If it has changed, the client's streams move to it.

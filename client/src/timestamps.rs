@@ -104,6 +104,7 @@ async fn fetch(connection: &Connection, stream: &mut Option<TsoStream>, count: u
             Err(_) => Error::Timeout { method: METHOD, after: CALL_TIMEOUT },
         };
         *stream = None;
+        let error = connection.skip_foreign(error).await?;
         if !error.is_transport() || began.elapsed() >= PATIENCE {
             return Err(error);
         }

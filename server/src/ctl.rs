@@ -9,6 +9,7 @@ mod certificates;
 mod destroy;
 mod error;
 mod flashback;
+mod foreign;
 mod gc;
 mod health;
 mod keyspaces;
@@ -86,7 +87,7 @@ impl Ctl {
     pub async fn connect(endpoints: Vec<String>, security: &security::Settings) -> Result<Self> {
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let security = Security::open(security, &log)?;
-        let endpoints = Endpoints::new(endpoints, security.clone()).with_forwarding();
+        let endpoints = Endpoints::new(endpoints, security.clone()).with_forwarding().without_empty_minority();
         let scheduler = SchedulerClient::connect(endpoints, log).await?;
         Ok(Self::new(scheduler, security))
     }

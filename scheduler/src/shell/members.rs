@@ -192,9 +192,6 @@ pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>,
                 Err(client::Error::Status { code: tonic::Code::FailedPrecondition, message, .. }) => {
                     return Err(Error::Join { reason: message });
                 }
-                Err(error @ client::Error::ClusterMismatch { .. }) => {
-                    return Err(Error::Join { reason: error.to_string() });
-                }
                 Err(error) => warn!(node.logger, "cannot register with the other schedulers"; "error" => %error),
             }
         }

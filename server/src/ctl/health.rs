@@ -96,7 +96,9 @@ impl Ctl {
             Err(client::Error::Status { code: tonic::Code::Unimplemented, .. }) => self.earlier_problems().await,
             Err(error) => Err(error.into()),
         };
-        problems.map_or_else(|error| HealthReport::of_error(&error), HealthReport::new)
+        let mut problems = problems.unwrap_or_else(|error| HealthReport::of_error(&error).0);
+        problems.extend(self.foreign_schedulers().await);
+        HealthReport::new(problems)
     }
 
     /// What can be learned from a scheduler leader without the health service.

@@ -78,9 +78,6 @@ pub(crate) async fn open_replicated_with(settings: &Settings, log: &Logger) -> R
     let endpoints = Endpoints::new(config.scheduler.endpoints.clone(), security);
     ports.readiness().set_not_ready(replicated::UNREGISTERED);
     let (scheduler, scheduler_away) = replicated::find_scheduler(&dir, endpoints, log).await?;
-    if let Some(Owner { cluster_id, store_id }) = dir.owner().filter(|o| o.cluster_id != scheduler.cluster_id()) {
-        return Err(replicated::wrong_cluster(store_id, cluster_id, scheduler.cluster_id()));
-    }
     ports.readiness().set_not_ready(OPENING);
     let mut dir = repaired(dir, kv_options(settings), log.clone()).await?;
     let kv = open_engine(dir.kv(), kv_options(settings)).await.map_err(|error| repair::kv_error(&dir, error))?;

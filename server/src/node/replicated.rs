@@ -247,11 +247,20 @@ pub(super) async fn find_scheduler(
     endpoints: Endpoints,
     log: &Logger,
 ) -> Result<(SchedulerClient, bool)> {
-    let Some(owner) = dir.owner().filter(|_| addresses::has_joined(dir.path(), log)) else {
-        return Ok((wait_for_scheduler(endpoints, log).await?, false));
+    let Some(owner) = dir.owner() else {
+        let scheduler = wait_for_scheduler(endpoints.without_empty_minority(), log).await;
+        return Ok((scheduler.map_err(scheduler_error)?, false));
     };
-    match SchedulerClient::connect(endpoints.clone(), log.clone()).await {
+    let endpoints = endpoints.with_cluster_id(owner.cluster_id);
+    let connected = match addresses::has_joined(dir.path(), log) {
+        true => SchedulerClient::connect(endpoints.clone(), log.clone()).await,
+        false => wait_for_scheduler(endpoints.clone(), log).await,
+    };
+    match connected {
         Ok(scheduler) => Ok((scheduler, false)),
+        Err(client::Error::ClusterMismatch { expected, actual, .. }) => {
+            Err(wrong_cluster(owner.store_id, expected, actual))
+        }
         Err(error) if error.is_retryable() => {
             warn!(log, "starting without the scheduler"; "error" => %error);
             let scheduler = SchedulerClient::unconnected(endpoints, owner.cluster_id, log.clone());
@@ -268,21 +277,21 @@ pub(super) async fn find_scheduler(
 #[deprecated(note = "use `client::SchedulerClient::connect_within`")]
 pub async fn connect(config: &Config, log: &Logger) -> Result<SchedulerClient> {
     let security = security::Security::open(&config.security, log)?;
-    wait_for_scheduler(Endpoints::new(config.scheduler.endpoints.clone(), security), log).await
+    wait_for_scheduler(Endpoints::new(config.scheduler.endpoints.clone(), security), log).await.map_err(scheduler_error)
 }
 
 /// Connects to the scheduler, waiting for it as long as it takes.
 ///
 /// # Errors
 /// Something else answers at its address.
-async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> Result<SchedulerClient> {
+async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> client::Result<SchedulerClient> {
     loop {
         match SchedulerClient::connect_within(endpoints.clone(), SCHEDULER_PATIENCE, log.clone()).await {
             Ok(scheduler) => return Ok(scheduler),
             Err(error) if error.is_retryable() => {
                 warn!(log, "still waiting for the scheduler"; "error" => %error);
             }
-            Err(error) => return Err(scheduler_error(error)),
+            Err(error) => return Err(error),
         }
     }
 }

@@ -99,4 +99,5 @@ mod strangers;
 mod transactions;
 mod turnover;
 mod up;
+mod wiped_scheduler;
 mod workload;
