@@ -35,6 +35,7 @@
 //! | [`entry`] | The encoding of commands as log entries, and the check that an entry can be applied |
 //! | [`event`] | The ordered stream of a region's events, through which all components learn of changes |
 //! | [`expiry`] | Deletes expired raw keys through the log |
+//! | [`consistency`] | Compares the data of a region's replicas at one applied index |
 //! | [`disk`] | What a store accepts while disks are short of space |
 //! | [`lease`] | Leader leases, under which reads need no quorum |
 //! | [`epoch`] | Which part of the region epoch each command is checked against |
@@ -53,6 +54,7 @@ pub mod build;
 pub mod command;
 mod compat;
 pub mod config;
+pub mod consistency;
 pub mod disk;
 pub mod display;
 pub mod entry;

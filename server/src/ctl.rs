@@ -6,6 +6,7 @@
 #[cfg(feature = "rocksdb")]
 mod aside;
 mod certificates;
+mod check;
 mod destroy;
 mod error;
 mod flashback;
@@ -44,6 +45,7 @@ use storage::mvcc::timestamp;
 
 #[cfg(feature = "rocksdb")]
 pub use aside::show_aside;
+pub use check::{CheckReport, MIN_CHECK_RATE};
 pub use error::{Error, Result};
 pub use gc::Collected;
 pub use health::HealthReport;

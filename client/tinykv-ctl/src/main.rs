@@ -59,7 +59,7 @@ enum Command {
     /// Lists, shows, labels and removes stores.
     #[command(subcommand)]
     Store(stores::Command),
-    /// Lists, finds, splits and merges regions, and moves their replicas and leaders.
+    /// Lists, finds, splits, merges and checks regions, and moves their replicas and leaders.
     #[command(subcommand)]
     Region(regions::Command),
     /// Lists, creates and disables keyspaces, which separate the data of applications.
@@ -243,7 +243,11 @@ async fn execute(cluster: &mut Cluster, command: Command, is_json: bool) -> ctl:
             Ok(Some(if is_json { health.to_list() } else { health.to_words() }))
         }
         Command::Store(command) => command.run(cluster.connect().await?).await.map(Some),
-        Command::Region(command) => command.run(cluster.connect().await?).await.map(Some),
+        Command::Region(command) => {
+            let (output, has_passed) = command.run(cluster.connect().await?).await?;
+            cluster.has_failed = !has_passed;
+            Ok(Some(output))
+        }
         Command::Keyspace(command) => command.run(cluster.connect().await?).await.map(Some),
         Command::Scheduler(schedulers::Command::Recover(recover)) => recover.run().await.map(Some),
         Command::Scheduler(command) => command.run(cluster.connect().await?).await.map(Some),

@@ -1,7 +1,8 @@
 //! `tinykv-ctl region`.
 
 use clap::{ArgGroup, Subcommand};
-use server::ctl::{Ctl, Order, Output, Result, SplitAt, unescape};
+use server::config::ByteSize;
+use server::ctl::{Ctl, MIN_CHECK_RATE, Order, Output, Result, SplitAt, unescape};
 
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
@@ -52,6 +53,23 @@ pub enum Command {
     MovePeer { region: u64, from: u64, to: u64 },
     /// Shows the region's latest operator and its state.
     Operator { region: u64 },
+    /// Compares the checksums of a region's replicas at one applied index, and names a replica that differs.
+    ///
+    /// The exit code is 0 only if every replica was checked and none differs.
+    Check {
+        /// The region. Without it, all regions are checked, one at a time.
+        id: Option<u64>,
+        /// The most bytes per second that each store reads; at least 1MiB.
+        #[arg(long, value_name = "SIZE", default_value = "32MiB", value_parser = parse_rate)]
+        rate: u64,
+    },
+}
+
+fn parse_rate(text: &str) -> std::result::Result<u64, String> {
+    match text.parse()? {
+        ByteSize(rate @ MIN_CHECK_RATE..) => Ok(rate),
+        _ => Err(format!("the rate must be at least {}", ByteSize(MIN_CHECK_RATE))),
+    }
 }
 
 impl Command {
@@ -59,8 +77,15 @@ impl Command {
         matches!(self, Self::List | Self::Show { .. } | Self::Find { .. } | Self::Operator { .. })
     }
 
-    pub async fn run(self, ctl: &Ctl) -> Result<Output> {
-        match self {
+    /// Returns the output, and whether the exit code is 0.
+    pub async fn run(self, ctl: &Ctl) -> Result<(Output, bool)> {
+        let output = match self {
+            Self::Check { id, rate } => {
+                let warn = |id: u64| eprintln!("tinykv-ctl: the replicas of region {id} differ");
+                let report = ctl.check_regions(id, rate, warn).await?;
+                let is_consistent = report.is_consistent();
+                return Ok((report.into_output(), is_consistent));
+            }
             Self::List => ctl.regions().await,
             Self::Show { id } => ctl.region(id).await,
             Self::Find { key, txn: false } => ctl.region_of_raw_key(&unescape(&key)?).await,
@@ -79,6 +104,7 @@ impl Command {
             Self::RemovePeer { region, store } => ctl.order(region, Order::RemovePeer { store }).await,
             Self::MovePeer { region, from, to } => ctl.order(region, Order::MovePeer { from, to }).await,
             Self::Operator { region } => ctl.operator(region).await,
-        }
+        };
+        Ok((output?, true))
     }
 }

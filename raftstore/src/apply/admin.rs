@@ -15,6 +15,7 @@ use storage::Engine;
 use super::{ApplyRegion, ApplyWorker, execute::corrupted};
 use crate::{
     assignment,
+    consistency::is_marker,
     error::Result,
     event::{Cause, Change, What},
     flashback,
@@ -61,7 +62,10 @@ impl<E: Engine> ApplyWorker<E> {
         }
         match (request.cmd_type(), request.compact_log, &request.splits) {
             (AdminCmdType::CompactLog, Some(compact), _) => {
-                compact_log(region, entry, &compact);
+                match is_marker(&compact) {
+                    true => self.reach_marker(region, entry.index, compact.compact_term)?,
+                    false => compact_log(region, entry, &compact),
+                }
                 response.compact_log = Some(CompactLogResponse {});
             }
             (AdminCmdType::BatchSplit, _, Some(split)) => {

@@ -11,6 +11,7 @@
 mod admin;
 mod assignment;
 mod conf_change;
+mod consistency;
 mod execute;
 mod follow;
 mod merge;

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     command::{AdminCommand, ReadCommand, RequestHeader, WriteCommand},
     config::Config,
+    consistency::Checks,
     disk::{DiskMonitor, LocalDisk},
     env::KnownRegion,
     error::Result,
@@ -101,6 +102,7 @@ struct Shared<E: Engine> {
     leases: Arc<Leases<E>>,
     locks: InMemoryLocks,
     concurrency: Concurrency,
+    checks: Checks<E::Snapshot>,
 }
 
 /// Way to the peers of a store. Cheap to clone.
@@ -140,6 +142,7 @@ impl<E: Engine> Router<E> {
             leases,
             locks,
             concurrency: Concurrency::default(),
+            checks: Checks::new(),
         };
         (Router { shared: Arc::new(shared) }, receiver)
     }
@@ -214,6 +217,11 @@ impl<E: Engine> Router<E> {
     /// What transactions on this store have to know of readers elsewhere.
     pub fn concurrency(&self) -> &Concurrency {
         &self.shared.concurrency
+    }
+
+    /// The consistency checks that wait for their markers.
+    pub fn checks(&self) -> &Checks<E::Snapshot> {
+        &self.shared.checks
     }
 
     /// The features that the cluster has enabled.

@@ -12,6 +12,7 @@ use super::{Effects, Peer};
 use crate::{
     assignment,
     command::AdminCommand,
+    consistency::is_marker,
     entry,
     epoch::EpochRule,
     error::Result,
@@ -64,6 +65,7 @@ impl<E: Engine> Peer<E> {
             return Ok(request); // check_conf_change validates the changes
         }
         match (request.cmd_type(), &mut request.compact_log) {
+            (AdminCmdType::CompactLog, Some(compact)) if is_marker(compact) => {}
             (AdminCmdType::CompactLog, Some(compact)) => {
                 let index = compact.compact_index;
                 let (truncated, applied) = (self.node.store().truncated().index, self.applied_index());

@@ -8,6 +8,7 @@ mod bulk_load;
 mod callbacks;
 mod common;
 mod conf_change;
+mod consistency;
 mod created_by_message;
 mod damage;
 mod decoders;

@@ -166,6 +166,7 @@ fn describe_command(command: &RaftCmdRequest) -> String {
         let keys = admin.splits.iter().flat_map(|splits| &splits.requests).map(|split| escape(&split.split_key));
         let id = |region: &Option<Region>| region.as_ref().map_or(0, |region| region.id);
         let detail = match (&admin.compact_log, &admin.prepare_merge, &admin.commit_merge) {
+            (Some(compact), ..) if raftstore::consistency::is_marker(compact) => " (marker of a check)".to_owned(),
             (Some(compact), ..) => format!(" up to {}", compact.compact_index),
             (_, Some(prepare), _) => format!(" into region {}", id(&prepare.target)),
             (.., Some(commit)) => format!(" of region {}", id(&commit.source)),

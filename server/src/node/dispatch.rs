@@ -28,6 +28,9 @@ const DEADLOCK: &str = "/deadlock.Deadlock/";
 /// Paths of the change feeds.
 const CHANGES: &str = "/cdcpb.ChangeData/";
 
+/// Paths of the consistency check.
+const CHECKS: &str = "/checkpb.Consistency/";
+
 /// A second name of most of the store's service, and the methods that are others there.
 const TINYSQL: &str = "/tinykvpb.TinyKv/";
 const OTHERS: [&str; 2] = ["KvPrewrite", "KvCheckTxnStatus"];
@@ -67,6 +70,8 @@ pub(super) struct Dispatch {
     pub deadlock: Option<AnyService>,
     /// The same.
     pub changes: Option<AnyService>,
+    /// The same.
+    pub checks: Option<AnyService>,
     /// The same.
     pub forwarder: Option<Arc<Forwarder>>,
     pub requests: Arc<RequestMemory>,
@@ -112,6 +117,7 @@ impl Service<http::Request<Body>> for Dispatch {
             Some(service) => (service, &self.stores),
             None if uri.path().starts_with(HEALTH) => (&self.health, &self.requests),
             None if uri.path().starts_with(CHANGES) => (self.changes.as_ref().unwrap_or(&self.tikv), &self.requests),
+            None if uri.path().starts_with(CHECKS) => (self.checks.as_ref().unwrap_or(&self.tikv), &self.requests),
             None if uri.path().starts_with(TINYSQL) => {
                 let method = &uri.path()[TINYSQL.len()..];
                 let is_other = OTHERS.contains(&method);

@@ -121,6 +121,7 @@ async fn listen(key: &'static str, addr: &str) -> Result<TcpListener> {
 pub(super) struct MemberServices {
     pub deadlock: DeadlockService,
     pub changes: ChangeDataService,
+    pub checks: AnyService,
     pub forwarder: Arc<Forwarder>,
     pub guard: Arc<dyn Guard>,
 }
@@ -159,17 +160,18 @@ impl Edge {
             (RequestMemory::new(memory, &metrics), RequestMemory::between_stores(memory, &metrics));
         let (tikv, health_service) = (AnyService::new(tikv), AnyService::new(health_service));
         let guard = of_members.as_ref().map(|services| services.guard.clone());
-        let (deadlock, changes, forwarder) = match of_members {
-            Some(MemberServices { deadlock, changes, forwarder, .. }) => (
+        let (deadlock, changes, checks, forwarder) = match of_members {
+            Some(MemberServices { deadlock, changes, checks, forwarder, .. }) => (
                 Some(AnyService::new(DeadlockServer::new(deadlock))),
                 Some(AnyService::new(ChangeDataServer::new(changes))),
+                Some(checks),
                 Some(forwarder),
             ),
-            None => (None, None, None),
+            None => (None, None, None, None),
         };
         let tinysql = AnyService::new(tinysql);
         let services =
-            Dispatch { tikv, health: health_service, tinysql, deadlock, changes, forwarder, requests, stores };
+            Dispatch { tikv, health: health_service, tinysql, deadlock, changes, checks, forwarder, requests, stores };
         ports.serve_status(&config.server, log);
         let http2 = http2(&config.server);
         let files = FileBudget::of_process();

@@ -9,6 +9,7 @@ mod beacon;
 mod bootstrap;
 mod catch_up;
 mod cluster_time;
+mod consistency;
 mod deadlocks;
 mod dispatch;
 mod edge;

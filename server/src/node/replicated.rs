@@ -189,6 +189,7 @@ pub async fn serve<E: Engine>(
     };
     let (changes, feeds) = change_feed::start(feeds, servers_stop.clone()).map_err(no_thread)?;
     let deadlock = DeadlockService::new(identity, servers_stop.clone());
+    let checks = super::consistency::service(identity, router.clone(), servers_stop.clone());
     let catching_up = catch_up::run(router.clone(), readiness.clone(), servers_stop.clone(), log.clone());
     let source = ReplicatedStatus {
         store_id: ident.store_id,
@@ -203,7 +204,7 @@ pub async fn serve<E: Engine>(
     let forwarder = Forwarder::new(addresses.clone(), ports.security().clone(), servers_stop.clone());
     let edge = Edge::start(
         ports,
-        (service, Some(MemberServices { deadlock, changes, forwarder, guard })),
+        (service, Some(MemberServices { deadlock, changes, checks, forwarder, guard })),
         Arc::new(source),
         metrics,
         config,

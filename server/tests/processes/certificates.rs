@@ -134,13 +134,19 @@ async fn each_certificate_is_good_for_its_role_and_can_be_replaced() {
 
     let found = cluster.ctl(&["raw", "get", "key"], &folder, "client");
     assert_eq!(String::from_utf8_lossy(&found.stdout), "value\n", "{found:?}");
-    for order in [["region", "split", "middle-of-all"].as_slice(), &["region", "transfer-leader", "1", "1"]] {
+    for order in [
+        ["region", "split", "middle-of-all"].as_slice(),
+        &["region", "transfer-leader", "1", "1"],
+        &["region", "check"],
+    ] {
         let refused = cluster.ctl(order, &folder, "client");
         assert!(!refused.status.success(), "{refused:?}");
         assert!(String::from_utf8_lossy(&refused.stderr).contains("tinykv-operator"), "{refused:?}");
     }
     let split = cluster.ctl(&["region", "split", "middle-of-all"], &folder, "operator");
     assert!(split.status.success(), "{split:?}");
+    let checked = cluster.ctl(&["region", "check"], &folder, "operator");
+    assert!(checked.status.success(), "{checked:?}");
     assert_eq!(cluster.raft_stream("client").await, Code::PermissionDenied);
     assert_eq!(cluster.raft_stream("operator").await, Code::PermissionDenied);
     assert_eq!(cluster.raft_stream("store").await, Code::FailedPrecondition, "it is heard, and says nothing sensible");

@@ -87,6 +87,7 @@ mod operations;
 mod own_client;
 mod partitions;
 mod reads;
+mod region_check;
 mod released;
 mod scheduler_state;
 mod schedulers;

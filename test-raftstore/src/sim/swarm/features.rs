@@ -48,6 +48,7 @@ features! {
     Flashback "flashback" 450,
     Backup "backup" 350,
     Restore "restore" 350,
+    RegionChecks "region-check" 400,
     SchedulerRecovery "scheduler-recovery" 300,
     MajorityLoss "majority-loss" 130,
     LogRepair "log-repair" 300,

@@ -51,6 +51,7 @@ impl Overlaps {
             (Feature::Splits, is_splitting(sim, region.id)),
             (Feature::Merges, has_state(PeerState::Merging)),
             (Feature::ConfChanges, sim.scheduler.running_operator(region.id).is_some()),
+            (Feature::RegionChecks, self.run.checked_regions.borrow().contains(&region.id)),
             (Feature::SchedulerRecovery, sim.scheduler.is_lost()),
             (Feature::LogRepair, is_repairing(Feature::LogRepair)),
             (Feature::LostLog, is_repairing(Feature::LostLog)),

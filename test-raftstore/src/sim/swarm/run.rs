@@ -42,6 +42,8 @@ pub(super) struct Run {
     pub(super) wrong_clock: Cell<Option<u64>>,
     /// Whether a region was unavailable for so long that health had to name it.
     pub(super) had_long_outage: Cell<bool>,
+    /// The regions that a consistency check is scanning.
+    pub(super) checked_regions: RefCell<BTreeSet<u64>>,
     pub(super) pairs: RefCell<BTreeSet<Pair>>,
     pub(super) calls: RefCell<Vec<Weak<Call>>>,
 }

@@ -6,6 +6,7 @@ mod log_repair;
 mod lost_log;
 mod merges;
 mod outage;
+mod region_check;
 mod scheduler_recovery;
 mod scheduling;
 mod stalled_disks;
@@ -37,6 +38,7 @@ pub(super) fn workloads(sim: &mut Simulation, run: &Rc<Run>) -> Vec<Box<dyn Work
             Feature::Splits => Box::new(merges::Splits(run.clone(), pace(feature, 20..=split_millis))),
             Feature::Merges => Box::new(merges::Merges::new(pace(feature, 10..=200))),
             Feature::WrongClocks => Box::new(wrong_clocks::WrongClocks::new(run, pace(feature, 100..=1_200))),
+            Feature::RegionChecks => Box::new(region_check::RegionChecks::new(run, pace(feature, 10..=150))),
             Feature::SchedulerRecovery => Box::new(scheduler_recovery::Recovery::new(pace(feature, 500..=3_500))),
             Feature::LogRepair => Box::new(log_repair::LogRepair(pace(feature, 300..=3_000))),
             Feature::StalledDisks => Box::new(stalled_disks::StalledDisks::new(pace(feature, 700..=2_400))),
