@@ -37,7 +37,7 @@ pub enum DiskCondition {
     Healthy = 0,
     /// It is much slower than those, or was a moment ago.
     Slow = 1,
-    /// A write has been waiting for seconds.
+    /// A read or write has been waiting for seconds.
     Hung = 2,
 }
 

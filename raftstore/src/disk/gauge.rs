@@ -37,6 +37,32 @@ impl Gauge {
     }
 }
 
+/// The progress of one of the driver's threads; see [`DiskMonitor::watch_reader`](super::DiskMonitor::watch_reader).
+pub(super) struct ReaderGauge {
+    progress: Box<dyn Fn() -> Option<u64> + Send>,
+    last: Option<u64>,
+    /// At how many ticks in a row the thread has been at the same step.
+    pub(super) wait: u32,
+}
+
+impl ReaderGauge {
+    pub(super) fn new(progress: Box<dyn Fn() -> Option<u64> + Send>) -> Self {
+        Self { progress, last: None, wait: 0 }
+    }
+
+    pub(super) fn sample(&mut self) {
+        let progress = (self.progress)();
+        self.wait = if progress.is_some() && progress == self.last { self.wait.saturating_add(1) } else { 0 };
+        self.last = progress;
+    }
+}
+
+impl std::fmt::Debug for ReaderGauge {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("ReaderGauge").field("wait", &self.wait).finish_non_exhaustive()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

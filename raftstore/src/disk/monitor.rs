@@ -11,7 +11,7 @@ use std::sync::{
 use crossbeam_channel::Sender;
 use slog::{Logger, error, info, warn};
 
-use super::{DiskCondition, Gauge, LatencyReport, detector::Detector};
+use super::{DiskCondition, Gauge, LatencyReport, detector::Detector, gauge::ReaderGauge};
 use crate::message::{ApplyWork, PersistTask};
 
 /// No region has this id. A probe deletes one of its keys, which reaches the disk and changes no data.
@@ -19,8 +19,8 @@ pub(crate) const PROBE_REGION: u64 = 0;
 /// Ticks between two probes while some store is suspect, and otherwise.
 const PROBE_TICKS: u64 = 10;
 const IDLE_PROBE_TICKS: u64 = 100;
-/// Shorter waits of an apply worker are ignored: they include CPU time and ordinary write stalls.
-const MIN_APPLY_WAIT: u32 = 20;
+/// Shorter waits for the KV engine are ignored: they include CPU time and ordinary write stalls.
+const MIN_KV_WAIT: u32 = 20;
 
 /// Watches the latency of a store's disk.
 #[derive(Debug, Default)]
@@ -37,12 +37,14 @@ struct State {
     log_wait: u32,
     /// The gauge and the last sample of each apply worker.
     apply: Vec<(Arc<Gauge>, u32)>,
+    readers: Vec<ReaderGauge>,
     detector: Detector,
 }
 
 impl State {
     fn wait(&self) -> u32 {
-        self.apply.iter().map(|(_, wait)| *wait).filter(|wait| *wait >= MIN_APPLY_WAIT).fold(self.log_wait, u32::max)
+        let kv = self.apply.iter().map(|(_, wait)| *wait).chain(self.readers.iter().map(|reader| reader.wait));
+        kv.filter(|wait| *wait >= MIN_KV_WAIT).fold(self.log_wait, u32::max)
     }
 }
 
@@ -63,6 +65,12 @@ impl DiskMonitor {
     /// while the cluster is idle. A second call changes nothing.
     pub fn watch(&self, data_dir: String) {
         self.data_dir.get_or_init(|| data_dir);
+    }
+
+    /// Also watches a thread of the driver that reads from the KV engine. `progress` must not block. It returns `None`
+    /// while the thread is idle, and otherwise a number that changes as long as the thread advances.
+    pub fn watch_reader(&self, progress: impl Fn() -> Option<u64> + Send + 'static) {
+        self.lock().readers.push(ReaderGauge::new(Box::new(progress)));
     }
 
     /// The gauge for a new apply worker. Workers are created in the order of their queues.
@@ -94,6 +102,7 @@ impl DiskMonitor {
             }
         }
 
+        state.readers.iter_mut().for_each(ReaderGauge::sample);
         let (wait, known) = (state.wait(), state.detector.successors.clone());
         state.detector.tick(wait);
         if !may_probe {
@@ -112,7 +121,7 @@ impl DiskMonitor {
         match condition {
             _ if condition == before => {}
             DiskCondition::Hung => {
-                error!(logger, "disk is hung: a write does not finish; avoiding leadership; check the device";
+                error!(logger, "disk is hung: a read or write does not finish; avoiding leadership; check the device";
                     "data_dir" => dir, "engine" => engine);
             }
             DiskCondition::Slow if before == DiskCondition::Hung => {
@@ -149,10 +158,10 @@ impl DiskMonitor {
         if self.condition() == DiskCondition::Healthy { Vec::new() } else { self.lock().detector.successors.clone() }
     }
 
-    /// Whether an apply worker hangs while the Raft log works, so that this store still counts for a quorum.
-    pub(crate) fn is_only_apply_hung(&self) -> bool {
+    /// Whether the KV engine hangs while the Raft log works, so that this store still counts for a quorum.
+    pub(crate) fn is_only_kv_hung(&self) -> bool {
         let state = self.lock();
-        self.condition() == DiskCondition::Hung && state.log_wait < MIN_APPLY_WAIT && state.wait() >= MIN_APPLY_WAIT
+        self.condition() == DiskCondition::Hung && state.log_wait < MIN_KV_WAIT && state.wait() >= MIN_KV_WAIT
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -49,7 +49,7 @@ impl<E: Engine> Peer<E> {
         }
         let faster = || self.region.peers.iter().filter(|peer| stores.contains(&peer.store_id));
         // If every quorum needs this store's log, another leader would be no faster, and might never be elected.
-        let can_vote = self.disk_monitor().is_only_apply_hung();
+        let can_vote = self.disk_monitor().is_only_kv_hung();
         let votes = |id| Some(faster().any(|peer| peer.id == id) || (id == self.peer.id && can_vote));
         if self.node.raft.tracker().voters().vote_result(votes) != VoteResult::Won {
             return Vec::new();

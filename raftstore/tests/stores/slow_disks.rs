@@ -132,6 +132,20 @@ fn a_hibernating_leader_leaves_a_hung_disk_without_any_request() {
 }
 
 #[test]
+fn a_blocked_reader_ends_leadership_but_an_idle_or_busy_one_does_not() {
+    let (mut cluster, leader, _) = cluster();
+    let steps = std::cell::Cell::new(0);
+    router(&cluster, leader).disk_monitor().watch_reader(|| None);
+    router(&cluster, leader).disk_monitor().watch_reader(move || Some(steps.replace(steps.get() + 1)));
+    cluster.tick(12 * SECOND);
+    assert_eq!(cluster.leader(), Some(leader));
+    router(&cluster, leader).disk_monitor().watch_reader(|| Some(0));
+    cluster.tick(8 * SECOND);
+    assert_eq!(condition(&cluster, leader), DiskCondition::Hung);
+    assert_ne!(cluster.leader(), Some(leader));
+}
+
+#[test]
 fn a_store_that_cannot_apply_still_votes_but_is_not_elected() {
     let (mut cluster, hung, _) = cluster();
     cluster.lazy.insert(hung);

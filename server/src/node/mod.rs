@@ -30,6 +30,7 @@ mod registration;
 #[cfg(feature = "rocksdb")]
 pub mod repair;
 pub mod replicated;
+mod request_threads;
 mod resolver;
 mod scheduler_link;
 pub mod standalone;

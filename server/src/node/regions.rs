@@ -86,6 +86,7 @@ impl<E: Engine> Regions<E> {
                 .map_err(raftstore_error)?;
         let router = parts.router.clone();
         router.disk_monitor().watch(data_dir.display().to_string());
+        super::request_threads::register(router.disk_monitor());
         router.features().forget();
         router.leases().start_with(Arc::new(SystemClock), &settings, tick);
         router.concurrency().took(Starts::of(data_dir).newest_timestamp()?);

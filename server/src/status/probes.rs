@@ -14,7 +14,7 @@ use super::{Shared, StatusSource};
 use crate::metrics::Metrics;
 
 const STOPPING: &str = "stopping";
-const DISK_HUNG: &str = "disk is hung: a write to the data directory does not finish; check the device";
+const DISK_HUNG: &str = "disk is hung: a read or write in the data directory does not finish; check the device";
 
 /// What a store that has started reports from.
 #[derive(Clone)]
