@@ -71,6 +71,7 @@ impl Kind {
 
 /// How urgent a problem is, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Severity {
     /// The cluster repairs it automatically.
     Notice,
