@@ -223,3 +223,22 @@ fn a_loss_is_accepted_only_once() {
         assert!(!copy.path().join(ACCEPT_LOSS).exists());
     }
 }
+
+/// The fixture is the KV engine of a store of format 4, killed after a raw put, a split and another put.
+#[test]
+fn the_marks_of_format_4_are_recognised() {
+    let fixture = contents(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/marked-wal"));
+    for flipped in [0, 1, 12] {
+        let copy = tempfile::tempdir().unwrap();
+        for (path, mut bytes) in fixture.clone() {
+            if let Some(at) = bytes.windows(12).position(|found| found == b"synced-value") {
+                bytes[at..at + flipped].iter_mut().for_each(|byte| *byte ^= 0xFF);
+            }
+            fs::write(copy.path().join(path.file_name().unwrap()), bytes).unwrap();
+        }
+        match RocksEngine::open(copy.path(), RocksOptions::kv()) {
+            Ok(engine) => assert!(flipped == 0 && engine.get(Cf::Raw, b"b").unwrap().is_some(), "{flipped} bytes"),
+            Err(error) => assert!(flipped > 0 && error.to_string().contains("has lost synced writes"), "{error}"),
+        }
+    }
+}
