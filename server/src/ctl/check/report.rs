@@ -47,7 +47,8 @@ impl CheckReport {
         self.incomplete += 1;
         self.lines.push(format!("{message}\n  {REPEAT}\n"));
         self.problems.push(json!({
-            "region": null, "result": "incomplete", "message": message, "replicas": [], "remedy": REPEAT, "commands": [],
+            "region": null, "result": "incomplete", "message": message, "replicas": [],
+            "remedy": REPEAT, "commands": [],
         }));
     }
 
