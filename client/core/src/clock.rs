@@ -15,11 +15,19 @@ const MIN_STEP_MS: u64 = 2_000;
 
 /// A member's two clocks at one moment.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Reading {
     /// Milliseconds since any fixed moment.
     pub monotonic_ms: u64,
     /// Milliseconds since the Unix epoch.
     pub wall_ms: u64,
+}
+
+impl Reading {
+    /// Both clocks, read at the same moment.
+    pub fn new(monotonic_ms: u64, wall_ms: u64) -> Self {
+        Self { monotonic_ms, wall_ms }
+    }
 }
 
 /// One member's copy of the cluster time.

@@ -39,7 +39,7 @@ pub(crate) struct ClusterTime {
 
 fn read(clock: &dyn Clock) -> Reading {
     let wall_ms = clock.now_ms();
-    Reading { monotonic_ms: clock.monotonic_ms().unwrap_or(wall_ms), wall_ms }
+    Reading::new(clock.monotonic_ms().unwrap_or(wall_ms), wall_ms)
 }
 
 impl ClusterTime {
@@ -84,9 +84,9 @@ impl<E: Engine> Node<E> {
     /// Counts the vote with a member's report, and adopts the result.
     fn compare_clocks(&self, cluster: &mut Cluster<E>, report: &CompareClocksRequest) -> CompareClocksResponse {
         let schedulers = self.replica.view().borrow().members.clone();
-        let now @ Reading { monotonic_ms, wall_ms } = read(&*self.time.system);
+        let now @ Reading { monotonic_ms, wall_ms, .. } = read(&*self.time.system);
         let cluster_ms = self.time.member.time().time_ms(monotonic_ms);
-        let leader = LeaderClocks { member_id: self.own.member_id, monotonic_ms, wall_ms, cluster_ms };
+        let leader = LeaderClocks::new(self.own.member_id, monotonic_ms, wall_ms, cluster_ms);
         let vote = cluster.compare_clocks(report, leader, &schedulers);
         if self.time.votes() {
             let earliest_ms = cluster.clock_vote().earliest_ms().unwrap_or(wall_ms);

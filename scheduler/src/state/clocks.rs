@@ -26,6 +26,7 @@ const ROUND_MS: u64 = 2_000;
 
 /// The leader's clocks at one moment, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
 pub struct LeaderClocks {
     /// The leader's id in the scheduler group.
     pub member_id: u64,
@@ -35,6 +36,13 @@ pub struct LeaderClocks {
     pub wall_ms: u64,
     /// Its copy of the cluster time.
     pub cluster_ms: u64,
+}
+
+impl LeaderClocks {
+    /// The clocks of this leader, read at the same moment.
+    pub fn new(member_id: u64, monotonic_ms: u64, wall_ms: u64, cluster_ms: u64) -> Self {
+        Self { member_id, monotonic_ms, wall_ms, cluster_ms }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

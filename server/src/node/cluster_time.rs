@@ -23,10 +23,8 @@ impl ClusterTime {
         scheduler_away: bool,
         log: Logger,
     ) -> Arc<Self> {
-        let read = || Reading {
-            monotonic_ms: monotonic_ms(),
-            wall_ms: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
-        };
+        let read =
+            || Reading::new(monotonic_ms(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
         let time = Arc::new(Self(MemberClock::new(Owner::Store(store_id), read, log)));
         if !scheduler_away {
             time.0.compare_at_start(&scheduler).await;

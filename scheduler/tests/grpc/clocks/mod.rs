@@ -23,7 +23,7 @@ const HELD: u64 = START_MS << 18;
 /// Stores with the right time report their clocks.
 async fn report(client: &SchedulerClient, stores: std::ops::RangeInclusive<u64>) {
     for id in stores {
-        let read = || Reading { monotonic_ms: 0, wall_ms: START_MS };
+        let read = || Reading::new(0, START_MS);
         MemberClock::new(Owner::Store(id), read, logger()).compare(client).await;
     }
 }
@@ -96,7 +96,7 @@ async fn a_store_that_restarts_with_a_wrong_clock_waits_for_the_others_reports()
     let client = scheduler.scheduler_client().await;
     let read = || {
         READINGS.fetch_add(1, Ordering::Relaxed);
-        Reading { monotonic_ms: 0, wall_ms: AHEAD_MS }
+        Reading::new(0, AHEAD_MS)
     };
     let clock = MemberClock::new(Owner::Store(1), read, logger());
     let others = async {
@@ -121,7 +121,7 @@ async fn a_step_of_all_clocks_does_not_age_heartbeats() {
     client.store_heartbeat(StoreStats { store_id: 1, ..Default::default() }).await.unwrap();
     scheduler.clock.set(AHEAD_MS);
     for id in 1..=3 {
-        let read = || Reading { monotonic_ms: 0, wall_ms: AHEAD_MS };
+        let read = || Reading::new(0, AHEAD_MS);
         MemberClock::new(Owner::Store(id), read, logger()).compare(&client).await;
     }
     assert_eq!(client.cluster_time().await.unwrap(), Duration::from_millis(AHEAD_MS));
@@ -132,7 +132,7 @@ async fn a_step_of_all_clocks_does_not_age_heartbeats() {
 async fn a_store_that_starts_without_a_majority_takes_the_leaders_confirmed_time() {
     let (scheduler, client) = start().await;
     scheduler.clock.pass(60_000);
-    let clock = MemberClock::new(Owner::Store(1), || Reading { monotonic_ms: 0, wall_ms: AHEAD_MS }, logger());
+    let clock = MemberClock::new(Owner::Store(1), || Reading::new(0, AHEAD_MS), logger());
     clock.compare(&client).await;
     assert_eq!(clock.time().time_ms(0), START_MS + 60_000);
 }

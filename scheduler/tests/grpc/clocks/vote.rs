@@ -20,7 +20,7 @@ struct World<const N: usize> {
 }
 
 fn reading(monotonic_ms: u64, error_ms: i64) -> Reading {
-    Reading { monotonic_ms, wall_ms: (START_MS + monotonic_ms).saturating_add_signed(error_ms) }
+    Reading::new(monotonic_ms, (START_MS + monotonic_ms).saturating_add_signed(error_ms))
 }
 
 impl<const N: usize> World<N> {
@@ -43,7 +43,7 @@ impl<const N: usize> World<N> {
         let report = CompareClocksRequest { store_id: member as u64, wall_ms, token, ..Default::default() };
         let (wall_ms, cluster_ms) =
             (reading(monotonic_ms, self.walls[0]).wall_ms, self.clocks[0].time_ms(monotonic_ms));
-        let leader = LeaderClocks { member_id: 9, monotonic_ms, wall_ms, cluster_ms };
+        let leader = LeaderClocks::new(9, monotonic_ms, wall_ms, cluster_ms);
         let schedulers = BTreeMap::from([(9, Member { name: "a".to_owned(), ..Default::default() })]);
         let vote = self.cluster.compare_clocks(&report, leader, &schedulers);
         for member in [0, member] {

@@ -17,7 +17,7 @@ async fn raw_keys_expire_by_the_cluster_time_and_not_by_the_stores_clock() {
     let scheduler = SchedulerClient::connect(endpoints, log()).await.unwrap();
     let later = cluster.admin.cluster_time().await.unwrap() + Duration::from_secs(7_200);
     let began = std::time::Instant::now();
-    let read = move || Reading { monotonic_ms: 0, wall_ms: (later + began.elapsed()).as_millis() as u64 };
+    let read = move || Reading::new(0, (later + began.elapsed()).as_millis() as u64);
     let mut voters = Vec::new();
     for id in scheduler.alloc_ids(5).await.unwrap() {
         scheduler.report_store(crate::node::features::first_report(id, &MemEngine::new())).await.unwrap();

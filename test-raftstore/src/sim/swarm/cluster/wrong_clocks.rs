@@ -46,14 +46,14 @@ impl WrongClocks {
 
     fn read(&self, sim: &Simulation, member: u64) -> Reading {
         let error_ms = if self.run.wrong_clock.get() == Some(member) { self.error_ms } else { 0 };
-        Reading { monotonic_ms: now_ms(sim), wall_ms: (EPOCH_MS + now_ms(sim)).saturating_add_signed(error_ms) }
+        Reading::new(now_ms(sim), (EPOCH_MS + now_ms(sim)).saturating_add_signed(error_ms))
     }
 
     fn report(&self, sim: &Simulation, member: u64) {
-        let (sender @ Reading { monotonic_ms, wall_ms }, own) = (self.read(sim, member), self.read(sim, SCHEDULER));
+        let (sender @ Reading { monotonic_ms, wall_ms, .. }, own) = (self.read(sim, member), self.read(sim, SCHEDULER));
         let report = CompareClocksRequest { store_id: member, wall_ms, token: monotonic_ms, ..Default::default() };
         let cluster_ms = self.members[&SCHEDULER].1.time_ms(monotonic_ms);
-        let leader = LeaderClocks { member_id: MEMBER_ID, monotonic_ms, wall_ms: own.wall_ms, cluster_ms };
+        let leader = LeaderClocks::new(MEMBER_ID, monotonic_ms, own.wall_ms, cluster_ms);
         let schedulers = BTreeMap::from([(MEMBER_ID, Member::default())]);
         if let Some(vote) = sim.scheduler.call(|cluster| cluster.compare_clocks(&report, leader, &schedulers)) {
             self.members[&SCHEDULER].1.adopt(&vote, own);
