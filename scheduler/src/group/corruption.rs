@@ -5,6 +5,7 @@
 //!
 //! Owner: the [`Member`]. Invariant: once marked, a member begins no session until it restarts.
 
+#[cfg(any(feature = "shell", test))]
 use std::collections::BTreeSet;
 
 use raft_core::eraftpb::{Message, MessageType};
@@ -26,6 +27,7 @@ pub(super) struct Tenure {
 
 impl<E: Engine> Member<E> {
     /// Records that a read has found corruption. A leader resigns in the next [`Member::work`].
+    #[cfg(any(feature = "shell", test))]
     pub(crate) fn mark_corrupted(&mut self, error: &storage::Error) {
         self.node.store().mark_corrupted(error);
     }
@@ -36,6 +38,7 @@ impl<E: Engine> Member<E> {
     }
 
     /// The followers that cannot read their state. Only the leader's knowledge is current.
+    #[cfg(any(feature = "shell", test))]
     pub(crate) fn corrupted_members(&self) -> BTreeSet<u64> {
         self.corrupted_followers.iter().copied().filter(|id| self.members.contains_key(id)).collect()
     }
