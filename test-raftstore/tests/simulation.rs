@@ -81,6 +81,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (900_559, "no swap makes two voters depend on an unreported lost log"),
         (1_000_111, "no swap makes three voters depend on a second lost log"),
         (1_201_563, "a removal that needs a removed store does not block that store's replacement"),
+        (1_500_990, "a conf change behind a pending split probes its quorum too"),
         // Errors of the simulator itself.
         (502_489, "a region may wait for a replica that a full store has yet to create"),
         (801_722, "an outage ends if the newest configuration needs the store, beside a learner"),

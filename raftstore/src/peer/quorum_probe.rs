@@ -16,6 +16,7 @@ use storage::Engine;
 use super::Peer;
 use crate::{
     command::AdminCommand,
+    epoch::EpochRule,
     membership::{changes_of, conf_state, region_after},
     message::Waiting,
     refusal::Refusal,
@@ -58,8 +59,9 @@ impl<E: Engine> Peer<E> {
 
     /// The region after a change, if this leader would propose the change now and the voters differ.
     fn region_to_probe(&self, request: &AdminRequest) -> Option<Region> {
+        let will_be_rejected = self.proposals.changes.overtaking(EpochRule::of_admin(request)?).is_some();
         // After a majority loss, a commit needs every survivor anyway.
-        if self.node.raft.tracker().needs_all() || !self.proposals.changes.is_empty() {
+        if will_be_rejected || self.node.raft.tracker().needs_all() {
             return None;
         }
         let next = region_after(&self.region, changes_of(request)?).ok()?;

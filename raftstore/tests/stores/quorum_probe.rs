@@ -4,7 +4,7 @@ use raftstore::Refusal;
 
 use crate::{
     conf_change::{ADD, LEARN, REMOVE, ask, change, changes, must_change, region},
-    split::cluster,
+    split::{cluster, parts, split_at},
     transfer::transfer_to,
 };
 
@@ -49,4 +49,20 @@ fn a_leader_transfer_during_the_probe_rejects_the_change() {
     ask(&mut cluster, transfer_to(leaving));
     cluster.settle();
     assert!(matches!(response.error(), Refusal::NotLeader { .. }));
+}
+
+#[test]
+fn a_pending_split_does_not_skip_the_probe() {
+    let (mut cluster, leader) = cluster();
+    let [healthy, failed] = [leader % 3 + 1, (leader + 1) % 3 + 1].map(|store| cluster.header(store).peer);
+    cluster.isolated.insert(failed.store_id);
+    cluster.lazy.insert(leader);
+    let split = ask(&mut cluster, split_at(&["m"]));
+    cluster.settle();
+    let removal = ask(&mut cluster, change(REMOVE, healthy));
+    cluster.settle();
+    cluster.lazy.clear();
+    cluster.tick(cluster.config.election_ticks + 1);
+    assert_eq!(parts(&split).len(), 2);
+    assert!(removal.error().to_string().contains("do not respond"));
 }
