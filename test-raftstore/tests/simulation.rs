@@ -437,8 +437,11 @@ fn votes_for_everyone_are_noticed() {
 
 #[test]
 fn refused_appends_reported_as_taken_are_noticed() {
-    let id = noticed("accept-every-append", Lies::default(), Some(HarnessLie::AcceptEveryAppend), 50);
-    assert!(["R-COMMIT-QUORUM", "PANIC", "R-COMPLETE"].contains(&id), "{id}");
+    let harness_lie = Some(HarnessLie::AcceptEveryAppend);
+    let options = Options { harness_lie, ..Options::three_stores("accept-every-append") };
+    // In some seeds, the lie only stalls a replica.
+    let mut failures = (0..50).filter_map(|seed| run_seed(seed, &options, &scratch()).err());
+    assert!(failures.any(|failure| ["R-COMMIT-QUORUM", "PANIC", "R-COMPLETE"].contains(&failure.id)));
 }
 
 #[test]

@@ -113,7 +113,7 @@ async fn without_certificates_other_machines_do_not_get_in_by_accident() {
     let tmp = folder();
     let data = tmp.path().join("data");
     let open = ["--addr", "0.0.0.0:0", "--advertise-addr", "127.0.0.1:1", "--data-dir", &text(&data)];
-    for (binary, code) in [(server_binary(), 2), (scheduler_binary(), 1)] {
+    for (binary, code) in [(server_binary(), 2), (scheduler_binary(), 2)] {
         run_to_end(binary.clone(), &open, &tmp).await.assert(code, &["0.0.0.0:0", "--cert-path", "--open-network"]);
         let meant = [&open[..], &["--open-network", "--print-config"]].concat();
         run_to_end(binary.clone(), &meant, &tmp).await.assert(0, &["open-network = true"]);
