@@ -1,6 +1,6 @@
 //! `healthpb.Health`, and the driver of [`crate::state::health`].
 //!
-//! Owner: the request handlers, and one task that ticks. Invariant: whoever shows problems gets the state through
+//! Owner: the request handlers, and one task that ticks. Invariant: every view of the problems gets the state through
 //! [`Node::with_health`], so all show the same list.
 
 use std::sync::Arc;
