@@ -33,6 +33,9 @@ pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
 /// The prefix of the etcd keys that mark unfinished restores.
 pub const RESTORE_MARKER_PREFIX: &str = "/tinykv/restore/";
 
+/// The prefix of the receipts that finished restores leave. It sorts after all markers, and so ends their range.
+pub const RESTORE_RECEIPT_PREFIX: &str = "/tinykv/restore/~finished/";
+
 /// The user agent of a connection whose requests a scheduler follower forwards to its leader.
 pub const FORWARDING_USER_AGENT: &str = "tinykv-forwarding";
 

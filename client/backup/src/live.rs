@@ -71,7 +71,7 @@ impl Source for LiveCluster {
     }
 
     async fn unfinished_restores(&self) -> Result<Vec<String>> {
-        let end = [MARKER_PREFIX.as_bytes(), &[0xff]].concat();
+        let end = proto::RESTORE_RECEIPT_PREFIX;
         let descriptions = self.client.scheduler().etcd_values(MARKER_PREFIX.into(), end.into()).await?;
         Ok(descriptions.iter().map(|description| description.escape_ascii().to_string()).collect())
     }

@@ -1,7 +1,11 @@
 //! The marker of a running restore, which also says which run may write.
 //!
-//! Invariant: a run starts no write after it has lost its marker. Its successor may have finished, and clients may
-//! have changed the restored keys.
+//! Invariants:
+//! - A run starts no write after it has lost its marker. Its successor may have finished, and clients may have changed
+//!   the restored keys.
+//! - A run that finishes leaves a receipt before it removes the marker. If both are missing, the scheduler has lost them.
+
+use proto::{RESTORE_MARKER_PREFIX, RESTORE_RECEIPT_PREFIX};
 
 use crate::cluster::Target;
 use crate::error::{Error, Result};
@@ -16,6 +20,12 @@ pub(super) struct Marker {
 }
 
 impl Marker {
+    /// Starts a restore into an empty target, which an earlier restore's receipt no longer describes.
+    pub(super) async fn begin(&self, target: &impl Target) -> Result<()> {
+        target.set_marker(&self.receipt_name(), None).await?;
+        self.set(target).await
+    }
+
     pub(super) async fn set(&self, target: &impl Target) -> Result<()> {
         target.set_marker(&self.name, Some(&self.description)).await
     }
@@ -24,13 +34,28 @@ impl Marker {
         target.has_marker_with(&self.name, &self.description).await
     }
 
-    /// The error of a run that has lost its marker and finds keys missing. Leaves a marker that permits a resume.
+    pub(super) async fn finish(&self, target: &impl Target) -> Result<()> {
+        target.set_marker(&self.receipt_name(), Some(&self.description)).await?;
+        target.set_marker(&self.name, None).await
+    }
+
+    /// Whether any run has finished this restore.
+    pub(super) async fn has_receipt(&self, target: &impl Target) -> Result<bool> {
+        target.has_marker(&self.receipt_name()).await
+    }
+
+    /// The error of a run that has lost its marker and finds keys missing. Unless another run has finished the restore,
+    /// this leaves a marker that permits a resume.
     pub(super) async fn fail_incomplete(&self, target: &impl Target) -> Result<()> {
-        if !target.has_marker(&self.name).await? {
+        if !target.has_marker(&self.name).await? && !self.has_receipt(target).await? {
             self.set(target).await?;
         }
         let reason = "keys or keyspaces are missing: another run has taken over this restore, or the scheduler has lost \
                       its state. If another run succeeds, nothing more is needed";
         Err(Error::Cluster { reason: reason.to_owned(), is_retryable: true })
+    }
+
+    fn receipt_name(&self) -> String {
+        format!("{}{}", &RESTORE_RECEIPT_PREFIX[RESTORE_MARKER_PREFIX.len()..], self.name)
     }
 }

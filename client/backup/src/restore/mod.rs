@@ -69,8 +69,7 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
     let description = format!("backup {} in {destination}, run {}", backup.number, new_id());
     let marker = Marker { name: selection.marker(manifest), description };
-    let is_resumed = target.has_marker(&marker.name).await?;
-    if !is_resumed {
+    if !target.has_marker(&marker.name).await? {
         // Verification may take long, so the likeliest mistake is reported before it.
         check_empty(target, &selection, &keyspaces, work).await?;
     }
@@ -78,6 +77,9 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
     let files = files.cloned().collect();
     verify_files(destination, files, Depth::Checksum, work).await?;
 
+    // Another run may have started or finished during the verification.
+    let is_resumed = target.has_marker(&marker.name).await?;
+    let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
     let loader = Arc::new(Loader::new(target, &chain, work, marker.clone()));
     let mut units = selection.units(&chain, work.sizes.region);
     let mut tally = Tally::default();
@@ -87,7 +89,7 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
         units = unfinished(&loader, units, &keyspaces, &mut tally).await?;
     } else {
         check_empty(target, &selection, &keyspaces, work).await?;
-        marker.set(target).await?;
+        marker.begin(target).await?;
         work.observer.note(&format!("Restoring backup {}: {}", backup.number, selection.scope));
     }
     let is_whole = selection.scope == backup.scope && selection.range == KeyRange::default();
@@ -98,7 +100,7 @@ pub async fn restore<T: Target>(target: &T, destination: &Destination, options: 
         if !marker.is_held(target).await? {
             check_complete(&loader, &selection, selection.units(&chain, work.sizes.region)).await?;
         }
-        target.set_marker(&marker.name, None).await
+        marker.finish(target).await
     };
     written.await.map_err(|error| Error::Interrupted(Box::new(error)))?;
     let keyspaces = selection.keyspaces.iter().map(keyspaces::name_in_target).collect();
@@ -124,11 +126,15 @@ async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &K
 
 async fn check_complete<T: Target>(loader: &Arc<Loader<T>>, selection: &Selection, units: Vec<Unit>) -> Result<()> {
     let mut keyspaces = Keyspaces::find(&loader.target, &selection.keyspaces).await?;
-    if unfinished(loader, units, &keyspaces, &mut Tally::default()).await?.is_empty() {
-        keyspaces.create_missing(&loader.target, loader.work.observer.as_ref()).await?;
-        return keyspaces.restore_states(&loader.target).await;
+    if !unfinished(loader, units, &keyspaces, &mut Tally::default()).await?.is_empty() {
+        return loader.marker.fail_incomplete(&loader.target).await;
     }
-    loader.marker.fail_incomplete(&loader.target).await
+    if loader.marker.has_receipt(&loader.target).await? {
+        return Ok(());
+    }
+    loader.marker.set(&loader.target).await?;
+    keyspaces.create_missing(&loader.target, loader.work.observer.as_ref()).await?;
+    keyspaces.restore_states(&loader.target).await
 }
 
 /// Compares the target with the backup. Returns the units that lack keys, and adds the others to `tally`.

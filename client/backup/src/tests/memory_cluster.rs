@@ -40,6 +40,18 @@ pub(super) struct Inner {
 }
 
 impl Inner {
+    /// The descriptions of the markers, without the receipts.
+    pub(super) fn unfinished(&self) -> Vec<String> {
+        self.markers.iter().filter(|(name, _)| !name.starts_with('~')).map(|(_, text)| text.clone()).collect()
+    }
+
+    /// Another run finishes the restore, and clients then leave `data`.
+    pub(super) fn finish_restore(&mut self, data: Data) {
+        let (name, description) = self.markers.pop_first().expect("a restore has started");
+        self.markers.insert(format!("~finished/{name}"), description);
+        self.data = data;
+    }
+
     fn admit(&mut self) -> Result<()> {
         self.requests += 1;
         if self.requests_left == Some(0) {
@@ -145,7 +157,7 @@ impl Source for MemoryCluster {
     }
 
     async fn unfinished_restores(&self) -> Result<Vec<String>> {
-        Ok(self.state().markers.values().cloned().collect())
+        Ok(self.state().unfinished())
     }
 
     async fn boundaries(&self, _: Dataset) -> Result<Vec<Bytes>> {
@@ -188,8 +200,7 @@ impl Target for MemoryCluster {
             state.keys_written += 1;
         }
         if let Some(data) = state.taken_over.take() {
-            state.markers.clear();
-            state.data = data;
+            state.finish_restore(data);
         }
         Ok(())
     }

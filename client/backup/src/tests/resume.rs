@@ -174,7 +174,7 @@ async fn a_restore_that_loses_its_marker_succeeds_only_if_nothing_else_is_lost()
         restore(&target, &destination, &everything()).await.unwrap();
         assert_eq!(target.data(), source.data());
         assert_eq!(target.state().keyspaces.len(), 2);
-        assert!(target.state().markers.is_empty());
+        assert!(target.state().unfinished().is_empty());
     }
 }
 
@@ -187,7 +187,64 @@ async fn a_restore_that_another_run_has_finished_does_not_overwrite_later_writes
     target.state().taken_over = Some(changed.clone());
     assert_fails(restore(&target, &destination, &everything()).await, "not empty");
     assert_eq!(target.data(), changed);
-    assert!(target.state().markers.is_empty());
+    assert!(target.state().unfinished().is_empty());
+}
+
+#[tokio::test]
+async fn a_superseded_restore_leaves_no_marker_that_would_resurrect_deleted_keys() {
+    let (source, (_, destination)) = (sample(), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    let (target, mut remaining) = (MemoryCluster::new(2), source.data());
+    remaining.pop_last();
+    target.state().taken_over = Some(remaining.clone());
+    assert_fails(restore(&target, &destination, &everything()).await, "another run");
+    assert_fails(restore(&target, &destination, &everything()).await, "not empty");
+    assert_eq!(target.data(), remaining);
+}
+
+#[tokio::test]
+async fn a_superseded_restore_does_not_disable_a_keyspace_again() {
+    let (source, target, (_, destination)) = (sample(), MemoryCluster::new(2), MemoryFiles::new());
+    assert!(source.state().keyspaces.iter().any(|keyspace| keyspace.state != State::Enabled));
+    back_up(&source, &destination, &full()).await.unwrap();
+    target.state().taken_over = Some(source.data());
+    restore(&target, &destination, &everything()).await.unwrap();
+    assert!(target.state().keyspaces.iter().all(|keyspace| keyspace.state == State::Enabled));
+}
+
+#[tokio::test]
+async fn a_restore_that_another_run_finishes_during_verification_is_not_resumed() {
+    struct FinishesDuringVerification(MemoryCluster, memory_cluster::Data);
+    impl Observer for FinishesDuringVerification {
+        fn phase(&self, name: &str, _: u64, _: Option<u64>) {
+            if name == "Verifying" {
+                self.0.state().finish_restore(self.1.clone());
+            }
+        }
+    }
+    let (source, target, (_, destination)) = (sample(), MemoryCluster::new(2), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    target.state().requests_left = Some(10);
+    assert_fails(restore(&target, &destination, &everything()).await, "again to resume");
+    target.state().requests_left = None;
+    let (mut options, mut remaining) = (everything(), source.data());
+    remaining.pop_last();
+    options.work.observer = Arc::new(FinishesDuringVerification(target.clone(), remaining.clone()));
+    assert_fails(restore(&target, &destination, &options).await, "not empty");
+    assert_eq!(target.data(), remaining);
+}
+
+#[tokio::test]
+async fn the_receipt_of_an_earlier_restore_does_not_outlive_the_start_of_the_next() {
+    let (source, (_, destination)) = (sample(), MemoryFiles::new());
+    back_up(&source, &destination, &full()).await.unwrap();
+    let target = restored(&destination).await;
+    assert!(target.state().markers.keys().all(|name| name.starts_with("~finished/")));
+    assert_eq!(target.state().markers.len(), 1);
+    target.state().data.clear();
+    target.state().requests_left = Some(3);
+    assert_fails(restore(&target, &destination, &everything()).await, "again to resume");
+    assert_eq!(target.state().markers.len(), 1);
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Reads the etcd keys with which unfinished restores mark the cluster, for its health.
 
 use bytes::Bytes;
-use proto::RESTORE_MARKER_PREFIX;
 use proto::etcdserverpb::RangeRequest;
+use proto::{RESTORE_MARKER_PREFIX, RESTORE_RECEIPT_PREFIX};
 use storage::Engine;
 
 use super::{Etcd, MAX_MESSAGE_BYTES};
@@ -17,7 +17,7 @@ impl<E: Engine> Node<E> {
     pub(in crate::shell) fn restore_markers(&self) -> Result<Vec<(Bytes, Bytes)>> {
         let request = RangeRequest {
             key: RESTORE_MARKER_PREFIX.into(),
-            range_end: [RESTORE_MARKER_PREFIX.as_bytes(), &[0xff]].concat().into(),
+            range_end: RESTORE_RECEIPT_PREFIX.into(),
             limit: MAX_MARKERS as i64,
             ..Default::default()
         };

@@ -45,7 +45,11 @@ async fn a_full_and_an_incremental_backup_fill_another_cluster() {
         assert_same(&raw(restored).await, &raw(original).await);
         assert_eq!(hours_left(restored).await, [None, Some(1), None]);
     }
-    assert_same(&restored.scheduler().etcd_snapshot().await.expect("read").1, &[("/app/config".into(), "new".into())]);
+    let (_, mut etcd) = restored.scheduler().etcd_snapshot().await.expect("read");
+    assert!(etcd.pop().expect("a receipt").0.starts_with(proto::RESTORE_RECEIPT_PREFIX.as_bytes()));
+    assert_same(&etcd, &[("/app/config".into(), "new".into())]);
+    let health = restored.scheduler().get_health().await.expect("health");
+    assert!(health.problems.iter().all(|problem| problem.kind != "restore-unfinished"), "{health:?}");
 
     let refusal = Run::start(&target, "restore", &dest, &[]).ends_with(1).await;
     assert!(refusal.contains("is not empty"), "{refusal}");
