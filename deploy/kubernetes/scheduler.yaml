@@ -80,15 +80,20 @@ spec:
             - -ec
             # Pod 0 creates the cluster, unless the others already have one: then it has only lost its volume.
             # Its directory holds a cluster only once it is marked as ready: a first start may have been interrupted.
+            # The marker records that it has seen a cluster, in case it restarts while the others are down.
             # Unlike /health, /status does not respond while a scheduler still waits to join.
             - |
               join=--join=$(SCHEDULERS)
               label=/var/lib/tinykv/scheduler/scheduler.toml
-              if [ $(POD) = tinykv-scheduler-0 ] && ! grep -qsx 'state = "ready"' $label; then
+              marker=/var/lib/tinykv/cluster-exists
+              if [ $(POD) = tinykv-scheduler-0 ] && [ ! -e $marker ] && ! grep -qsx 'state = "ready"' $label; then
                 join=
                 for scheduler in `echo $(SCHEDULERS) | tr , " "`; do
                   if curl --silent --max-time 3 --output /dev/null "http://$scheduler/status"; then
+                    touch $marker
+                    sync $marker /var/lib/tinykv
                     join=--join=$(SCHEDULERS)
+                    break
                   fi
                 done
               fi

@@ -6,6 +6,7 @@ Usage: deployments.py ROOT, where ROOT is the unpacked Debian package.
 """
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -136,9 +137,34 @@ def test_kubernetes(directory: Path) -> None:
         check_json_logs(cluster)
 
 
+def test_interrupted_join(directory: Path) -> None:
+    """Runs the script of pod 0 with a mock of curl, and a mock scheduler that exits before it has joined."""
+    cluster = Cluster(kubernetes_processes(), directory)
+    first = cluster.processes[0]
+    cluster.volume(first).mkdir()
+    command = [cluster.localize(first, word) for word in first.command]
+    environment = {**os.environ, "PATH": f"{directory}:{os.environ['PATH']}"}
+
+    def joins(others_respond: bool) -> bool:
+        for name, script in {"curl": f"exit {0 if others_respond else 7}", "tinykv-scheduler": 'echo "$@"'}.items():
+            (directory / name).write_text(f"#!/bin/sh\n{script}\n")
+            (directory / name).chmod(0o755)
+        return "--join=" in subprocess.check_output(command, env=environment, text=True, timeout=60)
+
+    for _ in range(2):
+        assert not joins(others_respond=False)
+    assert joins(others_respond=True)
+    assert joins(others_respond=False), "pod 0 would create a second cluster"
+
+
 def main() -> None:
     root = Path(sys.argv[1]).resolve()
-    tests = {"systemd units": lambda it: test_systemd(root, it), "Compose": test_compose, "Kubernetes": test_kubernetes}
+    tests = {
+        "systemd units": lambda it: test_systemd(root, it),
+        "Compose": test_compose,
+        "Kubernetes": test_kubernetes,
+        "Kubernetes, interrupted join": test_interrupted_join,
+    }
     for name, test in tests.items():
         with tempfile.TemporaryDirectory(prefix="tinykv-deploy-") as directory:
             test(Path(directory))
