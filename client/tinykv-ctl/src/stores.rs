@@ -29,7 +29,7 @@ pub enum Command {
     /// Sets a store's location labels, or shows them. The scheduler spreads a region's replicas over locations.
     Label {
         id: u64,
-        /// Labels such as zone=a rack=7 host=m3; `rack=` deletes that label.
+        /// Labels such as zone=a rack=7, or zone=a,rack=7; `rack=` deletes that label.
         #[arg(value_name = "KEY=VALUE")]
         labels: Vec<String>,
     },

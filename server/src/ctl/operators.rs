@@ -89,12 +89,7 @@ impl Ctl {
     /// # Errors
     /// [`Error::Setting`] for a label that is none; the scheduler.
     pub async fn label_store(&self, id: u64, labels: &[String]) -> Result<Output> {
-        let label = |text: &String| match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => Ok(StoreLabel { key: key.to_owned(), value: value.to_owned() }),
-            _ => Err(Error::Setting(format!("invalid label `{text}`: expected KEY=VALUE, such as zone=a"))),
-        };
-        let labels = labels.iter().map(label).collect::<Result<Vec<_>>>()?;
-        let store = self.scheduler.change_store(id, labels, None).await?;
+        let store = self.scheduler.change_store(id, parse_labels(labels)?, None).await?;
         let rows = store.labels.into_iter().map(|label| [label.key.into(), label.value.into()]);
         Ok(Output::list(["label", "value"], rows))
     }
@@ -140,6 +135,17 @@ impl Ctl {
         };
         Ok(Output::words(told))
     }
+}
+
+/// An argument may hold several labels with commas between them, as `store list` prints them.
+fn parse_labels(arguments: &[String]) -> Result<Vec<StoreLabel>> {
+    let label = |text: &str| match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() && !value.contains('=') => {
+            Ok(StoreLabel { key: key.to_owned(), value: value.to_owned() })
+        }
+        _ => Err(Error::Setting(format!("invalid label `{text}`: expected KEY=VALUE, such as zone=a"))),
+    };
+    arguments.iter().flat_map(|argument| argument.split(", ").flat_map(|part| part.split(','))).map(label).collect()
 }
 
 /// How an operator stands.
@@ -196,5 +202,15 @@ mod tests {
         });
         assert_eq!(outcome(&recent, 7, "transfer"), OperatorStatus::Success);
         assert_eq!(outcome(&recent, 7, "forgotten"), OperatorStatus::Replace);
+    }
+
+    #[test]
+    fn commas_separate_labels() {
+        let labels = parse_labels(&["zone=a,rack=1, dc=".to_owned(), "host=m".to_owned()]).unwrap();
+        let pairs: Vec<_> = labels.iter().map(|label| (label.key.as_str(), label.value.as_str())).collect();
+        assert_eq!(pairs, [("zone", "a"), ("rack", "1"), ("dc", ""), ("host", "m")]);
+        for invalid in ["", "zone", "=a", "zone=a,b", "zone=a rack=1"] {
+            assert!(parse_labels(&[invalid.to_owned()]).is_err(), "{invalid}");
+        }
     }
 }
