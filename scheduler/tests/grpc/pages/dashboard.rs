@@ -247,6 +247,16 @@ async fn a_region_without_a_quorum_loses_the_colour_of_its_running_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unused_label_is_listed_but_is_not_a_repair() {
+    let scheduler = with_reports().await;
+    let labels = ["zone", "disk"].map(|key| StoreLabel { key: key.into(), value: "a".into() });
+    scheduler.scheduler_client().await.change_store(1, labels.to_vec(), None).await.unwrap();
+    let Some(browser) = &mut open(&scheduler, "") else { return };
+    browser.expect_text("#problems", "has no effect on placement");
+    browser.expect_text("#verdict", "all healthy");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_browser_that_reaches_only_a_follower_is_told_the_leader() {
     let scheduler = with_reports().await;
     let Some(browser) = &mut open(&scheduler, "") else { return };

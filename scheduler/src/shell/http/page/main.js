@@ -85,13 +85,16 @@ function verdict(how, told) {
   document.title = `${{ wrong: '!', heals: '↻', well: '✓' }[how]} tinykv`;
 }
 
+/** Every notice has `heals` set, but the scheduler does nothing about an unused label. */
+const isRepair = ({ heals, kind }) => heals && kind !== 'unused-label';
+
 function show(status) {
   document.body.classList.remove('stale');
   const wrong = cluster.problems.filter(problem => !problem.heals).length, regions = many(cluster.region_count, 'region');
   const unavailable = cluster.unavailable_regions?.length;
   if (unavailable) verdict('wrong', `${many(unavailable, 'region')} unavailable`);
   else if (wrong) verdict('wrong', `${many(wrong, 'problem')} ${wrong === 1 ? 'needs' : 'need'} attention`);
-  else if (cluster.problems.length) verdict('heals', 'The scheduler is repairing the cluster');
+  else if (cluster.problems.some(isRepair)) verdict('heals', 'The scheduler is repairing the cluster');
   else verdict('well', `${regions} on ${many(cluster.stores.length, 'store')}, all healthy`);
   fill('schedulers', ...status.schedulers.map(({ name, leads, answers, url, version }) =>
     el('li', { className: leads ? 'leads' : answers ? '' : 'away', title: leads ? `leader, at ${url}` : answers ? url : `${url} is unreachable: restart it` }, name, el('small', {}, versionText(version)))));
