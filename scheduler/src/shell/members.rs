@@ -176,6 +176,7 @@ async fn retry_join<T, F: Future<Output = client::Result<T>>>(logger: &Logger, s
 /// [`Error::Join`]: it was removed.
 pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>, security: Security) -> Result<()> {
     let mut view = node.replica.view();
+    let mut checks_join = !join.is_empty();
     loop {
         let now = view.borrow_and_update().clone();
         let is_known = now.members.get(&node.own.member_id) == Some(&node.own);
@@ -195,8 +196,29 @@ pub(crate) async fn stay_known<E: Engine>(node: Arc<Node<E>>, join: Vec<String>,
                 Err(error) => warn!(node.logger, "cannot register with the other schedulers"; "error" => %error),
             }
         }
+        if checks_join {
+            let has_warned = warn_of_other_clusters(&node, Endpoints::new(join.clone(), security.clone())).await;
+            // A sole member keeps checking, because the schedulers that it was meant to join may be down.
+            checks_join = !has_warned && now.members.len() <= 1;
+        }
         tokio::time::sleep(CHECK).await;
     }
+}
+
+/// Logs the `--join` addresses that belong to another cluster, and returns whether there are any. The scheduler keeps
+/// running, because the other one may be the one that lost its data.
+async fn warn_of_other_clusters<E: Engine>(node: &Node<E>, join: Endpoints) -> bool {
+    let Ok(client) = SchedulerClient::unconnected(join, node.cluster_id, node.logger.clone()) else { return false };
+    let foreign = client.foreign_endpoints().await;
+    for (address, other) in &foreign {
+        warn!(
+            node.logger,
+            "ignoring a --join address of another cluster: if this scheduler or that one lost its data and created a \
+             new cluster, stop it, move its data directory aside, and start it with --join; otherwise correct --join";
+            "address" => address.as_str(), "its_cluster_id" => *other, "own_cluster_id" => node.cluster_id
+        );
+    }
+    !foreign.is_empty()
 }
 
 async fn tell_others<E: Engine>(node: &Node<E>, others: Endpoints) -> client::Result<Vec<pdpb::Member>> {

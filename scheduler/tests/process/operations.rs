@@ -56,6 +56,19 @@ async fn a_scheduler_that_waits_to_join_is_alive_and_survives_sighup() {
 }
 
 #[tokio::test]
+async fn a_scheduler_with_its_own_cluster_says_that_it_ignores_join() {
+    let folder = tempfile::tempdir().unwrap();
+    let [intact, stray, log] = ["intact", "stray", "log"].map(|name| folder.path().join(name));
+    let intact = Process::start(&intact);
+    drop(Process::start(&stray));
+    let stray = spawn(&stray, &["--join", &intact.address, "--log-file", log.to_str().unwrap()]);
+    for text in ["ignoring a --join address", "move its data directory aside", intact.address.as_str()] {
+        wait_until(text, async || fs::read_to_string(&log).ok()?.find(text)).await;
+    }
+    assert_eq!(stray.stop("-TERM").0, Some(0));
+}
+
+#[tokio::test]
 async fn sighup_continues_a_json_log_in_a_new_file() {
     let folder = tempfile::tempdir().unwrap();
     let [config, log, rotated, data] = ["config.toml", "log", "log.1", "data"].map(|name| folder.path().join(name));
