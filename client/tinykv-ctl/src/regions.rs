@@ -66,9 +66,9 @@ pub enum Command {
 }
 
 fn parse_rate(text: &str) -> std::result::Result<u64, String> {
-    match text.parse()? {
-        ByteSize(rate @ MIN_CHECK_RATE..) => Ok(rate),
-        _ => Err(format!("the rate must be at least {}", ByteSize(MIN_CHECK_RATE))),
+    match text.parse::<ByteSize>() {
+        Ok(ByteSize(rate @ MIN_CHECK_RATE..)) => Ok(rate),
+        _ => Err(format!("the rate must be a size of at least {}, such as 32MiB", ByteSize(MIN_CHECK_RATE))),
     }
 }
 
@@ -106,5 +106,18 @@ impl Command {
             Self::Operator { region } => ctl.operator(region).await,
         };
         Ok((output?, true))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_rate_gets_only_valid_suggestions() {
+        for invalid in ["fast", "512KiB"] {
+            assert_eq!(parse_rate(invalid).unwrap_err(), "the rate must be a size of at least 1MiB, such as 32MiB");
+        }
+        assert_eq!(["1MiB", "32MiB"].map(parse_rate), [Ok(1 << 20), Ok(32 << 20)]);
     }
 }

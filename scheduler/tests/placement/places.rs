@@ -131,6 +131,16 @@ fn a_label_without_effect_is_reported() {
 }
 
 #[test]
+fn the_remedy_for_an_unused_label_is_a_complete_command() {
+    for (key, argument) in [("dc", "dc="), ("zone ", "'zone '="), ("a'b", r"'a'\''b'=")] {
+        let mut park = Park::new(3, 3, &[vec![1, 2, 3]]);
+        park.cluster.change_store(2, &labels(&[(key, "a")]), None).unwrap();
+        let problem = park.cluster.problems().into_iter().find(|problem| problem.kind == Kind::UnusedLabel).unwrap();
+        assert!(problem.remedy.ends_with(&format!("tinykv-ctl store label 2 {argument}")), "{problem:?}");
+    }
+}
+
+#[test]
 fn labels_that_people_set_outlive_a_restart_of_the_store() {
     let mut park = Park::new(3, 3, &[vec![1, 2, 3]]);
     park.cluster.change_store(1, &labels(&[("zone", "a"), ("disk", "ssd")]), None).unwrap();

@@ -42,7 +42,7 @@ impl TryFrom<Vec<String>> for LocationLabels {
             return Err(format!("location-labels has {} keys, but the limit is {MAX_LEVELS}", keys.len()));
         }
         for (level, key) in keys.iter().enumerate() {
-            if key.is_empty() || !key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c)) {
+            if key.is_empty() || !is_plain(key) {
                 return Err(format!(
                     "location-labels: {key:?} is not a label key such as \"zone\"; use ASCII letters, digits and -_./"
                 ));
@@ -101,10 +101,24 @@ impl<E: Engine> Cluster<E> {
                     stores_text(stores.iter().map(|store| store.id)),
                     levels.join(", ")
                 ),
-                "If it names a failure domain, add it to location-labels on every scheduler. Or replace it with a \
-                 location label in the store's configuration, and delete it: tinykv-ctl store label ID KEY=",
+                format!(
+                    "If it names a failure domain, add it to location-labels on every scheduler. Or replace it with a \
+                     location label in each store's configuration, and delete it from each, as in: tinykv-ctl store \
+                     label {} {}=",
+                    stores[0].id,
+                    shell_word(key)
+                ),
             )
         };
         unused.into_iter().map(problem).collect()
     }
+}
+
+fn is_plain(key: &str) -> bool {
+    key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
+}
+
+/// A store may register any key, and operators paste the remedy into a shell.
+fn shell_word(key: &str) -> String {
+    if is_plain(key) { key.to_owned() } else { format!("'{}'", key.replace('\'', r"'\''")) }
 }
