@@ -48,17 +48,26 @@ async fn with_reports() -> TestScheduler {
     let report = RegionHeartbeatRequest { approximate_size: 64 << 20, approximate_keys: 7, ..heartbeat(region, 2) };
     let mut answers = client.region_heartbeat(tokio_stream::iter([report])).await.unwrap().into_inner();
     assert_eq!(answers.message().await.unwrap().unwrap().region_id, 1);
-    tokio::spawn(report_health(scheduler.scheduler_client().await));
+    let reporter = scheduler.scheduler_client().await;
+    report_health(&reporter).await.unwrap();
+    tokio::spawn(keep_reporting_health(reporter));
     scheduler
 }
 
-/// Keeps the cluster healthy however long a test takes.
-async fn report_health(client: client::SchedulerClient) -> Result<(), client::Error> {
+async fn report_health(client: &client::SchedulerClient) -> Result<(), client::Error> {
+    for (store_id, serving_regions) in [(1, vec![]), (2, vec![1, 2]), (3, vec![])] {
+        client.report_health(StoreHealth { store_id, serving_regions, ..Default::default() }).await?;
+    }
+    Ok(())
+}
+
+/// Keeps the cluster healthy however long a test takes. A report may time out, and a test may stop the scheduler.
+async fn keep_reporting_health(client: client::SchedulerClient) {
     loop {
-        for (store_id, serving_regions) in [(1, vec![]), (2, vec![1, 2]), (3, vec![])] {
-            client.report_health(StoreHealth { store_id, serving_regions, ..Default::default() }).await?;
-        }
         tokio::time::sleep(Duration::from_secs(1)).await;
+        if let Err(error) = report_health(&client).await {
+            eprintln!("a health report failed: {error}");
+        }
     }
 }
 

@@ -145,8 +145,13 @@ async fn each_certificate_is_good_for_its_role_and_can_be_replaced() {
     }
     let split = cluster.ctl(&["region", "split", "middle-of-all"], &folder, "operator");
     assert!(split.status.success(), "{split:?}");
-    let checked = cluster.ctl(&["region", "check"], &folder, "operator");
-    assert!(checked.status.success(), "{checked:?}");
+    // The new region may not have a leader and all its replicas yet.
+    wait_until("a check of all replicas", START_BOUND, || async {
+        let checked = cluster.ctl(&["region", "check"], &folder, "operator");
+        assert!(!String::from_utf8_lossy(&checked.stderr).contains(" differ\n"), "{checked:?}");
+        if checked.status.success() { Ok(()) } else { Err(format!("{checked:?}")) }
+    })
+    .await;
     assert_eq!(cluster.raft_stream("client").await, Code::PermissionDenied);
     assert_eq!(cluster.raft_stream("operator").await, Code::PermissionDenied);
     assert_eq!(cluster.raft_stream("store").await, Code::FailedPrecondition, "it is heard, and says nothing sensible");

@@ -1,15 +1,28 @@
 //! The first of three schedulers loses its disk and starts without `--join`, which creates a second cluster.
 
 use client::{Client, SchedulerClient};
+use proto::etcdserverpb::MemberListRequest;
+use proto::etcdserverpb::cluster_client::ClusterClient;
 use slog::{Discard, Logger, o};
 
 use crate::cluster::process::{Process, scheduler_binary};
-use crate::cluster::wait::wait_true;
+use crate::cluster::wait::{wait_true, wait_until};
 use crate::cluster::{Cluster, Options, START_BOUND, rpc};
 use crate::splits::{ctl, run};
 
 fn log() -> Logger {
     Logger::root(Discard, o!())
+}
+
+/// Schedulers join as learners, which could not elect a successor to the first.
+async fn wait_for_three_voters(address: &str) {
+    wait_until("three voters", START_BOUND, || async {
+        let mut etcd = ClusterClient::connect(format!("http://{address}")).await.map_err(|error| error.to_string())?;
+        let list = etcd.member_list(MemberListRequest::default()).await.map_err(|error| error.to_string())?;
+        let voters = list.get_ref().members.iter().filter(|member| !member.is_learner).count();
+        if voters == 3 { Ok(()) } else { Err(format!("{list:?}")) }
+    })
+    .await;
 }
 
 fn wipe_first(cluster: &mut Cluster) {
@@ -26,6 +39,9 @@ async fn stores_and_clients_ignore_it_and_the_tool_names_it() {
     (0..3).for_each(|number| cluster.start_store(number));
     wait_true("a commit", START_BOUND, || ctl(&cluster, &["txn", "put", "k", "1"]).status.success()).await;
     let addresses = cluster.scheduler_addrs();
+    for address in &addresses {
+        wait_for_three_voters(address).await;
+    }
     let id = rpc::cluster_id(&addresses[0]).await.unwrap();
     wipe_first(&mut cluster);
     cluster.start_scheduler().await;
