@@ -120,11 +120,13 @@ impl Ctl {
         let told = format!("cluster {id}: {standing}dashboard at {url}/");
         let facts = vec![("id", id.into()), ("bootstrapped", Cell::new("", bootstrapped)), ("page", url.into())];
         let mut page = vec![("cluster", Output::Words(told, facts))];
-        page.push(("stores", self.stores().await?));
+        let response = self.scheduler.get_health().await;
+        let states = response.as_ref().map(|health| health.store_states.clone()).unwrap_or_default();
+        page.push(("stores", self.stores_with(&states).await?));
         if bootstrapped {
             page.push(("regions", self.regions().await?));
         }
-        let health = self.health().await;
+        let health = self.health_from(response).await;
         if bootstrapped && health.concerns_status() {
             page.push(("problems", health.to_words()));
         }

@@ -68,10 +68,11 @@ impl<E: Engine> Node<E> {
                 Vec::new()
             }
         };
+        let (members, _) = self.members();
         let observations = Observations {
             restore_markers,
-            unreachable_schedulers: self.members().0.into_iter().filter(|it| !self.hears(it.member_id)).collect(),
-            corrupted_schedulers: self.members().0.into_iter().filter(|it| corrupted.contains(&it.member_id)).collect(),
+            unreachable_schedulers: members.iter().filter(|it| !self.hears(it.member_id)).cloned().collect(),
+            corrupted_schedulers: members.into_iter().filter(|it| corrupted.contains(&it.member_id)).collect(),
         };
         self.with_cluster(|cluster| {
             cluster.observe(observations);

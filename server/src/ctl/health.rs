@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use proto::healthpb::{Problem, Severity};
+use proto::healthpb::{GetHealthResponse, Problem, Severity};
 use proto::metapb::{PeerRole, Region, Store};
 use serde_json::{Value, json};
 
@@ -91,7 +91,11 @@ impl HealthReport {
 impl Ctl {
     /// The cluster's problems. A failure to read them is itself a problem.
     pub async fn health(&self) -> HealthReport {
-        let problems = match self.scheduler.get_health().await {
+        self.health_from(self.scheduler.get_health().await).await
+    }
+
+    pub(super) async fn health_from(&self, response: client::Result<GetHealthResponse>) -> HealthReport {
+        let problems = match response {
             Ok(response) => Ok(response.problems),
             Err(client::Error::Status { code: tonic::Code::Unimplemented, .. }) => self.earlier_problems().await,
             Err(error) => Err(error.into()),

@@ -44,11 +44,15 @@ impl Ctl {
     /// # Errors
     /// The scheduler.
     pub async fn stores(&self) -> Result<Output> {
-        let (loads, states, mut rows) = (self.loads().await?, self.states().await, Vec::new());
+        self.stores_with(&self.states().await).await
+    }
+
+    pub(super) async fn stores_with(&self, states: &States) -> Result<Output> {
+        let (loads, mut rows) = (self.loads().await?, Vec::new());
         let now = self.scheduler.cluster_time().await?;
         for store in self.scheduler.get_all_stores().await? {
             let stats = self.scheduler.get_store_stats(store.id).await?;
-            rows.push(summary(&store, stats.as_ref(), &loads, &states, now));
+            rows.push(summary(&store, stats.as_ref(), &loads, states, now));
         }
         Ok(Output::list_with_headings(COLUMNS, rows))
     }
