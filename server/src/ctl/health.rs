@@ -131,8 +131,11 @@ impl Ctl {
 
 fn missing_quorums(regions: impl Iterator<Item = Region>, live_stores: &[u64]) -> Option<Problem> {
     let lacks_quorum = |region: &Region| {
-        let voters = || region.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
-        2 * voters().filter(|peer| live_stores.contains(&peer.store_id)).count() <= voters().count()
+        // A joint configuration needs a majority in both halves.
+        [PeerRole::IncomingVoter, PeerRole::DemotingVoter].into_iter().any(|half| {
+            let voters = || region.peers.iter().filter(|peer| [PeerRole::Voter, half].contains(&peer.role()));
+            2 * voters().filter(|peer| live_stores.contains(&peer.store_id)).count() <= voters().count()
+        })
     };
     let region_ids: Vec<u64> = regions.filter(lacks_quorum).map(|region| region.id).collect();
     let cause = format!("Regions without a quorum of connected stores: {}.", region_ids.len());
@@ -188,5 +191,14 @@ mod tests {
         let region = Region { id: 7, peers: (1..=4).map(peer).collect(), ..Default::default() };
         let named = |live: &[u64]| missing_quorums([region.clone()].into_iter(), live).map(|it| it.region_ids);
         assert_eq!((named(&[1, 2]), named(&[1, 4])), (None, Some(vec![7])), "store 4 has a learner");
+    }
+
+    #[test]
+    fn a_joint_configuration_needs_a_quorum_in_each_half() {
+        let roles = [PeerRole::Voter, PeerRole::Voter, PeerRole::DemotingVoter, PeerRole::IncomingVoter];
+        let peer = |(store_id, role): (u64, PeerRole)| Peer { store_id, role: role.into(), ..Default::default() };
+        let region = Region { peers: (1..).zip(roles).map(peer).collect(), ..Default::default() };
+        let is_named = |live: [u64; 2]| missing_quorums([region.clone()].into_iter(), &live).is_some();
+        assert_eq!([[1, 2], [1, 3], [1, 4]].map(is_named), [false, true, true]);
     }
 }
