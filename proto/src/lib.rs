@@ -20,6 +20,7 @@ pub mod format;
 pub mod keyspace;
 mod member;
 pub mod merge;
+mod problem;
 #[cfg(feature = "grpc")]
 pub mod server;
 

@@ -64,19 +64,18 @@ impl HealthReport {
 
     /// The list for programs.
     pub fn to_list(&self) -> Output {
-        let row = |problem: &Problem| {
-            let [kind, severity, cause, remedy] =
-                [problem.kind.as_str(), severity(problem), &problem.cause, &problem.remedy].map(Cell::from);
-            [kind, severity, Cell::new(subject(problem).to_string(), subject(problem)), cause, remedy]
+        let cell = |value: Value| match value {
+            Value::String(text) => Cell::from(text),
+            value => Cell::new(value.to_string(), value),
         };
-        Output::list(["kind", "severity", "subject", "cause", "remedy"], self.0.iter().map(row))
+        Output::list(Problem::JSON_KEYS, self.0.iter().map(|problem| problem.json_values::<Value>().map(cell)))
     }
 
     /// Two lines for each problem. As JSON, it has the problems as one `message`, and as a `list`.
     pub fn to_words(&self) -> Output {
         let joined = |line: fn(&Problem) -> String| self.0.iter().map(line).collect::<Vec<_>>().join("\n");
         let text =
-            joined(|it| format!("{} {}: {}\n  {}", severity(it), it.kind, it.cause, it.remedy).trim_end().into());
+            joined(|it| format!("{} {}: {}\n  {}", it.severity().name(), it.kind, it.cause, it.remedy).trim_end().into());
         let message = joined(|it| format!("{} {}", it.cause, it.remedy).trim_end().into());
         let facts = vec![("message", message.into()), ("list", Cell::new("", json!(self.to_list())))];
         Output::Words(if self.0.is_empty() { "healthy: no problems".to_owned() } else { text }, facts)
@@ -152,23 +151,6 @@ fn needs_operator(problem: &Problem) -> bool {
     problem.severity() != Severity::Notice
 }
 
-fn severity(problem: &Problem) -> &'static str {
-    match problem.severity() {
-        Severity::Notice => "notice",
-        Severity::Warning => "warning",
-        Severity::Critical => "critical",
-    }
-}
-
-fn subject(problem: &Problem) -> Value {
-    match problem {
-        Problem { store_id: id @ 1.., .. } => json!({ "store": id }),
-        Problem { scheduler, .. } if !scheduler.is_empty() => json!({ "scheduler": scheduler }),
-        Problem { region_ids, .. } if !region_ids.is_empty() => json!({ "regions": region_ids }),
-        _ => json!({}),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proto::metapb::Peer;
@@ -200,5 +182,19 @@ mod tests {
         let region = Region { peers: (1..).zip(roles).map(peer).collect(), ..Default::default() };
         let is_named = |live: [u64; 2]| missing_quorums([region.clone()].into_iter(), &live).is_some();
         assert_eq!([[1, 2], [1, 3], [1, 4]].map(is_named), [false, true, true]);
+    }
+
+    #[test]
+    fn the_json_names_each_kind_of_subject() {
+        let plain = || problem("k", Severity::Notice, "c", "r");
+        for (found, subject) in [
+            (plain(), json!({})),
+            (Problem { store_id: 3, ..plain() }, json!({ "store": 3 })),
+            (Problem { scheduler: "s".to_owned(), ..plain() }, json!({ "scheduler": "s" })),
+            (Problem { region_ids: vec![4, 8], ..plain() }, json!({ "regions": [4, 8] })),
+        ] {
+            let row = json!({ "kind": "k", "severity": "notice", "subject": subject, "cause": "c", "remedy": "r" });
+            assert_eq!(json!(HealthReport::new(vec![found]).to_list()), json!([row]));
+        }
     }
 }

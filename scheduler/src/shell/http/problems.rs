@@ -7,11 +7,12 @@ use axum::Json;
 use axum::extract::{OriginalUri, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+use proto::healthpb::Problem;
+use serde_json::Value;
 use storage::Engine;
 
-use super::{REGIONS, Shared, failure};
-use crate::state::health::{HealthProblem, Severity, Subject};
+use super::{Shared, failure};
+use crate::state::health::{HealthProblem, Severity};
 
 pub(super) async fn probe<E: Engine>(State(site): Shared<E>, OriginalUri(uri): OriginalUri) -> Response {
     let response = site.node.with_health(|_, problems| {
@@ -23,12 +24,6 @@ pub(super) async fn probe<E: Engine>(State(site): Shared<E>, OriginalUri(uri): O
 }
 
 /// The form that `tinykv-ctl --json health` prints too.
-pub(super) fn to_json(HealthProblem { kind, severity, subject, cause, remedy }: &HealthProblem) -> Value {
-    let subject = match subject {
-        Subject::Cluster => json!({}),
-        Subject::Store(id) => json!({ "store": id }),
-        Subject::Scheduler(name) => json!({ "scheduler": name }),
-        Subject::Regions(ids) => json!({ "regions": &ids[..ids.len().min(REGIONS)] }),
-    };
-    json!({ "kind": kind.name(), "severity": severity.name(), "subject": subject, "cause": cause, "remedy": remedy })
+pub(super) fn to_json(problem: &HealthProblem) -> Value {
+    Problem::JSON_KEYS.into_iter().zip(problem.to_wire().json_values::<Value>()).collect()
 }
