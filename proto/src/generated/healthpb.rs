@@ -43,6 +43,9 @@ pub struct Problem {
     pub cause: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub remedy: ::prost::alloc::string::String,
+    /// The member id of `scheduler`, whose name need not be unique; 0 if it is not a member.
+    #[prost(uint64, tag = "8")]
+    pub scheduler_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetHealthRequest {

@@ -189,15 +189,16 @@ impl<E: Engine> Cluster<E> {
             (vote.leader.cluster_ms, "the scheduler leader's cluster time, and no majority of the members agrees")
         };
         let problem = |(voter, wall_ms): (&Voter, u64)| {
-            let (subject, member) = match voter {
-                Voter::Store(id) => (Subject::Store(*id), format!("store {id}")),
-                Voter::Scheduler { name, .. } => (Subject::Scheduler(name.clone()), format!("scheduler {name}")),
+            let (subject, scheduler_id, member) = match voter {
+                Voter::Store(id) => (Subject::Store(*id), 0, format!("store {id}")),
+                Voter::Scheduler { id, name } => (Subject::Scheduler(name.clone()), *id, format!("scheduler {name}")),
             };
             let seconds = wall_ms.abs_diff(time_ms).saturating_add(500) / 1000;
             let direction = if wall_ms > time_ms { "ahead of" } else { "behind" };
             let cause = format!("The clock of {member} is {seconds} s {direction} {reference}.");
             let remedy = "Synchronise the machines' clocks, for example with NTP. No restart is needed.";
             HealthProblem::new(Kind::ClockOffset, Severity::Warning, subject, cause, remedy)
+                .with_scheduler_id(scheduler_id)
         };
         vote.clocks().filter(|(_, wall_ms)| !agree(*wall_ms, time_ms)).map(problem).collect()
     }

@@ -139,10 +139,11 @@ fn stores_of_an_earlier_release_are_judged_by_their_heartbeats() {
 #[test]
 fn sick_schedulers_are_named() {
     let (mut park, mut observations) = (cluster(), Observations::default());
-    observations.unreachable_schedulers.push(Member { name: "a".to_owned(), ..Default::default() });
-    observations.corrupted_schedulers.push(Member { name: "b".to_owned(), ..Default::default() });
+    observations.unreachable_schedulers.push(Member { name: "a".to_owned(), member_id: 7, ..Default::default() });
+    observations.corrupted_schedulers.push(Member { name: "b".to_owned(), member_id: 8, ..Default::default() });
     park.cluster.observe(observations);
     let found = Vec::from_iter(park.cluster.problems().into_iter().map(|problem| (problem.kind, problem.subject)));
     let named = |name: &str| Subject::Scheduler(name.to_owned());
     assert_eq!(found, [(Kind::SchedulerUnreachable, named("a")), (Kind::SchedulerCorrupted, named("b"))]);
+    assert_eq!(Vec::from_iter(park.cluster.problems().iter().map(|problem| problem.to_wire().scheduler_id)), [7, 8]);
 }

@@ -23,7 +23,7 @@ impl Ctl {
                 address(member).into(),
                 leads,
                 versions::cell(&member.git_hash),
-                health.as_ref().map_or_else(Cell::none, |health| state(member, &members, &health.problems).into()),
+                health.as_ref().map_or_else(Cell::none, |health| state(member.member_id, &health.problems).into()),
             ]
         });
         Ok(Output::list_with_headings(
@@ -58,13 +58,8 @@ impl Ctl {
     }
 }
 
-fn state(member: &Member, members: &[Member], problems: &[Problem]) -> &'static str {
-    // Schedulers that keep the default name differ only in their addresses. A cause without one may mean any of them.
-    let has_namesake = members.iter().filter(|other| other.name == member.name).count() > 1;
-    let is_meant = |problem: &Problem| {
-        !has_namesake || !problem.cause.contains("//") || problem.cause.contains(&format!("//{} ", address(member)))
-    };
-    match problems.iter().find(|problem| problem.scheduler == member.name && is_meant(problem)) {
+fn state(member_id: u64, problems: &[Problem]) -> &'static str {
+    match problems.iter().find(|problem| problem.scheduler_id == member_id) {
         None => "Up",
         Some(problem) if problem.kind == "scheduler-unreachable" => "Unreachable",
         Some(_) => "Unhealthy",
@@ -73,4 +68,20 @@ fn state(member: &Member, members: &[Member], problems: &[Problem]) -> &'static 
 
 fn address(member: &Member) -> &str {
     member.address().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schedulers_of_the_same_name_have_their_own_states() {
+        let problems = [(1, "scheduler-unreachable"), (2, "clock-offset")].map(|(scheduler_id, kind)| Problem {
+            kind: kind.to_owned(),
+            scheduler: "scheduler".to_owned(),
+            scheduler_id,
+            ..Default::default()
+        });
+        assert_eq!([1, 2, 3].map(|id| state(id, &problems)), ["Unreachable", "Unhealthy", "Up"]);
+    }
 }

@@ -76,6 +76,7 @@ fn unreachable_scheduler(member: &Member) -> HealthProblem {
             member.member_id
         ),
     )
+    .with_scheduler_id(member.member_id)
 }
 
 fn corrupted_scheduler(member: &Member) -> HealthProblem {
@@ -87,6 +88,7 @@ fn corrupted_scheduler(member: &Member) -> HealthProblem {
         format!("Scheduler {name} at {url} cannot read its state and cannot lead."),
         "Stop it, move its data directory aside, and start it with --join.",
     )
+    .with_scheduler_id(member.member_id)
 }
 
 fn unfinished_restore(key: &[u8], description: &[u8]) -> HealthProblem {

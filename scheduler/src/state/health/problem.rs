@@ -120,6 +120,8 @@ pub struct HealthProblem {
     pub cause: String,
     /// What the operator does, in full sentences.
     pub remedy: String,
+    /// The member id of a [`Subject::Scheduler`], or 0.
+    scheduler_id: u64,
 }
 
 impl HealthProblem {
@@ -130,7 +132,12 @@ impl HealthProblem {
         cause: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        Self { kind, severity, subject, cause: cause.into(), remedy: remedy.into() }
+        Self { kind, severity, subject, cause: cause.into(), remedy: remedy.into(), scheduler_id: 0 }
+    }
+
+    /// Identifies the subject among schedulers of the same name.
+    pub(crate) fn with_scheduler_id(self, scheduler_id: u64) -> Self {
+        Self { scheduler_id, ..self }
     }
 
     /// Whether the problem ends without an operator.
@@ -158,6 +165,7 @@ impl HealthProblem {
             region_ids: self.regions().iter().take(MAX_WIRE_REGIONS).copied().collect(),
             cause: self.cause.clone(),
             remedy: self.remedy.clone(),
+            scheduler_id: self.scheduler_id,
         }
     }
 }
