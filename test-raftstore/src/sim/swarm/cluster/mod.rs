@@ -73,7 +73,7 @@ impl Pace {
     }
 }
 
-fn now_ms(sim: &Simulation) -> u64 {
+pub(super) fn now_ms(sim: &Simulation) -> u64 {
     sim.clock.now().as_micros() / 1_000
 }
 
@@ -94,7 +94,7 @@ fn replicas_in(sim: &Simulation, wanted: PeerState) -> Vec<(u64, u64)> {
 }
 
 /// Whether the voters that count are no majority of some half of a replica's configuration.
-fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> bool {
+pub(super) fn lacks_quorum(peer: &PeerView, counts: impl Fn(&&u64) -> bool) -> bool {
     peer.voters.iter().any(|voters| !voters.is_empty() && 2 * voters.iter().filter(&counts).count() <= voters.len())
 }
 

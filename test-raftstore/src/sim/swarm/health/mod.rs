@@ -13,6 +13,7 @@ use raftstore::health::HealthReporter;
 use scheduler::state::Cluster;
 use scheduler::state::health::TICK_MS;
 
+use super::cluster::now_ms;
 use super::run::Run;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::extension::Workload;
@@ -23,10 +24,6 @@ pub(super) fn install(sim: &mut Simulation, run: &Rc<Run>) {
     sim.extensions.workloads.push(Box::<Reports>::default());
     sim.extensions.workloads.push(Box::new(epilogue::Epilogue::new(sim.seed)));
     sim.extensions.checkers.push(Box::new(outage_check::OutageCheck::new(run)));
-}
-
-fn now_ms(sim: &Simulation) -> u64 {
-    sim.clock.now().as_micros() / 1_000
 }
 
 /// Delivers the stores' reports and the scheduler's ticks, as their processes do.

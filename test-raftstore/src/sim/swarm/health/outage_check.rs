@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use scheduler::state::health::{Severity, TICK_MS};
 
+use super::super::cluster::lacks_quorum;
 use super::super::run::Run;
 use super::now_ms;
 use crate::sim::driver::{Broken, Simulation};
@@ -86,8 +87,7 @@ fn has_quorum(sim: &Simulation, leader: &PeerView) -> bool {
             (runs(host) && !sim.network.is_cut(own, host) && !sim.network.is_cut(host, own)) || is_removed(host)
         })
     };
-    runs(own)
-        && leader.voters.iter().all(|half| half.is_empty() || 2 * half.iter().filter(&counts).count() > half.len())
+    runs(own) && !lacks_quorum(leader, counts)
 }
 
 impl Checker for OutageCheck {
