@@ -145,6 +145,26 @@ fn any_subset_of_the_sectors_of_an_interrupted_sync_opens() {
 }
 
 #[test]
+fn the_replay_ends_at_a_zeroed_hole() {
+    const BLOCK: usize = 32 << 10;
+    for db in presets().map(Database::new) {
+        let start = db.put("synced", 10, Sync).end;
+        let first = db.put("a", 20_000, Buffered);
+        // This record ends three bytes before its block does, so that the next one starts a block.
+        let overhead = first.end - start - 20_000;
+        db.put("b", BLOCK - first.end - overhead - 2, Buffered);
+        db.put("c", 10, Buffered);
+        assert!(matches!(fs::read(db.wal()).unwrap()[BLOCK + 6], 1 | 5), "the block starts with a whole record");
+        let copy = db.damaged(&db.wal(), |wal| wal[first.start..BLOCK].fill(0));
+        for _ in 0..2 {
+            let engine = RocksEngine::open(copy.path(), db.options.clone()).unwrap();
+            let found = ["synced", "a", "b", "c"].map(|key| engine.get(Cf::Raft, key.as_bytes()).unwrap().is_some());
+            assert_eq!(found, [true, false, false, false]);
+        }
+    }
+}
+
+#[test]
 fn a_lost_sector_that_changes_one_byte_is_no_corruption() {
     let db = Database::new(RocksOptions::kv());
     db.put("synced", 10, Sync);

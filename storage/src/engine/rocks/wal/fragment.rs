@@ -55,6 +55,11 @@ pub(super) fn is_padding(rest: &[u8]) -> bool {
     rest.len() < HEADER || (rest.len() < RECYCLABLE_HEADER && rest[LENGTH..HEADER] == [0; 3])
 }
 
+/// Whether RocksDB takes these bytes for preallocated space, and silently continues with the next block.
+pub(super) fn is_blank(bytes: &[u8]) -> bool {
+    matches!(bytes.get(LENGTH..HEADER), Some([0, 0, 0]))
+}
+
 /// Whether RocksDB takes these bytes for a recyclable header, valid or not.
 pub(super) fn has_recyclable_type(bytes: &[u8]) -> bool {
     matches!(bytes.get(TYPE), Some(5..=8 | 11 | 131))

@@ -9,7 +9,10 @@
 //!
 //! The second rule covers the last synced write, for which no later mark can vouch.
 //!
-//! Owner: the thread that opens the database. Invariant: the check changes no file without [`ACCEPT_LOSS`].
+//! RocksDB skips a zeroed header, and overlooks a file that ends early. A torn WAL is truncated at such a hole, so that
+//! the recovered writes are a prefix.
+//!
+//! Owner: the thread that opens the database. Invariant: a corrupted WAL is not changed without [`ACCEPT_LOSS`].
 
 mod crc;
 mod fragment;
@@ -33,20 +36,29 @@ pub fn is_wal_corruption(message: &str) -> bool {
     message.contains(LOST_WRITES)
 }
 
-/// Where a corrupted WAL ends.
-struct Corruption {
+/// Where a WAL ends that is corrupted, or has a hole.
+#[derive(PartialEq)]
+struct Fault {
     file: PathBuf,
     offset: u64,
+    is_corrupted: bool,
     hangs_rocksdb: bool,
 }
 
 /// Fails with [`Error::Corrupted`] if opening the database would drop synced writes, unless an operator accepts that.
 pub(super) fn check(database: &Path, is_read_only: bool) -> Result<()> {
     // The database is not locked yet, and another process's writes may disturb one reading.
-    if let Ok(None) = find_corruption(database) {
+    let first = find_fault(database);
+    if let Ok(None) = first {
         return Ok(());
     }
-    let Some(Corruption { file, offset, hangs_rocksdb }) = find_corruption(database)? else { return Ok(()) };
+    let Some(fault) = find_fault(database)? else { return Ok(()) };
+    if !fault.is_corrupted {
+        // A running writer has filled the hole before it writes what follows, so both readings cannot find the same.
+        let must_truncate = !is_read_only && first?.as_ref() == Some(&fault);
+        return if must_truncate { truncate(&fault.file, fault.offset) } else { Ok(()) };
+    }
+    let Fault { file, offset, hangs_rocksdb, .. } = fault;
     if !database.join(ACCEPT_LOSS).exists() || (is_read_only && hangs_rocksdb) {
         let message = format!("the write-ahead log {} {LOST_WRITES} at byte {offset}", file.display());
         return Err(Error::Corrupted { message });
@@ -59,11 +71,17 @@ pub(super) fn check(database: &Path, is_read_only: bool) -> Result<()> {
     if len(&copy) < len(&file) {
         fs::copy(&file, &copy).and_then(|_| File::open(&copy)?.sync_all()).map_err(io_error(&copy))?;
     }
-    // The extra byte is a torn header, which keeps RocksDB from continuing with the next file.
-    File::options().write(true).open(&file).and_then(|wal| wal.set_len(offset + 1)).map_err(io_error(&file))
+    truncate(&file, offset)
 }
 
-fn find_corruption(database: &Path) -> Result<Option<Corruption>> {
+/// Ends the file with a torn header at `offset`, which keeps RocksDB from continuing with the next file.
+fn truncate(file: &Path, offset: u64) -> Result<()> {
+    // The last byte of a full block would pass for padding.
+    let len = if (offset + 1).is_multiple_of(fragment::BLOCK as u64) { offset + 2 } else { offset + 1 };
+    File::options().write(true).open(file).and_then(|wal| wal.set_len(len)).map_err(io_error(file))
+}
+
+fn find_fault(database: &Path) -> Result<Option<Fault>> {
     let current = database.join("CURRENT");
     if !current.is_file() {
         return Ok(None);
@@ -75,15 +93,17 @@ fn find_corruption(database: &Path) -> Result<Option<Corruption>> {
     }
     let first = manifest::first_live_file(&mut fs::read(&path).map_err(io_error(&path))?)
         .ok_or_else(|| Error::Corrupted { message: format!("{} has an invalid record", path.display()) })?;
+    let path_of = |number: u64| database.join(format!("{number:06}.log"));
     let mut replay = Replay::new(Marks::of(database));
     for (number, path) in files_from(database, first).map_err(io_error(database))? {
         let verdict = File::open(&path).and_then(|file| replay.read_file(number, file));
         if let Some((number, offset)) = verdict.map_err(io_error(&path))? {
-            let file = database.join(format!("{number:06}.log"));
-            return Ok(Some(Corruption { file, offset, hangs_rocksdb: replay.hangs_rocksdb }));
+            let file = path_of(number);
+            return Ok(Some(Fault { file, offset, is_corrupted: true, hangs_rocksdb: replay.hangs_rocksdb }));
         }
     }
-    Ok(None)
+    let Some((number, offset)) = replay.hole else { return Ok(None) };
+    Ok(Some(Fault { file: path_of(number), offset, is_corrupted: false, hangs_rocksdb: false }))
 }
 
 /// The WAL files with at least this number, oldest first.

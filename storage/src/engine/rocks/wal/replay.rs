@@ -1,4 +1,4 @@
-//! Finds where RocksDB's replay of the WAL would end, and searches the rest for proof that it was synced.
+//! Finds where the replay of the WAL must end, and searches the rest for proof that it was synced.
 //!
 //! Owner: [`super::check`]. Invariant: only a complete, valid record with a mark counts as proof.
 
@@ -19,6 +19,10 @@ pub(super) struct Replay {
     replayed: Position,
     /// Where the replay has ended.
     end: Option<Position>,
+    /// The last end that RocksDB would not notice.
+    silent_end: Option<Position>,
+    /// Such an end, if a complete record follows it.
+    pub(super) hole: Option<Position>,
     /// Whether a single changed byte has ended it.
     is_flipped: bool,
     /// Whether nothing of the current file has been replayed or skipped.
@@ -38,6 +42,8 @@ impl Replay {
             next: None,
             replayed: (0, 0),
             end: None,
+            silent_end: None,
+            hole: None,
             is_flipped: false,
             is_at_file_start: true,
             is_appended: false,
@@ -83,6 +89,9 @@ impl Replay {
             } else if (self.end.is_none() || self.is_at_file_start) && fragment::undo_flip(block, at, file) {
                 (self.end, self.is_flipped, self.is_at_file_start) = (Some(position), true, false);
             } else {
+                if self.end.is_none() && self.partial.is_none() && fragment::is_blank(&block[at..]) {
+                    self.silent_end = Some(position);
+                }
                 self.skip(position);
                 // Searching byte by byte is slow, and a recycled file has megabytes of stale blocks. Far from the
                 // invalid record it suffices that every block begins with a fragment.
@@ -118,16 +127,19 @@ impl Replay {
         if std::mem::take(&mut self.is_at_file_start) {
             if self.next == Some(sequence) && self.replayed.1 > 0 {
                 // Whatever ended the previous file was stale.
-                (self.end, self.is_flipped) = (None, false);
-            } else if self.next.is_some() && fragment.is_recyclable {
+                (self.end, self.hole, self.is_flipped) = (None, None, false);
+            } else if self.end.is_none() && self.next.is_some() && fragment.is_recyclable {
                 // A database that recycles files ingests none, so only lost records leave a gap.
-                self.end.get_or_insert(self.replayed);
+                (self.end, self.silent_end) = (Some(self.replayed), Some(self.replayed));
             }
         }
         if self.end.is_none() {
             self.next = Some(sequence.saturating_add(count.into()));
             self.replayed = (file, offset + fragment.len as u64);
             return false;
+        }
+        if self.end == self.silent_end {
+            self.hole = self.end;
         }
         let Some(mark) = self.marks.decode(&record) else { return false };
         // Group commit joins concurrent writes into one record, and any of them may be the synced one.
