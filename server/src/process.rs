@@ -72,19 +72,20 @@ pub fn run_with(settings: &Settings, standalone: bool) -> Result<()> {
     let result = runtime.block_on(serve(settings, standalone, &log, asked_to_stop.clone()));
     // Not in the background: a task may hold an engine, which must be closed before the process takes itself apart.
     runtime.shutdown_timeout(TASKS_END);
-    match &result {
-        Ok(()) => info!(log, "stopped"),
-        Err(error) => slog::crit!(log, "stopped by an error"; "error" => %error),
-    }
     #[cfg(feature = "rocksdb")]
     if let Err(error) = &result
         && !standalone
-        && node::repair::note(&config.storage.data_dir, error)?
+        && node::repair::note(&config.storage.data_dir, error)
+            .inspect_err(|_| slog::crit!(log, "stopped by an error"; "error" => %error))?
         && !asked_to_stop.load(Ordering::Relaxed)
     {
-        slog::warn!(log, "restarting to repair a corrupted engine");
+        slog::warn!(log, "restarting to repair a corrupted engine"; "error" => %error);
         drop(output);
         return Err(begin_anew());
+    }
+    match &result {
+        Ok(()) => info!(log, "stopped"),
+        Err(error) => slog::crit!(log, "stopped by an error"; "error" => %error),
     }
     result
 }

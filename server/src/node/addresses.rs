@@ -72,6 +72,12 @@ pub(super) fn has_joined(data_dir: &Path, log: &Logger) -> bool {
     read(data_dir, log).is_some()
 }
 
+/// Whether the store of this data directory was its cluster's only one when it last ran.
+#[cfg(feature = "rocksdb")]
+pub(super) fn was_only_store(data_dir: &Path, log: &Logger) -> bool {
+    read(data_dir, log).is_some_and(|known| known.len() == 1)
+}
+
 /// What the file says; `None` if there is none, or none that makes sense.
 fn read(folder: &Path, log: &Logger) -> Option<Known> {
     let text = std::fs::read_to_string(folder.join(FILE)).ok()?;

@@ -19,6 +19,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
+use proto::raft_serverpb::PeerState;
 use raftstore::store::repair::{check_lossless_reset, kept_ranges, reset_log};
 use raftstore::store::{check_new_log, give_up, region_states};
 use slog::{Logger, error, info, warn};
@@ -27,6 +28,7 @@ use storage::engine::rocks::{RocksRenewal, damaged_table, is_wal_corruption};
 use storage::hex::hex;
 use storage::{Cf, RocksEngine, RocksOptions};
 
+use super::addresses::was_only_store;
 use super::bootstrap::raftstore_error;
 use crate::data_dir::{DataDir, NOTE, RAFT_LOG, replace_file};
 use crate::{Error, Result};
@@ -57,6 +59,7 @@ pub fn note(data: &Path, error: &Error) -> Result<bool> {
 /// # Errors
 /// What is damaged cannot be renewed; the engine or the disk fails.
 pub(super) fn repair(dir: &DataDir, options: RocksOptions, log: &Logger) -> Result<()> {
+    check_consent(dir, &options, log)?;
     let note = dir.path().join(NOTE);
     let damaged = match fs::read_to_string(&note) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -68,6 +71,31 @@ pub(super) fn repair(dir: &DataDir, options: RocksOptions, log: &Logger) -> Resu
         renew_family(dir, &damaged, options, log)?;
     }
     fs::remove_file(&note).map_err(Error::io("remove", &note))
+}
+
+/// Refuses an [`ACCEPT_LOSS`] in an engine's directory that could let a replica vote with a shortened history.
+fn check_consent(dir: &DataDir, options: &RocksOptions, log: &Logger) -> Result<()> {
+    let (of_raft, of_kv) = (dir.raft().join(ACCEPT_LOSS), dir.kv().join(ACCEPT_LOSS));
+    let reason = if of_raft.exists() {
+        format!("a store never runs with a shortened Raft log; delete {}, and start it again", of_raft.display())
+    } else if of_kv.exists() && !has_only_sole_replicas(dir, options).unwrap_or_else(|| was_only_store(dir.path(), log))
+    {
+        format!(
+            "its regions may have replicas on other stores, which could lose writes too; delete {}, and replace the \
+             store if it then does not start",
+            of_kv.display()
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::DataDir { path: dir.path().to_path_buf(), reason })
+}
+
+/// Judges by the intact part of the KV engine, and changes no file. `None` if that shows no replica.
+fn has_only_sole_replicas(dir: &DataDir, options: &RocksOptions) -> Option<bool> {
+    let kv = RocksEngine::open_read_only(dir.kv(), options.clone()).ok()?;
+    let states = region_states(&kv).ok()?.into_iter().filter(|state| state.state() != PeerState::Tombstone);
+    states.filter_map(|state| state.region).map(|region| region.peers.len()).max().map(|peers| peers == 1)
 }
 
 /// Begins a new log, unless a region needs the old one.
@@ -146,8 +174,7 @@ fn replace_log(dir: &DataDir, log: &Logger) -> storage::Result<RocksEngine> {
         fs::rename(dir.raft(), &aside).map_err(|error| storage::Error::Io {
             message: format!("cannot move {}: {error}", dir.raft().display()),
         })?;
-        error!(log, "the Raft log is corrupted, starting a new log and rebuilding replicas from other stores";
-            "old_log" => %aside.display());
+        error!(log, "the Raft log is corrupted, starting a new log"; "old_log" => %aside.display());
     }
     RocksEngine::open(dir.raft(), RocksOptions::raft_log())
 }
@@ -199,7 +226,30 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+    use proto::metapb::{Peer, Region};
+    use proto::raft_serverpb::RegionLocalState;
+    use storage::{Durability, Engine, WriteBatch};
+
     use super::*;
+    use crate::data_dir::Kind;
+
+    #[test]
+    fn only_sole_replicas_may_accept_a_shortened_wal() {
+        for (engine, peers, is_allowed) in [("kv", 1, true), ("kv", 3, false), ("raft", 1, false)] {
+            let data = tempfile::tempdir().unwrap();
+            let dir = DataDir::open(data.path(), Kind::Replicated).unwrap();
+            let region = Region { id: 9, peers: vec![Peer::default(); peers], ..Default::default() };
+            let state = RegionLocalState { region: Some(region), ..Default::default() };
+            let mut batch = WriteBatch::new();
+            batch.put(Cf::Raft, raftstore::keys::region_state(9), state.encode_to_vec());
+            RocksEngine::open(dir.kv(), RocksOptions::kv()).unwrap().write(batch, Durability::Sync).unwrap();
+            fs::create_dir_all(dir.raft()).unwrap();
+            fs::write(data.path().join(engine).join(ACCEPT_LOSS), "").unwrap();
+            let result = repair(&dir, RocksOptions::kv(), &Logger::root(slog::Discard, slog::o!()));
+            assert_eq!(result.is_ok(), is_allowed, "{engine}, {peers} peers: {result:?}");
+        }
+    }
 
     #[test]
     fn damage_is_noted_once() {
