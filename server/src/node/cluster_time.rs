@@ -3,7 +3,8 @@
 //! Owner: a task that reports the wall clock to the scheduler leader for as long as anything uses the time.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, SystemTime};
 
 use client::SchedulerClient;
 use client::clock::{MemberClock, Owner, Reading};
@@ -12,8 +13,15 @@ use storage::raw::WallClock;
 
 use crate::clock::SystemClock;
 
+/// How long a check for a scheduler may delay the next report.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Replaces the wall clock in a member of a cluster.
-pub(super) struct ClusterTime(MemberClock);
+pub(super) struct ClusterTime {
+    clock: MemberClock,
+    /// Whether a scheduler has been reachable for the first comparison.
+    is_compared: AtomicBool,
+}
 
 impl ClusterTime {
     /// Compares clocks before it returns, so that a store that starts with a wrong clock does not serve by it.
@@ -25,14 +33,19 @@ impl ClusterTime {
     ) -> Arc<Self> {
         let read =
             || Reading::new(monotonic_ms(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64);
-        let time = Arc::new(Self(MemberClock::new(Owner::Store(store_id), read, log)));
+        let clock = MemberClock::new(Owner::Store(store_id), read, log);
+        let time = Arc::new(Self { clock, is_compared: AtomicBool::new(false) });
         if !scheduler_away {
-            time.0.compare_at_start(&scheduler).await;
+            time.compare_first(&scheduler).await;
         }
         let used = Arc::downgrade(&time);
         tokio::spawn(async move {
             while let Some(time) = used.upgrade() {
-                let pause = time.0.compare(&scheduler).await;
+                let pause = time.clock.compare(&scheduler).await;
+                // Without a majority, or with schedulers of an earlier release, the time is never confirmed.
+                if !time.is_known() && is_reachable(&scheduler).await {
+                    time.compare_first(&scheduler).await;
+                }
                 drop(time);
                 tokio::time::sleep(pause).await;
             }
@@ -40,15 +53,28 @@ impl ClusterTime {
         time
     }
 
+    async fn compare_first(&self, scheduler: &SchedulerClient) {
+        self.clock.compare_at_start(scheduler).await;
+        self.is_compared.store(true, Ordering::Release);
+    }
+
     pub(super) fn unix_ms(&self) -> u64 {
-        self.0.time().time_ms(monotonic_ms())
+        self.clock.time().time_ms(monotonic_ms())
     }
 }
 
 impl WallClock for ClusterTime {
     fn unix_seconds(&self) -> u64 {
-        self.unix_ms() / 1000
+        if self.is_known() { self.unix_ms() / 1000 } else { 0 }
     }
+
+    fn is_known(&self) -> bool {
+        self.is_compared.load(Ordering::Acquire) || self.clock.time().is_confirmed()
+    }
+}
+
+async fn is_reachable(scheduler: &SchedulerClient) -> bool {
+    tokio::time::timeout(PROBE_TIMEOUT, scheduler.cluster_time()).await.is_ok_and(|time| time.is_ok())
 }
 
 fn monotonic_ms() -> u64 {

@@ -44,6 +44,7 @@ pub mod router;
 pub mod shares;
 pub mod split;
 pub mod tinysql;
+mod ttl_guard;
 pub mod txn;
 mod unsupported;
 pub mod walks;

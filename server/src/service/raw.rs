@@ -22,6 +22,7 @@ use storage::{CasOutcome, CompareAndSwap, Held, Modify, Reader, RegionReader, St
 use super::answers::AnswerRoom;
 use super::read_load::LoadSink;
 use super::region_error::Failure;
+use super::ttl_guard::{TtlGuard, reject_if};
 use super::txn::TxnCommands;
 use super::walks::Walks;
 use super::{context, pages, panics};
@@ -84,6 +85,7 @@ impl<S: Storage> RawCommands<S> {
     /// `RawGet`.
     pub async fn get(&self, request: RawGetRequest, room: &AnswerRoom) -> RawGetResponse {
         let command = |ctx| async move {
+            self.check_stored_ttl(&ctx, &request.cf, &request.key).await?;
             let value = self.store.get(&ctx, &request.cf, &request.key).await?;
             room.take(value.as_ref().map_or(0, Bytes::len))?;
             Ok(value)
@@ -102,7 +104,7 @@ impl<S: Storage> RawCommands<S> {
     pub async fn batch_get(&self, request: RawBatchGetRequest, room: &Arc<AnswerRoom>) -> RawBatchGetResponse {
         let RawBatchGetRequest { context, keys, cf } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
-        let result = if keys.len() <= INLINE_KEYS {
+        let result = if keys.len() <= INLINE_KEYS && self.clock.is_known() {
             let store = self.store.with_room(self.limited(room));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
             self.run(Command::RawBatchGet, context, command).await
@@ -118,7 +120,10 @@ impl<S: Storage> RawCommands<S> {
     /// `RawPut`.
     pub async fn put(&self, request: RawPutRequest) -> RawPutResponse {
         let RawPutRequest { context, key, value, cf, ttl, .. } = request;
-        let command = |ctx| async move { self.store.put(&ctx, &cf, key, value, ttl).await };
+        let command = |ctx| async move {
+            reject_if(ttl != 0 && !self.clock.is_known())?;
+            self.store.put(&ctx, &cf, key, value, ttl).await
+        };
         let (region_error, error) = answer_nothing(self.run(Command::RawPut, context, command).await);
         RawPutResponse { region_error, error }
     }
@@ -132,7 +137,10 @@ impl<S: Storage> RawCommands<S> {
             ttls = vec![ttl];
         }
         let pairs: Vec<Pair> = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
-        let command = |ctx| async move { self.store.batch_put(&ctx, &cf, pairs, &ttls).await };
+        let command = |ctx| async move {
+            reject_if(!self.clock.is_known() && ttls.iter().any(|ttl| *ttl != 0))?;
+            self.store.batch_put(&ctx, &cf, pairs, &ttls).await
+        };
         let (region_error, error) = answer_nothing(self.run(Command::RawBatchPut, context, command).await);
         RawBatchPutResponse { region_error, error }
     }
@@ -216,7 +224,7 @@ impl<S: Storage> RawCommands<S> {
 
     /// `RawGetKeyTTL`: seconds left, 0 for a key that never expires.
     pub async fn get_key_ttl(&self, request: RawGetKeyTtlRequest) -> RawGetKeyTtlResponse {
-        let command = |ctx| async move { self.store.get_key_ttl(&ctx, &request.cf, &request.key).await };
+        let command = |ctx| async move { self.stored_ttl(&ctx, &request.cf, &request.key).await };
         match self.run(Command::RawGetKeyTtl, request.context, command).await {
             Ok(Some(ttl)) => RawGetKeyTtlResponse { ttl, ..Default::default() },
             Ok(None) => RawGetKeyTtlResponse { not_found: true, ..Default::default() },
@@ -236,6 +244,8 @@ impl<S: Storage> RawCommands<S> {
         }
         let previous = (!previous_not_exist).then_some(previous_value);
         let command = |ctx| async move {
+            reject_if(ttl != 0 && !self.clock.is_known())?;
+            self.check_stored_ttl(&ctx, &cf, &key).await?;
             let outcome = self.store.compare_and_swap(&ctx, &cf, key, value, previous, ttl).await?;
             let taken = room.take(outcome.previous.as_ref().map_or(0, Bytes::len));
             // What was done has to be told. The value that it replaced is the one that the request brought.
@@ -274,6 +284,23 @@ impl<S: Storage> RawCommands<S> {
                 RawChecksumResponse { region_error, error, ..Default::default() }
             }
         }
+    }
+
+    /// The remaining TTL of a key. Fails if it has one while the time is unknown.
+    async fn stored_ttl(&self, ctx: &Context, cf: &str, key: &[u8]) -> storage::Result<Option<u64>> {
+        let is_known = self.clock.is_known();
+        let ttl = self.store.get_key_ttl(ctx, cf, key).await?;
+        reject_if(!is_known && ttl.is_some_and(|ttl| ttl != 0))?;
+        Ok(ttl)
+    }
+
+    /// Fails in the same case. A value that is written after this check counts as unexpired.
+    async fn check_stored_ttl(&self, ctx: &Context, cf: &str, key: &[u8]) -> storage::Result<()> {
+        if !self.clock.is_known() {
+            // Boxed, so that this rare path does not enlarge every request's future.
+            Box::pin(self.stored_ttl(ctx, cf, key)).await?;
+        }
+        Ok(())
     }
 
     /// Runs a command on the calling thread and counts it.
@@ -317,6 +344,7 @@ impl<S: Storage> RawCommands<S> {
         let walk = |ctx| async move {
             let turn = self.walks.turn(room.and_then(|room| room.client())).await?;
             let RegionReader { reader, start_key, end_key, .. } = self.store.storage().replica_reader(&ctx, 0).await?;
+            let reader = TtlGuard { inner: reader, is_active: !self.clock.is_known() };
             let view = SnapshotStorage { reader: Arc::new(reader), start_key, end_key };
             let mut store = RawStore::new(view, self.store.limits().clone(), self.clock.clone());
             if let Some(room) = room {
@@ -352,7 +380,7 @@ fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, 
 }
 
 /// The raw commands on a snapshot that was taken already.
-type View<S> = RawStore<SnapshotStorage<<RawKeys<S> as Storage>::Reader>>;
+type View<S> = RawStore<SnapshotStorage<TtlGuard<<RawKeys<S> as Storage>::Reader>>>;
 
 /// A storage that always reads from the same snapshot and takes no writes.
 pub struct SnapshotStorage<R> {
