@@ -43,6 +43,12 @@ impl PersistTask {
         );
     }
 
+    /// Whether the task only orders its messages after earlier tasks.
+    pub(crate) fn writes_nothing(&self) -> bool {
+        let changes_log = !self.entries.is_empty() || !self.stale.is_empty() || self.clear;
+        !changes_log && self.raft_state.is_none() && self.restore.is_none()
+    }
+
     /// The last task of a destroyed peer, which deletes its log and Raft state. The tombstone must already be durable
     /// (invariant WRITE-ORDER).
     pub fn clear(region_id: u64, ready: u64) -> Self {

@@ -12,6 +12,8 @@ use super::{Effects, Peer};
 use crate::{error::Result, message::ApplyWork};
 
 const MAX_BYTES: u64 = 8 << 20;
+/// With more `Ready`s in flight, those that write nothing are not queued. Flow control bounds the others.
+pub(super) const MAX_READIES: u64 = 4096;
 
 /// The tasks that the apply worker and the log writer have not finished.
 #[derive(Default)]
@@ -21,9 +23,21 @@ pub(super) struct Backlog {
     bytes: u64,
     /// The numbers of the `Ready`s with entries, in order.
     appends: VecDeque<u64>,
+    /// The latest run of `Ready`s that were not queued: the number before its first, and its last.
+    skipped: Option<(u64, u64)>,
 }
 
 impl Backlog {
+    /// The last `Ready` that is durable once this one is.
+    pub(super) fn durable_with(&self, ready: u64) -> u64 {
+        self.skipped.filter(|(before, _)| *before == ready).map_or(ready, |(_, last)| last)
+    }
+
+    fn skip(&mut self, ready: u64) {
+        let before = self.skipped.filter(|(_, last)| *last + 1 == ready).map_or(ready - 1, |(before, _)| before);
+        self.skipped = Some((before, ready));
+    }
+
     fn push(&mut self, last_index: u64, bytes: u64) {
         self.tasks.push_back((last_index, bytes));
         self.bytes += bytes;
@@ -53,6 +67,13 @@ impl<E: Engine> Peer<E> {
             }
             let (earlier, earlier_writes) = (effects.apply.len(), effects.persist.len());
             self.handle_ready(effects)?;
+            // Heartbeats would fill the queue of a hung disk. Raft treats the task's messages as lost.
+            if self.readies.in_flight() > MAX_READIES
+                && effects.persist.len() > earlier_writes
+                && let Some(task) = effects.persist.pop_if(|task| task.writes_nothing())
+            {
+                self.backlog.skip(task.ready);
+            }
             let appends = effects.persist.iter().skip(earlier_writes).filter(|task| !task.entries.is_empty());
             self.backlog.appends.extend(appends.map(|task| task.ready));
             for work in effects.apply.iter().skip(earlier) {

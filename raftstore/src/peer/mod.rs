@@ -229,7 +229,7 @@ impl<E: Engine> Peer<E> {
             PeerMessage::Read(command) => self.on_read(command),
             PeerMessage::ReplicaRead { command, ts } => self.on_replica_read(command, ts),
             PeerMessage::Admin(command) => self.on_admin(*command, effects),
-            PeerMessage::Persisted { ready } => self.on_persisted(ready),
+            PeerMessage::Persisted { ready } => self.on_persisted(self.backlog.durable_with(ready)),
             PeerMessage::LogDeleted { to } => self.on_log_deleted(to, effects),
             PeerMessage::SplitChecked(checked) => self.on_split_checked(checked, effects),
             PeerMessage::SplitIds { question, ids } => {

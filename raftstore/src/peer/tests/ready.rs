@@ -5,6 +5,7 @@ use raft_core::Storage;
 
 use super::{follower, report_persisted, round, settle};
 use crate::fixture::{Fixture, message, no_op};
+use crate::peer::backlog::MAX_READIES;
 
 /// An AppendEntries from peer 12 that continues the initial log up to index `last`, and commits nothing.
 fn append(term: u64, last: u64) -> Message {
@@ -54,4 +55,21 @@ fn append_replaces_a_suffix_and_returns_the_indexes_beyond_the_new_end_2b() {
             "{case}: the cache must return them before the log writer has written them"
         );
     }
+}
+
+#[test]
+fn responses_do_not_queue_without_bound_behind_a_hung_write() {
+    let (mut peer, mut queued) = (follower(&Fixture::new()), Vec::new());
+    for (last, repeats) in [(6, MAX_READIES + 10), (7, 10)] {
+        for _ in 0..repeats {
+            peer.step(append(6, last));
+            queued.extend(round(&mut peer).persist);
+        }
+    }
+    assert_eq!(queued.len() as u64, MAX_READIES + 1, "beyond the limit, only the new entry is queued");
+    for task in queued {
+        assert!(peer.readies.persisted < task.ready, "a Ready counts as durable before it is written");
+        report_persisted(&mut peer, task.ready);
+    }
+    assert_eq!(peer.readies.in_flight(), 0);
 }
