@@ -74,8 +74,9 @@ impl HealthReport {
     /// Two lines for each problem. As JSON, it has the problems as one `message`, and as a `list`.
     pub fn to_words(&self) -> Output {
         let joined = |line: fn(&Problem) -> String| self.0.iter().map(line).collect::<Vec<_>>().join("\n");
-        let text =
-            joined(|it| format!("{} {}: {}\n  {}", it.severity().name(), it.kind, it.cause, it.remedy).trim_end().into());
+        let text = joined(|it| {
+            format!("{} {}: {}\n  {}", it.severity().name(), it.kind, it.cause, it.remedy).trim_end().into()
+        });
         let message = joined(|it| format!("{} {}", it.cause, it.remedy).trim_end().into());
         let facts = vec![("message", message.into()), ("list", Cell::new("", json!(self.to_list())))];
         Output::Words(if self.0.is_empty() { "healthy: no problems".to_owned() } else { text }, facts)
