@@ -88,6 +88,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (803_198, "an outage ends if the newest configuration needs the store"),
         (1_202_312, "a log is not corrupted just after its peer has responded to a quorum probe"),
         (1_301_366, "with two replicas, an outage ends if a restarted scheduler waits for the store"),
+        (1_603_317, "a disk that was slow a moment before the trial may still be reported"),
     ];
     for (seed, expected) in regressions {
         swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));
@@ -439,7 +440,7 @@ fn votes_for_everyone_are_noticed() {
 fn refused_appends_reported_as_taken_are_noticed() {
     let harness_lie = Some(HarnessLie::AcceptEveryAppend);
     let options = Options { harness_lie, ..Options::three_stores("accept-every-append") };
-    // In some seeds, the lie only stalls a replica.
+    // In some seeds, the lie only stalls a replica, to which its leader never sends the missing entries.
     let mut failures = (0..50).filter_map(|seed| run_seed(seed, &options, &scratch()).err());
     assert!(failures.any(|failure| ["R-COMMIT-QUORUM", "PANIC", "R-COMPLETE"].contains(&failure.id)));
 }

@@ -29,6 +29,8 @@ const SLOW_BOUND_MS: u64 = 30_000;
 const ALL_SLOW_MS: u64 = 12_000;
 /// How long a store may take to find its disk healthy again.
 const RECOVERY_MS: u64 = 30_000;
+/// How long after its end a stall may still be detected: it takes two whole fast windows to clear a disk.
+const DETECTION_LAG_MS: u64 = 3_000;
 const RETRY_MS: u64 = 500;
 
 struct Stall {
@@ -56,6 +58,8 @@ pub(super) struct StalledDisks {
     pace: Pace,
     phase: Phase,
     stall: Option<Stall>,
+    /// The victim of the first stall, and when that ended.
+    earlier: Option<(u64, u64)>,
     next_write_ms: u64,
     /// The regions that have served a write in the trial, and the channel through which the callbacks report them.
     served: BTreeSet<u64>,
@@ -65,7 +69,7 @@ pub(super) struct StalledDisks {
 impl StalledDisks {
     pub(super) fn new(pace: Pace) -> Self {
         let (served, responses) = (BTreeSet::new(), channel());
-        Self { pace, phase: Phase::Before, stall: None, next_write_ms: 0, served, responses }
+        Self { pace, phase: Phase::Before, stall: None, earlier: None, next_write_ms: 0, served, responses }
     }
 
     fn begin(&mut self, sim: &mut Simulation) {
@@ -89,7 +93,9 @@ impl StalledDisks {
         let Some(Stall { victim, delay_ms, began_ms, .. }) = self.stall else { return Ok(true) };
         let elapsed_ms = now_ms(sim) - began_ms;
         let broken = |details| Err(Broken { kind: FailureKind::Stuck, id: "L-DISK", details });
-        if let Some(store) = unhealthy_stores(sim).find(|store| Some(*store) != victim) {
+        let recent =
+            self.earlier.filter(|(_, ended_ms)| began_ms < ended_ms + DETECTION_LAG_MS).map(|(store, _)| store);
+        if let Some(store) = unhealthy_stores(sim).find(|store| ![victim, recent].contains(&Some(*store))) {
             return broken(format!("store {store} reports a slow or hung disk, but no other disk is faster"));
         }
         self.served.extend(self.responses.1.try_iter());
@@ -183,7 +189,10 @@ impl Workload for StalledDisks {
                 sim.options.heal_limit += 1_000 * (length_ms + RECOVERY_MS);
                 self.phase = Phase::Mixed { until_ms: now_ms(sim) + length_ms };
             }
-            Phase::Mixed { until_ms } if now_ms(sim) >= until_ms => (self.phase, self.stall) = (Phase::Settling, None),
+            Phase::Mixed { until_ms } if now_ms(sim) >= until_ms => {
+                self.earlier = self.stall.take().and_then(|stall| Some((stall.victim?, until_ms)));
+                self.phase = Phase::Settling;
+            }
             Phase::Settling
                 if sim.stage == Stage::Settling && unhealthy_stores(sim).count() == 0 && sim.has_settled() =>
             {
