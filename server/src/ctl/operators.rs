@@ -137,15 +137,21 @@ impl Ctl {
     }
 }
 
-/// An argument may hold several labels with commas between them, as `store list` prints them.
+/// An argument may hold several labels with commas between them, as `store list` prints them. If any part is
+/// no label, the commas belong to the value.
 fn parse_labels(arguments: &[String]) -> Result<Vec<StoreLabel>> {
     let label = |text: &str| match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() && !value.contains('=') => {
-            Ok(StoreLabel { key: key.to_owned(), value: value.to_owned() })
-        }
+        Some((key, value)) if !key.is_empty() => Ok(StoreLabel { key: key.to_owned(), value: value.to_owned() }),
         _ => Err(Error::Setting(format!("invalid label `{text}`: expected KEY=VALUE, such as zone=a"))),
     };
-    arguments.iter().flat_map(|argument| argument.split(", ").flat_map(|part| part.split(','))).map(label).collect()
+    let mut labels = Vec::new();
+    for argument in arguments {
+        match argument.split(", ").flat_map(|part| part.split(',')).map(label).collect::<Result<Vec<_>>>() {
+            Ok(several) => labels.extend(several),
+            Err(_) => labels.push(label(argument)?),
+        }
+    }
+    Ok(labels)
 }
 
 /// How an operator stands.
@@ -206,10 +212,10 @@ mod tests {
 
     #[test]
     fn commas_separate_labels() {
-        let labels = parse_labels(&["zone=a,rack=1, dc=".to_owned(), "host=m".to_owned()]).unwrap();
+        let labels = parse_labels(&["zone=a,rack=1, dc=".to_owned(), "host=m,n".to_owned()]).unwrap();
         let pairs: Vec<_> = labels.iter().map(|label| (label.key.as_str(), label.value.as_str())).collect();
-        assert_eq!(pairs, [("zone", "a"), ("rack", "1"), ("dc", ""), ("host", "m")]);
-        for invalid in ["", "zone", "=a", "zone=a,b", "zone=a rack=1"] {
+        assert_eq!(pairs, [("zone", "a"), ("rack", "1"), ("dc", ""), ("host", "m,n")]);
+        for invalid in ["", "zone", "=a"] {
             assert!(parse_labels(&[invalid.to_owned()]).is_err(), "{invalid}");
         }
     }
