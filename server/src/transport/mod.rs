@@ -8,6 +8,8 @@
 //! connections of their own ([`crate::snapshots`]). Every stream says which cluster it belongs to ([`Identity`](crate::identity::Identity)).
 
 mod connection;
+#[cfg(test)]
+mod dispatch_tests;
 mod queue;
 
 #[cfg(test)]
