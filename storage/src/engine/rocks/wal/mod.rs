@@ -78,7 +78,8 @@ pub(super) fn check(database: &Path, is_read_only: bool) -> Result<()> {
 fn truncate(file: &Path, offset: u64) -> Result<()> {
     // The last byte of a full block would pass for padding.
     let len = if (offset + 1).is_multiple_of(fragment::BLOCK as u64) { offset + 2 } else { offset + 1 };
-    File::options().write(true).open(file).and_then(|wal| wal.set_len(len)).map_err(io_error(file))
+    let wal = File::options().write(true).open(file).map_err(io_error(file))?;
+    wal.set_len(len).and_then(|()| wal.sync_all()).map_err(io_error(file))
 }
 
 fn find_fault(database: &Path) -> Result<Option<Fault>> {

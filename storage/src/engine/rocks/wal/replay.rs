@@ -21,7 +21,7 @@ pub(super) struct Replay {
     end: Option<Position>,
     /// The last end that RocksDB would not notice.
     silent_end: Option<Position>,
-    /// Such an end, if a complete record follows it.
+    /// Such an end, if a complete record with a mark follows it.
     pub(super) hole: Option<Position>,
     /// Whether a single changed byte has ended it.
     is_flipped: bool,
@@ -138,10 +138,11 @@ impl Replay {
             self.replayed = (file, offset + fragment.len as u64);
             return false;
         }
+        // Without a mark, nothing shows that the hole was never synced.
+        let Some(mark) = self.marks.decode(&record) else { return false };
         if self.end == self.silent_end {
             self.hole = self.end;
         }
-        let Some(mark) = self.marks.decode(&record) else { return false };
         // Group commit joins concurrent writes into one record, and any of them may be the synced one.
         let mut marks = record.windows(MARK_BYTES).filter_map(|bytes| self.marks.decode(bytes));
         let is_flip_synced = self.is_flipped && marks.any(|mark| mark.is_sync);
