@@ -54,6 +54,22 @@ fn a_store_whose_disk_is_full_leads_nothing_while_others_have_room() {
 }
 
 #[test]
+fn a_full_leader_does_not_wait_for_a_move_that_needs_its_snapshot() {
+    let mut park = Park::new(3, 4, &[vec![1, 2, 3]]).on();
+    park.cluster.add_operator(1, OperatorKind::MovePeer { from: 3, to: 4 }, park.now_ms).unwrap();
+    park.region_reports(1);
+    assert_eq!((led(&park)[0], park.stores_of(1)), (1, vec![1, 2, 3, 4]));
+    park.cluster.region_heartbeat(park.regions[&1].clone()).unwrap();
+    park.full.insert(1);
+    park.store_reports(1);
+    park.look();
+    assert!(matches!(park.cluster.operator(1).unwrap().kind, OperatorKind::TransferLeader { .. }));
+    park.settle();
+    assert_eq!(led(&park)[0], 0);
+    park.check_complete();
+}
+
+#[test]
 fn a_store_with_a_slow_or_hung_disk_is_named_and_gets_no_leaders() {
     let report = |park: &mut Park, disk: DiskCondition| {
         park.cluster.report_health(StoreHealth { store_id: 4, disk: disk as i32, ..Default::default() }).unwrap();

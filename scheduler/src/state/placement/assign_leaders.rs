@@ -27,21 +27,32 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
 
 fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decision> {
     let is_free = |store: &&Store<'_>| store.health == Health::Up && store.leadership != Leadership::Evicted;
-    let to = voters(view, region).filter(is_free).min_by_key(|store| (store.leadership, store.leaders))?;
-    decision(view, region, to, format!("store {} {}", from.id, from.leads()))
+    // A full leader rejects writes and cannot generate snapshots, so the region's operator might never end.
+    let is_transferring = matches!(view.under_way(region), Some(OperatorKind::TransferLeader { .. }));
+    let replaces_operator = from.is_full && !is_transferring && !view.lacks_quorum(region);
+    if view.is_busy(region) && !replaces_operator {
+        return None;
+    }
+    let rank = |store: &&Store<'_>| (from.is_full && is_pending(region, store), store.leadership, store.leaders);
+    let to = voters(view, region).filter(is_free).min_by_key(rank)?;
+    decision(region, to, format!("store {} {}", from.id, from.leads()))
 }
 
 fn grant(view: &View<'_>, region: &RegionInfo, to: &Store<'_>) -> Option<Decision> {
     let leader = region.leader.and_then(|leader| view.store(leader.store_id))?;
     let is_voter = voters(view, region).any(|store| store.id == to.id);
-    if leader.leadership == Leadership::Granted || !is_voter {
+    if leader.leadership == Leadership::Granted || !is_voter || view.is_busy(region) {
         return None;
     }
-    decision(view, region, to, format!("store {} {}", to.id, to.leads()))
+    decision(region, to, format!("store {} {}", to.id, to.leads()))
 }
 
-fn decision(view: &View<'_>, region: &RegionInfo, to: &Store<'_>, why: String) -> Option<Decision> {
+fn decision(region: &RegionInfo, to: &Store<'_>, why: String) -> Option<Decision> {
     let kind = OperatorKind::TransferLeader { store_id: to.id };
     let decision = Decision { region_id: region.id(), kind, author: Author::AssignLeaders, why };
-    (!view.is_busy(region) && region.pending_peers.iter().all(|peer| peer.store_id != to.id)).then_some(decision)
+    (!is_pending(region, to)).then_some(decision)
+}
+
+fn is_pending(region: &RegionInfo, store: &Store<'_>) -> bool {
+    region.pending_peers.iter().any(|peer| peer.store_id == store.id)
 }
