@@ -228,6 +228,11 @@ test-faults: build ## run the long fault tests: kills, full disks, 100 hostile c
 	TINYKV_CRASH_ROUNDS=$(if $(filter file,$(origin ROUNDS)),15,$(ROUNDS)) TINYKV_BANK_KILLS=50 TINYKV_HOSTILE_CLIENTS=100 TINYKV_REGIONS=300 cargo test --profile optimized --workspace --test processes -- --nocapture --test-threads 1 $(FAULTS)
 	TINYKV_FUZZ_CASES=$(CASES) cargo test --profile optimized --workspace -- decoders:: strangers::
 
+.PHONY: chaos
+chaos: setup-cluster+chaos $(if $(TINYKV_PROGRAMS),,build) ## run real processes under load and faults, check the histories, and write a page (MINUTES=5 SEED=7 ONLY=kill,hung-disk OUT=target/chaos TINYKV_PROGRAMS=dir)
+	$(call takes,MINUTES SEED ONLY OUT TINYKV_PROGRAMS TINYKV_KEEP OPTIMIZE)
+	@exec bash scripts/chaos.sh
+
 .PHONY: mutants
 mutants: setup-rust ## inject known bugs into a copy of the tree, one at a time, and check that the tests detect each (OF=test-raft BUGS="name ..." QUICK=1)
 	$(xtask) mutants $(if $(OF),--of $(OF)) $(if $(QUICK),--quick) $(BUGS)

@@ -18,6 +18,7 @@
 #   notices     jq, which lists the licences of the dependencies
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
 #   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
+#   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -117,10 +118,14 @@ missing_packages() {
         if ! has curl; then echo curl; fi
         if ! /usr/bin/python3 -c 'import yaml' 2>/dev/null; then echo python3-yaml; fi
         ;;
+      chaos)
+        if ((EUID == 0)) && ! has mkfs.ext4; then echo e2fsprogs; fi
+        if ((EUID == 0)) && ! has mount; then echo mount; fi
+        ;;
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
       book | s3) ;; # see install_mdbook and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test grading" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading" ;;
     esac
   done | sort -u
 }

@@ -89,6 +89,7 @@ fn the_regression_seeds_of_the_combined_campaign_are_clean() {
         (1_202_312, "a log is not corrupted just after its peer has responded to a quorum probe"),
         (1_301_366, "with two replicas, an outage ends if a restarted scheduler waits for the store"),
         (1_603_317, "a disk that was slow a moment before the trial may still be reported"),
+        (1_604_334, "so may a disk that was hung"),
     ];
     for (seed, expected) in regressions {
         swarm::simulation(seed).run().unwrap_or_else(|failure| panic!("expected: {expected}\n{failure}"));

@@ -11,6 +11,7 @@
 #![allow(dead_code)]
 
 pub mod engine;
+mod members;
 pub mod ports;
 pub mod process;
 pub mod proxy;
@@ -19,6 +20,7 @@ pub mod status;
 pub mod versions;
 pub mod wait;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -94,6 +96,8 @@ pub struct Cluster {
     stores: Vec<Store>,
     config_file: Option<PathBuf>,
     open_files: Option<u32>,
+    /// Extra variables, by the name of the member.
+    environments: BTreeMap<String, Vec<(&'static str, PathBuf)>>,
 }
 
 impl Cluster {
@@ -109,6 +113,11 @@ impl Cluster {
 
     /// The same with a proxy in front of each scheduler and store, for [`Cluster::cut_off`].
     pub async fn start_with_proxies(options: Options) -> Self {
+        Self::prepare_with_proxies(options).await.start_all().await
+    }
+
+    /// Starts only the proxies.
+    pub async fn prepare_with_proxies(options: Options) -> Self {
         let mut cluster = Self::prepare(options);
         let schedulers = cluster.schedulers.iter_mut().map(|scheduler| (&mut scheduler.addr, &mut scheduler.proxy));
         for (addr, slot) in schedulers.chain(cluster.stores.iter_mut().map(|store| (&mut store.addr, &mut store.proxy)))
@@ -117,10 +126,16 @@ impl Cluster {
             let behind = std::mem::replace(addr, proxy.addr().to_owned());
             *slot = Some((proxy, behind));
         }
-        cluster.start_all().await
+        cluster
     }
 
     async fn start_all(mut self) -> Self {
+        self.start_members().await;
+        self
+    }
+
+    /// Starts a prepared cluster, and waits until it serves.
+    pub async fn start_members(&mut self) {
         for number in 0..self.schedulers.len() {
             self.start_scheduler_number(number).await;
         }
@@ -128,7 +143,6 @@ impl Cluster {
             self.start_store(store);
         }
         self.wait_serving(START_BOUND).await;
-        self
     }
 
     /// From now on exactly these stores cannot reach scheduler `number`.
@@ -182,13 +196,14 @@ impl Cluster {
         let scheduler = |_| Scheduler { addr: ports::free_address(), proxy: None, program: None, process: None };
         let schedulers = (0..options.schedulers).map(scheduler).collect();
         let (scheduler_args, open_files) = (options.scheduler_args, options.open_files);
-        Cluster { folder, schedulers, scheduler_args, stores, config_file, open_files }
+        Cluster { folder, schedulers, scheduler_args, stores, config_file, open_files, environments: BTreeMap::new() }
     }
 
     fn spawn(&self, name: &str, program: &Path, args: &[String], log: &Path) -> Process {
+        let environment = self.environments.get(name).map_or(&[][..], Vec::as_slice);
         match self.open_files {
             Some(files) => Process::spawn_with_few_files(name, program, args, log, files),
-            None => Process::spawn(name, program, args, log),
+            None => Process::spawn_with_env(name, program, args, log, environment),
         }
     }
 
@@ -211,12 +226,17 @@ impl Cluster {
 
     /// The same for any of them. All but the first join the others.
     pub async fn start_scheduler_number(&mut self, number: usize) {
+        self.spawn_scheduler(number, &self.scheduler_args(number));
+        let addr = &self.schedulers[number].addr;
+        wait_until("the scheduler to answer GetMembers", START_BOUND, || rpc::cluster_id(addr)).await;
+    }
+
+    fn spawn_scheduler(&mut self, number: usize, args: &[String]) {
         assert!(self.schedulers[number].process.is_none(), "the scheduler is running already");
-        let (name, addr) = (scheduler_name(number), self.schedulers[number].addr.clone());
+        let name = scheduler_name(number);
         let log = self.folder.path().join(format!("{name}.log"));
         let program = self.schedulers[number].program.clone().unwrap_or_else(process::scheduler_binary);
-        self.schedulers[number].process = Some(self.spawn(&name, &program, &self.scheduler_args(number), &log));
-        wait_until("the scheduler to answer GetMembers", START_BOUND, || rpc::cluster_id(&addr)).await;
+        self.schedulers[number].process = Some(self.spawn(&name, &program, args, &log));
     }
 
     /// A scheduler's data directory.

@@ -20,10 +20,16 @@ pub struct Process {
 impl Process {
     /// Starts `program`; its output is appended to `log`.
     pub fn spawn(name: &str, program: &Path, args: &[String], log: &Path) -> Self {
+        Self::spawn_with_env(name, program, args, log, &[])
+    }
+
+    /// The same with extra environment variables.
+    pub fn spawn_with_env(name: &str, program: &Path, args: &[String], log: &Path, env: &[(&str, PathBuf)]) -> Self {
         let output = File::options().create(true).append(true).open(log).expect("open a log file");
         let errors = output.try_clone().expect("share a log file");
         let child = Command::new(program)
             .args(args)
+            .envs(env.iter().cloned())
             .stdin(Stdio::null())
             .stdout(output)
             .stderr(errors)
@@ -54,6 +60,13 @@ impl Process {
         self.child.try_wait().expect("ask for a child's state")
     }
 
+    /// Sends a signal, unless the process has ended.
+    pub fn signal(&mut self, signal: Signal) {
+        if self.exit_status().is_none() {
+            kill_process(Pid::from_child(&self.child), signal).expect("send a signal to a child");
+        }
+    }
+
     /// SIGKILL, then waits for the end.
     pub fn kill(&mut self) {
         if self.exit_status().is_none() {
@@ -64,9 +77,7 @@ impl Process {
 
     /// SIGTERM, then waits for the end at most `bound`.
     pub async fn terminate(&mut self, bound: Duration) -> ExitStatus {
-        if self.exit_status().is_none() {
-            kill_process(Pid::from_child(&self.child), Signal::TERM).expect("send SIGTERM to a child");
-        }
+        self.signal(Signal::TERM);
         let what = format!("{} to stop after SIGTERM", self.name);
         wait_until(&what, bound, || {
             let status = self.exit_status();

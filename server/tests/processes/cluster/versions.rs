@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{Cluster, Options};
 
 /// A process of a cluster, by its number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Member {
     Scheduler(usize),
     Store(usize),

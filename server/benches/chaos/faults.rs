@@ -1,0 +1,254 @@
+//! Chooses, injects and ends the faults.
+//!
+//! Invariant: the cluster is healthy before each fault, so a run stays within the fault model.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use chaos::{Load, SeededRng, register};
+use rustix::process::Signal;
+use tokio::time::sleep;
+
+use crate::cluster::versions::Member;
+use crate::testbed::Testbed;
+use crate::{Result, operator};
+
+/// Longer than the permitted gap in service, so that a cluster which merely waits for the fault's end fails.
+const FAULT_LENGTH: Duration = Duration::from_secs(24);
+/// Undisturbed time before each fault, for comparison in the chart.
+const BASELINE: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Kill,
+    Pause,
+    Partition,
+    SlowDisk,
+    HungDisk,
+    FullDisk,
+    FlippedByte,
+    ClockJump,
+    PowerLoss,
+}
+
+impl Kind {
+    pub const ALL: [Self; 9] = [
+        Self::Kill,
+        Self::Pause,
+        Self::Partition,
+        Self::SlowDisk,
+        Self::HungDisk,
+        Self::FullDisk,
+        Self::FlippedByte,
+        Self::ClockJump,
+        Self::PowerLoss,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::Pause => "pause",
+            Self::Partition => "partition",
+            Self::SlowDisk => "slow-disk",
+            Self::HungDisk => "hung-disk",
+            Self::FullDisk => "full-disk",
+            Self::FlippedByte => "flipped-byte",
+            Self::ClockJump => "clock-jump",
+            Self::PowerLoss => "power-loss",
+        }
+    }
+}
+
+/// Rounds of all kinds in random order, and whether each hits a scheduler: one time in three for every kind.
+fn schedule(kinds: &[Kind], mut rng: SeededRng) -> impl Iterator<Item = (Kind, bool)> {
+    let mut turns: Vec<(Kind, u64)> = kinds.iter().map(|kind| (*kind, rng.below(3))).collect();
+    (0..).flat_map(move |round| {
+        rng.shuffle(&mut turns);
+        turns.clone().into_iter().map(move |(kind, turn)| (kind, round % 3 == turn))
+    })
+}
+
+/// Injects faults until `duration` is over or the cluster does not recover, and adds their kinds to `injected`.
+pub async fn run(
+    testbed: &mut Testbed,
+    load: &mut Load,
+    kinds: &[Kind],
+    duration: Duration,
+    injected: &mut Vec<Kind>,
+) -> Result<String> {
+    for (kind, hits_scheduler) in schedule(kinds, load.rng("schedule")) {
+        sleep(BASELINE).await;
+        let mut rng = load.rng(&format!("fault {}", injected.len()));
+        // Only leaders, so that clients feel every fault.
+        let victim = if hits_scheduler {
+            Member::Scheduler(testbed.cluster.leading_scheduler().await)
+        } else {
+            let keys = register::keys();
+            Member::Store(testbed.cluster.leader_store(rng.pick(&keys).expect("a register").as_bytes()).await)
+        };
+        let name = if kind == Kind::PowerLoss { "all members".to_owned() } else { victim.to_string() };
+        let (start, time) = (load.now(), humantime::format_rfc3339_seconds(SystemTime::now()));
+        println!("{:>5} s  {time}  {}: {name}", start.as_secs(), kind.name());
+        let mut fault = Fault { testbed, victim, rng, notes: vec![format!("{name} at {time}")], is_unreported: false };
+        let result = fault.inject(kind).await;
+        load.record_fault(kind.name(), fault.notes.join("; "), start..load.now());
+        injected.push(kind);
+        let recovered = operator::wait_until_healthy(testbed).await;
+        result.and(recovered).map_err(|error| format!("{} of {name}: {error}", kind.name()))?;
+        if load.now() >= duration {
+            break;
+        }
+    }
+    Ok("the cluster became healthy after each one".to_owned())
+}
+
+struct Fault<'a> {
+    testbed: &'a mut Testbed,
+    victim: Member,
+    rng: SeededRng,
+    /// For the report.
+    notes: Vec<String>,
+    /// Whether `tinykv-ctl health` listed no problem during the fault.
+    is_unreported: bool,
+}
+
+impl Fault<'_> {
+    /// Starts the fault and ends it. Members may be left stopped.
+    async fn inject(&mut self, kind: Kind) -> Result<()> {
+        match kind {
+            Kind::Kill => {
+                self.testbed.kill(self.victim);
+                self.endure().await;
+            }
+            Kind::Pause => {
+                self.testbed.signal(self.victim, Signal::STOP);
+                self.endure().await;
+                self.testbed.signal(self.victim, Signal::CONT);
+            }
+            Kind::Partition => self.partition().await,
+            Kind::SlowDisk => {
+                let delay_ms = self.rng.within(250..=500) as i64;
+                self.notes.push(format!("syncs take {delay_ms} ms"));
+                self.distort(delay_ms, 0).await?;
+            }
+            Kind::HungDisk => self.distort(i64::MAX, 0).await?,
+            Kind::FullDisk => {
+                let filler = self.testbed.disk(self.victim)?.fill()?;
+                self.endure().await;
+                drop(filler);
+                self.permit_exit();
+            }
+            Kind::FlippedByte => self.corrupt().await?,
+            Kind::ClockJump => {
+                let hours = if self.rng.chance(500) { 2 } else { -2 };
+                self.notes.push(format!("{hours:+} hours"));
+                self.distort(0, hours * 3600).await?;
+            }
+            Kind::PowerLoss => self.cut_power()?,
+        }
+        // The other faults may have had no effect on this victim, or may already be repaired.
+        if self.is_unreported && matches!(kind, Kind::Kill | Kind::Pause | Kind::HungDisk | Kind::ClockJump) {
+            return Err("`health` listed no problem".into());
+        }
+        Ok(())
+    }
+
+    /// Lets the fault last, and notes what an operator sees at its end.
+    async fn endure(&mut self) {
+        sleep(FAULT_LENGTH).await;
+        if self.testbed.has_health_commands {
+            let problems = operator::problems(self.testbed).await.unwrap_or_else(|error| vec![error.to_string()]);
+            self.is_unreported = problems.is_empty();
+            self.notes.push(format!("health: {}", if problems.is_empty() { "ok".into() } else { problems.join(", ") }));
+        }
+    }
+
+    /// A member may exit with an error if its disk fails.
+    fn permit_exit(&mut self) {
+        let status = self.testbed.cluster.process_of(self.victim).as_mut().and_then(|process| process.exit_status());
+        if let Some(code @ 1..) = status.and_then(|status| status.code()) {
+            self.testbed.cluster.reap(self.victim);
+            self.notes.push(format!("it exited with code {code}"));
+        }
+    }
+
+    async fn distort(&mut self, sync_delay_ms: i64, clock_offset_seconds: i64) -> Result<()> {
+        self.testbed.distort(self.victim, sync_delay_ms, clock_offset_seconds)?;
+        self.endure().await;
+        self.testbed.distort(self.victim, 0, 0)
+    }
+
+    /// Clients still reach the victim, which gives it the chance to serve stale data.
+    async fn partition(&mut self) {
+        let choices = [("stores", true, false), ("schedulers", false, true), ("members", true, true)];
+        let (name, from_stores, from_schedulers) = *self.rng.pick(&choices).expect("a choice");
+        let mut others = self.testbed.cluster.members();
+        others.retain(|other| match other {
+            _ if *other == self.victim => false,
+            Member::Store(_) => from_stores,
+            Member::Scheduler(_) => from_schedulers,
+        });
+        self.notes.push(format!("cut off from all {name}"));
+        self.testbed.cluster.partition(self.victim, &others);
+        self.endure().await;
+        self.testbed.cluster.partition(self.victim, &[]);
+    }
+
+    async fn corrupt(&mut self) -> Result<()> {
+        let store_id = operator::store_id(self.testbed, self.victim).await?;
+        self.testbed.kill(self.victim);
+        if let Ok(disk) = self.testbed.disk(self.victim) {
+            disk.lose_power()?;
+        }
+        self.notes.push(flip_byte(&self.testbed.cluster.directory_of(self.victim), &mut self.rng)?);
+        self.testbed.cluster.restart(self.victim);
+        self.endure().await;
+        self.permit_exit();
+        // Corruption that no read has met yet would otherwise add to later faults.
+        operator::retire(self.testbed, self.victim, store_id).await?;
+        self.notes.push("then replaced".to_owned());
+        Ok(())
+    }
+
+    fn cut_power(&mut self) -> Result<()> {
+        let members = self.testbed.cluster.members();
+        // No member may outlive another for long enough to react.
+        members.iter().for_each(|member| self.testbed.signal(*member, Signal::STOP));
+        for member in members {
+            self.testbed.kill(member);
+            self.testbed.disk(member)?.lose_power()?;
+        }
+        Ok(())
+    }
+}
+
+/// Inverts a byte of a write-ahead log, an SST file or a manifest, and says which.
+fn flip_byte(directory: &Path, rng: &mut SeededRng) -> Result<String> {
+    let (mut files, mut patterns) = (nonempty_files(directory)?, [".log", ".sst", "MANIFEST-"]);
+    rng.shuffle(&mut files);
+    rng.shuffle(&mut patterns);
+    let matches = |path: &Path, pattern| path.file_name().is_some_and(|name| name.to_string_lossy().contains(pattern));
+    let path = patterns.iter().find_map(|pattern| files.iter().find(|path| matches(path, *pattern)));
+    let path = path.ok_or("no file to corrupt")?;
+    // A preallocated log ends with zeros that no read reaches.
+    let content = fs::read(path)?;
+    let length = content.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
+    let offset = rng.below(length as u64);
+    File::options().write(true).open(path)?.write_all_at(&[!content[offset as usize]], offset)?;
+    Ok(format!("byte {offset} of {length} in {}", path.strip_prefix(directory)?.display()))
+}
+
+fn nonempty_files(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(nonempty_files(&path)?);
+        } else if path.metadata()?.len() > 0 {
+            files.push(path);
+        }
+    }
+    Ok(files)
+}

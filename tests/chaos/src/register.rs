@@ -1,0 +1,86 @@
+//! The register workload: clients read and compare-and-swap a few keys, and the history must be linearizable.
+//!
+//! Invariant: no value is written twice, so a value names its writer.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use sim_kit::clock::VirtualTime;
+use sim_kit::history::{Answer, History, Operation, Outcome};
+use sim_kit::linearizability;
+
+use crate::load::{Error, Load, MAX_GAP, Shared};
+
+const KEYS: u64 = 8;
+/// One of them only reads, so that blocked writes cause no gap in the reads.
+const CLIENTS_PER_KEY: u64 = 3;
+
+/// A client for single keys.
+pub trait Registers: Clone + Send + Sync + 'static {
+    /// Executes a get or a compare-and-swap. It must not retry a write whose outcome is undetermined.
+    fn execute(&self, operation: Operation) -> impl Future<Output = Result<Answer, Error>> + Send;
+}
+
+/// The keys of the registers, which must be absent at the start.
+pub fn keys() -> Vec<String> {
+    (0..KEYS).map(|number| format!("r{number}")).collect()
+}
+
+impl Load {
+    /// Starts the register workload.
+    pub fn start_registers(&mut self, registers: &impl Registers) {
+        for (number, key) in (0..).zip(keys()) {
+            let reads = self.series("reads", format!("reads of {key}"), Some(MAX_GAP));
+            let writes = self.series("writes", format!("writes of {key}"), Some(MAX_GAP));
+            for id in number * CLIENTS_PER_KEY..(number + 1) * CLIENTS_PER_KEY {
+                let client = Client { id, registers: registers.clone(), shared: self.shared.clone() };
+                let (key, reads, writes) = (Bytes::from(key.clone()), reads.clone(), writes.clone());
+                let mut rng = self.rng(&format!("register {id}"));
+                self.spawn(async move {
+                    for round in 0_u64.. {
+                        tokio::time::sleep(Duration::from_millis(rng.within(1..=500))).await;
+                        let read = client.execute(Operation::Get { key: key.clone() });
+                        if let Some(Answer::Value(expected)) = reads.measure(read).await
+                            && id % CLIENTS_PER_KEY != 0
+                        {
+                            let value = format!("c{id}-{round}").into();
+                            let swap = Operation::CompareAndSwap { key: key.clone(), expected, value };
+                            writes.measure(client.execute(swap)).await;
+                        }
+                    }
+                });
+            }
+        }
+    }
+}
+
+struct Client<R> {
+    id: u64,
+    registers: R,
+    shared: Shared,
+}
+
+impl<R: Registers> Client<R> {
+    /// Executes an operation, and adds it to the history.
+    async fn execute(&self, operation: Operation) -> Result<Answer, Error> {
+        let now = || VirtualTime::from_micros(self.shared.now().as_micros() as u64);
+        let id = self.shared.lock().registers.invoke(self.id, operation.clone(), now());
+        let result = self.registers.execute(operation).await;
+        let outcome = match &result {
+            Ok(answer) => Outcome::Ok(answer.clone()),
+            Err(Error::Failed(_)) => Outcome::Failed,
+            Err(Error::Undetermined(_)) => Outcome::Unknown,
+        };
+        self.shared.lock().registers.complete(id, outcome, now());
+        result
+    }
+}
+
+pub(crate) fn check(history: &History) -> Result<String, String> {
+    let verdict = linearizability::check(history);
+    if !verdict.is_linearizable() {
+        return Err(verdict.to_string());
+    }
+    let (ok, failed, undetermined) = history.count_outcomes();
+    Ok(format!("{ok} operations succeeded, {failed} failed, and {undetermined} are undetermined"))
+}
