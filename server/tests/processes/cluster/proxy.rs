@@ -3,10 +3,12 @@
 //! All processes connect from the same address, so the proxy identifies a process by the socket it owns, in `/proc`. A connection that is cut
 //! stays open and silent, and is closed when the cut ends.
 
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::ports;
@@ -14,9 +16,25 @@ use super::ports;
 /// Forwards connections to one address until it is dropped.
 pub struct Proxy {
     addr: String,
-    /// The ids of the processes that are cut off.
-    cut: watch::Sender<Vec<u32>>,
+    cut: watch::Sender<Arc<Cut>>,
     task: AbortHandle,
+}
+
+/// The processes that are cut off.
+#[derive(Default)]
+struct Cut {
+    pids: Vec<u32>,
+    /// When their connections were last listed, and the source ports of those. Listing is so slow that doing it for each
+    /// connection would stall the links that are not cut.
+    sources: Mutex<Option<(Instant, BTreeSet<u16>)>>,
+}
+
+/// The ports of an accepted connection.
+#[derive(Clone, Copy)]
+struct Ends {
+    from: u16,
+    to: u16,
+    accepted: Instant,
 }
 
 impl Proxy {
@@ -24,7 +42,7 @@ impl Proxy {
     pub async fn start(target: String) -> Self {
         let addr = ports::free_address();
         let listener = TcpListener::bind(&addr).await.expect("bind a proxy");
-        let (cut, changes) = watch::channel(Vec::new());
+        let (cut, changes) = watch::channel(Arc::default());
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((client, _)) = listener.accept().await {
@@ -42,7 +60,7 @@ impl Proxy {
 
     /// From now on drops the traffic of exactly these processes.
     pub fn cut(&self, pids: &[u32]) {
-        self.cut.send_replace(pids.to_vec());
+        self.cut.send_replace(Arc::new(Cut { pids: pids.to_vec(), ..Cut::default() }));
     }
 }
 
@@ -53,8 +71,8 @@ impl Drop for Proxy {
 }
 
 /// An error only ends the connection, which both ends notice.
-async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver<Vec<u32>>) -> std::io::Result<()> {
-    let ends = (client.peer_addr()?, client.local_addr()?);
+async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver<Arc<Cut>>) -> std::io::Result<()> {
+    let ends = Ends { from: client.peer_addr()?.port(), to: client.local_addr()?.port(), accepted: Instant::now() };
     if !is_cut(&mut cut, ends).await {
         let mut server = TcpStream::connect(target).await?;
         client.set_nodelay(true)?;
@@ -77,26 +95,34 @@ async fn forward(mut client: TcpStream, target: String, mut cut: watch::Receiver
 }
 
 /// Waits for the end of the cut or of the proxy.
-async fn wait_for_end(cut: &mut watch::Receiver<Vec<u32>>, ends: (SocketAddr, SocketAddr)) {
+async fn wait_for_end(cut: &mut watch::Receiver<Arc<Cut>>, ends: Ends) {
     while cut.changed().await.is_ok() && is_cut(cut, ends).await {}
 }
 
-async fn is_cut(cut: &mut watch::Receiver<Vec<u32>>, ends: (SocketAddr, SocketAddr)) -> bool {
-    let pids = cut.borrow_and_update().clone();
-    // Reading the socket table is slow, and must not hold up other connections.
-    !pids.is_empty() && tokio::task::spawn_blocking(move || owns_connection(&pids, ends)).await.unwrap_or(false)
+async fn is_cut(cut: &mut watch::Receiver<Arc<Cut>>, ends: Ends) -> bool {
+    let cut = cut.borrow_and_update().clone();
+    if cut.pids.is_empty() {
+        return false;
+    }
+    let mut sources = cut.sources.lock().await;
+    if sources.as_ref().is_none_or(|(listed, _)| *listed < ends.accepted) {
+        let (pids, listed) = (cut.pids.clone(), Instant::now());
+        let ports = tokio::task::spawn_blocking(move || source_ports(&pids, ends.to)).await;
+        *sources = ports.ok().map(|ports| (listed, ports));
+    }
+    sources.as_ref().is_some_and(|(_, ports)| ports.contains(&ends.from))
 }
 
-/// Whether one of the processes has the socket that is connected from the first address to the second.
-fn owns_connection(pids: &[u32], (from, to): (SocketAddr, SocketAddr)) -> bool {
-    let (from, to) = (format!(":{:04X}", from.port()), format!(":{:04X}", to.port()));
-    let table = std::fs::read_to_string("/proc/net/tcp").expect("read the table of TCP sockets");
-    let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let sockets: Vec<String> = rows
-        .filter(|row| row[1].ends_with(&from) && row[2].ends_with(&to))
-        .map(|row| format!("socket:[{}]", row[9]))
-        .collect();
+/// The ports from which these processes are connected to the port `to`.
+fn source_ports(pids: &[u32], to: u16) -> BTreeSet<u16> {
     let files = pids.iter().flat_map(|pid| std::fs::read_dir(format!("/proc/{pid}/fd"))).flatten().flatten();
-    let mut targets = files.filter_map(|file| std::fs::read_link(file.path()).ok());
-    targets.any(|target| sockets.iter().any(|socket| target.as_os_str() == socket.as_str()))
+    let targets: BTreeSet<_> =
+        files.filter_map(|file| Some(std::fs::read_link(file.path()).ok()?.into_os_string())).collect();
+    let table = std::fs::read_to_string("/proc/net/tcp").expect("read the table of TCP sockets");
+    // The remote port is followed by the state, where 01 is established.
+    let established = format!(":{to:04X} 01 ");
+    let rows =
+        table.lines().filter(|line| line.contains(&established)).map(|line| Vec::from_iter(line.split_whitespace()));
+    let owned = rows.filter(|row| targets.contains(std::ffi::OsStr::new(&format!("socket:[{}]", row[9]))));
+    owned.filter_map(|row| u16::from_str_radix(row[1].rsplit_once(':')?.1, 16).ok()).collect()
 }
