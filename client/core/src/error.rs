@@ -81,4 +81,34 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::TimedOut { .. } | Self::Conflict { .. } | Self::Deadlock { .. } | Self::RolledBack { .. })
     }
+
+    /// The result that the `error` text of a response stands for.
+    pub(crate) fn refused(text: String) -> Result<()> {
+        // The protocol's only other field is the region error, after which official clients would repeat the write.
+        const IN_DOUBT: [&str; 3] = ["result undetermined", "whether the command took effect", " panicked: "];
+        match text {
+            text if text.is_empty() => Ok(()),
+            text if IN_DOUBT.iter().any(|words| text.contains(words)) => Err(Self::Undetermined(text)),
+            text => Err(Self::Refused(text)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_raw_write_that_may_have_been_applied_is_not_reported_as_rejected() {
+        for text in [
+            "storage engine error: result undetermined: the command may or may not have been applied in region 4",
+            "whether the command took effect in region 4 is not known to this peer any more",
+            "storage has stopped; whether the command took effect is unknown",
+            "RawPut panicked: a bug",
+        ] {
+            assert!(matches!(Error::refused(text.to_owned()), Err(Error::Undetermined(_))), "{text}");
+        }
+        assert!(matches!(Error::refused("the key is too large".to_owned()), Err(Error::Refused(_))));
+        assert!(Error::refused(String::new()).is_ok());
+    }
 }

@@ -396,10 +396,3 @@ impl<C: Cluster> Sender<C> {
         Ok(parts)
     }
 }
-
-impl Error {
-    /// What a store's answer says in its own words, if it says anything.
-    pub(crate) fn refused(text: String) -> Result<()> {
-        if text.is_empty() { Ok(()) } else { Err(Self::Refused(text)) }
-    }
-}
