@@ -61,11 +61,11 @@ async fn run(settings: &Settings) -> Result<bool> {
     let page = settings.out.join("chaos.html");
     let written =
         std::fs::create_dir_all(&settings.out).and_then(|()| std::fs::write(&page, "The run has not finished."));
-    written.map_err(|error| format!("cannot write {}: {error}; choose another OUT", page.display()))?;
+    written.map_err(|error| format!("cannot write {}: {error}; OUT must be a directory", page.display()))?;
+    testbed.keep_logs_in = Some(settings.out.clone());
 
     println!("starting three schedulers and five stores; seed {}", settings.seed);
     if let Err(error) = checked(start(&mut testbed)).await {
-        testbed.copy_logs(&settings.out)?;
         return Err(format!("{error}; the logs are in {}", settings.out.display()).into());
     }
     let database = Database::connect(&testbed.cluster).await?;
@@ -87,7 +87,6 @@ async fn run(settings: &Settings) -> Result<bool> {
     }
     println!("{report}");
     std::fs::write(&page, report.to_html())?;
-    testbed.copy_logs(&settings.out)?;
     println!("the page is {}, and the logs are beside it", page.display());
     Ok(report.has_passed())
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::process::Signal;
 
@@ -37,6 +37,8 @@ pub struct Testbed {
     pub tools: Tools,
     /// False for the programs of earlier releases.
     pub has_health_commands: bool,
+    /// Where the logs are copied, however the run ends.
+    pub keep_logs_in: Option<PathBuf>,
     exits: Vec<String>,
 }
 
@@ -56,7 +58,7 @@ impl Testbed {
         } else {
             Err("needs root, with permission to mount".to_owned())
         };
-        let mut testbed = Self { disks, cluster, tools, has_health_commands, exits: Vec::new() };
+        let mut testbed = Self { disks, cluster, tools, has_health_commands, keep_logs_in: None, exits: Vec::new() };
         for member in testbed.cluster.members() {
             let path = testbed.preload_settings(member);
             File::create(testbed.cluster.log_of(member))?;
@@ -137,11 +139,15 @@ impl Testbed {
         }
         [panics, self.exits.clone()].concat()
     }
+}
 
-    pub fn copy_logs(&self, directory: &Path) -> Result<()> {
+impl Drop for Testbed {
+    fn drop(&mut self) {
+        let Some(directory) = &self.keep_logs_in else { return };
         for member in self.cluster.members() {
-            fs::copy(self.cluster.log_of(member), directory.join(format!("{member}.log")))?;
+            if let Err(error) = fs::copy(self.cluster.log_of(member), directory.join(format!("{member}.log"))) {
+                eprintln!("chaos: cannot copy the log of {member} to {}: {error}", directory.display());
+            }
         }
-        Ok(())
     }
 }
