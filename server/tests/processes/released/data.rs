@@ -193,7 +193,8 @@ async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
     let mut etcd = KvClient::connect(format!("http://{}", cluster.scheduler_addr())).await.expect("connect");
     let all =
         RangeRequest { key: Bytes::from_static(b"\0"), range_end: Bytes::from_static(b"\0"), ..Default::default() };
-    let response = etcd.range(all).await.expect("etcd range").into_inner();
+    let mut response = etcd.range(all).await.expect("etcd range").into_inner();
+    response.kvs.retain(|kv| !kv.key.starts_with(proto::RESTORE_RECEIPT_PREFIX.as_bytes()));
     assert_eq!(as_text(response.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect()), expected.etcd, "etcd keys");
     if let Some(revision) = expected.etcd_revision {
         assert_eq!(response.header.expect("a header").revision, revision, "etcd revision");
