@@ -84,10 +84,14 @@ pub enum Severity {
 impl Severity {
     /// The name in JSON and in metrics.
     pub fn name(self) -> &'static str {
+        self.to_wire().name()
+    }
+
+    fn to_wire(self) -> healthpb::Severity {
         match self {
-            Self::Notice => "notice",
-            Self::Warning => "warning",
-            Self::Critical => "critical",
+            Self::Notice => healthpb::Severity::Notice,
+            Self::Warning => healthpb::Severity::Warning,
+            Self::Critical => healthpb::Severity::Critical,
         }
     }
 }
@@ -152,14 +156,9 @@ impl HealthProblem {
 
     /// The problem as tools receive it.
     pub fn to_wire(&self) -> healthpb::Problem {
-        let severity = match self.severity {
-            Severity::Notice => healthpb::Severity::Notice,
-            Severity::Warning => healthpb::Severity::Warning,
-            Severity::Critical => healthpb::Severity::Critical,
-        };
         healthpb::Problem {
             kind: self.kind.name().to_owned(),
-            severity: severity.into(),
+            severity: self.severity.to_wire().into(),
             store_id: if let Subject::Store(id) = self.subject { id } else { 0 },
             scheduler: if let Subject::Scheduler(name) = &self.subject { name.clone() } else { String::new() },
             region_ids: self.regions().iter().take(MAX_WIRE_REGIONS).copied().collect(),
