@@ -92,7 +92,7 @@ mod tests {
         assert!(matches!(failure(unknown(), put), Failure::Text(text) if text.contains("meta")));
         let cas = failure(storage::Error::Stopped, Command::RawCompareAndSwap);
         // The crate `client` recognises an undetermined result by these words.
-        assert!(matches!(cas, Failure::Text(text) if text.contains("whether the command took effect")));
+        assert!(matches!(cas, Failure::Text(text) if text.contains("whether the command took effect is unknown")));
         assert!(raftstore::Refusal::OutcomeUnknown { region_id: 7 }.to_string().contains("result undetermined"));
         let shown = failure(unknown(), Command::RawScan).region_error();
         assert!(shown.message.contains("meta") && shown.raft_entry_too_large.is_some(), "{shown:?}");

@@ -70,7 +70,7 @@ async fn a_target_with_a_key_in_the_selection_is_refused() {
         target.add_keyspace(SHOP, "shop", State::Enabled);
         target.put(dataset, "zebra", "", 0);
         assert_fails(restore(&target, &destination, &everything()).await, "is not empty");
-        assert!(target.state().unfinished().is_empty());
+        assert!(target.state().markers.is_empty());
         assert_eq!(target.data().len(), 1);
         let outside = RestoreOptions { range: range("key10", "key20"), ..everything() };
         assert_eq!(restore(&target, &destination, &outside).await.unwrap().scope, Scope::ApiV1);
