@@ -196,9 +196,9 @@ def die_with_lock_on(key):
 
 @check("SQLite mirror, stopped and resumed")
 def mirror(client, prefix):
-    """client/tinykv/examples/mirror.py, which goes on from where it was."""
+    """cmd/tinykv/examples/mirror.py, which goes on from where it was."""
     here = os.path.dirname(os.path.abspath(__file__))
-    program = os.path.join(here, "../../../client/tinykv/examples/mirror.py")
+    program = os.path.join(here, "../../../cmd/tinykv/examples/mirror.py")
     tinykv = os.path.join(os.path.dirname(os.environ["TINYKV_CTL"]), "tinykv")
     with tempfile.TemporaryDirectory() as folder:
         copy = os.path.join(folder, "copy.db")
