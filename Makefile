@@ -1,9 +1,9 @@
-# Everything that one does with this tree. `make` alone lists the targets. Every target fails when something in it fails, and installs what
-# it needs itself, and nothing else.
+# Everything that one does with this tree. `make` alone lists the main targets, and `make help` all of them. Every
+# target fails when something in it fails, and installs what it needs itself, and nothing else.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
-.DEFAULT_GOAL := help
+.DEFAULT_GOAL := overview
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
 # For cluster, status, stop and clean-data: DATA, STORES, SCHEDULERS, PD_PORT, STORE_PORT, TLS. Make hands them on.
@@ -29,8 +29,16 @@ cluster build shell: export CARGO_PROFILE_DEV_OPT_LEVEL := 0
 cluster build shell: export CARGO_PROFILE_DEV_DEBUG := false
 endif
 
+main_targets := cluster shell stop book test-project% hint replay-test playground handout test sim lint
+
+.PHONY: overview
+overview: ## list the main targets; the default
+	@awk -F ':.* ## ' '/^#### /{heading = gap substr($$0, 6) "\n"} NF > 1 && index(" $(main_targets) ", " " $$1 " ") \
+	  {sub(/ \([A-Z_]+=.*/, "", $$2); printf "%s  make %-14s %s\n", heading, $$1, $$2; heading = ""; gap = "\n"}' Makefile
+	@printf '\n`make help` lists all targets and their variables.\n'
+
 .PHONY: help
-help: ## list the targets
+help: ## list all targets and their variables
 	@awk -F ':.* ## ' '/^#### /{printf "\n%s\n", substr($$0, 6)} /^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' Makefile
 
 #### Run a cluster
@@ -258,7 +266,7 @@ check-design: setup-raft-peer ## check that the design projects' tests accept th
 	@$(seeds_if_asked) $(xtask) check-design $(PROJECTS)
 
 .PHONY: check-api
-check-api: ## check that the public Rust API of each release still exists
+check-api: ## check that the public Rust API of each release still exists, that new types can grow, and that no code uses compat modules
 	@bash scripts/check-api.sh
 
 .PHONY: check-msrv
