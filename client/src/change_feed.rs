@@ -1,9 +1,7 @@
-//! The change feed of a cluster: one stream to each store, which all regions share.
+//! Drives a [`Feed`] over gRPC, with one stream to each store that all its regions share.
 //!
-//! What belongs together, and in which order, is decided in `client_core::feed`. Here are the sockets and the clock around it.
-//!
-//! A reader that stalls stops the streams, and the stores end its subscriptions. They resume with the reader, and nothing is missing: the feed holds a
-//! service safe point ([`FeedHold`]).
+//! A reader that stalls stops the streams, and the stores end its subscriptions. They resume with the reader, and
+//! nothing is missed, because the feed holds a service safe point ([`FeedHold`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -35,7 +33,27 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The time for one update of the service safe point.
 const HOLD_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What has changed, batch by batch. The feed ends when this is dropped.
+/// The committed changes of a key range, in batches and in commit order.
+///
+/// Open one with [`Client::changes`] or [`Client::named_changes`]; dropping it ends the feed. It delivers each change
+/// once, and waits out unreachable stores and schedulers without a timeout. Raw writes and range deletions do not
+/// appear in it.
+///
+/// ```no_run
+/// # async fn example(client: client::Client) -> Result<(), client::CallError> {
+/// use bytes::Bytes;
+///
+/// let now = client.transactions().snapshot().await?.ts();
+/// let mut feed = client.changes(Bytes::from("user/")..Bytes::from("user0"), now, false);
+/// loop {
+///     let batch = feed.next().await?;
+///     for change in batch.changes {
+///         println!("{:?} is now {:?}", change.key, change.value);
+///     }
+///     println!("complete up to {}", batch.resolved_ts);
+/// }
+/// # }
+/// ```
 pub struct ChangeFeed {
     batches: mpsc::Receiver<Result<Changes>>,
     /// The resolved timestamp of the batch that the reader was given last.
@@ -46,11 +64,13 @@ pub struct ChangeFeed {
 }
 
 impl ChangeFeed {
-    /// The next changes, or just the word that up to a later timestamp there are none. Calling it declares the previous batch processed, so
-    /// that GC may pass it.
+    /// Waits for the next batch, which has no changes if only the resolved timestamp has advanced.
+    ///
+    /// The call marks the previous batch as processed, so that GC may pass it. Cancelling it loses no batch.
     ///
     /// # Errors
-    /// [`Error::Refused`] if it cannot go on: what has happened is forgotten, or the stores have no feeds. Nothing comes after it.
+    /// [`CallError::Refused`](Error::Refused), which ends the feed: GC has passed its checkpoint, access is denied, the
+    /// range is empty, or the cluster was replaced or does not support feeds.
     pub async fn next(&mut self) -> Result<Changes> {
         let over = || Err(Error::Refused("the change feed has ended".to_owned()));
         self.processed.send_replace(self.delivered);
@@ -67,15 +87,19 @@ impl ChangeFeed {
 }
 
 impl Client {
-    /// What is committed in a range of keys later than the timestamp `since`, in the order of the commits. `old_values`: with what was there before.
+    /// Opens a feed of the changes in `range` that are committed after the timestamp `since`. With `old_values`, each
+    /// change includes the previous value. Must be called on a tokio runtime.
     ///
     /// While the feed runs, GC keeps the changes that its reader has not processed, for up to 24 hours.
     pub fn changes(&self, range: impl RangeBounds<Bytes>, since: u64, old_values: bool) -> ChangeFeed {
         self.start_feed(None, &range, since, old_values)
     }
 
-    /// The same for a reader that resumes after a restart. GC keeps its unprocessed changes, and the minute before
-    /// them, for 24 hours after the feed ends. Use each name for one reader at a time.
+    /// Like [`changes`](Self::changes), for a reader that resumes after a restart.
+    ///
+    /// Save each batch's [`resolved_ts`](Changes::resolved_ts) atomically with its effects, and resume with that as
+    /// `since`. GC keeps the unprocessed changes, and the minute before them, for 24 hours after the feed ends. Use
+    /// each name for one reader at a time.
     pub fn named_changes(
         &self,
         name: &str,
@@ -89,7 +113,7 @@ impl Client {
     /// Whether GC keeps changes for a feed with this name in the client's keyspace. Each keyspace has its own names.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], [`Error::Refused`].
+    /// [`CallError::TimedOut`](Error::TimedOut), [`CallError::Refused`](Error::Refused).
     pub async fn has_named_changes(&self, name: &str) -> Result<bool> {
         FeedHold::new(self.maintenance(), Some(name), 0).exists().await
     }

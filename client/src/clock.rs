@@ -95,7 +95,7 @@ pub struct MemberClock {
 }
 
 impl MemberClock {
-    /// `read` reads the machine's clocks.
+    /// Creates an unconfirmed clock. `read` reads the machine's monotonic and wall clocks.
     pub fn new(owner: Owner, read: impl Fn() -> Reading + Send + Sync + 'static, logger: Logger) -> Self {
         Self { owner, confirmation: OnceLock::new(), time: ClusterClock::new(read()), read: Box::new(read), logger }
     }

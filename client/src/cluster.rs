@@ -1,6 +1,4 @@
-//! A whole cluster, for programs that keep data in it.
-//!
-//! What a client decides is in the crate `client-core`; this is its world: the scheduler, streams to the stores, the clock.
+//! [`Client`], and the transport on which it runs the logic of `client-core`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
@@ -28,21 +26,105 @@ use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
 use crate::store_links::{Link, Links, StoreChannel};
 
-/// The time for one call, unless a program wants another.
+/// The default timeout of a call.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// The time for an answer that does not come through the stream of a store.
+/// The timeout of a request outside a store's `BatchCommands` stream.
 const UNARY_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The raw API: keys and values without transactions.
+/// Reads and writes keys without transactions. Get one from [`Client::raw`].
+///
+/// **[`client_core::RawClient`] documents all methods.** They fail with [`CallError`](crate::CallError). A call on
+/// several keys is not atomic.
+///
+/// ```no_run
+/// # async fn example(client: client::Client) -> Result<(), client::CallError> {
+/// use bytes::Bytes;
+/// use tokio_stream::StreamExt;
+///
+/// let raw = client.raw();
+/// raw.batch_put([("user/1", "Ada"), ("user/2", "Bob")]).await?;
+/// raw.put_with_ttl("session/1", "expires in a minute", 60).await?;
+///
+/// let swap = raw.compare_and_swap("owner", None, "Ada").await?;
+/// if !swap.is_done {
+///     println!("already owned by {:?}", swap.previous);
+/// }
+///
+/// // All keys with the prefix `user/`: `0` is the byte after `/`.
+/// let mut users = Box::pin(raw.scan(Bytes::from("user/")..Bytes::from("user0")));
+/// while let Some((key, value)) = users.try_next().await? {
+///     println!("{key:?} = {value:?}");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub type RawClient = client_core::RawClient<Stores>;
-/// Transactions.
+/// Starts a [`Transaction`] or a [`Snapshot`]. Get one from [`Client::transactions`].
+///
+/// **[`client_core::TxnClient`] documents all methods.** Most applications need only
+/// [`transact`](client_core::TxnClient::transact), which commits a closure's work and reruns it after a conflict:
+///
+/// ```no_run
+/// # async fn example(client: client::Client, name: String) -> Result<(), client::CallError> {
+/// let transactions = client.transactions();
+/// transactions
+///     .transact(client::Mode::OPTIMISTIC, |txn| {
+///         // The closure may run several times, so each run gets its own copy.
+///         let name = name.clone();
+///         Box::pin(async move {
+///             txn.insert(format!("name/{name}"), "user/1").await?;
+///             txn.put("user/1", name).await
+///         })
+///     })
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
 pub type TxnClient = client_core::TxnClient<Stores>;
-/// One transaction.
+/// A transaction with snapshot isolation. Get one from a [`TxnClient`].
+///
+/// **[`client_core::Transaction`] documents all methods.** It reads the data at its start timestamp, and buffers its
+/// writes until the [`commit`](client_core::Transaction::commit). Snapshot isolation allows write skew, so
+/// [`lock`](client_core::Transaction::lock) every key that a decision depends on.
+///
+/// ```no_run
+/// # async fn example(client: client::Client) -> Result<(), client::CallError> {
+/// use client::{CallError, Mode};
+///
+/// let mut txn = client.transactions().begin(Mode::OPTIMISTIC).await?;
+/// if let Some(text) = txn.get("draft").await? {
+///     txn.delete("draft").await?;
+///     txn.put("published", text).await?;
+/// }
+/// match txn.commit().await {
+///     Ok(ts) => println!("committed at {ts}"),
+///     Err(CallError::Undetermined(cause)) => println!("possibly committed: {cause}"),
+///     Err(error) if error.is_retryable() => println!("not committed, begin again: {error}"),
+///     Err(error) => return Err(error),
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub type Transaction = client_core::Transaction<Stores>;
-/// Everything as it was at one moment.
+/// A consistent, read-only view of the transactional data at one timestamp. Get one from a [`TxnClient`].
+///
+/// **[`client_core::Snapshot`] documents all methods.** Its reads fail once garbage collection has passed its
+/// timestamp, by default after ten minutes. [`Client::hold_own_safe_point`] prevents that.
+///
+/// ```no_run
+/// # async fn example(client: client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// // Read from the replicas in this zone. They return the same data as the leaders.
+/// client.set_location(&[("zone", "a")]).await?;
+/// let snapshot = client.transactions().reading_from(client::Replica::Nearest).snapshot().await?;
+/// for (seat, guest) in snapshot.batch_get(["seat/1", "seat/2"]).await? {
+///     println!("{seat:?} is booked for {guest:?}");
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub type Snapshot = client_core::Snapshot<Stores>;
 
-/// A connection to a cluster. Clones share it.
+/// A client of a cluster, and the entry point of this [crate]. Clones share their connections and region cache.
 ///
 /// It works on the data outside all keyspaces (API V1). [`in_keyspace`](Self::in_keyspace) returns one for a keyspace.
 #[derive(Clone)]
@@ -51,18 +133,22 @@ pub struct Client {
 }
 
 impl Client {
-    /// Finds the cluster through its schedulers.
+    /// Connects to a cluster. Its reads and writes have a timeout of 20 seconds.
+    ///
+    /// Pass the `host:port` addresses of all schedulers as a `Vec<String>`, or as [`Endpoints`] for TLS. The client
+    /// finds their leader, and connects to each store on first use.
     ///
     /// # Errors
-    /// No scheduler answers at these addresses, or the certificates are of no use.
+    /// Those of [`SchedulerClient::connect`]. The call does not wait for a cluster to start.
     pub async fn connect(endpoints: impl Into<Endpoints>, logger: Logger) -> Result<Self> {
         Self::connect_with(endpoints, PATIENCE, logger).await
     }
 
-    /// The same, with so much time for each call.
+    /// Like [`connect`](Self::connect), with `patience` as the [timeout](crate#retries-and-timeouts) of each later read
+    /// and write.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// Those of [`connect`](Self::connect).
     pub async fn connect_with(endpoints: impl Into<Endpoints>, patience: Duration, logger: Logger) -> Result<Self> {
         let endpoints = endpoints.into().with_forwarding().without_empty_minority();
         let security = endpoints.security().clone();
@@ -70,7 +156,8 @@ impl Client {
         Ok(Self::with_scheduler(scheduler, security, patience))
     }
 
-    /// The same over an existing connection to the scheduler. `security` is for the connections to stores.
+    /// Creates a client over an existing connection to the scheduler. `security` applies to the connections to stores,
+    /// and `patience` is the timeout of each read and write.
     pub fn with_scheduler(scheduler: SchedulerClient, security: Security, patience: Duration) -> Self {
         let (directory, place, commits) = Default::default();
         let stores =
@@ -90,12 +177,12 @@ impl Client {
         self.sender.keyspace()
     }
 
-    /// Keys and values without transactions.
+    /// The raw API, which reads and writes keys without transactions.
     pub fn raw(&self) -> RawClient {
         RawClient::new(self.sender.clone())
     }
 
-    /// Transactions.
+    /// The transactional API, which starts transactions and snapshots.
     pub fn transactions(&self) -> TxnClient {
         TxnClient::new(self.sender.clone())
     }
@@ -128,10 +215,10 @@ impl Client {
         self.set_location(labels).await
     }
 
-    /// Loads all regions, or those of its keyspace, so that no call has to wait for the scheduler. Returns their number.
+    /// Loads all regions, or those of the client's keyspace, into the region cache. Returns their number.
     ///
     /// # Errors
-    /// [`CallError::TimedOut`](crate::CallError::TimedOut) while nobody knows the region of some keys.
+    /// [`CallError::TimedOut`](crate::CallError::TimedOut) if the scheduler does not know the region of some keys.
     pub async fn warm_up(&self) -> client_core::Result<usize> {
         let mut count = 0;
         // Without a keyspace the two spans are the same.
@@ -141,10 +228,10 @@ impl Client {
         Ok(count)
     }
 
-    /// The region with an id and its leader, as this client knows them, or else as the scheduler does. `None` if neither does.
+    /// Looks up a region and its leader by id, in the cache or else at the scheduler. `None` if neither knows it.
     ///
     /// # Errors
-    /// The scheduler does not answer.
+    /// The scheduler does not respond.
     pub async fn region(&self, id: u64) -> Result<Option<Located>> {
         let (regions, stores) = (self.sender.regions(), self.sender.cluster());
         if let Some(known) = regions.locate_id(id, stores.now()) {
@@ -159,13 +246,15 @@ impl Client {
         &self.sender
     }
 
-    /// The scheduler, for who wants to know more of the cluster.
+    /// The client of the scheduler, for cluster metadata and administration.
     pub fn scheduler(&self) -> &SchedulerClient {
         &self.sender.cluster().scheduler
     }
 }
 
-/// See the module.
+/// The transport of a [`Client`]: it implements [`Cluster`] with gRPC and tokio.
+///
+/// Applications meet it only as the type parameter in aliases such as [`RawClient`].
 pub struct Stores {
     scheduler: SchedulerClient,
     links: Links,

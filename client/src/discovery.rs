@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Idle connections are probed, so that a dead scheduler is noticed before the next call needs it.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// Where the schedulers are, and with which certificates they are spoken to.
+/// The addresses of a cluster's schedulers, and the [TLS](crate#tls) certificates with which to connect.
 #[derive(Clone, Default)]
 pub struct Endpoints {
     pub(crate) addresses: Vec<String>,
@@ -31,24 +31,24 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// Schedulers at `addresses`: `host:port`, or a URL of it.
+    /// Creates endpoints from addresses of the form `host:port`, optionally with `http://` or `https://`.
     pub fn new(addresses: Vec<String>, security: Security) -> Self {
         Self { addresses, security, ..Self::default() }
     }
 
-    /// The same for a caller that knows its cluster. Schedulers of other clusters are ignored.
+    /// Sets the expected cluster id. Schedulers of other clusters are ignored.
     pub fn with_cluster_id(self, cluster_id: u64) -> Self {
         Self { cluster_id: Some(cluster_id), ..self }
     }
 
-    /// The same, but a cluster without data counts as unreachable unless it has a majority of the addresses. It may
-    /// be a scheduler that lost its disk while the others are down.
+    /// Treats a cluster without data as unreachable, unless it has a majority of the addresses. It may be a scheduler
+    /// that lost its disk while the others are down. [`Client::connect`](crate::Client::connect) always sets this.
     pub fn without_empty_minority(self) -> Self {
         Self { distrusts_empty_minority: true, ..self }
     }
 
-    /// The same for a client that sends through a follower while it cannot reach the leader. Followers forward only the
-    /// methods that every client may call.
+    /// Sends requests through a follower while the leader is unreachable. Followers forward only the methods that every
+    /// client may call. [`Client::connect`](crate::Client::connect) always sets this.
     pub fn with_forwarding(self) -> Self {
         Self { may_forward: true, ..self }
     }
@@ -74,7 +74,7 @@ impl Endpoints {
     }
 }
 
-/// Without certificates.
+/// Endpoints without TLS.
 impl From<Vec<String>> for Endpoints {
     fn from(addresses: Vec<String>) -> Self {
         Self::new(addresses, Security::default())

@@ -1,122 +1,122 @@
-//! What can go wrong between a store and its scheduler.
+//! The errors of calls to the scheduler.
 
 use std::time::Duration;
 
 use proto::pdpb;
 
-/// The result of a call.
+/// The result of a call to the scheduler. Reads and writes return `Result<T, CallError>`.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why a call to the scheduler failed.
+/// The error of connecting, or of another call to the scheduler.
 ///
-/// The messages are made for the log of a store: they name the endpoint or the method and, where there is one, the remedy.
+/// Reads, writes and transactions fail with [`CallError`](crate::CallError) instead.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// The configuration lists no endpoint at all.
+    /// The list of scheduler addresses is empty.
     #[error("no scheduler address given")]
     NoEndpoint,
-    /// An endpoint is not `host:port`.
+    /// An address is not `host:port`, or requires TLS while no certificates are configured.
     #[error("{endpoint:?} is not a scheduler address (host:port): {reason}")]
     BadEndpoint {
-        /// As configured.
+        /// The address, as given.
         endpoint: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         reason: String,
     },
-    /// Schedulers answer, but none of them leads yet, or none that answers.
+    /// Schedulers respond, but they have no leader, or their leader is unreachable.
     #[error("the schedulers currently have no leader: {causes}")]
     NoLeader {
         /// One cause for each endpoint.
         causes: String,
     },
-    /// No endpoint answered; the causes are listed one by one.
+    /// No scheduler responded, or the TLS handshakes failed.
     #[error("no scheduler can be reached: {causes}")]
     Unreachable {
         /// One cause for each endpoint.
         causes: String,
     },
-    /// Something listens there, but it is no scheduler.
+    /// The server at an address is not a scheduler.
     #[error("{endpoint} responds, but not as a scheduler ({reason}); is it the address of a store?")]
     NotAScheduler {
-        /// As configured.
+        /// The server's address.
         endpoint: String,
-        /// What it answered.
+        /// How its response differed from a scheduler's.
         reason: String,
     },
-    /// The scheduler belongs to another cluster than the one this client was connected to.
+    /// The scheduler belongs to a different cluster than this client.
     #[error("scheduler {endpoint} belongs to cluster {actual}, but this client belongs to cluster {expected}")]
     ClusterMismatch {
-        /// The scheduler that was asked.
+        /// The scheduler's address.
         endpoint: String,
-        /// The cluster of this client.
+        /// The client's cluster id.
         expected: u64,
-        /// The cluster of that scheduler.
+        /// The scheduler's cluster id.
         actual: u64,
     },
-    /// The cluster has its first regions already; another store was faster.
+    /// A store has already bootstrapped the cluster.
     #[error("the cluster is already bootstrapped: {message}")]
     AlreadyBootstrapped {
-        /// The scheduler's words.
+        /// The scheduler's message.
         message: String,
     },
-    /// The call needs regions, and there are none yet.
+    /// No store has bootstrapped the cluster yet, so it has no regions.
     #[error("the cluster has no regions yet: {message}")]
     NotBootstrapped {
-        /// The scheduler's words.
+        /// The scheduler's message.
         message: String,
     },
-    /// The store has been removed from the cluster for good.
+    /// The store has been permanently removed from the cluster.
     #[error("the store has been removed from the cluster: {message}")]
     StoreTombstone {
-        /// The scheduler's words.
+        /// The scheduler's message.
         message: String,
     },
-    /// Another process is registered as this store, and was heard of a moment ago; or it has run since the caller's data was copied.
+    /// Another process with this store id has sent a heartbeat recently, or has run since the caller's data was copied.
     #[error("{message}")]
     StoreRunsElsewhere {
-        /// The scheduler's words.
+        /// The scheduler's message.
         message: String,
     },
-    /// The scheduler has never heard of this store.
+    /// No store is registered with this id.
     #[error("store {store_id} is not known to the scheduler: {message}")]
     StoreNotFound {
-        /// The store that was asked for.
+        /// The requested id.
         store_id: u64,
-        /// The scheduler's words.
+        /// The scheduler's message.
         message: String,
     },
-    /// The scheduler understood the call and refused it.
+    /// The scheduler rejected the request.
     #[error("the scheduler rejected {method}: {message}")]
     Refused {
-        /// The RPC.
+        /// The name of the RPC.
         method: &'static str,
-        /// Type of the error in the response header.
+        /// The error type in the response header.
         kind: pdpb::ErrorType,
-        /// The scheduler's words.
+        /// The scheduler's message.
         message: String,
     },
-    /// The call ended with a gRPC status.
+    /// The call failed with a gRPC status.
     #[error("{method} failed ({code:?}){}{message}", if message.is_empty() { "" } else { ": " })]
     Status {
-        /// The RPC.
+        /// The name of the RPC.
         method: &'static str,
-        /// gRPC's code.
+        /// The status code.
         code: tonic::Code,
-        /// The text that came with it.
+        /// The status message.
         message: String,
     },
-    /// No answer in time.
+    /// The scheduler did not respond in time. It may still have executed the request.
     #[error("{method}: no response from the scheduler within {after:?}")]
     Timeout {
-        /// The RPC.
+        /// The name of the RPC.
         method: &'static str,
-        /// The deadline of one attempt.
+        /// The timeout of one attempt.
         after: Duration,
     },
-    /// The answer lacks a field that it must have.
+    /// The response lacks a required field.
     #[error("the scheduler's response to {method} lacks the field `{field}`")]
     MissingField {
-        /// The RPC.
+        /// The name of the RPC.
         method: &'static str,
         /// The missing field.
         field: &'static str,
@@ -124,7 +124,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// May the same call succeed when it is made again, without anybody changing the request?
+    /// Whether the failure is temporary, so that the same request may succeed later.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::NoLeader { .. } | Self::Unreachable { .. } | Self::Timeout { .. } | Self::NotBootstrapped { .. } => {

@@ -52,10 +52,10 @@ macro_rules! etcd_responses {
 etcd_responses!(DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse);
 
 impl SchedulerClient {
-    /// A revision, and all keys that have no lease at that revision, in order.
+    /// Reads all etcd keys that have no lease, at one revision. Returns the revision and the pairs in key order.
     ///
     /// # Errors
-    /// The scheduler is unreachable, or rejects the request. So it is for all calls on etcd keys.
+    /// The scheduler is unreachable or rejects the request, as for all calls on etcd keys.
     pub async fn etcd_snapshot(&self) -> Result<(i64, Vec<Pair>)> {
         for _ in 0..RESTARTS {
             match self.read_etcd_pages().await {

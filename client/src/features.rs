@@ -52,7 +52,7 @@ impl SchedulerClient {
         or_first_format(self.connection.call("GetFeatures", request, send).await)
     }
 
-    /// Says when regions may be split at raw keys that are not memcomparable encodings.
+    /// Sets when regions may be split at raw keys that are not memcomparable encodings.
     ///
     /// # Errors
     /// The scheduler is unreachable, or is of an earlier release.

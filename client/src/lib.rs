@@ -1,42 +1,128 @@
-//! The Rust client library for a tinykv cluster.
+//! The asynchronous Rust client of tinykv-rs, a distributed, transactional key-value store.
 //!
-//! [`Client`] reads and writes a cluster's data:
+//! Start a cluster with `tinykv up`, and connect a [`Client`] to its schedulers:
 //!
 //! ```no_run
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let log = slog::Logger::root(slog::Discard, slog::o!());
-//! let client = client::Client::connect(vec!["127.0.0.1:2379".to_owned()], log).await?;
+//! use client::{CallError, Client, Mode, Transaction};
 //!
-//! let raw = client.raw();
-//! raw.put("hello", "world").await?;
-//! assert_eq!(raw.get("hello").await?.as_deref(), Some(&b"world"[..]));
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let log = slog::Logger::root(slog::Discard, slog::o!());
+//!     let client = Client::connect(vec!["127.0.0.1:2379".to_owned()], log).await?;
 //!
-//! // Transfer money between two accounts atomically.
-//! let transactions = client.transactions();
-//! transactions
-//!     .transact(client::Mode::PESSIMISTIC, |txn| {
-//!         Box::pin(async move {
-//!             let found = txn.lock(["alice", "bob"]).await?;
-//!             let of = |name: &str| found.get(name.as_bytes()).and_then(|money| std::str::from_utf8(money).ok()?.parse().ok());
-//!             let (alice, bob): (u64, u64) = (of("alice").unwrap_or(100), of("bob").unwrap_or(100));
-//!             txn.put("alice", (alice - 10).to_string()).await?;
-//!             txn.put("bob", (bob + 10).to_string()).await
-//!         })
-//!     })
-//!     .await?;
+//!     let raw = client.raw();
+//!     raw.put("hello", "world").await?;
+//!     assert_eq!(raw.get("hello").await?.as_deref(), Some(&b"world"[..]));
 //!
-//! // Read from the replicas in this zone. They return the same data as the leaders.
-//! client.set_location(&[("zone", "a")]).await?;
-//! let snapshot = client.transactions().reading_from(client::Replica::Nearest).snapshot().await?;
-//! let money = snapshot.batch_get(["alice", "bob"]).await?;
+//!     match client.transactions().transact(Mode::PESSIMISTIC, |txn| Box::pin(book(txn))).await {
+//!         Ok(true) => println!("booked"),
+//!         Ok(false) => println!("a seat is taken"),
+//!         Err(CallError::Undetermined(cause)) => println!("check the booking: {cause}"),
+//!         Err(error) => return Err(error.into()),
+//!     }
+//!
+//!     // Wait until committed transactions have released their locks.
+//!     client.finish_commits().await;
+//!     Ok(())
+//! }
+//!
+//! /// Books both seats or neither.
+//! async fn book(txn: &mut Transaction) -> Result<bool, CallError> {
+//!     let taken = txn.lock(["seat/1", "seat/2"]).await?;
+//!     if !taken.is_empty() {
+//!         return Ok(false);
+//!     }
+//!     txn.put("seat/1", "alice").await?;
+//!     txn.put("seat/2", "bob").await?;
+//!     Ok(true)
+//! }
+//! ```
+//!
+//! # The interface
+//!
+//! | Call | Returns | Purpose |
+//! |---|---|---|
+//! | [`Client::raw`] | [`RawClient`] | Reads and writes without transactions; TTLs; compare-and-swap |
+//! | [`Client::transactions`] | [`TxnClient`] | Starts a [`Transaction`], or a read-only [`Snapshot`] |
+//! | [`Client::changes`] | [`ChangeFeed`] | The committed changes of a key range |
+//! | [`Client::maintenance`] | [`Maintenance`] | Lock resolution, garbage collection and flashback |
+//! | [`Client::scheduler`] | [`SchedulerClient`] | Metadata and administration, at the scheduler (PD in TiKV) |
+//!
+//! Keys and values are [`Bytes`](bytes::Bytes). Raw and transactional data are separate, even under the same key. The
+//! client runs on tokio. Its clones share their connections, so connect once per process.
+//!
+//! # Errors
+//!
+//! | Type | Returned by |
+//! |---|---|
+//! | [`CallError`] | Reads, writes, transactions, change feeds and maintenance |
+//! | [`Error`] | [`Client::connect`], [`Client::in_keyspace`], and other calls that involve only the scheduler |
+//!
+//! The alias [`Result<T>`] defaults to the second, so a function that reads or writes returns `Result<T, CallError>`.
+//!
+//! ## Undetermined results
+//!
+//! When a response is lost, **a call that fails may still have taken effect**:
+//!
+//! | Error | A commit | A raw write |
+//! |---|---|---|
+//! | [`CallError::Undetermined`] | Is applied in full or not at all | May be applied |
+//! | [`CallError::TimedOut`] | Is not applied | May be applied |
+//! | Any other | Is not applied | Is rejected, but parts of a batch or range may be applied |
+//!
+//! Dropping the future of a commit or a raw write leaves its result undetermined too. Before you repeat an operation
+//! that is not idempotent, read the data. A transaction can also [`insert`](client_core::Transaction::insert) a key
+//! that is unique to the operation, so that at most one attempt commits.
+//!
+//! # Retries and timeouts
+//!
+//! Reads and writes retry with exponential backoff through leader changes, splits, busy or failed stores, and the locks
+//! of other transactions. [`transact`](client_core::TxnClient::transact) also reruns a whole transaction after a
+//! conflict or another [retryable](CallError::is_retryable) error. It never repeats an undetermined commit.
+//!
+//! A call retries for 20 seconds, or for the time given to [`Client::connect_with`]; a scan has that time for each
+//! page. The deadline is checked between attempts, so a slow request or the cleanup after a failed commit can exceed
+//! it. For a strict limit, wrap the call in [`tokio::time::timeout`].
+//!
+//! # TLS
+//!
+//! Pass [`Endpoints`] with certificates instead of plain addresses. They apply to schedulers and stores alike.
+//!
+//! ```no_run
+//! # async fn example(log: slog::Logger) -> Result<(), Box<dyn std::error::Error>> {
+//! let settings = security::Settings {
+//!     ca_path: "ca.pem".into(),
+//!     cert_path: "client.pem".into(),
+//!     key_path: "client-key.pem".into(),
+//!     ..Default::default()
+//! };
+//! let security = security::Security::open(&settings, &log)?;
+//! let endpoints = client::Endpoints::new(vec!["127.0.0.1:2379".to_owned()], security);
+//! let client = client::Client::connect(endpoints, log).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`SchedulerClient`] calls only the scheduler (PD in TiKV); every store has one.
+//! # Keyspaces
 //!
-//! Everything in this crate runs on tokio and may be used from any task. The handles are cheap to clone, and the caller
-//! supplies the logger.
+//! A keyspace isolates the data of one application. A new client works outside all keyspaces, and
+//! [`Client::in_keyspace`] returns one whose calls cover a single keyspace. A transaction cannot span keyspaces.
+//!
+//! ```no_run
+//! # async fn example(client: client::Client) -> Result<(), Box<dyn std::error::Error>> {
+//! // After `tinykv-ctl keyspace create shop`:
+//! let shop = client.in_keyspace("shop").await?;
+//! shop.raw().put("hello", "shop").await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Change feeds
+//!
+//! A [`ChangeFeed`] delivers the transactional writes of a key range in commit order, and continues through splits and
+//! store failures. Each batch carries a checkpoint, from which [`Client::named_changes`] resumes after a restart.
+
+#![deny(missing_docs)]
 
 mod backoff;
 mod change_feed;

@@ -12,16 +12,28 @@ use proto::{metapb, pdpb};
 use crate::cluster::{Client, Stores};
 use crate::error::Error;
 
-/// Lock resolution, the GC safe point, range deletion and flashback.
+/// Lock resolution, garbage collection, range deletion and flashback. Get one from [`Client::maintenance`].
+///
+/// **[`client_core::Maintenance`] documents all methods.** They cover the transactional data of the client's keyspace,
+/// and the timeout applies to each of their steps.
+///
+/// ```no_run
+/// # async fn example(client: client::Client) -> Result<(), client::CallError> {
+/// for lock in client.maintenance().locks(.., 100).await? {
+///     println!("{:?} is locked by transaction {}", lock.key, lock.lock_version);
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub type Maintenance = client_core::Maintenance<Stores>;
 
 impl Client {
-    /// Lock resolution, the GC safe point, range deletion and flashback.
+    /// The maintenance API: lock resolution, garbage collection, range deletion and flashback.
     pub fn maintenance(&self) -> Maintenance {
         Maintenance::new(self.sender().clone())
     }
 
-    /// The same, with this time limit for each step.
+    /// Like [`maintenance`](Self::maintenance), with `patience` as the timeout of each step.
     pub fn maintenance_with(&self, patience: Duration) -> Maintenance {
         Maintenance::new(self.sender().clone().with_patience(patience))
     }

@@ -1,4 +1,4 @@
-//! `operatorpb.Operators`: what people order at the scheduler, and what they ask it.
+//! `operatorpb.Operators`: manual scheduling, store administration and the scheduling settings.
 
 use proto::metapb::{Leadership, Store, StoreLabel};
 use proto::operatorpb::operators_client::OperatorsClient;
@@ -25,42 +25,44 @@ impl SchedulerClient {
         self.connection.call(method, request, |_, request| send(self.connection.operators(), request)).await
     }
 
-    /// Has something done with a region, step by step, in place of what was ordered for it before. `header` is filled in here. Returns what
-    /// was ordered, for people; [`SchedulerClient::get_operator`] tells what becomes of it.
+    /// Starts an operator, a sequence of scheduling steps, in place of the region's current one. Returns its
+    /// description. The client fills in `header`; [`get_operator`](Self::get_operator) reports the progress.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) for what cannot be done.
+    /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
     pub async fn add_operator(&self, request: AddOperatorRequest) -> Result<String> {
         let request = AddOperatorRequest { header: self.connection.header(), ..request };
         let send = |mut operators: OperatorsClient<_>, request| async move { operators.add_operator(request).await };
         Ok(self.order("AddOperator", request, send).await?.description)
     }
 
-    /// Takes a store out of the cluster for good, after its replicas have moved away; with `force` at once, with `accept_loss` even if regions lose their
-    /// majority by that. Returns how many regions have a replica there.
+    /// Starts to remove a store permanently, and returns the number of regions with a replica on it.
+    ///
+    /// The scheduler migrates the replicas first. With `force` it removes the store at once, and with `accept_loss`
+    /// even if regions lose their majority.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) says why not.
+    /// [`Error::Refused`](crate::Error::Refused) names the obstacle.
     pub async fn remove_store(&self, store_id: u64, force: bool, accept_loss: bool) -> Result<u64> {
         let request = RemoveStoreRequest { header: self.connection.header(), store_id, force, accept_loss };
         let send = |mut operators: OperatorsClient<_>, request| async move { operators.remove_store(request).await };
         Ok(self.order("RemoveStore", request, send).await?.regions)
     }
 
-    /// A store that was to leave stays.
+    /// Cancels the removal of a store.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) if it was not to leave, or is gone.
+    /// [`Error::Refused`](crate::Error::Refused) if no removal is in progress.
     pub async fn keep_store(&self, store_id: u64) -> Result<()> {
         let request = KeepStoreRequest { header: self.connection.header(), store_id };
         let send = |mut operators: OperatorsClient<_>, request| async move { operators.keep_store(request).await };
         self.order("KeepStore", request, send).await.map(drop)
     }
 
-    /// Changes what people say of a store: labels, of which one without a value is removed, and what it leads. Returns the store as it is then.
+    /// Sets a store's labels and leadership policy, and returns the updated store. An empty value removes a label.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) if it is gone, or the labels are too long.
+    /// [`Error::Refused`](crate::Error::Refused) if the store has been removed, or the labels are too long.
     pub async fn change_store(
         &self,
         store_id: u64,
@@ -73,21 +75,21 @@ impl SchedulerClient {
         Ok(self.order("ChangeStore", request, send).await?.store.unwrap_or_default())
     }
 
-    /// What is done with regions now, then what was, the newest first.
+    /// The running operators, followed by the finished ones, newest first.
     pub async fn list_operators(&self) -> Result<Vec<OperatorInfo>> {
         let request = ListOperatorsRequest { header: self.connection.header() };
         let send = |mut operators: OperatorsClient<_>, request| async move { operators.list_operators(request).await };
         Ok(self.order("ListOperators", request, send).await?.operators)
     }
 
-    /// What the scheduler does by itself.
+    /// The settings of automatic scheduling.
     pub async fn get_schedule(&self) -> Result<Schedule> {
         let request = GetScheduleRequest { header: self.connection.header() };
         let send = |mut operators: OperatorsClient<_>, request| async move { operators.get_schedule(request).await };
         Ok(self.order("GetSchedule", request, send).await?.schedule.unwrap_or_default())
     }
 
-    /// Changes it.
+    /// Replaces the settings of automatic scheduling.
     ///
     /// # Errors
     /// [`Error::Refused`](crate::Error::Refused) names the value that is out of range.
@@ -108,7 +110,7 @@ impl SchedulerClient {
         Ok(self.order("MergeRegions", request, send).await?.description)
     }
 
-    /// Which regions the scheduler merges automatically.
+    /// The settings of automatic region merges.
     pub async fn get_merge_settings(&self) -> Result<MergeSettings> {
         let request = GetScheduleRequest { header: self.connection.header() };
         let send =
@@ -116,7 +118,7 @@ impl SchedulerClient {
         Ok(self.order("GetMergeSettings", request, send).await?.settings.unwrap_or_default())
     }
 
-    /// Changes that.
+    /// Replaces the settings of automatic region merges.
     ///
     /// # Errors
     /// [`Error::Refused`](crate::Error::Refused) names the value that is out of range.
@@ -127,10 +129,10 @@ impl SchedulerClient {
         self.order("PutMergeSettings", request, send).await.map(drop)
     }
 
-    /// Why something moves or does not, in words: about a store, or if that is 0 about a region.
+    /// Explains the scheduling decisions for a store, or for a region if `store_id` is 0, as text.
     ///
     /// # Errors
-    /// [`Error::Refused`](crate::Error::Refused) if nobody knows it.
+    /// [`Error::Refused`](crate::Error::Refused) if the id is unknown.
     pub async fn explain(&self, region_id: u64, store_id: u64) -> Result<String> {
         let request = ExplainRequest { header: self.connection.header(), region_id, store_id };
         let send = |mut operators: OperatorsClient<_>, request| async move { operators.explain(request).await };

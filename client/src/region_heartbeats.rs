@@ -126,8 +126,9 @@ pub struct RegionHeartbeatSender {
 }
 
 impl RegionHeartbeatSender {
-    /// Queues a heartbeat in place of an older one of the same region. Never blocks, never fails loudly: `false` says that it was
-    /// dropped (it names no region, or 65,536 regions wait already) and that the next interval has to bring it.
+    /// Queues a heartbeat without blocking, and replaces a queued one of the same region.
+    ///
+    /// Returns `false` if the heartbeat is dropped, because it names no region or 65,536 regions are queued.
     pub fn send(&self, heartbeat: RegionHeartbeatRequest) -> bool {
         let Some(id) = heartbeat.region.as_ref().map(|region| region.id) else { return false };
         let shared = &self.shared.0;
@@ -136,7 +137,7 @@ impl RegionHeartbeatSender {
         queued
     }
 
-    /// Counts the streams opened so far, each of which began with the last report of every region.
+    /// Watches the number of streams opened so far. Each new stream repeats the last heartbeat of every region.
     pub fn connections(&self) -> watch::Receiver<u64> {
         self.shared.0.connections.subscribe()
     }

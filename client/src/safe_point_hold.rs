@@ -82,7 +82,7 @@ impl SafePointHold {
         self.barrier.set().await
     }
 
-    /// Lets GC continue.
+    /// Removes the hold, so that GC can continue.
     ///
     /// # Errors
     /// [`CallError::TimedOut`]; the hold then expires after its TTL.

@@ -39,8 +39,9 @@ impl SchedulerClient {
         Ok(self.all_gc_states(false).await?.gc_states.iter().map(ScopeSafePoint::of).collect())
     }
 
-    /// The states of the cluster and of every keyspace, in the form of [`Maintenance::gc_state`](crate::Maintenance),
-    /// and the global barriers. Barriers are left out unless `with_barriers`.
+    /// The GC states of the cluster and of every keyspace, in the form of
+    /// [`Maintenance::gc_state`](client_core::Maintenance::gc_state), and the global barriers. Barriers are left out
+    /// unless `with_barriers`.
     pub async fn all_gc_states(&self, with_barriers: bool) -> Result<pdpb::GetAllKeyspacesGcStatesResponse> {
         let request = pdpb::GetAllKeyspacesGcStatesRequest {
             header: self.maintenance_header(),
@@ -69,7 +70,7 @@ impl SchedulerClient {
     }
 
     /// Keeps GC in one keyspace from passing `ts`, for `ttl`. [`Duration::MAX`] never expires.
-    /// [`Maintenance::release`](crate::Maintenance) removes the barrier.
+    /// [`Maintenance::release`](client_core::Maintenance::release) removes the barrier.
     ///
     /// # Errors
     /// [`Error::Refused`] if `ts` is below the [txn safe point](Self::txn_safe_point), or the name or TTL is invalid.

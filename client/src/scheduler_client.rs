@@ -1,8 +1,7 @@
-//! The client of the scheduler that stores use; the protocol is `pdpb.PD`.
+//! [`SchedulerClient`], and its calls of the service `pdpb.PD`.
 //!
-//! Each call has a deadline of three seconds an attempt and is tried again with backoff for about five seconds while the transport
-//! fails. All calls are safe to repeat: ids and timestamps that get lost are never handed out twice, and a bootstrap that had
-//! succeeded unseen comes back as [`Error::AlreadyBootstrapped`].
+//! All of them are safe to repeat: lost ids and timestamps are never issued again, and a bootstrap whose response was
+//! lost fails with [`Error::AlreadyBootstrapped`].
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -19,7 +18,11 @@ use crate::error::{Error, Result};
 use crate::region_heartbeats::{self, RegionHeartbeatSender};
 use crate::timestamps::Timestamps;
 
-/// A handle on the scheduler; clones share one connection.
+/// A client of the scheduler (PD in TiKV), for stores and administration tools. Clones share one connection.
+///
+/// It follows the schedulers' leader. Each attempt has a timeout of three seconds, and transport failures are retried
+/// for about five seconds, so a request may be executed twice. Any call can fail with such an [`Error`], besides those
+/// that it lists. Region keys are in the [encoding of region boundaries](client_core::Layout::place).
 #[derive(Clone)]
 pub struct SchedulerClient {
     pub(crate) connection: Arc<Connection>,
@@ -27,12 +30,15 @@ pub struct SchedulerClient {
 }
 
 impl SchedulerClient {
-    /// Connects through any of the endpoints, `host:port` or a URL of it; learns the cluster id and the leader. If they
-    /// belong to different clusters, it prefers a complete group of schedulers, and then a cluster with data.
-    /// Must be called on a tokio runtime.
+    /// Connects to the schedulers' leader, and waits up to five seconds for an election. Must be called on a tokio
+    /// runtime.
+    ///
+    /// If the endpoints belong to different clusters, it prefers a complete group of schedulers, and then a cluster
+    /// with data.
     ///
     /// # Errors
-    /// [`Error::BadEndpoint`] and [`Error::NotAScheduler`] for a wrong address, [`Error::Unreachable`] (retryable) when nothing answers.
+    /// [`Error::NoEndpoint`], [`Error::BadEndpoint`] or [`Error::NotAScheduler`] for a missing or wrong address.
+    /// [`Error::Unreachable`] and [`Error::NoLeader`] are retryable.
     pub async fn connect(endpoints: impl Into<Endpoints>, logger: Logger) -> Result<Self> {
         Ok(Self::over(Connection::open(endpoints.into(), logger).await?))
     }
@@ -41,13 +47,13 @@ impl SchedulerClient {
         Self { timestamps: Timestamps::new(connection.clone()), connection }
     }
 
-    /// An independent client of the same schedulers, as with [`Endpoints::with_forwarding`]. Must be called on a tokio runtime.
+    /// An independent client of the same schedulers, as with [`Endpoints::with_forwarding`]. Must be called on a tokio
+    /// runtime.
     pub fn with_forwarding(&self) -> Self {
         Self::over(self.connection.with_forwarding())
     }
 
-    /// [`SchedulerClient::connect`], again and again for up to `patience` while the scheduler cannot be reached: at the start of
-    /// a cluster all processes come up at once.
+    /// Like [`connect`](Self::connect), but retries for up to `patience`, for a cluster that is still starting.
     pub async fn connect_within(endpoints: impl Into<Endpoints>, patience: Duration, logger: Logger) -> Result<Self> {
         let endpoints = endpoints.into();
         let deadline = Instant::now() + patience;
@@ -63,7 +69,7 @@ impl SchedulerClient {
         }
     }
 
-    /// A client of the scheduler of a known cluster, which may be away: its calls look for it. Must be called on a tokio runtime.
+    /// Creates a client for a known cluster, which connects on its first call. Must be called on a tokio runtime.
     ///
     /// # Errors
     /// [`Error::BadEndpoint`] for a wrong address.
@@ -76,7 +82,7 @@ impl SchedulerClient {
         self.connection.cluster_id()
     }
 
-    /// Where schedulers are, as far as this client knows: `host:port`.
+    /// The `host:port` addresses of the schedulers, both configured and discovered.
     pub fn addresses(&self) -> Vec<String> {
         self.connection.addresses()
     }
@@ -87,17 +93,18 @@ impl SchedulerClient {
         self.connection.foreign_endpoints().await
     }
 
-    /// Looks up the leader now, instead of after the next failed call. If it has changed, the client's streams move to it.
+    /// Looks up the leader now, instead of after the next failed call. If it has changed, the client's streams move to
+    /// it.
     pub async fn find_leader(&self) {
         self.connection.refresh().await;
     }
 
-    /// One id that no one else gets, for a store, a region or a peer.
+    /// Allocates a cluster-wide unique id for a store, a region or a peer.
     pub async fn alloc_id(&self) -> Result<u64> {
         Ok(*self.alloc_ids(1).await?.end())
     }
 
-    /// `count` (at least 1) consecutive ids.
+    /// Allocates `count` consecutive ids, and at least one.
     pub async fn alloc_ids(&self, count: u32) -> Result<RangeInclusive<u64>> {
         let count = count.max(1);
         let request = pdpb::AllocIdRequest { header: self.connection.header(), count };
@@ -110,17 +117,17 @@ impl SchedulerClient {
         }
     }
 
-    /// Does the cluster have its first regions?
+    /// Whether a store has bootstrapped the cluster.
     pub async fn is_bootstrapped(&self) -> Result<bool> {
         let request = pdpb::IsBootstrappedRequest { header: self.connection.header() };
         let send = |mut client: Client, request| async move { client.is_bootstrapped(request).await };
         Ok(self.connection.call("IsBootstrapped", request, send).await?.bootstrapped)
     }
 
-    /// Gives the cluster its first regions, which cover the key space; one store wins.
+    /// Registers the cluster's first store and regions, which must cover all keys. Only one store succeeds.
     ///
     /// # Errors
-    /// [`Error::AlreadyBootstrapped`] when another store was faster, or an earlier attempt of this one had succeeded.
+    /// [`Error::AlreadyBootstrapped`] if another store, or an earlier attempt of this call, has succeeded.
     pub async fn bootstrap(&self, store: metapb::Store, regions: Vec<metapb::Region>) -> Result<()> {
         let request = pdpb::BootstrapRequest {
             header: self.connection.header(),
@@ -132,17 +139,17 @@ impl SchedulerClient {
         self.connection.call("Bootstrap", request, send).await.map(drop)
     }
 
-    /// Registers a store or updates its address, labels and version.
+    /// Registers a store, or updates its address, labels and version.
     ///
     /// # Errors
-    /// [`Error::StoreRunsElsewhere`] if another process is this store, or was a moment ago; [`Error::StoreTombstone`].
+    /// [`Error::StoreRunsElsewhere`] if another process uses its id, or [`Error::StoreTombstone`] if it was removed.
     pub async fn put_store(&self, store: metapb::Store) -> Result<()> {
         let request = pdpb::PutStoreRequest { header: self.connection.header(), store: Some(store) };
         let send = |mut client: Client, request| async move { client.put_store(request).await };
         self.connection.call("PutStore", request, send).await.map(drop)
     }
 
-    /// A store's record, e.g. to find its address. A removed store has the state `Tombstone`.
+    /// A store's metadata, such as its address. A removed store has the state `Tombstone`.
     ///
     /// # Errors
     /// [`Error::StoreNotFound`] for an id that was never registered.
@@ -151,7 +158,7 @@ impl SchedulerClient {
         store.ok_or(Error::MissingField { method: "GetStore", field: "store" })
     }
 
-    /// What a store has last reported about itself; `None` if it has not since the scheduler's start.
+    /// The statistics of a store's last heartbeat; `None` if it has sent none since the scheduler started.
     ///
     /// # Errors
     /// See [`SchedulerClient::get_store`].
@@ -171,7 +178,7 @@ impl SchedulerClient {
         self.get_stores(true).await
     }
 
-    /// All stores that there ever were; the state of those that were removed is `Tombstone`.
+    /// All stores, including the removed ones, whose state is `Tombstone`.
     pub async fn get_stores_of_all_times(&self) -> Result<Vec<metapb::Store>> {
         self.get_stores(false).await
     }
@@ -200,7 +207,8 @@ impl SchedulerClient {
         self.connection.call("PutClusterConfig", request, send).await.map(drop)
     }
 
-    /// The regions that overlap `[start_key, end_key)` (`end_key` empty: to the end) in key order, `limit` of them at most (0: all).
+    /// Up to `limit` regions that overlap `[start_key, end_key)`, in key order. An empty `end_key` and a `limit` of 0
+    /// are unbounded.
     pub async fn scan_regions(&self, start_key: &[u8], end_key: &[u8], limit: u32) -> Result<Vec<pdpb::Region>> {
         let request = pdpb::ScanRegionsRequest {
             header: self.connection.header(),
@@ -212,7 +220,7 @@ impl SchedulerClient {
         Ok(self.connection.call("ScanRegions", request, send).await?.regions)
     }
 
-    /// The region that holds `key`, with its leader if the scheduler knows it. `None` while no region is known for the key.
+    /// The region that contains `key`, with its leader if that is known. `None` if the scheduler knows no such region.
     pub async fn get_region(&self, key: &[u8]) -> Result<Option<pdpb::Region>> {
         let request = pdpb::GetRegionRequest {
             header: self.connection.header(),
@@ -223,14 +231,14 @@ impl SchedulerClient {
         Ok(region_of(self.connection.call("GetRegion", request, send).await?))
     }
 
-    /// The region with this id. `None`: the scheduler does not know it (any more).
+    /// The region with this id; `None` if the scheduler does not know it.
     pub async fn get_region_by_id(&self, region_id: u64) -> Result<Option<pdpb::Region>> {
         let request = pdpb::GetRegionByIdRequest { header: self.connection.header(), region_id, ..Default::default() };
         let send = |mut client: Client, request| async move { client.get_region_by_id(request).await };
         Ok(region_of(self.connection.call("GetRegionByID", request, send).await?))
     }
 
-    /// Reports a store's condition; the answer carries wishes of the scheduler.
+    /// Sends a store heartbeat. The response carries the scheduler's instructions for the store.
     ///
     /// # Errors
     /// [`Error::StoreNotFound`] and [`Error::StoreRunsElsewhere`]: the store has to register again.
@@ -241,7 +249,7 @@ impl SchedulerClient {
         self.connection.call("StoreHeartbeat", request, send).await.map_err(|error| error.or_not_found(store_id))
     }
 
-    /// Ids for the `split_count` regions that a split of `region` will create, one peer id for each of its peers.
+    /// Allocates the region and peer ids for the `split_count` new regions of a split of `region`.
     pub async fn ask_batch_split(&self, region: metapb::Region, split_count: u32) -> Result<Vec<pdpb::SplitId>> {
         let request = pdpb::AskBatchSplitRequest {
             header: self.connection.header(),
@@ -253,14 +261,14 @@ impl SchedulerClient {
         Ok(self.connection.call("AskBatchSplit", request, send).await?.ids)
     }
 
-    /// Tells the scheduler about all regions that came out of a split, so that no key is without a region until their heartbeats.
+    /// Reports the regions that result from a split, so that clients can find them before their first heartbeats.
     pub async fn report_batch_split(&self, regions: Vec<metapb::Region>) -> Result<()> {
         let request = pdpb::ReportBatchSplitRequest { header: self.connection.header(), regions };
         let send = |mut client: Client, request| async move { client.report_batch_split(request).await };
         self.connection.call("ReportBatchSplit", request, send).await.map(drop)
     }
 
-    /// All schedulers, and the one that leads.
+    /// All schedulers, and their leader.
     pub async fn get_members(&self) -> Result<(Vec<pdpb::Member>, Option<pdpb::Member>)> {
         let request = pdpb::GetMembersRequest { header: self.connection.header() };
         let send = |mut client: Client, request| async move { client.get_members(request).await };
@@ -268,7 +276,8 @@ impl SchedulerClient {
         Ok((response.members, response.leader))
     }
 
-    /// Makes a scheduler one of the cluster's, or tells where it is now; `is_new` if it has an empty disk. Returns all schedulers.
+    /// Adds a scheduler to the group or updates its address, and returns all members. Set `is_new` if its data
+    /// directory is empty.
     ///
     /// # Errors
     /// [`Error::Status`] with `FailedPrecondition` if it was removed.
@@ -281,10 +290,10 @@ impl SchedulerClient {
         Ok(self.connection.call("Join", request, send).await?.members)
     }
 
-    /// Takes a scheduler out of the cluster for good.
+    /// Removes a scheduler from the group permanently.
     ///
     /// # Errors
-    /// [`Error::Status`] with `FailedPrecondition` says why not.
+    /// [`Error::Status`] with `FailedPrecondition` names the obstacle.
     pub async fn remove_scheduler(&self, member_id: u64) -> Result<()> {
         let request = memberpb::RemoveRequest { header: self.connection.header(), member_id };
         let send = |_: Client, request| {
@@ -294,10 +303,10 @@ impl SchedulerClient {
         self.connection.call("Remove", request, send).await.map(drop)
     }
 
-    /// What was ordered last for a region, and how that stands.
+    /// The description and status of a region's latest operator.
     ///
     /// # Errors
-    /// [`Error::Refused`] if nothing was, or nobody remembers it.
+    /// [`Error::Refused`] if the scheduler has no record of one.
     pub async fn get_operator(&self, region_id: u64) -> Result<(String, pdpb::OperatorStatus)> {
         let request = pdpb::GetOperatorRequest { header: self.connection.header(), region_id };
         let send = |mut client: Client, request| async move { client.get_operator(request).await };
@@ -305,27 +314,30 @@ impl SchedulerClient {
         Ok((String::from_utf8_lossy(&response.desc).into_owned(), response.status()))
     }
 
-    /// Opens the stream of region heartbeats and keeps it open, reconnecting with backoff, until all senders or the receiver are
-    /// dropped. Sending never blocks; headers are filled in here.
+    /// Opens the stream of region heartbeats, and returns its two halves.
+    ///
+    /// A background task fills in the headers, and reconnects with backoff until all senders or the receiver are
+    /// dropped.
     pub fn region_heartbeats(&self) -> (RegionHeartbeatSender, mpsc::Receiver<pdpb::RegionHeartbeatResponse>) {
         region_heartbeats::start(self.connection.clone())
     }
 
-    /// The largest of `count` (1 to 1000) new timestamps, all larger than any handed out before. Calls of many tasks share
-    /// one stream and its round trips.
+    /// Allocates `count` consecutive timestamps, and returns the greatest. `count` is clamped to 1 to 1,000.
+    ///
+    /// They are greater than all that were issued before. Concurrent calls are batched into one request.
     pub async fn tso(&self, count: u32) -> Result<pdpb::Timestamp> {
         self.timestamps.get(count).await
     }
 
-    /// The timestamp below which old versions may be removed.
+    /// The GC safe point, below which stores may delete old versions.
     pub async fn get_gc_safe_point(&self) -> Result<u64> {
         let request = pdpb::GetGcSafePointRequest { header: self.connection.header() };
         let send = |mut client: Client, request| async move { client.get_gc_safe_point(request).await };
         Ok(self.connection.call("GetGCSafePoint", request, send).await?.safe_point)
     }
 
-    /// Allows the removal of old versions up to `safe_point`. All transactions that began by then must be decided at all of their keys. Returns
-    /// the safe point that holds now, which never goes back.
+    /// Advances the GC safe point, and returns its new value, which never decreases. The caller must have resolved the
+    /// locks of all transactions that began by `safe_point`.
     ///
     /// The caller manages the safe point from then on: the stores' own collection does not pass it.
     pub async fn update_gc_safe_point(&self, safe_point: u64) -> Result<u64> {
@@ -340,8 +352,10 @@ impl SchedulerClient {
         Ok(self.connection.call("UpdateGCSafePoint", request, send).await?.new_safe_point)
     }
 
-    /// Keeps versions from `safe_point` on for `seconds`, in the name of a service. Returns the minimum safe point; if it
-    /// is larger, it was too late for this one. [`Maintenance::hold`](crate::Maintenance) turns that into an error.
+    /// Sets a service safe point, which keeps the data at `safe_point` readable for `seconds`.
+    ///
+    /// Returns the minimum safe point. If that is greater than `safe_point`, the request came too late and has no
+    /// effect; [`Maintenance::hold`](client_core::Maintenance::hold) turns that into an error.
     ///
     /// # Errors
     /// [`Error::Refused`] for a timestamp in the future, or a name that is empty or too long.
@@ -356,7 +370,7 @@ impl SchedulerClient {
         Ok(self.connection.call("UpdateServiceGCSafePoint", request, send).await?.min_safe_point)
     }
 
-    /// The safe point, and who needs which versions.
+    /// The GC safe point and the service safe points.
     pub async fn get_gc_state(&self) -> Result<pdpb::GcState> {
         let request = pdpb::GetGcStateRequest { header: self.connection.header(), ..Default::default() };
         let send = |mut client: Client, request| async move { client.get_gc_state(request).await };

@@ -1,6 +1,7 @@
-//! The time of one call: how long to wait before the next try, and when to give up.
+//! The deadline of a call, and the backoff between its attempts.
 //!
-//! Each [`Reason`] to try again has delays of its own, which double up to a bound. When the time is over, the error says what it was spent on.
+//! Each [`Reason`] for a retry has its own delay, which doubles up to a limit. The deadline is checked between
+//! attempts, and the error lists the time spent on each reason.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -8,20 +9,20 @@ use std::time::Duration;
 use crate::Cluster;
 use crate::error::{Error, Result};
 
-/// Why a call has to be sent again.
+/// The reason for a retry, which determines its backoff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The region is not where it was thought to be, or is about to be elsewhere.
+    /// The cached region is stale, or the region is changing.
     Moved,
-    /// Nobody leads the region at the moment.
+    /// The region has no leader.
     Election,
-    /// A store does not answer.
+    /// A store does not respond.
     Connection,
-    /// The scheduler does not answer, or does not know.
+    /// The scheduler does not respond, or does not know the region yet.
     Scheduler,
-    /// A store has too much to do, or no room on its disk.
+    /// A store is overloaded or its disk is full, or a flashback has closed the region.
     Busy,
-    /// Another transaction holds a key.
+    /// Another transaction has locked or written a key.
     Lock,
 }
 
@@ -29,7 +30,7 @@ const REASONS: [Reason; 6] =
     [Reason::Moved, Reason::Election, Reason::Connection, Reason::Scheduler, Reason::Busy, Reason::Lock];
 
 impl Reason {
-    /// Milliseconds of the first wait and of the longest one. An election takes about a second, and nobody should sleep long past its end.
+    /// The first and the longest delay, in milliseconds. An election takes about a second, so its delays stay short.
     fn delays(self) -> (u64, u64) {
         match self {
             Self::Moved => (2, 500),
@@ -53,42 +54,44 @@ impl Reason {
     }
 }
 
-/// How often something was waited for, and how long.
+/// The number and total duration of the delays for one reason.
 #[derive(Clone, Copy, Debug, Default)]
 struct Spent {
     times: u32,
     time: Duration,
 }
 
-/// See the module. Parts of a call that go on beside each other have clones, of which the one that has waited longest counts afterwards.
+/// The deadline and backoff state of one call.
+///
+/// Concurrent requests of a call each use a clone. The call then continues with the one that has waited longest.
 #[derive(Clone, Debug)]
 pub struct Budget {
     ends: Duration,
     spent: [Spent; REASONS.len()],
-    /// This is not the first try.
+    /// This is not the first attempt.
     pub(crate) is_retry: bool,
-    /// An earlier try may have been carried out.
+    /// An earlier attempt may have been applied.
     pub(crate) is_in_doubt: bool,
-    /// Another replica was tried in vain.
+    /// A replica read has failed, so further attempts go to the leader.
     pub(crate) needs_leader: bool,
-    /// How often the next try came without a pause.
+    /// The number of retries without a delay.
     hurried: u32,
 }
 
-/// Who is told where to go does so at once, up to so many times: two stores may each name the other one.
+/// The most redirects that a call follows without a delay. Two stores may each name the other as the leader.
 const HURRIES: u32 = 3;
 
 impl Budget {
-    /// Begins now.
+    /// Creates a budget whose deadline is `time` from now.
     pub fn new(cluster: &impl Cluster, time: Duration) -> Self {
         let (spent, is_retry, is_in_doubt, needs_leader, hurried) = Default::default();
         Self { ends: cluster.now() + time, spent, is_retry, is_in_doubt, needs_leader, hurried }
     }
 
-    /// Waits before the next try; `last` is what the last one came to.
+    /// Backs off before the next attempt. `last` describes the failure of the previous one.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] instead of a wait that would go on for longer than there is time.
+    /// [`Error::TimedOut`] at once, if the delay would end after the deadline.
     pub async fn wait(&mut self, cluster: &impl Cluster, reason: Reason, last: &str) -> Result<()> {
         self.is_retry = true;
         let (first, longest) = reason.delays();
@@ -101,10 +104,10 @@ impl Budget {
         Ok(())
     }
 
-    /// For tries that need no pause.
+    /// Checks the deadline before a retry that needs no delay.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] if the time is over.
+    /// [`Error::TimedOut`] if it has passed.
     pub(crate) fn check(&self, cluster: &impl Cluster, last: &str) -> Result<()> {
         self.check_at(cluster.now(), last)
     }
@@ -116,13 +119,13 @@ impl Budget {
         }
     }
 
-    /// May the next try come without a pause?
+    /// Counts a redirect, and returns whether it may be followed without a delay.
     pub(crate) fn may_hurry(&mut self) -> bool {
         self.hurried += 1;
         self.hurried <= HURRIES
     }
 
-    /// Goes on with what parts of the call have left.
+    /// Merges the budgets of the call's concurrent requests.
     pub(crate) fn join(&mut self, parts: Vec<Budget>) {
         let waited = |budget: &Budget| budget.spent.iter().map(|spent| spent.time).sum::<Duration>();
         let needs_leader = parts.iter().any(|part| part.needs_leader);

@@ -1,4 +1,4 @@
-//! Commands of stores and their answers, as they travel on a stream of `BatchCommands`.
+//! Pairs each request type of a store with its response type, and converts both for transport.
 
 use proto::errorpb;
 use proto::kvrpcpb::*;
@@ -9,37 +9,37 @@ use crate::error::Result;
 use crate::layout::Layout;
 use crate::prefix;
 
-/// A command on its way to a store.
+/// A request to a store, in the form in which it is sent.
 #[derive(Clone, Debug)]
 pub enum Outgoing {
-    /// It goes with others.
+    /// A request for the `BatchCommands` stream.
     Batched(Batched),
-    /// It has no place in `BatchCommands`.
+    /// A compare-and-swap, which `BatchCommands` cannot carry.
     Swap(RawCasRequest),
 }
 
-/// An answer as it has come.
+/// A store's response, in the form in which it is received.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all answers are the large one, and none is kept")]
 pub enum Incoming {
-    /// It came with others.
+    /// The response to [`Outgoing::Batched`].
     Batched(BatchedAnswer),
-    /// To [`Outgoing::Swap`].
+    /// The response to [`Outgoing::Swap`].
     Swap(RawCasResponse),
 }
 
-/// A command that a store carries out for a region.
+/// A request that a store executes in one region.
 pub trait Call: Clone + Send + Sync + 'static {
-    /// What comes back.
+    /// The response type.
     type Answer: Answer;
 
-    /// Says for which region it is, and to whom.
+    /// Sets the context, which names the region, its epoch and the peer.
     fn set_context(&mut self, context: Context);
 
-    /// What the sender wants to say beside that.
+    /// Removes and returns the context, so that the sender can add the routing fields to it.
     fn take_context(&mut self) -> Context;
 
-    /// As it travels.
+    /// Converts the request for transport.
     fn into_outgoing(self) -> Outgoing;
 
     /// The layout of its keys in a keyspace, or in API V1.
@@ -51,12 +51,12 @@ pub trait Call: Clone + Send + Sync + 'static {
     fn add_prefix(&mut self, _layout: Layout) {}
 }
 
-/// The answer to a command.
+/// The response to a [`Call`].
 pub trait Answer: Send + Sized + 'static {
-    /// Why the store has not even looked at the command, if so.
+    /// Removes and returns the region error, if there is one.
     fn take_region_error(&mut self) -> Option<errorpb::Error>;
 
-    /// Out of what has come; `None` if that answers another command.
+    /// Extracts the response; `None` if `incoming` has another type.
     fn from_incoming(incoming: Incoming) -> Option<Self>;
 
     /// Removes a keyspace's prefix from its keys.

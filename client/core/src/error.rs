@@ -1,47 +1,55 @@
-//! Why a client's call has failed.
+//! The errors of reads, writes and transactions, and of the transport below them.
 
 use bytes::Bytes;
 
-/// Result of a call.
+/// The result of a read, a write or a transaction.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Nobody has answered.
+/// A transport failure: a request to a store or scheduler got no usable response.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Unreachable {
-    /// What is known of why.
+    /// A description of the cause.
     pub reason: String,
-    /// The command was certainly not carried out.
+    /// Whether the request was never sent, and so was certainly not applied.
     pub is_unsent: bool,
-    /// No other try would help.
+    /// Whether a retry cannot succeed, for example because access is denied.
     pub is_final: bool,
 }
 
 impl Unreachable {
-    /// The command has not even left; the next try may be luckier.
+    /// A retryable failure that happened before the request was sent.
     pub fn unsent(reason: impl ToString) -> Self {
         Self { reason: reason.to_string(), is_unsent: true, is_final: false }
     }
 }
 
-/// See the module. [`Error::is_retryable`] tells what may succeed if it is done once more from its beginning.
+/// The error of a read, a write, a commit or a change feed. The crate `client` exports it as `CallError`.
+///
+/// The client handles leader changes, splits and store failures by retrying. They cause [`TimedOut`](Self::TimedOut)
+/// only if they outlast the call's timeout.
+///
+/// A commit that fails has written nothing, unless its error is [`Undetermined`](Self::Undetermined).
+/// [`is_retryable`](Self::is_retryable) tells whether to run the transaction again.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The time for the call is over.
+    /// The call's timeout has passed. A transaction is not committed, but a raw write may have been applied.
     #[error("deadline exceeded; backoff: {spent}; last response: {last}")]
     TimedOut {
-        /// What was waited for, and how long.
+        /// The number of retries and the time spent, for each cause.
         spent: String,
-        /// What the last try came to.
+        /// The failure of the last attempt.
         last: String,
     },
-    /// The command cannot be carried out, whoever is asked.
+    /// The request is rejected, and a retry would not help: for example, a key is too long, access is denied, or the
+    /// timestamp is below the GC safe point.
     #[error("request rejected: {0}")]
     Refused(String),
-    /// The command may have been carried out, or not, and will not be any more.
+    /// The write or commit may or may not have been applied. Read the data before you repeat an operation that is not
+    /// idempotent.
     #[error("result undetermined, the request may or may not have been applied: {0}")]
     Undetermined(String),
-    /// Another transaction has written a key since this one began.
+    /// A write conflict: another transaction has written a key since this one began.
     #[error(
         "write conflict: key \"{}\" was committed at {written}, after transaction {txn} started",
         key.escape_ascii()
@@ -49,35 +57,38 @@ pub enum Error {
     Conflict {
         /// The start timestamp of this transaction.
         txn: u64,
-        /// The key.
+        /// The key that both transactions wrote.
         key: Bytes,
-        /// When the other transaction was committed.
+        /// The commit timestamp of the other transaction.
         written: u64,
     },
-    /// Transactions wait for each other in a circle, and this one was chosen to give way.
+    /// Pessimistic transactions wait for each other's locks, and this one must roll back to break the cycle.
     #[error("deadlock between transactions: {}", circle.iter().map(u64::to_string).collect::<Vec<_>>().join(", "))]
     Deadlock {
-        /// The start timestamps of those that wait, as far as they are known.
+        /// The start timestamps of the transactions in the cycle, as far as the store reports them.
         circle: Vec<u64>,
     },
-    /// A key that was to be inserted is there.
+    /// A key given to [`Transaction::insert`](crate::Transaction::insert) already has a value.
     #[error("key \"{}\" already exists", key.escape_ascii())]
     Exists {
-        /// The key.
+        /// The existing key.
         key: Bytes,
     },
-    /// The transaction was rolled back: its locks expired, it held up garbage collection, or a store stopped during its prewrite.
+    /// The transaction was rolled back: its locks expired, it held up garbage collection, or a store stopped during its
+    /// prewrite.
     #[error("transaction {txn} was rolled back: {reason}")]
     RolledBack {
-        /// Its start timestamp.
+        /// The start timestamp of the transaction.
         txn: u64,
-        /// The store's words.
+        /// The store's message.
         reason: String,
     },
 }
 
 impl Error {
-    /// May the whole transaction, or call, succeed if it is begun again?
+    /// Whether the call, or its whole transaction, may succeed if it is run again from the start.
+    ///
+    /// This holds for `TimedOut`, `Conflict`, `Deadlock` and `RolledBack`.
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::TimedOut { .. } | Self::Conflict { .. } | Self::Deadlock { .. } | Self::RolledBack { .. })
     }

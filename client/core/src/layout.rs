@@ -46,7 +46,10 @@ pub fn first_key_from(boundary: &[u8]) -> Vec<u8> {
     key
 }
 
-/// One kind of keys, raw or transactional, in a keyspace or outside all keyspaces. See the table in `layout.rs`.
+/// How one kind of user keys is sent to stores and compared with region boundaries.
+///
+/// A key in a keyspace is sent with the keyspace's prefix. It is compared in the memcomparable encoding, as is every
+/// transactional key. A raw key outside keyspaces is sent and compared unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     mode: Mode,
@@ -100,7 +103,7 @@ impl Layout {
         }
     }
 
-    /// A user's key as it compares with region boundaries.
+    /// Converts a user's key to the encoding of region boundaries.
     pub fn place(self, key: &Bytes) -> Bytes {
         let wire = self.wire_key(key);
         if self.is_encoded() { encode_bytes(&wire).into() } else { wire }

@@ -1,27 +1,39 @@
-//! The client's logic. It locates the region of a key, sends requests to the region's presumed leader, updates its
-//! region cache from region errors, backs off before retries, and executes transactions.
+//! The logic of the tinykv client: routing, retries, transactions and change feeds.
 //!
-//! This crate has no sockets, clocks or threads. All I/O goes through [`Cluster`]: in production the crate `client`
-//! implements it with gRPC streams, and a simulation implements it with a network that delays, duplicates and drops
-//! messages. The client's logic is therefore tested under faults.
+//! **Applications depend on the crate `client`**, whose front page has examples and explains errors and timeouts. It
+//! has an alias for each of these types, whose methods are documented here:
 //!
-//! | File | Responsibility |
+//! | Type | Purpose |
 //! |---|---|
-//! | `regions/` | the region cache, and how region errors update it |
-//! | `budget.rs` | backoff between retries, and the deadline of a call |
-//! | `layout.rs` | how a user's keys compare with region boundaries, with and without a keyspace |
-//! | `lookup.rs` | asking the scheduler for regions that the cache lacks |
-//! | `sender.rs` | dividing a request among regions |
-//! | `replica.rs` | choosing the replica for a read |
-//! | `scan.rs` | paging through a range, region by region |
-//! | `raw.rs` | the raw API |
-//! | `bulk/` | reading whole ranges in pages of bounded size, and raw pairs with their TTLs |
-//! | `txn/` | TiKV's transaction protocol, and resolving the locks of other transactions |
-//! | `maintenance/` | lock resolution, the GC safe point, range deletion and flashback |
-//! | `feed/` | change feeds: the changes of a key range, in commit order |
-//! | `clock.rs` | the cluster time of a store or scheduler, which follows the vote at the scheduler leader |
-//! | `call.rs` | the response type of each request type |
-//! | `prefix.rs` | the fields of each message that carry a keyspace's prefix |
+//! | [`RawClient`] | Reads and writes without transactions |
+//! | [`TxnClient`] | Starts transactions and snapshots |
+//! | [`Transaction`] | Reads, locks and writes, and commits atomically |
+//! | [`Snapshot`] | Reads at one timestamp |
+//! | [`Maintenance`] | Lock resolution, garbage collection, range deletion and flashback |
+//!
+//! Their methods fail with [`Error`], which `client` exports as `CallError`.
+//!
+//! # Running the client on another transport
+//!
+//! This crate has no sockets, clocks or threads. All I/O goes through [`Cluster`], the type parameter `C` of the types
+//! above. The crate `client` implements it with gRPC and tokio. The simulator implements it with a network that delays,
+//! duplicates and drops messages, and so tests the same code under faults.
+//!
+//! ```
+//! use std::{sync::Arc, time::Duration};
+//!
+//! use client_core::{Cluster, RawClient, Result, Sender};
+//!
+//! async fn greet(cluster: impl Cluster) -> Result<()> {
+//!     let sender = Sender::new(Arc::new(cluster), Duration::from_secs(20));
+//!     RawClient::new(sender).put("hello", "world").await
+//! }
+//! ```
+//!
+//! The [`Sender`] looks each key up in the [region cache](regions), and sends the [request](call) to the presumed
+//! leader. After a region error it updates the cache, and retries within the call's [`budget`].
+
+#![deny(missing_docs)]
 
 pub mod budget;
 pub mod bulk;
@@ -63,15 +75,18 @@ pub use txn::{Snapshot, Transaction, TxnClient};
 /// A key and its value.
 pub type Pair = (Bytes, Bytes);
 
-/// A region, and the peer that leads it if the scheduler knows.
+/// A region, and its leader if that is known.
 pub type Located = (metapb::Region, Option<metapb::Peer>);
 
-/// The world around a client.
+/// The client's interface to the outside: the scheduler, the stores, time, tasks and randomness.
+///
+/// An implementation must not resend a request to a store, because only the caller knows whether that is safe.
 pub trait Cluster: Send + Sync + 'static {
-    /// Its id, so that no store of another cluster takes a command for its own.
+    /// The cluster id. Requests carry it, so that a store of another cluster rejects them.
     fn cluster_id(&self) -> u64;
 
-    /// The regions with keys from `start` on, in order, at most `limit` of them, as the scheduler knows them. The key is encoded like the bounds of regions.
+    /// Asks the scheduler for up to `limit` regions in key order, beginning with the one that contains `start`. That
+    /// key is in the encoding of region boundaries.
     fn regions(&self, start: Bytes, limit: u32) -> impl Future<Output = Result<Vec<Located>, Unreachable>> + Send;
 
     /// Like [`regions`](Self::regions), for a caller that needs none from `end` on. An empty `end` is unbounded.
@@ -84,13 +99,13 @@ pub trait Cluster: Send + Sync + 'static {
         self.regions(start, limit)
     }
 
-    /// A timestamp of the scheduler, behind all that anybody was given before.
+    /// Gets a timestamp from the scheduler, greater than every timestamp issued before the call.
     fn timestamp(&self) -> impl Future<Output = Result<u64, Unreachable>> + Send;
 
-    /// Sends a command to a store, once.
+    /// Sends a request to a store, once.
     fn send<C: Call>(&self, store: u64, call: C) -> impl Future<Output = Result<C::Answer, Unreachable>> + Send;
 
-    /// Like [`send`](Self::send), for a scan with a byte limit. The default ignores that, as a released store does.
+    /// Like [`send`](Self::send), for a scan with a byte limit. The default ignores the limit, as an older store does.
     fn scan_page(
         &self,
         store: u64,
@@ -99,7 +114,7 @@ pub trait Cluster: Send + Sync + 'static {
         async move { self.send(store, request.base).await.map(PageResponse::from) }
     }
 
-    /// The same for raw data. The default returns no expiry times, so the client uses
+    /// Like [`scan_page`](Self::scan_page), for raw data. The default returns no expiry times, so the client uses
     /// [`raw_key_ttl`](Self::raw_key_ttl).
     fn raw_scan_page(
         &self,
@@ -119,19 +134,19 @@ pub trait Cluster: Send + Sync + 'static {
         std::future::ready(Err(Unreachable { is_final: true, ..unsupported }))
     }
 
-    /// Another store has answered in this one's place.
+    /// Reports that another store responded at this store's address, which must therefore be looked up again.
     fn is_elsewhere(&self, store: u64);
 
-    /// Whether a store is where the client is, as far as the program has said where that is.
+    /// Whether a store is in the client's location. See [`Replica::Nearest`].
     fn is_near(&self, store: u64) -> bool;
 
-    /// The time since some moment; it never goes back.
+    /// The monotonic time since any fixed moment.
     fn now(&self) -> Duration;
 
-    /// Waits.
+    /// Completes after `time` has passed.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send;
 
-    /// Lets something go on that nobody waits for.
+    /// Runs `work` in the background.
     fn spawn(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>);
 
     /// Spawns the commit of a transaction's secondary keys, for which a program may wait before it exits.
@@ -139,6 +154,6 @@ pub trait Cluster: Send + Sync + 'static {
         self.spawn(work);
     }
 
-    /// Any number. It spreads clients that would come back together.
+    /// A random number, for jitter and for choosing replicas.
     fn random(&self) -> u64;
 }

@@ -28,7 +28,8 @@ struct Search<'a> {
 }
 
 impl<C: Cluster> Sender<C> {
-    /// The region of a key.
+    /// Finds the region of a key, in the cache or else at the scheduler. The key is in the [encoding of region
+    /// boundaries](crate::Layout::place).
     ///
     /// # Errors
     /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know it.
@@ -37,7 +38,7 @@ impl<C: Cluster> Sender<C> {
         self.find(budget, search, |regions, now| regions.locate(key, now)).await
     }
 
-    /// The region of the keys just before `end`; an empty `end` is after all keys.
+    /// Finds the region of the keys just before the boundary `end`. An empty `end` selects the last region.
     ///
     /// # Errors
     /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know it.
@@ -53,8 +54,8 @@ impl<C: Cluster> Sender<C> {
         self.find(budget, search, |regions, now| regions.locate_end(end, now)).await
     }
 
-    /// The regions with the keys from `start` to before `end`, in order and without a gap; an empty `end` is after all
-    /// keys. The scheduler is asked only from where one is missing, and again where it knows none yet.
+    /// Finds the regions that cover the boundaries `[start, end)`, in order and without a gap. An empty `end` is
+    /// unbounded. Only regions that the cache lacks are requested from the scheduler.
     ///
     /// # Errors
     /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know the region of some keys.

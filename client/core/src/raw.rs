@@ -16,16 +16,21 @@ use crate::scan::{Page, Range, Source, next_part, pairs};
 use crate::sender::{Item, Sender};
 use crate::{Cluster, Pair};
 
-/// What a swap has found.
+/// The result of [`RawClient::compare_and_swap`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swapped {
-    /// The new value is there.
+    /// Whether the key had the expected value, and the new value was written.
     pub is_done: bool,
-    /// The value before.
+    /// The value that the store found; `None` if the key had none.
     pub previous: Option<Bytes>,
 }
 
-/// See the module. Clones share what they know of the cluster.
+/// Reads and writes keys without transactions. Clones share their connections and region cache.
+///
+/// Raw and transactional data are separate, even under the same key. A call on several keys is not atomic.
+///
+/// A write whose response is lost is sent again, so it may be applied twice, and the second time overwrite a concurrent
+/// write. Only [`compare_and_swap`](Self::compare_and_swap) is applied at most once.
 pub struct RawClient<C> {
     sender: Sender<C>,
 }
@@ -47,20 +52,20 @@ impl Item for Pair {
 }
 
 impl<C: Cluster> RawClient<C> {
-    /// A client that sends with `sender`.
+    /// Creates a client with the keyspace, timeout and region cache of `sender`.
     pub fn new(sender: Sender<C>) -> Self {
         Self { sender }
     }
 
-    /// Where it sends.
+    /// The sender that routes this client's requests.
     pub fn sender(&self) -> &Sender<C> {
         &self.sender
     }
 
-    /// The value of a key.
+    /// Reads the latest value of a key; `None` if it has none.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], [`Error::Refused`]. So are those of all commands here.
+    /// [`Error::TimedOut`] or [`Error::Refused`], as for all raw reads.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
         let key = key.into();
         let request = RawGetRequest { key: key.clone(), ..Default::default() };
@@ -69,7 +74,11 @@ impl<C: Cluster> RawClient<C> {
         Ok((!answer.not_found).then_some(answer.value))
     }
 
-    /// Writes a value.
+    /// Writes a value that never expires.
+    ///
+    /// # Errors
+    /// [`Error::Refused`], [`Error::TimedOut`] or [`Error::Undetermined`], as for all raw writes. After the last two,
+    /// the write may have been applied.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
         self.put_with_ttl(key, value, 0).await
     }
@@ -81,14 +90,14 @@ impl<C: Cluster> RawClient<C> {
         Error::refused(self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?.error)
     }
 
-    /// Removes a key, if it is there.
+    /// Deletes a key. It succeeds also if the key does not exist.
     pub async fn delete(&self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         let request = RawDeleteRequest { key: key.clone(), ..Default::default() };
         Error::refused(self.sender.ask_key(&key, &request, &mut self.sender.budget()).await?.error)
     }
 
-    /// The values of those keys that have one, in the order of keys.
+    /// Reads several keys, and returns the pairs that exist, in key order.
     pub async fn batch_get(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<Vec<Pair>> {
         let request = |keys: &[Bytes]| RawBatchGetRequest { keys: keys.to_vec(), ..Default::default() };
         let keys: BTreeSet<Bytes> = keys.into_iter().map(Into::into).collect();
@@ -102,7 +111,7 @@ impl<C: Cluster> RawClient<C> {
         Ok(pairs)
     }
 
-    /// Writes all pairs. Each region has its part or not: if this fails, some may be there.
+    /// Writes several pairs; the last value of a repeated key wins. After an error, some may have been written.
     pub async fn batch_put(&self, pairs: impl IntoIterator<Item = (impl Into<Bytes>, impl Into<Bytes>)>) -> Result<()> {
         let request = |pairs: &[Pair]| {
             let pair = |(key, value): &Pair| KvPair { key: key.clone(), value: value.clone(), ..Default::default() };
@@ -114,7 +123,7 @@ impl<C: Cluster> RawClient<C> {
         answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
     }
 
-    /// Removes all keys. If this fails, some may be gone.
+    /// Deletes several keys. After an error, some may have been deleted.
     pub async fn batch_delete(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<()> {
         let request = |keys: &[Bytes]| RawBatchDeleteRequest { keys: keys.to_vec(), ..Default::default() };
         let keys = keys.into_iter().map(Into::into).collect();
@@ -122,7 +131,8 @@ impl<C: Cluster> RawClient<C> {
         answers.into_iter().try_for_each(|(_, answer)| Error::refused(answer.error))
     }
 
-    /// Removes all keys of a range, region by region.
+    /// Deletes all keys of a range, region by region, with a new timeout for each. After an error, some may have been
+    /// deleted.
     pub async fn delete_range(&self, range: impl RangeBounds<Bytes>) -> Result<()> {
         let (mut rest, mut budget) = (Range::of(&range), self.sender.budget());
         while let Some(range) = rest.clone() {
@@ -137,10 +147,14 @@ impl<C: Cluster> RawClient<C> {
         Ok(())
     }
 
-    /// Writes `value` if the key has the value `expected` now; `None`: if it has none.
+    /// Atomically writes `value` if the key has the value `expected`, where `None` expects no value.
+    ///
+    /// A mismatch is not an error: check [`Swapped::is_done`].
     ///
     /// # Errors
-    /// Also [`Error::Undetermined`]: a try was not answered. There is no second one, as others may have put the expected value back meanwhile.
+    /// [`Error::Undetermined`] if the request got no response. It is not sent again, because another client may have
+    /// restored the expected value, and the swap would be applied twice. Also [`Error::TimedOut`] and
+    /// [`Error::Refused`].
     pub async fn compare_and_swap(
         &self,
         key: impl Into<Bytes>,
@@ -169,12 +183,14 @@ impl<C: Cluster> RawClient<C> {
         Ok(Swapped { is_done: answer.succeed, previous: (!answer.previous_not_exist).then_some(answer.previous_value) })
     }
 
-    /// All pairs of a range in the order of keys, fetched as they are taken. What is written meanwhile may be seen or not.
+    /// Streams the pairs of a range in key order. The scan may or may not see concurrent writes.
+    ///
+    /// Pages are fetched on demand, each with a new timeout, so it is cheap to stop early. An error ends the stream.
     pub fn scan<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
         pairs(RawPairs { client: self.clone(), key_only: false }, Range::of(&range), false)
     }
 
-    /// The same from the last key to the first.
+    /// Like [`scan`](Self::scan), in descending key order.
     pub fn scan_backwards<R: RangeBounds<Bytes>>(
         &self,
         range: R,
@@ -182,7 +198,7 @@ impl<C: Cluster> RawClient<C> {
         pairs(RawPairs { client: self.clone(), key_only: false }, Range::of(&range), true)
     }
 
-    /// The keys of a range in order, without their values.
+    /// Like [`scan`](Self::scan), without fetching the values.
     pub fn scan_keys<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Bytes>> + Send + use<C, R> {
         pairs(RawPairs { client: self.clone(), key_only: true }, Range::of(&range), false).map_ok(|(key, _)| key)
     }

@@ -1,7 +1,4 @@
-//! Which replica of a region a read goes to.
-//!
-//! Every choice reads the same: what was committed up to the reader's timestamp. They differ in who does the work, and how far the messages travel. Another
-//! replica than the leader gets one try; whatever is wrong with it, the leader is asked next, at once.
+//! Chooses the replica that serves a read.
 
 use proto::kvrpcpb::Context;
 use proto::metapb::Peer;
@@ -9,17 +6,21 @@ use proto::metapb::Peer;
 use crate::Cluster;
 use crate::regions::Region;
 
-/// See the module.
+/// The replica that serves the reads of a snapshot or transaction.
+///
+/// Set it with [`TxnClient::reading_from`](crate::TxnClient::reading_from). Every choice returns the same data for the
+/// same timestamp. A replica other than the leader gets one attempt; if that fails, the client asks the leader at once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Replica {
-    /// The leader, which asks nobody while it has a lease.
+    /// The leader, which contacts no other replica while it has a lease.
     #[default]
     Leader,
-    /// Any other one. It asks the leader how far the log goes, and takes the reading off it.
+    /// A random replica other than the leader. It gets a read index from the leader, and then reads its own data.
     Follower,
-    /// One that is [near](Cluster::is_near), which does the same unless it leads. Without one, the leader.
+    /// A [nearby](Cluster::is_near) replica, or the leader if there is none. A nearby leader is preferred.
     Nearest,
-    /// One that is near, or else any. It asks nobody, and so can answer only for a timestamp that lies back a few seconds.
+    /// A nearby replica, or else any. It does not contact the leader, so it can serve only a timestamp that is a few
+    /// seconds old: see [`TxnClient::snapshot_at`](crate::TxnClient::snapshot_at).
     Stale,
 }
 

@@ -1,12 +1,13 @@
-//! Commands find their regions.
+//! Routes requests to regions, and retries them.
 //!
 //! ```text
-//! key ──► region that is known, or the scheduler's ──► who leads it ──► answer
-//!              ▲                                          │
-//!              └── what the refusal says, and a pause ◄───┘
+//! key ──► region, cached or from the scheduler ──► its leader ──► response
+//!              ▲                                       │
+//!              └──── update the cache, back off ◄──────┘ region error
 //! ```
 //!
-//! A command about many keys goes to all their regions at a time, in parts. A part whose region has moved is taken apart again.
+//! A request with many keys is divided by region, and the parts are sent concurrently. A part whose region has changed
+//! is divided again.
 //!
 //! With a keyspace, each attempt adds the prefix to the request's keys and removes it from the response's.
 
@@ -52,7 +53,8 @@ impl Item for Bytes {
     }
 }
 
-/// See the module. Clones share what they know.
+/// Routes requests to the leaders of their regions, and retries them. Clones share the [`Cluster`] and the region
+/// cache.
 pub struct Sender<C> {
     cluster: Arc<C>,
     regions: Arc<RegionCache>,
@@ -70,7 +72,7 @@ impl<C> Clone for Sender<C> {
 }
 
 impl<C: Cluster> Sender<C> {
-    /// A sender that knows nothing yet, and gives each call so much time.
+    /// Creates a sender with an empty region cache. `patience` is the timeout of each call.
     pub fn new(cluster: Arc<C>, patience: Duration) -> Self {
         Self {
             cluster,
@@ -82,8 +84,7 @@ impl<C: Cluster> Sender<C> {
         }
     }
 
-    /// The same sender for the keyspace with this id (API V2), or with `None` for the data outside all keyspaces
-    /// (API V1). The two share the connection and the region cache.
+    /// Selects the keyspace with this id (API V2), or with `None` the data outside all keyspaces (API V1).
     pub fn in_keyspace(self, keyspace: Option<u32>) -> Self {
         Self { keyspace, ..self }
     }
@@ -113,27 +114,27 @@ impl<C: Cluster> Sender<C> {
         Self { is_for_flashback: true, ..self }
     }
 
-    /// The same sender with another time limit for each call.
+    /// Sets the timeout of each call.
     pub fn with_patience(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
 
-    /// The world outside.
+    /// The transport and clock that the sender uses.
     pub fn cluster(&self) -> &Arc<C> {
         &self.cluster
     }
 
-    /// What is known of regions.
+    /// The region cache.
     pub fn regions(&self) -> &RegionCache {
         &self.regions
     }
 
-    /// The time for a call that begins now.
+    /// Creates the budget of a call that begins now.
     pub fn budget(&self) -> Budget {
         Budget::new(&*self.cluster, self.patience)
     }
 
-    /// A timestamp, as soon as the scheduler gives one.
+    /// Gets a timestamp from the scheduler, retrying within `budget`.
     ///
     /// # Errors
     /// [`Error::TimedOut`].
@@ -151,10 +152,11 @@ impl<C: Cluster> Sender<C> {
         self.ask(&R::layout(self.keyspace).place(key), call, budget).await
     }
 
-    /// Sends a command to the region of one key until it is answered. The key is a [place](Layout::place).
+    /// Sends a request to the region of `key`, and retries until it gets a response without a region error. The key is
+    /// in the [encoding of region boundaries](Layout::place).
     ///
     /// # Errors
-    /// [`Error::TimedOut`], or what no other try would change.
+    /// [`Error::TimedOut`], or [`Error::Refused`] or [`Error::Undetermined`] for a failure that must not be retried.
     pub async fn ask<R: Call>(&self, key: &[u8], call: &R, budget: &mut Budget) -> Result<R::Answer> {
         loop {
             let region = self.region_of(key, budget).await?;
@@ -164,10 +166,13 @@ impl<C: Cluster> Sender<C> {
         }
     }
 
-    /// Sends a command to a region once. `None` if it came to the wrong place or got lost: then more is known by now, and has been waited for.
+    /// Sends a request to a region once.
+    ///
+    /// `None` means that the caller must look the region up again and retry. The cache has then been updated, and the
+    /// backoff has passed.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], or what no other try would change.
+    /// Those of [`ask`](Self::ask).
     pub async fn attempt<R: Call>(
         &self,
         region: &Arc<Region>,
@@ -220,11 +225,13 @@ impl<C: Cluster> Sender<C> {
         self.attempt_with(region, send, budget).await
     }
 
-    /// Like [`ask`](Self::ask), for a request that is no [`Call`]. `send` sends it once to a store, with the given
-    /// context, and returns the region error beside the response. It also adds and removes a keyspace's prefix.
+    /// Like [`ask`](Self::ask), for a request that does not implement [`Call`].
+    ///
+    /// `send` sends it once to a store, with the given context, and returns the region error beside the response. It
+    /// must also add and remove a keyspace's prefix.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], or what no other try would change.
+    /// Those of [`ask`](Self::ask).
     pub async fn ask_with<T, F>(&self, key: &[u8], send: impl Fn(u64, Context) -> F, budget: &mut Budget) -> Result<T>
     where
         F: Future<Output = Sent<T>>,

@@ -1,16 +1,10 @@
-//! Reading whole ranges, as backups and exports do: region by region, in pages whose size is bounded in bytes.
+//! Reads of whole ranges, for backups and exports: region by region, in pages of bounded size.
 //!
-//! Each stream is owned by its reader. Invariants:
+//! Start one with [`RawClient::scan_pages`](crate::RawClient::scan_pages) or
+//! [`Snapshot::scan_pages`](crate::Snapshot::scan_pages). Each stream is owned by its reader. Invariants:
 //!
 //! - The cursor moves only past keys that a store has reported on, so a split or a retry skips and repeats no key.
 //! - A scan of API V1 passes the regions of keyspaces without a request. They hold no V1 data.
-//!
-//! | file | responsibility |
-//! |---|---|
-//! | `wire.rs` | the fields that this project adds to `KvScan` and `RawScan` |
-//! | `raw.rs` | raw pairs with their TTLs |
-//!
-//! The transactional half is in `txn/pages.rs` and `txn/load.rs`.
 
 mod raw;
 mod wire;
@@ -38,7 +32,7 @@ const FIRST_LIMIT: usize = 16;
 /// The highest pair limit.
 const MAX_LIMIT: usize = 8192;
 
-/// The user keys from `start` to before `end`. An empty `end` is unbounded, so the default contains all keys.
+/// The user keys in `[start, end)`. An empty `end` is unbounded, so the default contains all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyRange {
     /// The inclusive lower bound.

@@ -36,8 +36,8 @@ pub struct RawEntry {
     pub value: Bytes,
     /// The seconds that were left when the pair was read; 0 if it never expires.
     pub ttl: u64,
-    /// The expiry time in Unix seconds; 0 for never. For a released store it is computed from `ttl` and the scheduler's
-    /// clock, and may differ by a second or two between scans.
+    /// The expiry time in Unix seconds; 0 for never. For an older store, which does not report it, it is computed from
+    /// `ttl` and the scheduler's clock, and may differ by a second or two between scans.
     pub expires_at: u64,
 }
 
@@ -73,7 +73,7 @@ impl<C: Cluster> RawClient<C> {
     /// Like [`batch_put`](Self::batch_put), with a TTL in seconds for each pair; 0 never expires.
     ///
     /// # Errors
-    /// [`Error::TimedOut`], [`Error::Refused`]. Some pairs may be written then, and the call can be repeated.
+    /// Those of [`put`](Self::put). Some pairs may have been written, and the call can be repeated.
     pub async fn batch_put_with_ttl(&self, entries: impl IntoIterator<Item = (Bytes, Bytes, u64)>) -> Result<()> {
         let request = |part: &[(Bytes, (Bytes, u64))]| {
             let (pairs, ttls) = part
@@ -97,7 +97,7 @@ impl<C: Cluster> RawClient<C> {
         pin!(self.scan_keys(range)).try_next().await
     }
 
-    /// Cuts a range at the region boundaries, for parallel scans. The parts are in order and cover all of it.
+    /// Divides a range at the region boundaries, for parallel scans. The parts are in order and cover all of it.
     ///
     /// # Errors
     /// [`Error::TimedOut`] while the scheduler does not know a region.

@@ -1,21 +1,22 @@
-//! Everything that is committed in a range of keys, in the order of the commits, wherever its regions are.
+//! Change feeds: the committed changes of a key range, in commit order across all its regions.
 //!
-//! The range consists of *parts*. Each is subscribed to at one region, or waits for that. When a region was split, has moved, or its store is gone, the part waits again, and
-//! goes on from where it was resolved.
+//! The range consists of *parts*. Each has a subscription at one region, or waits for one. When the region splits, its
+//! leader moves or its store fails, the part subscribes again from its resolved timestamp.
 //!
 //! ```text
-//! part ──► region that has its first key ──► subscription ──► changes ──┐
-//!   ▲       (the rest becomes a part)              │                    ├──► in order of the commit, up to the
-//!   └────────────── its end, and why ◄─────────────┘   other parts ─────┘    smallest resolved timestamp
+//! part ──► region of its first key ──► subscription ──► changes ──┐
+//!  ▲      (the rest is a new part)          │                     ├──► in commit order, up to the
+//!  └──────────────── error ◄────────────────┘    other parts ─────┘    least resolved timestamp
 //! ```
 //!
 //! Invariants:
 //!
-//! - The parts cover the range, and no key is in two of them. So no change is missing.
-//! - A part is resolved up to where all of its changes are here. After a new subscription some come again; a change has its place by key and commit timestamp, so it is there once.
-//! - What was given out is resolved everywhere. So nothing comes later that would belong before it.
+//! - The parts cover the range without overlap, so no change is missed.
+//! - A part has received all its changes up to its resolved timestamp. A new subscription may repeat later ones, which
+//!   are deduplicated by commit timestamp and key.
+//! - A change is delivered only once every part is resolved to its timestamp, so no earlier change can follow.
 //!
-//! This file has no socket and no clock. The crate `client` drives it, and a test can do the same.
+//! [`Feed`] does no I/O. Its driver, the crate `client` or a test, owns it and carries its messages.
 
 mod matcher;
 mod recovery;
@@ -37,42 +38,43 @@ use crate::layout::Layout;
 use crate::regions::Region;
 use crate::scan::{Range, first_end};
 
-/// A key that was written, or removed.
+/// A committed write or deletion of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The key.
+    /// The key, without a keyspace's prefix.
     pub key: Bytes,
-    /// What it has now; `None` if it was removed.
+    /// The new value; `None` if the key was deleted.
     pub value: Option<Bytes>,
-    /// What it had before, if that was asked for. An empty value does not show.
+    /// The previous value, if the feed requested old values. `None` also if that value was absent or empty.
     pub old_value: Option<Bytes>,
-    /// When the transaction began.
+    /// The start timestamp of the transaction.
     pub start_ts: u64,
-    /// When it was committed.
+    /// The commit timestamp of the transaction.
     pub commit_ts: u64,
 }
 
-/// What has happened in a range.
+/// One batch of a change feed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// In the order of the commits. A transaction is always whole.
+    /// The changes, ordered by commit timestamp and then by key. A transaction never spans two batches.
     pub changes: Vec<Change>,
-    /// These are all changes up to here. It only grows.
+    /// All changes up to this timestamp have now been delivered. It increases with each batch, and is the checkpoint
+    /// from which to resume.
     pub resolved_ts: u64,
 }
 
-/// The end of a subscription. Its part waits for another one.
+/// A subscription that has ended. Its part waits for a new one.
 #[derive(Debug)]
 pub struct Lost {
     /// The first key of the part.
     pub start: Bytes,
-    /// The region it was.
+    /// The region of the subscription.
     pub region: Arc<Region>,
-    /// Whom it was asked of.
+    /// The id of the store that served it.
     pub store: u64,
-    /// Why.
+    /// The cause, as a region error.
     pub error: errorpb::Error,
-    /// No other subscription would do better.
+    /// Whether a new subscription would fail too, so that the feed must end.
     pub is_final: bool,
 }
 
@@ -91,7 +93,9 @@ struct Part {
     subscription: Option<Subscription>,
 }
 
-/// See the module. Keys are encoded like the bounds of regions.
+/// The state of a change feed: its parts, their subscriptions, and the changes that are not yet resolved.
+///
+/// A part is identified by its first key, in the encoding of region boundaries.
 #[derive(Debug)]
 pub struct Feed {
     cluster_id: u64,
@@ -99,10 +103,10 @@ pub struct Feed {
     old_values: bool,
     /// By their first keys.
     parts: BTreeMap<Bytes, Part>,
-    /// The parts of the subscriptions. No two subscriptions ever have the same id, so nothing that comes late is taken for something else.
+    /// The part of each subscription. Ids are never reused, so a late message cannot match a newer subscription.
     requests: BTreeMap<u64, Bytes>,
     last_request: u64,
-    /// What has come and is not resolved everywhere.
+    /// The changes that not every part is resolved to yet.
     changes: BTreeMap<(u64, Bytes), Change>,
     resolved: u64,
     /// The feed delivers the commits after this timestamp.
@@ -110,19 +114,19 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// A feed of the keys from `start` to before `end` (all if that is empty), of what was committed later than `since`.
+    /// Creates a feed of the commits after `since` between the boundaries `[start, end)`. An empty `end` is unbounded.
     pub fn new(cluster_id: u64, (start, end): (Bytes, Bytes), since: u64, old_values: bool) -> Self {
         let parts = BTreeMap::from([(start, Part { end, resolved: since, subscription: None })]);
         let ((requests, changes), layout) = (Default::default(), Layout::transactional(None));
         Self { cluster_id, layout, old_values, parts, requests, last_request: 0, changes, resolved: since, since }
     }
 
-    /// The same for a range of users' keys. `None` if there can be no keys in it.
+    /// Like [`new`](Self::new), for a range of user keys. Returns `None` if the range is empty.
     pub fn of_range(cluster_id: u64, range: &impl RangeBounds<Bytes>, since: u64, old_values: bool) -> Option<Self> {
         Self::in_keyspace(None, cluster_id, range, since, old_values)
     }
 
-    /// The same in the keyspace with this id, or with `None` outside all keyspaces. Changes have no prefix.
+    /// Like [`of_range`](Self::of_range), in the keyspace with this id, or with `None` outside all keyspaces.
     pub fn in_keyspace(
         keyspace: Option<u32>,
         cluster_id: u64,
@@ -135,13 +139,16 @@ impl Feed {
         Some(Self { layout, ..Self::new(cluster_id, (start, end), since, old_values) })
     }
 
-    /// The first keys of the parts that wait.
+    /// The first keys of the parts that have no subscription.
     pub fn waiting(&self) -> impl Iterator<Item = &Bytes> {
         self.parts.iter().filter(|(_, part)| part.subscription.is_none()).map(|(start, _)| start)
     }
 
-    /// Subscribes to the part that begins at `start` in its region, which has that key. Returns the store and what to ask it for. What is behind the region waits.
-    /// `None` if the part does not wait, or the region must be looked up again: it has no peers, or predates the keyspace.
+    /// Subscribes the part that begins at `start` to `region`, which contains that key. Returns a store id and the
+    /// request to send there. The keys after the region become a new part.
+    ///
+    /// Returns `None` if the part is not waiting, or if the region must be looked up again: it has no peers, or
+    /// predates the keyspace.
     pub fn subscribe(&mut self, start: &Bytes, region: Arc<Region>) -> Option<(u64, ChangeDataRequest)> {
         if self.layout.keyspace().is_some() && !self.layout.owns(region.meta()) {
             return None;
@@ -173,7 +180,7 @@ impl Feed {
         Some((store, request))
     }
 
-    /// Takes in what a store has sent. Returns the subscriptions that have ended.
+    /// Processes a store's message, and returns the subscriptions that it ends.
     pub fn take(&mut self, message: ChangeDataEvent) -> Vec<Lost> {
         let mut lost = Vec::new();
         for event in message.events {
@@ -236,14 +243,14 @@ impl Feed {
         Some(Lost { start, region, store, error, is_final })
     }
 
-    /// The connection to a store is gone, and with it all subscriptions there.
+    /// Ends and returns all subscriptions at a store whose connection has failed.
     pub fn store_lost(&mut self, store: u64) -> Vec<Lost> {
         let there = self.parts.values().filter_map(|part| part.subscription.as_ref());
         let there: Vec<u64> = there.filter(|its| its.store == store).map(|its| its.request_id).collect();
         there.into_iter().filter_map(|id| self.end(id, errorpb::Error::default(), false)).collect()
     }
 
-    /// What is resolved everywhere since the last call; `None` if nothing is.
+    /// Removes and returns the next batch; `None` if the resolved timestamp has not advanced since the last one.
     pub fn next_changes(&mut self) -> Option<Changes> {
         let resolved_ts = self.parts.values().map(|part| part.resolved).min()?;
         if resolved_ts <= self.resolved {
@@ -265,7 +272,8 @@ impl Feed {
         locks
     }
 
-    /// A key of the oldest transaction that is not decided, if it began before `ts`. Its client may be gone; then somebody has to clean up behind it, or nothing gets resolved.
+    /// A locked key of the oldest undecided transaction, if that began before `ts`. The feed cannot advance until the
+    /// lock is resolved.
     pub fn held_up_by(&self, ts: u64) -> Option<Bytes> {
         let subscriptions = self.parts.values().filter_map(|part| part.subscription.as_ref());
         let oldest = subscriptions.filter_map(|subscription| subscription.matcher.oldest()).min()?;
@@ -273,7 +281,7 @@ impl Feed {
     }
 }
 
-/// The same error in the words of other requests, and whether it ends the whole feed.
+/// Converts a feed's error to a region error, and returns whether it ends the whole feed.
 fn region_error(error: cdcpb::Error) -> (errorpb::Error, bool) {
     let mut region = errorpb::Error::default();
     if let Some(compatibility) = error.compatibility {

@@ -39,8 +39,9 @@ use crate::scan::Range;
 const RECORD_TTL: Duration = Duration::from_secs(24 * 3600);
 
 impl<C: SafePoints> Maintenance<C> {
-    /// Returns a range to what it was at `version`, and returns the timestamp from which that holds. Transactions
-    /// with locks in the range are resolved first, and rolled back if they are still running.
+    /// Reverts a range to its state at the timestamp `version`, and returns the commit timestamp of that change.
+    ///
+    /// Transactions with locks in the range are resolved first, and rolled back if they are still running.
     ///
     /// # Errors
     /// [`Error::Refused`] if the version is too old or in the future, or another flashback is incomplete. After

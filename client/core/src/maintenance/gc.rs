@@ -20,7 +20,7 @@ const COLLECTOR: &str = "tinykv_gc";
 /// If resolving locks takes longer, services can register below the target again, and the scheduler stops at them.
 const COLLECTOR_TTL: Duration = Duration::from_secs(3600);
 
-/// The scheduler's safe points.
+/// Access to the scheduler's GC safe points, which garbage collection and flashback need in addition to [`Cluster`].
 pub trait SafePoints: Cluster {
     /// The safe point of API V1 data, and the service safe points. `gc_safe_point` is the one that stores sweep to.
     /// `txn_safe_point` is higher while an application has asked for more, and those locks are not resolved yet.
@@ -73,7 +73,7 @@ async fn unsupported<T>(keyspace: u32) -> Result<T, Unreachable> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Collection {
-    /// The safe point now.
+    /// The safe point after the call.
     pub safe_point: u64,
     /// The number of locks that were resolved.
     pub locks: usize,

@@ -56,7 +56,7 @@ impl KeyspaceRotation {
         started
     }
 
-    /// The collection in `keyspace` has ended, with or without success.
+    /// Records that the collection in `keyspace` has ended, with or without success.
     pub fn finish(&mut self, keyspace: u32) {
         self.in_flight.remove(&keyspace);
     }

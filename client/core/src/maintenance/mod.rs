@@ -1,14 +1,7 @@
 //! Maintenance of transactional data: lock resolution, the GC safe point, range deletion and flashback.
 //!
-//! Stores, `tinykv-ctl` and the simulator all run this code, on the lock resolver of ordinary transactions.
-//!
-//! | file | what it decides |
-//! |---|---|
-//! | `walk.rs` | which region gets the next request of a range |
-//! | `locks.rs` | which locks there are, and how all of them are resolved |
-//! | `gc.rs` | how far the safe point moves, and how a service holds it back |
-//! | `gc_rotation.rs` | which keyspaces a GC round visits |
-//! | `flashback.rs` | how a range returns to an earlier version |
+//! [`Maintenance`] has the operations. Stores, `tinykv-ctl` and the simulator all run this code, which shares its lock
+//! resolver with ordinary transactions.
 
 mod flashback;
 mod gc;
@@ -28,8 +21,10 @@ use crate::error::{Error, Result};
 use crate::scan::Range;
 use crate::{Cluster, Sender};
 
-/// See the module. The sender's time limit applies to each step, not to a whole call. Every call covers the sender's
-/// keyspace alone, or without one the data outside all keyspaces.
+/// Lock resolution, garbage collection, range deletion and flashback for transactional data.
+///
+/// The timeout applies to each step, not to a whole call. Every call covers the client's keyspace alone, or without one
+/// the data outside all keyspaces.
 pub struct Maintenance<C> {
     sender: Sender<C>,
 }
@@ -41,15 +36,15 @@ impl<C> Clone for Maintenance<C> {
 }
 
 impl<C: Cluster> Maintenance<C> {
-    /// Maintenance that sends with `sender`.
+    /// Creates a handle with the keyspace, timeout and region cache of `sender`.
     pub fn new(sender: Sender<C>) -> Self {
         Self { sender }
     }
 
-    /// Deletes every version and lock in a range at once, whoever is reading it.
+    /// Deletes every version and lock in a range at once, regardless of readers.
     ///
-    /// The range must not be written after the safe point, nor ever again: a secondary lock elsewhere may still need a
-    /// commit record in it, and a delayed request may delete it once more.
+    /// The range must not have been written since the safe point, and must never be written again: a secondary lock
+    /// elsewhere may still need a commit record in it, and a delayed request may delete it once more.
     ///
     /// # Errors
     /// [`Error::TimedOut`], [`Error::Refused`]. Part of the range may be deleted then.

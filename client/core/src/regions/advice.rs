@@ -1,4 +1,4 @@
-//! What a store's refusal says about where regions are, and what to do next.
+//! Updates the region cache from a region error, and decides whether to retry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,19 +10,19 @@ use super::{Region, RegionCache};
 use crate::budget::Reason;
 use crate::error::Error;
 
-/// What to do after a refusal.
+/// The next step after a region error.
 #[derive(Debug)]
 pub enum Advice {
-    /// Somebody has said where to go: there, at once.
+    /// Retry without a delay: the error named the leader or the current regions.
     AtOnce,
-    /// Wait a little for this, then try again.
+    /// Back off for this reason, and then retry.
     Wait(Reason),
-    /// Nobody will carry this out.
+    /// Fail the call with this error.
     GiveUp(Error),
 }
 
 impl RegionCache {
-    /// Learns from the refusal of a request that `store` got for `region`.
+    /// Updates the cache from the error with which `store` rejected a request for `region`, and returns the next step.
     pub fn refused(
         &self,
         region: &Arc<Region>,

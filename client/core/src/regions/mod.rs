@@ -1,9 +1,9 @@
-//! What a client knows of regions: where each key is, and who leads there.
+//! The region cache, which maps keys to regions and their presumed leaders.
 //!
-//! Reading takes no lock. All regions stand in an index that never changes; who learns something puts another one in its place, which shares
-//! nearly all of its parts. What changes often (who leads, how long a region is believed) is in atomics of the region itself.
+//! Lookups take no lock. The index is immutable: an update replaces it with a copy that shares most of its memory. What
+//! changes often, the leader and the expiry time, is kept in atomics of each [`Region`].
 //!
-//! The knowledge is a guess. It may be old at any time, and the store that is asked for nothing says so (`advice.rs`).
+//! Any entry may be stale. A store then returns a region error, and [`RegionCache::refused`] corrects the cache.
 
 mod advice;
 mod index;
@@ -26,13 +26,13 @@ use self::index::Index;
 use self::region::Failures;
 use crate::Located;
 
-/// A region that nobody uses is forgotten after so long, and up to a tenth more, so that not all are loaded at once again.
+/// An unused region expires after this time, plus up to a tenth, so that regions are not all reloaded at once.
 const LIFE: Duration = Duration::from_secs(600);
 
-/// So long after the scheduler or a store was asked in vain nobody asks it for what can be had in another way.
+/// How long the client avoids a scheduler or store that has not responded, where it has an alternative.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// See the module. Shared by all tasks of a client.
+/// The regions that a client knows, shared by all its tasks. Keys are in the encoding of region boundaries.
 #[derive(Default)]
 pub struct RegionCache {
     index: ArcSwap<Index>,
@@ -45,17 +45,17 @@ pub struct RegionCache {
 }
 
 impl RegionCache {
-    /// The region of a key (encoded like the bounds of regions), if it is known well enough to be asked.
+    /// The cached region of a key; `None` if it must be requested from the scheduler.
     pub fn locate(&self, key: &[u8], now: Duration) -> Option<Arc<Region>> {
         self.usable(self.index.load().find(key)?, now)
     }
 
-    /// The region of the keys right in front of `end`, for reading backwards. An empty `end` means all keys.
+    /// Like [`locate`](Self::locate), for the keys just before `end`. An empty `end` selects the last region.
     pub fn locate_end(&self, end: &[u8], now: Duration) -> Option<Arc<Region>> {
         self.usable(self.index.load().find_end(end)?, now)
     }
 
-    /// The region with an id, if it is known well enough to be asked.
+    /// Like [`locate`](Self::locate), by region id.
     pub fn locate_id(&self, id: u64, now: Duration) -> Option<Arc<Region>> {
         self.usable(self.index.load().find_id(id)?, now)
     }
@@ -74,13 +74,15 @@ impl RegionCache {
         is_silent
     }
 
-    /// Whether the scheduler has answered when it was asked for regions.
+    /// Records whether the scheduler responded to a lookup. After a failure, the cache returns even invalidated regions
+    /// for ten seconds.
     pub fn scheduler_answers(&self, answers: bool, now: Duration) {
         let until = if answers { Duration::ZERO } else { now + SILENCE };
         self.silent_until.store(until.as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// Takes in what the scheduler says. `random` spreads when regions are forgotten.
+    /// Inserts regions, except those that overlap a valid entry with a newer epoch. `random` adds jitter to their
+    /// expiry times.
     pub fn learn(&self, located: impl IntoIterator<Item = Located>, now: Duration, random: u64) {
         let mut stores = self.stores();
         let mut index = Index::clone(&self.index.load());
@@ -98,17 +100,18 @@ impl RegionCache {
         self.index.store(Arc::new(index));
     }
 
-    /// A region is not as it was thought to be. It stays as a guess.
+    /// Invalidates a region. It remains as a fallback for when the scheduler is unreachable.
     pub fn forget(&self, region: &Region) {
         region.disbelieve();
     }
 
-    /// A region has answered a command.
+    /// Marks a region as valid, because it has served a request.
     pub fn confirm(&self, region: &Region, now: Duration) {
         region.confirm(now, LIFE);
     }
 
-    /// A store does not answer. All regions that it leads as far as is known are looked up again when they are needed next; this one is tried elsewhere.
+    /// Records that a store did not respond. `region` moves on to its next peer, and the other regions that the store
+    /// leads are looked up again on their next use.
     pub fn store_failed(&self, region: &Region, store: u64, now: Duration) {
         if let Some(failures) = self.stores().get(&store) {
             failures.avoided_until.store((now + SILENCE).as_millis() as u64, Ordering::Relaxed);
@@ -121,12 +124,12 @@ impl RegionCache {
         }
     }
 
-    /// How many regions are known.
+    /// The number of cached regions, including invalidated ones.
     pub fn len(&self) -> usize {
         self.index.load().len()
     }
 
-    /// Whether none is.
+    /// Whether the cache holds no region.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

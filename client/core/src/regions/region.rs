@@ -17,7 +17,7 @@ pub(super) struct Failures {
     pub(super) avoided_until: AtomicU64,
 }
 
-/// Range, epoch and peers never change; a region that has moved is another one.
+/// A cached region and its presumed leader. The range, epoch and peers are immutable: a change creates a new entry.
 #[derive(Debug)]
 #[repr(C)] // what every lookup reads comes first, beside the counters of the `Arc`
 pub struct Region {
@@ -59,27 +59,27 @@ impl Region {
         region
     }
 
-    /// Range, epoch and peers.
+    /// The region's range, epoch and peers.
     pub fn meta(&self) -> &metapb::Region {
         &self.meta
     }
 
-    /// Its id.
+    /// The region's id.
     pub fn id(&self) -> u64 {
         self.meta.id
     }
 
-    /// The first key behind it; empty if there is none.
+    /// The exclusive end of the region's range; empty if it is unbounded.
     pub fn end(&self) -> &Bytes {
         &self.meta.end_key
     }
 
-    /// Whether a key is in it.
+    /// Whether the region contains a key, which is in the encoding of region boundaries.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.meta.start_key <= key && (self.meta.end_key.is_empty() || key < &self.meta.end_key[..])
     }
 
-    /// The peer to ask, if the region has any.
+    /// The presumed leader; `None` only if the region has no peers.
     pub fn leader(&self) -> Option<Peer> {
         self.meta.peers.get(self.leader.load(Ordering::Relaxed)).copied()
     }

@@ -38,7 +38,11 @@ enum Prewritten {
 }
 
 impl<C: Cluster> Transaction<C> {
-    /// Makes all writes take effect, or none. Returns the commit timestamp.
+    /// Commits all writes atomically, and returns the commit timestamp. A transaction that has neither written nor
+    /// locked a key returns its start timestamp.
+    ///
+    /// The call returns once the outcome is durable, and releases the remaining locks in the background. If its future
+    /// is dropped before that, the outcome is unknown.
     ///
     /// # Errors
     /// After [`Error::Undetermined`] the transaction may or may not be committed. After any other error, such as

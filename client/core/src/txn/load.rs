@@ -33,7 +33,8 @@ impl Item for Mutation {
 }
 
 impl<C: Cluster> TxnClient<C> {
-    /// Writes each value, or deletes the key for `None`, whatever it holds. The last write of a key wins.
+    /// Bulk-loads data: writes each value, or deletes the key for `None`, unconditionally. The last write of a key
+    /// wins.
     ///
     /// The call is not atomic: it commits one transaction for each region and 512 KiB, all concurrently.
     ///

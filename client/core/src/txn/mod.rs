@@ -1,21 +1,11 @@
-//! Transactions as TiKV has them: Percolator's two phases with async commit and one-phase commit, optimistic or with pessimistic locks.
+//! TiKV's transactions: Percolator's two-phase commit, with optimistic or pessimistic locking.
 //!
 //! ```text
-//! begin ─► read as of the start ─► write into memory ─► prewrite: locks with the new values ─► commit the primary key ─► the others, meanwhile
+//! begin ─► read a snapshot, buffer writes ─► prewrite all keys ─► commit the primary key ─► commit the others
 //! ```
 //!
-//! With async commit the transaction is committed as soon as all its keys are locked; with one-phase commit the stores lock nothing at all.
-//!
-//! | file | what it decides |
-//! |---|---|
-//! | `snapshot.rs` | what a reader sees, and how it gets past locks |
-//! | `pages.rs` | how a snapshot reads a whole range |
-//! | `load.rs` | how many pairs are written without one large transaction |
-//! | `transaction.rs` | what each call of a transaction does |
-//! | `buffer.rs` | what a transaction has written, and which keys must be new |
-//! | `pessimistic.rs` | its pessimistic locks, and its primary key |
-//! | `commit.rs` | how it takes effect |
-//! | `locks.rs` | what has become of a transaction whose lock is in the way |
+//! With async commit, the transaction is committed as soon as all its keys are prewritten. With one-phase commit, a
+//! single request commits it and leaves no locks. [`TxnClient`] is the entry point.
 
 mod abandoned;
 mod buffer;
@@ -41,26 +31,30 @@ use crate::{Cluster, Replica};
 pub use snapshot::Snapshot;
 pub use transaction::Transaction;
 
-/// What is done in a transaction.
+/// The future that the closure of [`TxnClient::transact`] returns. It may borrow the transaction.
 pub type Work<'t, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 't>>;
 
-/// How a transaction works.
+/// The locking and commit protocol of a transaction. Start from [`Mode::OPTIMISTIC`] or [`Mode::PESSIMISTIC`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mode {
-    /// Keys that are written are locked at once, and what is read with a lock stays as it is.
+    /// Whether each write and [`lock`](Transaction::lock) locks its keys at once, instead of during the commit.
     pub is_pessimistic: bool,
-    /// It may be committed in fewer steps where the stores can.
+    /// Whether one-phase commit and async commit are allowed. They save a round trip for a transaction with at most 256
+    /// keys and 4 KiB of keys.
     pub may_promise: bool,
 }
 
 impl Mode {
-    /// Conflicts show when the transaction is committed.
+    /// Detects conflicts at the commit, which then fails with [`Error::Conflict`]. Best when conflicts are rare.
     pub const OPTIMISTIC: Self = Self { is_pessimistic: false, may_promise: true };
-    /// Others wait.
+    /// Locks keys as the transaction runs, so that conflicting writers wait. Best for contended keys.
     pub const PESSIMISTIC: Self = Self { is_pessimistic: true, may_promise: true };
 }
 
-/// A client of transactions. Clones share what they know of the cluster.
+/// Starts transactions and snapshots. Clones share their connections and region cache.
+///
+/// Use [`transact`](Self::transact) for a transaction with retries, [`begin`](Self::begin) to retry yourself, and
+/// [`snapshot`](Self::snapshot) for reads alone.
 pub struct TxnClient<C> {
     sender: Sender<C>,
 }
@@ -72,43 +66,47 @@ impl<C> Clone for TxnClient<C> {
 }
 
 impl<C: Cluster> TxnClient<C> {
-    /// A client that sends with `sender`.
+    /// Creates a client with the keyspace, timeout and region cache of `sender`.
     pub fn new(sender: Sender<C>) -> Self {
         Self { sender }
     }
 
-    /// The same client, whose snapshots and transactions read from other replicas. Locks and writes are the leader's business.
+    /// Selects the replica from which snapshots and transactions read. Locks and writes always go to the leader.
     pub fn reading_from(self, replica: Replica) -> Self {
         Self { sender: self.sender.reading_from(replica) }
     }
 
-    /// Begins a transaction.
+    /// Begins a transaction at a new timestamp. End it with [`Transaction::commit`] or [`Transaction::rollback`].
     ///
     /// # Errors
-    /// [`Error::TimedOut`] while the scheduler gives no timestamp.
+    /// [`Error::TimedOut`] if the scheduler stays unavailable.
     pub async fn begin(&self, mode: Mode) -> Result<Transaction<C>> {
         Ok(Transaction::new(self.snapshot().await?, mode))
     }
 
-    /// Everything as it is now.
+    /// Takes a snapshot at a new timestamp. It sees every transaction that was committed before the call.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] while the scheduler gives no timestamp.
+    /// [`Error::TimedOut`] if the scheduler stays unavailable.
     pub async fn snapshot(&self) -> Result<Snapshot<C>> {
         let ts = self.sender.timestamp(&mut self.sender.budget()).await?;
         Ok(self.snapshot_at(ts))
     }
 
-    /// Everything as it was at a timestamp.
+    /// Returns the snapshot at a past timestamp, without a request. Its reads fail once GC has passed `ts`.
     pub fn snapshot_at(&self, ts: u64) -> Snapshot<C> {
         Snapshot::new(self.sender.clone(), ts)
     }
 
-    /// Carries `work` out in a transaction and commits it; again from the beginning, after a pause, when others were faster. `work` is written
-    /// `|txn| Box::pin(async move { … })`.
+    /// Runs `work` in a transaction, commits it, and returns the value of `work`.
+    ///
+    /// Write the closure as `|txn| Box::pin(async move { … })`. If it fails, the transaction is rolled back. After a
+    /// [retryable](Error::is_retryable) error of the closure or the commit, the client backs off and runs the closure
+    /// in a new transaction, so it should have no other side effects.
     ///
     /// # Errors
-    /// What `work` returns, unless it is of the kind that goes away, or its time is over.
+    /// The first error that is not retryable, or [`Error::TimedOut`] if the retries outlast the client's timeout.
+    /// Nothing is committed, unless the error is [`Error::Undetermined`].
     pub async fn transact<T>(
         &self,
         mode: Mode,

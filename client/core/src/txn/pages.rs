@@ -48,7 +48,7 @@ impl<C: Cluster> TxnClient<C> {
         pin!(self.snapshot().await?.scan_keys(range)).try_next().await
     }
 
-    /// Cuts a range at the region boundaries, for parallel scans. The parts are in order and cover all of it.
+    /// Divides a range at the region boundaries, for parallel scans. The parts are in order and cover all of it.
     ///
     /// # Errors
     /// [`Error::TimedOut`](crate::Error::TimedOut) while the scheduler does not know a region.

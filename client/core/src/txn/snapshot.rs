@@ -1,7 +1,8 @@
-//! Everything as it was at one timestamp.
+//! Reads at one timestamp.
 //!
-//! A lock may belong to a transaction that is committed before that timestamp, so a reader that comes upon one finds out. It tells the stores what it has
-//! found: then they go past the lock, or give the value that stands in it, and nobody has to wait until the lock is gone.
+//! A lock may belong to a transaction that commits before that timestamp, so the reader checks the transaction's
+//! status. Its next request tells the store to skip the lock or to read the value in it, so the read need not wait
+//! until the lock is resolved.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -29,7 +30,10 @@ struct Passed {
     through: Vec<u64>,
 }
 
-/// See the module. Clones share what they know.
+/// A consistent, read-only view of the transactional data at one timestamp. It is cheap to clone.
+///
+/// A snapshot takes no locks and needs no cleanup. It does not hold back garbage collection, so its reads fail once the
+/// GC safe point has passed its timestamp.
 pub struct Snapshot<C> {
     sender: Sender<C>,
     ts: u64,
@@ -49,7 +53,7 @@ impl<C: Cluster> Snapshot<C> {
         Self { sender, ts, passed: Arc::default(), key_only: false }
     }
 
-    /// The timestamp.
+    /// The timestamp at which the snapshot reads.
     pub fn ts(&self) -> u64 {
         self.ts
     }
@@ -69,10 +73,10 @@ impl<C: Cluster> Snapshot<C> {
         Some(Context { resolved_locks: past, committed_locks: through, replica_read: true, ..Default::default() })
     }
 
-    /// The value of a key.
+    /// Reads the value of a key; `None` if it has none.
     ///
     /// # Errors
-    /// [`Error::TimedOut`]; [`Error::Refused`] if what was replaced since may be gone already.
+    /// [`Error::TimedOut`], or [`Error::Refused`], for example if the timestamp is below the GC safe point.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
         self.get_within(&key.into(), &mut self.sender.budget()).await
     }
@@ -89,10 +93,10 @@ impl<C: Cluster> Snapshot<C> {
         }
     }
 
-    /// The values of those keys that have one.
+    /// Reads several keys, and returns the pairs that exist.
     ///
     /// # Errors
-    /// As [`get`](Self::get).
+    /// Those of [`get`](Self::get).
     pub async fn batch_get(
         &self,
         wanted: impl IntoIterator<Item = impl Into<Bytes>>,
@@ -128,12 +132,14 @@ impl<C: Cluster> Snapshot<C> {
         Ok(found)
     }
 
-    /// All pairs of a range in the order of keys, fetched as they are taken.
+    /// Streams the pairs of a range in key order.
+    ///
+    /// Pages are fetched on demand, each with a new timeout, so it is cheap to stop early. An error ends the stream.
     pub fn scan<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
         pairs(self.clone(), Range::of(&range), false)
     }
 
-    /// The same from the last key to the first.
+    /// Like [`scan`](Self::scan), in descending key order.
     pub fn scan_backwards<R: RangeBounds<Bytes>>(
         &self,
         range: R,
@@ -141,7 +147,7 @@ impl<C: Cluster> Snapshot<C> {
         pairs(self.clone(), Range::of(&range), true)
     }
 
-    /// The keys of a range in order, without their values.
+    /// Like [`scan`](Self::scan), without fetching the values.
     pub fn scan_keys<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Bytes>> + Send + use<C, R> {
         pairs(Self { key_only: true, ..self.clone() }, Range::of(&range), false).map_ok(|(key, _)| key)
     }

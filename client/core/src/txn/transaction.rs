@@ -18,8 +18,14 @@ use crate::scan::Range;
 use crate::sender::Sender;
 use crate::{Cluster, Pair};
 
-/// See the module. If it is dropped, other clients wait some seconds for its locks to expire;
-/// [`rollback`](Self::rollback) releases them at once.
+/// A transaction with snapshot isolation.
+///
+/// It reads the data at its start timestamp, and buffers its writes in memory until [`commit`](Self::commit). Snapshot
+/// isolation allows write skew, so [`lock`](Self::lock) every key that a decision depends on.
+///
+/// A read, write or lock that fails or is cancelled has no effect, and the transaction can continue. If the transaction
+/// is dropped, other writers wait about three seconds for its locks to expire; [`rollback`](Self::rollback) releases
+/// them at once.
 pub struct Transaction<C> {
     snapshot: Snapshot<C>,
     pub(super) mode: Mode,
@@ -46,22 +52,24 @@ impl<C: Cluster> Transaction<C> {
         Self { snapshot, mode, began, buffer, primary, for_update_ts, requested_ts, unconfirmed, sign_of_life }
     }
 
-    /// Its name, and as of when it reads.
+    /// The start timestamp, which identifies the transaction and at which it reads.
     pub fn start_ts(&self) -> u64 {
         self.snapshot.ts()
     }
 
-    /// How it works.
+    /// The mode with which the transaction began.
     pub fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// As of when the values were that [`lock`](Self::lock) returned last, in a pessimistic transaction.
+    /// The timestamp of the latest pessimistic lock (TiKV's `for_update_ts`), at which [`lock`](Self::lock) read the
+    /// newly locked values. It is 0 without such a lock.
     pub fn locked_as_of(&self) -> u64 {
         self.for_update_ts
     }
 
-    /// The key at which it is decided, as soon as it has written or locked one.
+    /// The primary key, whose state decides the outcome; `None` until a key is written or locked. In an optimistic
+    /// transaction it is the least such key so far.
     pub fn primary(&self) -> Option<Bytes> {
         self.primary.clone().or_else(|| self.buffer.keys().next().cloned())
     }
@@ -70,10 +78,12 @@ impl<C: Cluster> Transaction<C> {
         self.snapshot.sender()
     }
 
-    /// The value of a key: what this transaction has written, or else what was there when it began.
+    /// Reads a key: the transaction's own write, or else the value at its start timestamp.
+    ///
+    /// In a pessimistic transaction, base a read-modify-write on [`lock`](Self::lock), which returns the latest value.
     ///
     /// # Errors
-    /// As [`Snapshot::get`]; so are those of all that reads.
+    /// Those of [`Snapshot::get`], as for all reads of a transaction.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>> {
         let key = key.into();
         match self.buffer.written(&key) {
@@ -82,7 +92,7 @@ impl<C: Cluster> Transaction<C> {
         }
     }
 
-    /// The values of those keys that have one.
+    /// Like [`get`](Self::get), for several keys. Returns the pairs that exist.
     pub async fn batch_get(
         &self,
         wanted: impl IntoIterator<Item = impl Into<Bytes>>,
@@ -98,13 +108,13 @@ impl<C: Cluster> Transaction<C> {
         Ok(own)
     }
 
-    /// All pairs of a range in the order of keys, fetched as they are taken.
+    /// Like [`Snapshot::scan`], with the writes that the transaction has made before this call.
     pub fn scan<R: RangeBounds<Bytes>>(&self, range: R) -> impl Stream<Item = Result<Pair>> + Send + use<C, R> {
         let own = self.own(&range);
         overlay(self.snapshot.scan(range), own, false)
     }
 
-    /// The same from the last key to the first.
+    /// Like [`scan`](Self::scan), in descending key order.
     pub fn scan_backwards<R: RangeBounds<Bytes>>(
         &self,
         range: R,
@@ -118,10 +128,10 @@ impl<C: Cluster> Transaction<C> {
         Range::of(range).map(|range| self.buffer.written_in(range)).unwrap_or_default()
     }
 
-    /// Writes a value.
+    /// Buffers a write. A pessimistic transaction locks the key first.
     ///
     /// # Errors
-    /// A pessimistic transaction locks the key first, see [`lock`](Self::lock); so does everything here that writes.
+    /// Those of [`lock`](Self::lock), in a pessimistic transaction.
     pub async fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         self.lock_for_write(&key).await?;
@@ -129,11 +139,13 @@ impl<C: Cluster> Transaction<C> {
         Ok(())
     }
 
-    /// Writes a key that has no value. The commit fails with [`Error::Exists`] if the key has a committed value that
-    /// this transaction did not delete before, even if the transaction puts or deletes the key afterwards.
+    /// Like [`put`](Self::put), for a key that must not exist.
+    ///
+    /// The commit fails with [`Error::Exists`] if the key has a committed value that this transaction did not delete
+    /// before, even if the transaction puts or deletes the key afterwards.
     ///
     /// # Errors
-    /// [`Error::Exists`] if this transaction has written a value to the key.
+    /// [`Error::Exists`] if this transaction has written a value to the key, and those of [`put`](Self::put).
     pub async fn insert(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         if let Some(Some(_)) = self.buffer.written(&key) {
@@ -144,7 +156,7 @@ impl<C: Cluster> Transaction<C> {
         Ok(())
     }
 
-    /// Removes a key.
+    /// Buffers the deletion of a key. It locks and fails as [`put`](Self::put) does.
     pub async fn delete(&mut self, key: impl Into<Bytes>) -> Result<()> {
         let key = key.into();
         self.lock_for_write(&key).await?;
