@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The page.
-const PAGE: &str = "docs/lab/noticed.md";
+const PAGE: &str = "docs/lab/mistakes.md";
 
 /// Writes the rows of a project's table, in the place of those that were there.
 pub fn write(project: &Project, rows: &[String]) -> Result<()> {
