@@ -1,13 +1,17 @@
 //! New wire fields for a released message.
 //!
 //! A generated struct cannot gain a field without breaking the struct literals that were written for it. So the new
-//! fields form a second message, and the two are encoded as one. Invariant: they share no field number.
+//! fields form a second message in `extpb.proto`, and the two are encoded as one. Invariant: they share no field
+//! number, which the generator checks.
 
-use bytes::{Buf, BufMut};
-use prost::encoding::{DecodeContext, WireType};
+use bytes::{Buf, BufMut, Bytes};
+use prost::encoding::{self, DecodeContext, WireType};
 use prost::{DecodeError, Message};
 
-/// The fields of `M` and of `X`, as one message on the wire.
+use crate::extpb::{Envelope, PageLimit};
+use crate::raft_serverpb::RaftMessage;
+
+/// The fields of `M` and of `X`, as one message on the wire. If `M` consists of a `oneof`, `X` is an [`Added`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Extended<M, X> {
     /// The released message.
@@ -50,24 +54,106 @@ impl<M: Message, X: Message> Message for Extended<M, X> {
     }
 }
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 impl<M: Message + 'static, X: Message + 'static> crate::codec::Outgoing for Extended<M, X> {
     fn write(&self, buffer: &mut tonic::codec::EncodeBuf<'_>) {
         self.encode_raw(buffer);
     }
 }
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 impl<M: Message + Default + 'static, X: Message + Default + 'static> crate::codec::Incoming for Extended<M, X> {
-    fn read(bytes: bytes::Bytes) -> Result<Self, tonic::Status> {
+    fn read(bytes: Bytes) -> Result<Self, tonic::Status> {
         crate::codec::decode(bytes)
+    }
+}
+
+/// A message of `extpb.proto` that adds members to a `oneof`. The generator implements it.
+pub trait OneOf: Message + Default {
+    /// The field numbers of the members.
+    const MEMBERS: &[u32];
+}
+
+/// The member of an extended `oneof`, if the released message lacks it. It is boxed because it is rare.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub enum Added<X> {
+    /// The released message holds the member, if there is one.
+    #[default]
+    None,
+    /// A member that `X` declares.
+    Declared(Box<X>),
+    /// The number and the body of any other member. Decoding keeps only the number, which a rejection needs.
+    Unknown(Box<(u32, Bytes)>),
+}
+
+impl<M: Message + Default + PartialEq, X: OneOf> Message for Extended<M, Added<X>> {
+    fn encode_raw(&self, buf: &mut impl BufMut) {
+        match &self.extra {
+            Added::None => self.base.encode_raw(buf),
+            Added::Declared(member) => member.encode_raw(buf),
+            Added::Unknown(member) => encoding::bytes::encode(member.0, &member.1, buf),
+        }
+    }
+
+    /// Decodes each member once and from `buf` itself, so that its payload is not copied and its parts are counted.
+    fn merge_field(
+        &mut self,
+        tag: u32,
+        wire_type: WireType,
+        buf: &mut impl Buf,
+        ctx: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        self.extra = if X::MEMBERS.contains(&tag) {
+            let mut member = Box::<X>::default();
+            member.merge_field(tag, wire_type, buf, ctx)?;
+            self.base.clear();
+            Added::Declared(member)
+        } else {
+            self.base.merge_field(tag, wire_type, buf, ctx)?;
+            if self.base == M::default() { Added::Unknown(Box::new((tag, Bytes::new()))) } else { Added::None }
+        };
+        Ok(())
+    }
+
+    fn encoded_len(&self) -> usize {
+        match &self.extra {
+            Added::None => self.base.encoded_len(),
+            Added::Declared(member) => member.encoded_len(),
+            Added::Unknown(member) => encoding::bytes::encoded_len(member.0, &member.1),
+        }
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl PageLimit {
+    /// A limit of `max_bytes`.
+    pub fn new(max_bytes: usize) -> Self {
+        Self { max_bytes: max_bytes as u64 }
+    }
+}
+
+impl Envelope {
+    /// The envelope of a message; the default if it is missing or malformed.
+    pub fn of(message: &RaftMessage) -> Self {
+        Self::decode(&message.extra_ctx[..]).unwrap_or_default()
+    }
+
+    /// The value for `RaftMessage::extra_ctx`.
+    pub fn to_bytes(self) -> Bytes {
+        self.encode_to_vec().into()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::extpb::{BatchRequestExt, batch_request_ext::Cmd};
     use crate::metapb::{Peer, RegionEpoch};
+    use crate::tikvpb::batch_commands_request::Request;
 
     #[derive(Clone, PartialEq, Message)]
     struct Role {
@@ -81,5 +167,21 @@ mod tests {
         let parts = Extended { base: RegionEpoch { conf_ver: 7, version: 8 }, extra: Role { role: 1 } };
         assert_eq!(parts.encode_to_vec(), whole);
         assert_eq!(Extended::decode(&whole[..]), Ok(parts));
+    }
+
+    #[test]
+    fn an_extended_oneof_holds_one_released_added_or_unknown_member() {
+        let decode = |bytes: &[u8]| Extended::<Request, Added<BatchRequestExt>>::decode(bytes).unwrap();
+        // Empty members with the numbers 1, 37 and 99.
+        let [get, flush, unknown] = [&b"\x0a\0"[..], b"\xaa\x02\0", b"\x9a\x06\0"];
+        assert_eq!(decode(get), Request::decode(get).unwrap().into());
+        let member = BatchRequestExt { cmd: Some(Cmd::Flush(Default::default())) };
+        assert_eq!(decode(flush).extra, Added::Declared(Box::new(member)));
+        for bytes in [get, flush, unknown] {
+            assert_eq!((decode(bytes).encode_to_vec(), decode(bytes).encoded_len()), (bytes.to_vec(), bytes.len()));
+        }
+        for (first, second, kept) in [(get, flush, flush), (flush, get, get), (get, unknown, get)] {
+            assert_eq!(decode(&[first, second].concat()), decode(kept));
+        }
     }
 }

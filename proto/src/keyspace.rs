@@ -3,13 +3,18 @@
 //! A keyspace has two key ranges, one for raw and one for transactional data. A key starts with `r` or `x` and the
 //! keyspace's id in three big-endian bytes. Region boundaries are compared with the key's memcomparable encoding.
 //!
-//! The regions of those ranges are *assigned* to the keyspace: the high bits of their epoch version hold its id. A split
+//! The regions of those ranges are *assigned* to the keyspace: their [`EpochVersion`] holds its id. A split
 //! inherits that mark, and every request carries the epoch, so a request's context tells which keyspace it reaches.
 //! Invariants: a region is assigned only while it is empty and covers exactly one such range, and its mark never changes.
 
 use bytes::Bytes;
 use kv_types::codec::encode_bytes;
 
+use crate::EpochVersion;
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::{ASSIGN_COMMAND, ASSIGN_POLICY, marked_version, plain_version};
 use crate::kvrpcpb::Context;
 use crate::metapb::{Region, RegionEpoch};
 
@@ -24,15 +29,6 @@ pub const NULL_ID: u32 = u32::MAX;
 
 /// The length of a key's prefix.
 pub const PREFIX_LEN: usize = 4;
-
-/// The `pdpb.SplitRegion.policy` with which the scheduler orders a region to be assigned.
-pub const ASSIGN_POLICY: i32 = 100;
-
-/// The `raft_cmdpb.AdminRequest.cmd_type` that assigns a region.
-pub const ASSIGN_COMMAND: i32 = 100;
-
-/// The bits of a version from this one up hold the keyspace id plus 1.
-const MARK_SHIFT: u32 = 36;
 
 /// The kind of data in one of a keyspace's two ranges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -81,8 +77,7 @@ pub fn covered_by(region: &Region) -> Option<(Mode, u32)> {
 
 /// The keyspace of a region with this epoch; `None` for a region of API V1.
 pub fn of_epoch(epoch: Option<RegionEpoch>) -> Option<u32> {
-    // The shift leaves 28 bits.
-    ((epoch?.version >> MARK_SHIFT) as u32).checked_sub(1)
+    EpochVersion::new(epoch?.version).keyspace()
 }
 
 /// The keyspace that a region is assigned to.
@@ -95,29 +90,14 @@ pub fn of_context(context: &Context) -> Option<u32> {
     of_epoch(context.region_epoch)
 }
 
-/// A version without its mark.
-pub const fn plain_version(version: u64) -> u64 {
-    version & ((1 << MARK_SHIFT) - 1)
-}
-
-/// A version with the mark of the keyspace `id`.
-pub const fn marked_version(version: u64, id: u32) -> u64 {
-    (id as u64 + 1) << MARK_SHIFT | plain_version(version)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_keeps_the_version_and_the_id() {
+    fn the_epoch_names_the_keyspace() {
         let of_version = |version| of_epoch(Some(RegionEpoch { conf_ver: 1, version }));
-        for id in [0, 1, MAX_ID] {
-            let version = marked_version(5 << 20, id) + 3;
-            assert_eq!((of_version(version), plain_version(version)), (Some(id), (5 << 20) + 3));
-            assert!(version < 1 << 53);
-        }
-        assert_eq!((of_version(5 << 20), of_epoch(None)), (None, None));
+        assert_eq!((of_version(8 << 36), of_version(5 << 20), of_epoch(None)), (Some(7), None, None));
     }
 
     #[test]

@@ -4,16 +4,20 @@
 //! `cargo x proto --check` fails when they are stale. Raft's own messages are a separate crate, re-exported as the
 //! module [`eraftpb`]. Package names, field numbers and services are TiKV's, so that its official clients work
 //! unchanged. This project's few extensions have field numbers from 100 up, and are sent only between its own nodes.
+//! A released message or enum never grows: [`extpb`] declares the additions, and [`Extended`] encodes them.
 //!
 //! Every `bytes` field is a [`bytes::Bytes`], so that cloning a message does not copy its payload. The services require
-//! the feature `grpc`; without it, the crate needs only prost.
+//! the feature `grpc`, or `grpc-client` for their clients alone; without these, the crate needs only prost.
 //!
 //! Messages are plain data: no thread owns them, and they uphold no invariant.
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod client;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod codec;
+#[cfg(not(without_compat))]
+mod compat;
+mod epoch;
 mod extended;
 pub mod flashback;
 pub mod format;
@@ -26,7 +30,8 @@ pub mod server;
 
 #[doc(inline)]
 pub use ::eraftpb;
-pub use extended::Extended;
+pub use epoch::EpochVersion;
+pub use extended::{Added, Extended, OneOf};
 
 /// The `caller_component` with which the cluster's own GC advances the safe point. Any other caller is an application that manages it.
 pub const GC_CALLER_COMPONENT: &str = "tinykv_gc";
@@ -70,6 +75,10 @@ pub mod errorpb;
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/etcdserverpb.rs"]
 pub mod etcdserverpb;
+/// The fields and numbers that were added to released messages and enums.
+#[allow(clippy::all, rustdoc::all)]
+#[path = "generated/extpb.rs"]
+pub mod extpb;
 /// How stores and schedulers agree on the features of the cluster.
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/featurepb.rs"]

@@ -4,5 +4,6 @@
 #[allow(clippy::all, rustdoc::all)]
 #[path = "generated/eraftpb.rs"]
 mod generated;
+pub mod term;
 
 pub use generated::*;

@@ -280,10 +280,10 @@ pub mod change_data_request {
         Deregister(Deregister),
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(ChangeDataRequest, ChangeDataEvent);
 /// The client of `cdcpb.ChangeData`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod changedata_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -46,10 +46,10 @@ pub struct CfDigest {
     #[prost(fixed64, tag = "4")]
     pub checksum: u64,
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(CheckRequest, ChecksumResponse, MarkResponse);
 /// The client of `checkpb.Consistency`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod consistency_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -70,10 +70,10 @@ impl DeadlockRequestType {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(WaitForEntriesRequest, DeadlockRequest, WaitForEntriesResponse, DeadlockResponse);
 /// The client of `deadlock.Deadlock`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod deadlock_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -715,7 +715,7 @@ impl AlarmType {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     RangeRequest,
     PutRequest,
@@ -729,7 +729,7 @@ crate::codec::travels!(
     CompactionResponse
 );
 /// The client of `etcdserverpb.KV`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod kv_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -950,10 +950,10 @@ pub mod kv_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(WatchRequest, WatchResponse);
 /// The client of `etcdserverpb.Watch`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod watch_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -1124,7 +1124,7 @@ pub mod watch_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     LeaseGrantRequest,
     LeaseRevokeRequest,
@@ -1138,7 +1138,7 @@ crate::codec::travels!(
     LeaseLeasesResponse
 );
 /// The client of `etcdserverpb.Lease`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod lease_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -1371,10 +1371,10 @@ pub mod lease_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(MemberListRequest, MemberListResponse);
 /// The client of `etcdserverpb.Cluster`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod cluster_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -1543,10 +1543,10 @@ pub mod cluster_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(AlarmRequest, StatusRequest, AlarmResponse, StatusResponse);
 /// The client of `etcdserverpb.Maintenance`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod maintenance_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -1731,10 +1731,10 @@ pub mod maintenance_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(AuthStatusRequest, AuthenticateRequest, AuthStatusResponse, AuthenticateResponse);
 /// The client of `etcdserverpb.Auth`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod auth_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -104,7 +104,7 @@ impl ExactSplits {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     ReportStoreRequest,
     GetFeaturesRequest,
@@ -113,7 +113,7 @@ crate::codec::travels!(
     FeaturesResponse
 );
 /// The client of `featurepb.Features`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod features_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

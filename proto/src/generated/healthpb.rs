@@ -159,10 +159,10 @@ impl Severity {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(ReportHealthRequest, GetHealthRequest, ReportHealthResponse, GetHealthResponse);
 /// The client of `healthpb.Health`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod health_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -344,10 +344,10 @@ pub mod health_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(CompareClocksRequest, CompareClocksResponse);
 /// The client of `healthpb.Clocks`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod clocks_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

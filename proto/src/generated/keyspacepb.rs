@@ -157,7 +157,7 @@ impl KeyspaceState {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     LoadKeyspaceRequest,
     LoadKeyspaceByIdRequest,
@@ -170,7 +170,7 @@ crate::codec::travels!(
     GetAllKeyspacesResponse
 );
 /// The client of `keyspacepb.Keyspace`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod keyspace_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{
@@ -404,10 +404,10 @@ pub mod keyspace_server {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(CreateKeyspaceRequest, UpdateKeyspaceConfigRequest, RestoreKeyspaceRequest);
 /// The client of `keyspacepb.KeyspaceAdmin`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod keyspaceadmin_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -39,10 +39,10 @@ pub struct RemoveResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::pdpb::ResponseHeader>,
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(Piece, JoinRequest, RemoveRequest, Done, JoinResponse, RemoveResponse);
 /// The client of `memberpb.Members`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod members_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -138,7 +138,7 @@ impl ErrorType {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     WatchRequest,
     GetRequest,
@@ -150,7 +150,7 @@ crate::codec::travels!(
     DeleteResponse
 );
 /// The client of `meta_storagepb.MetaStorage`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod metastorage_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

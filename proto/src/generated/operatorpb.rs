@@ -295,7 +295,7 @@ impl OperatorKind {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     AddOperatorRequest,
     RemoveStoreRequest,
@@ -318,7 +318,7 @@ crate::codec::travels!(
     GetMergeSettingsResponse
 );
 /// The client of `operatorpb.Operators`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod operators_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -1167,6 +1167,7 @@ impl ServiceMode {
         }
     }
 }
+/// Continued by extpb.CheckPolicyExt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum CheckPolicy {
@@ -1260,7 +1261,7 @@ impl SplitReason {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     GetClusterInfoRequest,
     GetMembersRequest,
@@ -1343,7 +1344,7 @@ crate::codec::travels!(
     UpdateServiceSafePointV2Response
 );
 /// The client of `pdpb.PD`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod pd_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -450,6 +450,7 @@ impl CmdType {
         }
     }
 }
+/// Continued by extpb.AdminCmdTypeExt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum AdminCmdType {

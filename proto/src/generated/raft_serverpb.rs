@@ -22,6 +22,7 @@ pub struct RaftMessage {
     pub merge_target: ::core::option::Option<super::metapb::Region>,
     #[prost(message, optional, tag = "10")]
     pub extra_msg: ::core::option::Option<ExtraMessage>,
+    /// An encoded extpb.Envelope.
     #[prost(bytes = "bytes", tag = "11")]
     pub extra_ctx: ::prost::bytes::Bytes,
 }
@@ -224,9 +225,12 @@ impl PeerState {
         }
     }
 }
+/// Continued by extpb.ExtraMessageTypeExt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ExtraMessageType {
+    /// To a leader, with its term in `index`: clients do not reach it.
+    /// From a leader: that is why it transfers leadership.
     MsgRegionWakeUp = 0,
     MsgWantRollbackMerge = 1,
     MsgCheckStalePeer = 2,

@@ -28,7 +28,9 @@ pub struct RestoreResponse {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
-/// What stores remember of the scheduler's GC state. It extends RestoreRequest and raft_serverpb.RaftSnapshotData.
+/// What stores remember of the scheduler's GC state.
+///
+/// Extends recoverypb.RestoreRequest, raft_serverpb.RaftSnapshotData.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GcState {
     #[prost(message, repeated, tag = "100")]

@@ -230,7 +230,7 @@ impl RequestUnitType {
         }
     }
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     ListResourceGroupsRequest,
     GetResourceGroupRequest,
@@ -244,7 +244,7 @@ crate::codec::travels!(
     TokenBucketsResponse
 );
 /// The client of `resource_manager.ResourceManager`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod resourcemanager_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -198,7 +198,7 @@ pub struct BatchCommandsEmptyResponse {
     #[prost(uint64, tag = "1")]
     pub test_id: u64,
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     super::kvrpcpb::GetRequest,
     super::kvrpcpb::ScanRequest,
@@ -292,7 +292,7 @@ crate::codec::travels!(
     super::kvrpcpb::GetHealthFeedbackResponse
 );
 /// The client of `tikvpb.Tikv`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod tikv_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

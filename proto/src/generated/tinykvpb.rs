@@ -21,10 +21,10 @@ pub struct CheckTxnStatusResponse {
     #[prost(enumeration = "super::kvrpcpb::Action", tag = "4")]
     pub action: i32,
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(CheckTxnStatusRequest, CheckTxnStatusResponse);
 /// The client of `tinykvpb.TinyKv`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod tinykv_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

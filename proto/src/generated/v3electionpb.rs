@@ -62,7 +62,7 @@ pub struct ProclaimResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(
     CampaignRequest,
     ProclaimRequest,
@@ -74,7 +74,7 @@ crate::codec::travels!(
     ResignResponse
 );
 /// The client of `v3electionpb.Election`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod election_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

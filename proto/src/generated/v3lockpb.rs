@@ -25,10 +25,10 @@ pub struct UnlockResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
 }
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 crate::codec::travels!(LockRequest, UnlockRequest, LockResponse, UnlockResponse);
 /// The client of `v3lockpb.Lock`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod lock_client {
     use tonic::codec::CompressionEncoding;
     use tonic::{

@@ -214,7 +214,7 @@ impl Cell {
     /// A region's epoch, without the keyspace mark in its version.
     pub fn epoch(region: &Region) -> Self {
         let epoch = region.region_epoch.unwrap_or_default();
-        let (conf_ver, version) = (epoch.conf_ver, proto::keyspace::plain_version(epoch.version));
+        let (conf_ver, version) = (epoch.conf_ver, proto::EpochVersion::new(epoch.version).without_keyspace());
         Self::new(format!("{conf_ver}/{version}"), json!({ "conf_ver": conf_ver, "version": version }))
     }
 
@@ -312,7 +312,8 @@ mod tests {
 
     #[test]
     fn an_epoch_is_shown_without_its_keyspace_mark() {
-        let epoch = proto::metapb::RegionEpoch { conf_ver: 2, version: proto::keyspace::marked_version(5, 7) };
+        let epoch =
+            proto::metapb::RegionEpoch { conf_ver: 2, version: proto::EpochVersion::new(5).with_keyspace(7).get() };
         assert_eq!(Cell::epoch(&Region { region_epoch: Some(epoch), ..Default::default() }).text, "2/5");
     }
 

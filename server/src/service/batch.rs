@@ -19,11 +19,12 @@ use std::time::Instant;
 
 use coprocessor::Dag;
 use futures_util::stream::{FuturesUnordered, Stream};
-use prost::Message as _;
-use proto::kvrpcpb;
-use proto::tikvpb::batch_commands_request::{self, request::Cmd as Request};
+use proto::extpb::{BatchRequestExt, batch_request_ext::Cmd as AddedRequest};
+use proto::extpb::{BatchResponseExt, batch_response_ext::Cmd as AddedResponse};
+use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd as Answer};
 use proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest};
+use proto::{Added, kvrpcpb};
 use tonic::{Status, Streaming};
 
 use super::answers::{AnswerMemory, AnswerRoom, Unsent};
@@ -32,7 +33,7 @@ use super::raw::RawCommands;
 use super::requests::{RequestRoom, Taken};
 use super::txn::TxnCommands;
 use super::unsupported;
-use super::wire::{self, Batch, Entry, Other, Requests, Responses};
+use super::wire::{AnyRequest, AnyResponse, Batch, Requests, Responses};
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 use storage::Storage;
@@ -61,14 +62,14 @@ struct Message<S> {
 /// A command that waits for its turn.
 struct Waiting<S> {
     id: u64,
-    command: Entry<batch_commands_request::Request>,
+    command: AnyRequest,
     message: Arc<Message<S>>,
 }
 
 /// A command that has ended.
 struct Done {
     id: u64,
-    answer: Entry<Response>,
+    answer: AnyResponse,
     room: Arc<AnswerRoom>,
 }
 
@@ -141,7 +142,7 @@ impl<S: Storage, Q: Batch> BatchStream<S, Q> {
         let (now, report) = (Instant::now(), &mut message.health_feedback);
         let next = || feedback.report(now, || self.metrics.short_writes());
         for response in &mut message.responses {
-            if let Some(Answer::GetHealthFeedback(response)) = &mut response.known.cmd {
+            if let Some(Answer::GetHealthFeedback(response)) = &mut response.base.cmd {
                 response.health_feedback = Some(*report.get_or_insert_with(next));
             }
         }
@@ -177,15 +178,19 @@ impl<S: Storage, Q: Batch> BatchStream<S, Q> {
     fn start(&mut self, Waiting { id, command, message }: Waiting<S>) {
         let room = self.answers.room(self.client);
         self.running.push(Box::pin(async move {
-            let cmd = match command.known.cmd {
+            let cmd = match command.base.cmd {
                 Some(command) => Some(run(&message, command, &room).await),
                 None => None,
             };
-            let other = match command.other {
-                Some(other) => Some(Box::new(Box::pin(run_other(&message.txn, other, &room)).await)),
-                None => None,
+            let extra = match command.extra {
+                Added::Declared(added) => Added::Declared(Box::pin(run_added(&message.txn, added, &room)).await),
+                Added::Unknown(unknown) => {
+                    let (number, _) = *unknown;
+                    Added::Unknown(Box::new((number, unsupported::reject_in_batch(number).into())))
+                }
+                _ => Added::None,
             };
-            let answer = Entry { known: Response { cmd }, other };
+            let answer = AnyResponse { base: Response { cmd }, extra };
             drop(message);
             Done { id, answer, room }
         }));
@@ -302,15 +307,20 @@ async fn run<S: Storage>(Message { raw, txn, .. }: &Message<S>, command: Request
     }
 }
 
-/// Runs or rejects a command that the generated messages lack.
-async fn run_other<S: Storage>(txn: &TxnCommands<S>, command: Box<Other>, room: &Arc<AnswerRoom>) -> Other {
-    let (number, response) = match *command {
-        Other::Flush(request) => (wire::FLUSH, txn.run(request, room).await.encode_to_vec()),
-        Other::BufferBatchGet(request) => (wire::BUFFER_BATCH_GET, txn.run(request, room).await.encode_to_vec()),
-        Other::Encoded(number @ wire::BROADCAST_TXN_STATUS, _) => (number, Vec::new()),
-        Other::Encoded(number, _) => (number, unsupported::reject_in_batch(number)),
-    };
-    Other::Encoded(number, response.into())
+/// Runs a command that `extpb.proto` declares.
+async fn run_added<S: Storage>(
+    txn: &TxnCommands<S>,
+    command: Box<BatchRequestExt>,
+    room: &Arc<AnswerRoom>,
+) -> Box<BatchResponseExt> {
+    let mut response = Box::<BatchResponseExt>::default();
+    response.cmd = Some(match command.cmd {
+        Some(AddedRequest::Flush(request)) => AddedResponse::Flush(txn.run(request, room).await),
+        Some(AddedRequest::BufferBatchGet(request)) => AddedResponse::BufferBatchGet(txn.run(request, room).await),
+        Some(AddedRequest::BroadcastTxnStatus(_)) => AddedResponse::BroadcastTxnStatus(Default::default()),
+        _ => return response,
+    });
+    response
 }
 
 #[cfg(test)]

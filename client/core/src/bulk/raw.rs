@@ -191,7 +191,7 @@ impl<C: Cluster> PageSource<C> for RawClient<C> {
         let scan = RawScanRequest { start_key: part.start, end_key: part.end, limit, ..Default::default() };
         let send = |store, request| self.sender().cluster().raw_scan_page(store, request);
         let Some(response) = self.sender().attempt_page(region, scan, send, budget).await? else { return Ok(None) };
-        let PageResponse { base, extra: PageInfo { is_truncated, expires_at, now } } = response;
+        let PageResponse { base, extra: PageInfo { is_truncated, expires_at, now, .. } } = response;
         let pairs = base.kvs.into_iter().map(crate::raw::checked).collect::<Result<Vec<Pair>>>()?;
         let is_full = is_truncated || pairs.len() >= limit as usize;
         let resume_at = pairs.last().filter(|_| is_full).map(|(key, _)| after(key));

@@ -111,7 +111,7 @@ impl State {
         for (start, end) in Mode::ALL.map(|mode| mode.bounds(id)) {
             let (index, _) = (self.split(start), self.split(end));
             let epoch = self.regions[index].region_epoch.get_or_insert_default();
-            epoch.version = keyspace::marked_version(epoch.version, id);
+            epoch.version = proto::EpochVersion::new(epoch.version).with_keyspace(id).get();
         }
     }
 

@@ -351,7 +351,8 @@ fn a_closed_region_admits_only_lock_resolution_and_hidden_reads() {
     assert!(world.run_in(&resolver, get.clone()).region_error.is_some());
     assert!(world.run_in(&resolver, prewrite("a", "a", "4", 8)).region_error.is_some());
 
-    world.state().regions[0].region_epoch.get_or_insert_default().version = proto::keyspace::marked_version(9, 1);
+    world.state().regions[0].region_epoch.get_or_insert_default().version =
+        proto::EpochVersion::new(9).with_keyspace(1).get();
     assert!(world.run("a", get).not_found);
     let (v1, raw) = (world.state().context("a"), storage::keyspace::RawKeys::new(world.store.storage().clone()));
     assert!(block_on(raw.reader(&v1)).is_ok() && block_on(raw.replica_reader(&v1, 0)).is_ok());

@@ -3,6 +3,7 @@
 //! protox compiles the .proto files, so no protoc is needed; prost writes the messages, [`services`] the services, and rustfmt brings it into shape. The result
 //! depends on the input and on the locked crate versions alone, so `--check` can compare byte for byte.
 
+mod extensions;
 mod services;
 
 use std::{
@@ -66,7 +67,11 @@ fn compile() -> Result<Files> {
         sources
             .extend(read_folder(folder)?.into_keys().filter(|path| path.extension().is_some_and(|it| it == "proto")));
     }
-    let descriptors = protox::compile(&sources, &folders).map_err(|error| Error::Protobuf(format!("{error:?}")))?;
+    let invalid = |error| Error::Protobuf(format!("{error:?}"));
+    let mut compiler = protox::Compiler::new(&folders).map_err(invalid)?;
+    compiler.include_source_info(true).include_imports(true).open_files(&sources).map_err(invalid)?;
+    let pool = compiler.descriptor_pool();
+    extensions::check_numbers(&pool)?;
 
     let scratch = tempfile::tempdir().map_err(at("temporary directory"))?;
     let mut config = prost_build::Config::new();
@@ -77,8 +82,12 @@ fn compile() -> Result<Files> {
     config.type_attribute(".eraftpb.Message", "#[derive(Eq, Hash)]");
     // An answer has thousands of pairs, and hardly one carries an error, which is many times larger than a pair.
     config.boxed(".kvrpcpb.KvPair.error");
+    config.type_attribute(format!(".{}", extensions::PACKAGE), "#[non_exhaustive]");
     config.out_dir(scratch.path()).service_generator(Box::<Services>::default());
-    config.compile_fds(descriptors).map_err(at(scratch.path()))?;
+    config.compile_fds(compiler.file_descriptor_set()).map_err(at(scratch.path()))?;
+    let path = scratch.path().join(extensions::PACKAGE).with_extension("rs");
+    let code = fs::read_to_string(&path).map_err(at(&path))? + &extensions::one_of_impls(&pool);
+    fs::write(&path, code).map_err(at(&path))?;
     format(scratch.path())?;
     Ok(read_folder(scratch.path())?.into_iter().map(|(path, code)| (place(&path, &sources), code)).collect())
 }

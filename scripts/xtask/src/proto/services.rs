@@ -21,7 +21,7 @@ impl ServiceGenerator for Services {
         let fresh = inputs.chain(outputs).filter(|(name, _)| self.travel.insert((*name).clone()));
         let paths: Vec<&str> = fresh.map(|(_, path)| path.as_str()).collect();
         if !paths.is_empty() {
-            add(code, format!("#[cfg(feature = \"grpc\")]\ncrate::codec::travels!({});", paths.join(", ")));
+            add(code, format!("#[cfg(feature = \"grpc-client\")]\ncrate::codec::travels!({});", paths.join(", ")));
         }
         client(&service, code);
         server(&service, code);
@@ -64,7 +64,7 @@ fn client(service: &Service, code: &mut String) {
         format!(
             r#"
 /// The client of `{package}.{proto_name}`.
-#[cfg(feature = "grpc")]
+#[cfg(feature = "grpc-client")]
 pub mod {module}_client {{
     use tonic::codec::CompressionEncoding;
     use tonic::{{client::Grpc, service::{{Interceptor, interceptor::InterceptedService}}, transport::{{Channel, Endpoint, Error}}}};

@@ -18,7 +18,7 @@ async fn a_call_for_a_keyspace_that_has_lost_its_name_can_be_retried() {
     let (start_key, end_key) = Mode::Txn.bounds(ID);
     let found = eventually(async || scheduler.get_region(&start_key).await.unwrap().ok_or("no region")).await;
     let mut region = proto::metapb::Region { start_key, end_key, ..found.region.unwrap() };
-    region.region_epoch.as_mut().unwrap().version = proto::keyspace::marked_version(100, ID);
+    region.region_epoch.as_mut().unwrap().version = proto::EpochVersion::new(100).with_keyspace(ID).get();
     let header = Some(RequestHeader { cluster_id: scheduler.cluster_id(), ..Default::default() });
     let (leader, region) = (Some(region.peers[0]), Some(region));
     let heartbeat = RegionHeartbeatRequest { header: header.clone(), region, leader, term: 100, ..Default::default() };
