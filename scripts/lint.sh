@@ -46,7 +46,7 @@ cargo x markers
 say "generated code"
 cargo x proto --check
 say "standalone packaging of raft-core, client and their dependencies"
-libraries=(eraftpb raft-core kv-types proto listener security client-core client)
+libraries=(eraftpb raft-core kv-types proto listener tinykv-security security client-core client)
 cargo package --quiet --offline --no-verify --allow-dirty "${libraries[@]/#/--package=}"
 for library in "${libraries[@]}"; do
   name=$library-$(package_version)
@@ -58,6 +58,11 @@ must_not_depend raft-core librocksdb-sys tonic tokio
 must_not_depend proto librocksdb-sys tonic tokio
 for package in client client-core tinykv; do must_not_depend "$package" storage; done
 must_not_depend server scheduler
+must_not_depend client axum clap listener rcgen
+features=$(cargo tree -p client -e normal --prefix none --format '{p} ,{f},')
+if grep -E ',(server|router|grpc),' <<<"$features"; then die "client must not enable the server features listed above"; fi
+# Every other build unifies the client's features with the servers'.
+cargo check --quiet --profile quick -p client
 users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut -d' ' -f1 | xargs)
 [[ $users == "rustflags librocksdb-sys" ]] || die "only librocksdb-sys may use the patched crate rustflags, but cargo lists: $users"
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')

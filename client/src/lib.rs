@@ -163,3 +163,4 @@ pub use maintenance::Maintenance;
 pub use region_heartbeats::RegionHeartbeatSender;
 pub use safe_point_hold::SafePointHold;
 pub use scheduler_client::SchedulerClient;
+pub use security::{Error as TlsError, Security, Settings as TlsSettings};

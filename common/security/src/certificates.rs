@@ -12,8 +12,9 @@ use slog::{Logger, info, warn};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+#[cfg(feature = "server")]
+use tokio_rustls::rustls::{ServerConfig, server::WebPkiClientVerifier};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::expiry::Expiry;
@@ -119,6 +120,7 @@ impl Stamp {
 /// Certificates in the forms in which they are used.
 pub(crate) struct Loaded {
     /// The answering side.
+    #[cfg(feature = "server")]
     pub server: Arc<ServerConfig>,
     client: ClientTlsConfig,
     /// For a connection that only looks at the other side's certificate.
@@ -156,13 +158,17 @@ impl Loaded {
             wrong_own(format!("the certificate cannot be used with the key {}: {reason}", settings.key_path.display()))
         };
         let visitor = client_config(roots.clone(), chain.clone(), private.clone_key()).map_err(unusable)?;
-        let mut server = server_config(roots, chain, private).map_err(unusable)?;
-        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let client = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(authorities))
             .identity(Identity::from_pem(own, key))
             .timeout(HANDSHAKE);
-        Ok(Self { server: Arc::new(server), client, visitor: Arc::new(visitor), expiry })
+        Ok(Self {
+            #[cfg(feature = "server")]
+            server: Arc::new(server_config(roots, chain, private).map_err(unusable)?),
+            client,
+            visitor: Arc::new(visitor),
+            expiry,
+        })
     }
 }
 
@@ -191,6 +197,7 @@ fn client_config(
 }
 
 /// Takes connections of those alone who show a certificate of one of the authorities.
+#[cfg(feature = "server")]
 pub(crate) fn server_config(
     roots: RootCertStore,
     chain: Vec<CertificateDer<'static>>,
@@ -201,5 +208,7 @@ pub(crate) fn server_config(
     let verifier = verifier.map_err(|error| error.to_string())?;
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| error.to_string())?.with_client_cert_verifier(verifier);
-    config.with_single_cert(chain, key).map_err(|error| error.to_string())
+    let mut config = config.with_single_cert(chain, key).map_err(|error| error.to_string())?;
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(config)
 }

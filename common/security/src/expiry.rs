@@ -3,7 +3,6 @@
 //! Whoever has a certificate that is good for less than a month says so in its log: when it reads the files, and every day from then on. One that
 //! has run out already is refused like a damaged file, with the same remedy.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +97,8 @@ impl Certificates {
     }
 
     /// Does so every day, for as long as the process serves.
-    pub(crate) async fn remind(&self) -> Infallible {
+    #[cfg(feature = "server")]
+    pub(crate) async fn remind(&self) -> std::convert::Infallible {
         loop {
             tokio::time::sleep(Duration::from_secs(DAY.unsigned_abs())).await;
             self.say_when_they_run_out(self.current().expiry);

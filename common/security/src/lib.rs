@@ -1,7 +1,7 @@
 //! Authentication with mutual TLS, and role-based authorisation of RPCs.
 //!
 //! With certificates, every connection in a cluster uses TLS, and both sides present a certificate signed by the
-//! cluster's certificate authority (CA). The DNS names in a caller's certificate determine its permissions ([`roles`]).
+//! cluster's certificate authority (CA). The DNS names in a caller's certificate determine its permissions (`roles`).
 //! Without certificates, any host that reaches a port has full access, so a process listens only on loopback addresses
 //! unless the network is declared trusted.
 //!
@@ -10,28 +10,36 @@
 //! | [`settings`] | The `security` section of a configuration, its flags, and their validation |
 //! | [`certificates`] | Loading the files and reloading them when they change; the client side |
 //! | [`expiry`] | Certificate expiry |
-//! | [`serve`] | The server side |
-//! | [`roles`] | The role that each RPC requires |
-//! | [`limited`] | Certificates that are limited to keyspaces |
-//! | [`make`] | Generating a CA and certificates |
+//! | `serve` | The server side |
+//! | `roles` | The role that each RPC requires |
+//! | `limited` | Certificates that are limited to keyspaces |
+//! | `make` | Generating a CA and certificates |
+//!
+//! The last four modules and the flags require the default feature `server`, which `client` leaves off.
 //!
 //! The crate has no thread: the task that opens or accepts a connection checks the files for changes. Connections
 //! without TLS skip all of this.
 
 pub mod certificates;
 pub mod expiry;
+#[cfg(feature = "server")]
 pub mod limited;
+#[cfg(feature = "server")]
 pub mod make;
+#[cfg(feature = "server")]
 pub mod roles;
+#[cfg(feature = "server")]
 pub mod serve;
 pub mod settings;
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests;
 
 use std::path::PathBuf;
 
 pub use certificates::Security;
-pub use settings::{CertificateFlags, Settings};
+#[cfg(feature = "server")]
+pub use settings::CertificateFlags;
+pub use settings::Settings;
 
 /// Result of this crate.
 pub type Result<T> = std::result::Result<T, Error>;

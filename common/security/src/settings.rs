@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use crate::{Error, Result};
@@ -23,7 +22,8 @@ pub struct Settings {
 }
 
 /// The certificates as flags of a program.
-#[derive(Args, Clone, Debug, Default)]
+#[cfg(feature = "server")]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub struct CertificateFlags {
     /// CA certificates of the cluster (PEM). Together with --cert-path and --key-path, enables mutual TLS.
     #[arg(long, global = true, value_name = "FILE")]
@@ -36,6 +36,7 @@ pub struct CertificateFlags {
     pub key_path: Option<PathBuf>,
 }
 
+#[cfg(feature = "server")]
 impl CertificateFlags {
     /// Puts what was given on top of `settings`.
     pub fn override_settings(&self, settings: &mut Settings) {
