@@ -1,8 +1,7 @@
 //! Times as people write them. All of them are in UTC.
 
 use std::str::FromStr;
-
-const DAY: u64 = 24 * 60 * 60;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// When something is to begin or to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,39 +51,22 @@ fn parse(text: &str) -> Option<u64> {
         parts.next().is_none().then_some(numbers)
     };
     let ([year, month, day], [hour, minute, second]) = (numbers(date, '-')?, numbers(time, ':')?);
-    let is_one = (1970..10_000).contains(&year) && hour < 24 && minute < 60 && second < 60;
-    let days = (is_one && month >= 1).then(|| days_before(year, month))?;
-    let is_day = (1..=days_before(year, month + 1) - days).contains(&day);
-    is_day
-        .then(|| ((days + day - 1) * DAY + hour * 3600 + minute * 60 + second) * 1000 + millis)
-        .filter(|_| month <= 12)
-}
-
-/// Days from the first of 1970 to the first of a month. The thirteenth month is the first one of the next year.
-fn days_before(year: u64, month: u64) -> u64 {
-    // Years that begin in March have the day that comes and goes at their end.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let leap_days = year / 4 - year / 100 + year / 400;
-    let until_march_1970 = 1969 * 365 + 1969 / 4 - 1969 / 100 + 1969 / 400 + (153 * 10 + 2) / 5;
-    year * 365 + leap_days + (153 * month + 2) / 5 - until_march_1970
+    // humantime requires the leading zeros, and would accept a leap second.
+    let padded = format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z");
+    let time = humantime::parse_rfc3339(&padded).ok().filter(|_| second < 60)?;
+    Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs() * 1000 + millis)
 }
 
 /// Milliseconds since 1970 as a time that [`Moment`] reads, with the milliseconds.
 pub fn written(millis: u64) -> String {
-    let (days, seconds) = (millis / 1000 / DAY, millis / 1000 % DAY);
-    let mut year = 1970 + days / 366;
-    while days_before(year + 1, 1) <= days {
-        year += 1;
-    }
-    let month = (1..12).take_while(|month| days_before(year, month + 1) <= days).count() as u64 + 1;
-    let day = days - days_before(year, month) + 1;
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", millis % 1000)
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(millis)).to_string()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const DAY: u64 = 24 * 60 * 60;
 
     #[test]
     fn times_are_read_and_written() {
@@ -94,6 +76,7 @@ mod tests {
         assert_eq!(at("463000000000000001"), Ok(Moment::Timestamp(463_000_000_000_000_001)));
         assert_eq!(at("1970-01-01T00:00:00Z"), Ok(Moment::At(0)));
         assert_eq!(at("2000-02-29T12:30:01Z"), Ok(Moment::At(951_827_401_000)));
+        assert_eq!(at("2000-2-29T12:30:1Z"), Ok(Moment::At(951_827_401_000)));
         assert_eq!(at("2026-12-23T16:00:00Z"), Ok(Moment::At(1_798_041_600_000)));
         for wrong in ["", "5d", "2026-02-29T00:00:00Z", "2026-13-01T00:00:00Z", "2026-00-01T00:00:00Z", "yesterday"] {
             assert!(at(wrong).is_err(), "{wrong}");

@@ -1,10 +1,13 @@
-//! What the four programs share: their version, the parsing of their command line, and their manual pages.
+//! What the four programs share: their version, the parsing of flags and sizes, and their manual pages.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 
 mod manual;
+mod size;
 
 use std::{env, sync::OnceLock};
+
+pub use size::{Kilo, parse_size};
 
 static VERSION: OnceLock<String> = OnceLock::new();
 

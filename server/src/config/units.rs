@@ -7,6 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use program::{Kilo, parse_size};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 const SIZE_UNITS: [(&str, u64); 4] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
@@ -44,25 +45,6 @@ impl Millis {
     }
 }
 
-/// A fraction of a byte is dropped, unless that leaves 0, which switches many limits off.
-fn parse_size(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
-    let shift = match unit.trim().to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kb" | "kib" => 10,
-        "m" | "mb" | "mib" => 20,
-        "g" | "gb" | "gib" => 30,
-        "t" | "tb" | "tib" => 40,
-        "p" | "pb" | "pib" => 50,
-        _ => return None,
-    };
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = [whole, fraction].concat().parse().ok()?;
-    let bytes = digits.checked_mul(1 << shift)? / 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    u64::try_from(bytes).ok().filter(|bytes| *bytes > 0 || digits == 0)
-}
-
 fn parse_millis(text: &str) -> Option<u64> {
     let text = text.trim();
     if let Ok(millis) = text.strip_suffix("ms").unwrap_or(text).trim_end().parse() {
@@ -84,7 +66,7 @@ impl FromStr for ByteSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse_size(text)
+        parse_size(text, Kilo::Binary)
             .map(ByteSize)
             .ok_or_else(|| format!("`{text}` is not a size; write for example \"512KiB\" or \"8MiB\""))
     }

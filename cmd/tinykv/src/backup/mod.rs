@@ -133,19 +133,9 @@ fn parse_rate(text: &str) -> Result<NonZeroU64, &'static str> {
     const EXPECTED: &str = "expected a positive size with a unit, such as 500KB, 50MB or 1.5GiB";
     let text = text.trim().to_ascii_lowercase();
     let text = text.strip_suffix("/s").unwrap_or(&text);
-    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic()).ok_or(EXPECTED)?);
-    let unit: u64 = match unit {
-        "b" => 1,
-        "k" | "kb" => 1_000,
-        "m" | "mb" => 1_000_000,
-        "g" | "gb" => 1_000_000_000,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        _ => return Err(EXPECTED),
-    };
-    let number: f64 = number.trim().parse().map_err(|_| EXPECTED)?;
-    NonZeroU64::new((number * unit as f64) as u64).ok_or(EXPECTED)
+    let has_unit = text.contains(|c: char| c.is_ascii_alphabetic());
+    let bytes = program::parse_size(text.strip_prefix('+').unwrap_or(text), program::Kilo::Decimal);
+    bytes.filter(|_| has_unit).and_then(NonZeroU64::new).ok_or(EXPECTED)
 }
 
 #[cfg(test)]
