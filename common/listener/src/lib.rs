@@ -7,11 +7,15 @@
 //!
 //! A connection that sends nothing is closed after a few seconds, even below the limit. After that, gRPC's keepalive
 //! pings detect dead clients. HTTP/1 has no pings, so its connections also have a longer idle timeout.
+//!
+//! [`shares`] and [`Bounded`] limit the memory that the connections' messages take.
 
+mod bounded;
 mod connection;
 mod files;
 mod messages;
 mod serve;
+pub mod shares;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +30,7 @@ use slog::{Logger, warn};
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+pub use bounded::Bounded;
 pub use connection::Connection;
 pub use files::{FileBudget, raise_file_limit};
 pub use messages::Counted;

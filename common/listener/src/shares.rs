@@ -1,7 +1,7 @@
-//! Memory that all clients share, and the one rule that divides it.
+//! A memory quota that connections share. Any thread may use it.
 //!
-//! A connection may hold no more than what it leaves free. One that takes whatever it can get ends at half of the whole, two at a third each, so
-//! whoever comes next finds as much room as any of them has. The largest piece that anybody can ever have is half of the whole.
+//! Invariant: a connection holds no more than it leaves free. One greedy connection gets half of the quota and two get
+//! a third each, so the next one always finds memory.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,12 +12,12 @@ use prometheus::IntGauge;
 /// The peer's end of a connection; `None` where there is no socket.
 pub type Client = Option<SocketAddr>;
 
-/// See the module.
+/// A quota, and the share of each connection.
 pub struct Shares {
     limit: usize,
     used: Mutex<Used>,
     /// Shows what is taken.
-    bytes: IntGauge,
+    bytes: Option<IntGauge>,
 }
 
 #[derive(Default)]
@@ -30,7 +30,18 @@ struct Used {
 impl Shares {
     /// Memory of `limit` bytes.
     pub fn new(limit: usize, bytes: IntGauge) -> Self {
-        Self { limit, used: Mutex::default(), bytes }
+        Self { limit, used: Mutex::default(), bytes: Some(bytes) }
+    }
+
+    /// A quota without a metric, of which one connection can take `largest` bytes.
+    pub(crate) fn with_largest(largest: usize) -> Self {
+        Self { limit: largest.saturating_mul(2), used: Mutex::default(), bytes: None }
+    }
+
+    fn report(&self, total: usize) {
+        if let Some(bytes) = &self.bytes {
+            bytes.set(total as i64);
+        }
     }
 
     /// The most that one connection can have.
@@ -53,7 +64,7 @@ impl Shares {
         }
         used.total = total;
         used.by_client.insert(client, held);
-        self.bytes.set(total as i64);
+        self.report(total);
         true
     }
 
@@ -61,7 +72,7 @@ impl Shares {
     pub fn give_back(&self, client: Client, bytes: usize) {
         let mut used = self.lock();
         used.total -= bytes;
-        self.bytes.set(used.total as i64);
+        self.report(used.total);
         let held = used.by_client.entry(client).or_default();
         *held -= bytes;
         if *held == 0 {

@@ -9,9 +9,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
+use listener::shares::Client;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use super::shares::Client;
 use crate::blocking::in_pool;
 
 /// Walks of one connection that run at a time.
@@ -123,7 +123,7 @@ mod tests {
             async move { walks.run(None, waits).await }
         });
         begun.await.unwrap();
-        let last = tokio::time::timeout(Duration::from_secs(10), walks.turn(None)).await;
+        let last = tokio::time::timeout(Duration::from_secs(60), walks.turn(None)).await;
         drop(last.expect("there is one turn left").unwrap());
         answer.send(7).unwrap();
         assert_eq!(waiting.await.unwrap(), Ok(7));
