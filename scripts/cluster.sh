@@ -16,6 +16,8 @@
 # DATA contains: cluster.env (the settings), scheduler/, scheduler-N/ and store-N/ (data), logs/, run/ (process ids)
 # and certificates/.
 set -euo pipefail
+# This is not built on `tinykv up`, whose members end with it. Here they outlive the script and restart one by one, and
+# a cluster can have several schedulers, TLS and fixed store ports.
 if [[ -n ${DATA:-} ]]; then DATA=$(realpath -m "$DATA"); fi
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh

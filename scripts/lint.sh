@@ -58,6 +58,9 @@ must_not_depend raft-core librocksdb-sys tonic tokio
 must_not_depend proto librocksdb-sys tonic tokio
 for package in client client-core tinykv; do must_not_depend "$package" storage; done
 must_not_depend server scheduler
+if grep -rnE '\bctl::' server/src --exclude=ctl.rs --exclude-dir=ctl --exclude-dir=compat; then
+  die "the store must not call the admin tool, as it does above; use the crate client"
+fi
 must_not_depend client axum clap listener rcgen
 features=$(cargo tree -p client -e normal --prefix none --format '{p} ,{f},')
 if grep -E ',(server|router|grpc),' <<<"$features"; then die "client must not enable the server features listed above"; fi

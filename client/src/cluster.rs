@@ -210,6 +210,7 @@ impl Client {
     ///
     /// # Errors
     /// The scheduler does not respond.
+    #[cfg(not(without_compat))]
     #[deprecated(note = "renamed to `set_location`")]
     pub async fn set_place(&self, labels: &[(&str, &str)]) -> Result<()> {
         self.set_location(labels).await

@@ -7,7 +7,6 @@
 mod aside;
 mod certificates;
 mod check;
-mod destroy;
 mod error;
 mod flashback;
 mod foreign;
@@ -20,11 +19,9 @@ mod operators;
 mod output;
 mod raw;
 #[cfg(feature = "rocksdb")]
-mod recover;
+pub(crate) mod recover;
 mod regions;
 mod schedule;
-#[cfg(feature = "rocksdb")]
-mod scheduler_program;
 mod schedulers;
 mod status_port;
 #[cfg(feature = "rocksdb")]
@@ -45,18 +42,29 @@ use storage::mvcc::timestamp;
 
 #[cfg(feature = "rocksdb")]
 pub use aside::show_aside;
-pub use check::{CheckReport, MIN_CHECK_RATE};
+pub use check::CheckReport;
 pub use error::{Error, Result};
-pub use gc::Collected;
 pub use health::HealthReport;
 pub use operators::Order;
 pub use output::{Cell, Output, print_pairs};
 #[cfg(feature = "rocksdb")]
-pub use recover::{rebuild_scheduler, recover_scheduler, recover_scheduler_with};
+pub use recover::rebuild_scheduler;
 pub use regions::SplitAt;
 #[cfg(feature = "rocksdb")]
 pub use stopped::StoppedStore;
 pub use storage::text::escape;
+
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::ctl::Collected;
+#[cfg(not(without_compat))]
+#[cfg(feature = "rocksdb")]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::recover::{recover_scheduler, recover_scheduler_with};
+pub use crate::maintenance::MIN_CHECK_RATE;
+use crate::maintenance::{STEP_TIMEOUT, check_bootstrapped, paced_maintenance};
 
 /// Bytes as people write them on a command line.
 ///
@@ -66,17 +74,12 @@ pub fn unescape(text: &str) -> Result<Bytes> {
     storage::text::unescape(text).ok_or_else(|| Error::Escape(text.to_owned()))
 }
 
-/// The time for one step of a command.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The same in a paced walk over all regions, which can take hours and should not restart for one election.
-const PACED_PATIENCE: Duration = Duration::from_secs(300);
-
 /// A connection to a cluster. Clones share it.
 #[derive(Clone)]
 pub struct Ctl {
     scheduler: SchedulerClient,
     security: Security,
-    client: Client,
+    pub(crate) client: Client,
     /// The id and name of the keyspace that was opened by name.
     opened_keyspace: Option<(u32, String)>,
 }
@@ -91,13 +94,8 @@ impl Ctl {
         let security = Security::open(security, &log)?;
         let endpoints = Endpoints::new(endpoints, security.clone()).with_forwarding().without_empty_minority();
         let scheduler = SchedulerClient::connect(endpoints, log).await?;
-        Ok(Self::new(scheduler, security))
-    }
-
-    /// The same for who has a connection to the scheduler.
-    pub(crate) fn new(scheduler: SchedulerClient, security: Security) -> Self {
-        let client = Client::with_scheduler(scheduler.clone(), security.clone(), PATIENCE);
-        Self { scheduler, security, client, opened_keyspace: None }
+        let client = Client::with_scheduler(scheduler.clone(), security.clone(), STEP_TIMEOUT);
+        Ok(Self { scheduler, security, client, opened_keyspace: None })
     }
 
     /// Cluster, stores and regions on one page, with the certificates that expire soon and versions that differ.
@@ -146,22 +144,19 @@ impl Ctl {
     }
 
     /// Maintenance for a walk with this pause between regions.
-    async fn maintenance(&self, pause: Duration) -> Result<Maintenance> {
-        Ok(self.client().await?.maintenance_with(if pause.is_zero() { PATIENCE } else { PACED_PATIENCE }))
+    pub(crate) async fn maintenance(&self, pause: Duration) -> Result<Maintenance> {
+        Ok(paced_maintenance(&self.client, pause).await?)
     }
 
-    /// The client, once the scheduler has regions. The client itself would wait for them, and report only a timeout.
-    async fn client(&self) -> Result<&Client> {
-        // The lookup gives the error. A certificate that is limited to keyspaces may not make it.
-        if !self.scheduler.is_bootstrapped().await? {
-            self.scheduler.get_region(b"").await?;
-        }
+    /// The client, once the scheduler has regions.
+    pub(crate) async fn client(&self) -> Result<&Client> {
+        check_bootstrapped(&self.client).await?;
         Ok(&self.client)
     }
 }
 
 /// `[start, end)`, where an empty end is unbounded.
-fn range(start: Bytes, end: Bytes) -> (Bound<Bytes>, Bound<Bytes>) {
+pub(crate) fn range(start: Bytes, end: Bytes) -> (Bound<Bytes>, Bound<Bytes>) {
     (Bound::Included(start), if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) })
 }
 

@@ -12,7 +12,7 @@
 //! | [`identity`] | The cluster id and store id on streams between stores |
 //! | [`status`], [`metrics`] | The status port |
 //! | [`blocking`] | The thread pool for work that would block connections |
-//! | [`ctl`] | The commands of `tinykv-ctl` |
+//! | [`ctl`] | The commands of `tinykv-ctl`; the store never calls them |
 //! | [`node`] | Assembling a store, start-up and shutdown |
 //! | `process` | The async runtime and signal handling around a node |
 //!
@@ -21,6 +21,7 @@
 pub mod blocking;
 pub mod change_feed;
 pub mod clock;
+#[cfg(not(without_compat))]
 mod compat;
 pub mod config;
 pub mod ctl;
@@ -29,6 +30,7 @@ pub mod disk_space;
 pub mod error;
 pub mod identity;
 pub mod logging;
+mod maintenance;
 pub mod metrics;
 pub mod node;
 #[cfg(feature = "rocksdb")]
@@ -40,5 +42,7 @@ pub mod status;
 pub mod stop;
 pub mod transport;
 
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
 pub use compat::raft_storage;
 pub use error::{Error, Result};

@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use logging::{Format, Log};
-use slog::{Level, Logger};
+use slog::Level;
 
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::{LogGuard, build};
 use crate::{Error, Result};
-
-/// Stops the log thread and writes what is waiting when it is dropped.
-pub struct LogGuard {
-    _log: Log,
-}
 
 /// Reads a level by its name; `warn` and `crit` are accepted for the long forms.
 pub fn parse_level(name: &str) -> Option<Level> {
@@ -23,15 +22,6 @@ pub fn parse_level(name: &str) -> Option<Level> {
         "critical" | "crit" => Some(Level::Critical),
         _ => None,
     }
-}
-
-/// A text logger at `level`, appending to `file`, or to standard error if `file` is empty.
-///
-/// # Errors
-/// [`Error::Config`] for an unknown level, [`Error::Io`] if the file cannot be opened.
-pub fn build(level: &str, file: &Path) -> Result<(Logger, LogGuard)> {
-    let log = open(level, file, Format::Text)?;
-    Ok((log.logger(), LogGuard { _log: log }))
 }
 
 pub(crate) fn open(level: &str, file: &Path, format: Format) -> Result<Log> {

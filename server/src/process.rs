@@ -9,7 +9,11 @@ use std::time::Duration;
 use slog::{Logger, info};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::config::{Config, Settings};
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::node::run;
+use crate::config::Settings;
 use crate::{Error, Result, node};
 
 /// How long tasks that are still there at the end may take to go.
@@ -40,18 +44,10 @@ fn tame_allocator() {
 fn tame_allocator() {}
 
 /// Runs a store with these settings until SIGTERM or SIGINT, and stops it in order. `standalone`: without a scheduler and without
-/// replication.
+/// replication. SIGHUP reopens the log file.
 ///
 /// # Errors
 /// Whatever keeps the store from starting, or ends it.
-pub fn run(config: &Config, standalone: bool) -> Result<()> {
-    run_with(&config.clone().into(), standalone)
-}
-
-/// Like [`run`], with the settings that [`Config`] lacks. SIGHUP reopens the log file.
-///
-/// # Errors
-/// Those of [`run`].
 pub fn run_with(settings: &Settings, standalone: bool) -> Result<()> {
     let config = &settings.config;
     logging::block_sighup();

@@ -1,13 +1,75 @@
 //! Items that an earlier release had, kept so that its callers still compile. Nothing in this crate uses them.
 
+#![allow(deprecated)]
+
+pub(crate) mod ctl;
+pub(crate) mod node;
+#[cfg(feature = "rocksdb")]
+pub(crate) mod recover;
+pub(crate) mod status;
+
+use std::path::Path;
+
+use logging::{Format, Log};
 use proto::errorpb;
 use proto::kvrpcpb::{KeyError, KvPair};
+use slog::Logger;
 
+use crate::Result;
+use crate::config::{Config, Settings};
+use crate::logging::open;
 use crate::service::region_error::Failure;
+
+/// The former location of [`listener::shares`].
+pub mod shares {
+    pub use listener::shares::{Client, Shares};
+}
 
 /// The former location of [`raftstore::RaftStorage`].
 pub mod raft_storage {
     pub use raftstore::RaftStorage;
+}
+
+/// Stops the log thread and writes what is waiting when it is dropped.
+#[deprecated(note = "use `logging::Log`")]
+pub struct LogGuard {
+    _log: Log,
+}
+
+/// A text logger at `level`, appending to `file`, or to standard error if `file` is empty.
+///
+/// # Errors
+/// The level is unknown, or the file cannot be opened.
+#[deprecated(note = "use `logging::Log`")]
+pub fn build(level: &str, file: &Path) -> Result<(Logger, LogGuard)> {
+    let log = open(level, file, Format::Text)?;
+    Ok((log.logger(), LogGuard { _log: log }))
+}
+
+impl Config {
+    /// Reads a configuration file.
+    #[deprecated(note = "use `Settings::from_file`")]
+    pub fn from_file(path: &Path) -> Result<Self> {
+        Self::from_file_with_warnings(path).map(|(config, _)| config)
+    }
+
+    /// Reads a configuration file, with the warnings of [`Settings::parse`].
+    #[deprecated(note = "use `Settings::from_file`")]
+    pub fn from_file_with_warnings(path: &Path) -> Result<(Self, Vec<String>)> {
+        Settings::from_file(path).map(|(settings, warnings)| (settings.config, warnings))
+    }
+
+    /// Reads TOML text.
+    #[deprecated(note = "use `Settings::parse`")]
+    pub fn from_toml(text: &str) -> Result<Self> {
+        Settings::parse(text).map(|(settings, _)| settings.config)
+    }
+
+    /// The configuration as TOML.
+    #[deprecated(note = "use `Settings::to_toml`")]
+    pub fn to_toml(&self) -> String {
+        toml::to_string_pretty(self).expect("invariant: a configuration is plain tables, strings and numbers")
+    }
 }
 
 impl Failure {
@@ -25,14 +87,12 @@ impl Failure {
 }
 
 #[cfg(test)]
-#[allow(deprecated)]
 mod tests {
     use std::any::TypeId;
 
     use storage::MemEngine;
 
     use super::*;
-    use crate::config::Config;
     use crate::service::raft::{NoRaft, RaftInbox};
 
     #[test]
@@ -48,6 +108,7 @@ mod tests {
     fn former_names_still_work() {
         assert_eq!(crate::status::hex(b"\x00a"), "0061");
         assert_eq!(NoRaft.store_id(), 0);
+        assert_eq!(Config::from_toml(&Config::default().to_toml()).unwrap(), Config::default());
         let former = TypeId::of::<crate::raft_storage::RaftStorage<MemEngine>>();
         assert_eq!(former, TypeId::of::<raftstore::RaftStorage<MemEngine>>());
     }

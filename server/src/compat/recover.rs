@@ -1,18 +1,49 @@
-//! Restores a scheduler's data directory by running `tinykv-scheduler`, so that this crate need not link the scheduler.
-//!
-//! Blocks the calling thread until the program exits.
+//! The released ways to rebuild a scheduler's data directory. They block the calling thread.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use prost::Message;
-use proto::recoverypb::RestoreResponse;
+use proto::recoverypb::{RestoreRequest, RestoreResponse};
 use raftstore::records::recovery::Request;
+
+use crate::ctl::recover::{gather, write};
+use crate::ctl::{Output, Result, rebuild_scheduler};
 
 const PROGRAM: &str = "tinykv-scheduler";
 
-pub(super) fn restore_by_program(directory: &Path, request: Request) -> RestoreResponse {
+/// [`rebuild_scheduler`], for callers that do not link the `scheduler` crate. It runs `tinykv-scheduler`, which must be
+/// next to the current executable (or one directory up, as in a cargo target directory) or on the `PATH`.
+///
+/// # Errors
+/// Those of [`rebuild_scheduler`], or that the program cannot be run.
+#[deprecated(note = "use `rebuild_scheduler`")]
+pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duration, with_holes: bool) -> Result<Output> {
+    rebuild_scheduler(folder, stores, margin, with_holes, restore_by_program).await
+}
+
+/// [`rebuild_scheduler`] with `scheduler::shell::restore`, which cannot take the stores' GC state. The barriers are
+/// lost, and reads of history that only an earlier release has swept are not rejected. Prefer [`rebuild_scheduler`].
+///
+/// # Errors
+/// Those of [`rebuild_scheduler`].
+#[deprecated(note = "use `rebuild_scheduler`")]
+pub async fn recover_scheduler_with(
+    folder: &Path,
+    stores: &[String],
+    margin: Duration,
+    with_holes: bool,
+    restore: fn(&Path, RestoreRequest) -> RestoreResponse,
+) -> Result<Output> {
+    let request = gather(stores, margin, with_holes).await?;
+    let gc_note = "GC barriers and safe points are lost. Set the barriers again, and do not read or flash back to a \
+                   timestamp before the recovery.";
+    write(folder, stores.len(), request, gc_note, |folder, request| restore(folder, request.base))
+}
+
+fn restore_by_program(directory: &Path, request: Request) -> RestoreResponse {
     run(directory, &request).unwrap_or_else(|error| RestoreResponse {
         regions: Vec::new(),
         error: format!("cannot run {PROGRAM}: {error}; put this release's {PROGRAM} on the PATH, or use `tinykv-ctl scheduler recover`"),

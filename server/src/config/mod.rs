@@ -3,18 +3,27 @@
 //! Every field has a default, so an empty file is a valid configuration. Unknown fields are refused, because a misspelt
 //! name that is silently ignored is found only when it hurts. [`Config::validate`] runs after the flags have been put on
 //! top and names the key and the remedy in each message.
+//!
+//! # Adding a key
+//!
+//! A store is started with [`Settings`]. [`Config`] and its sections are released and exhaustive, so a new key goes into
+//! a non-exhaustive section, such as [`RocksDbConfig`]:
+//!
+//! 1. Add the field, its default and its check in the section's file.
+//! 2. For a new section, add a field to both structs in `settings.rs`, and call its check in [`Settings::parse`].
+//! 3. Add its row to `docs/reference/configuration.md`, which a test compares with `--print-config`.
 
-mod compat;
 mod rocksdb;
 mod settings;
 mod units;
+mod upgrade;
 mod validate;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use security::Settings as SecuritySettings;
 use serde::{Deserialize, Serialize};
@@ -23,9 +32,7 @@ pub use rocksdb::RocksDbConfig;
 pub use settings::Settings;
 pub use units::{ByteSize, Millis};
 
-use crate::Result;
-
-/// The whole configuration of a store process.
+/// The sections that cannot gain keys. [`Settings`] is the whole configuration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "settings::File")]
 pub struct Config {
@@ -142,7 +149,7 @@ pub struct StorageConfig {
     pub max_scan_limit: u32,
     /// Most bytes of keys and values in the response to a raw scan or batch get; a larger response is an error.
     /// 0 = only `server.response-memory` limits it.
-    #[serde(skip_serializing_if = "compat::is_unlimited")]
+    #[serde(skip_serializing_if = "upgrade::is_unlimited")]
     pub max_response_size: ByteSize,
 }
 
@@ -280,41 +287,5 @@ pub struct SchedulerConfig {
 impl Default for SchedulerConfig {
     fn default() -> Self {
         Self { endpoints: vec!["127.0.0.1:2379".to_owned()] }
-    }
-}
-
-impl Config {
-    /// Reads a configuration file.
-    ///
-    /// # Errors
-    /// [`Error::Config`](crate::Error::Config) naming the file and what is wrong with it (missing, not TOML, unknown field, wrong type).
-    pub fn from_file(path: &Path) -> Result<Self> {
-        Self::from_file_with_warnings(path).map(|(config, _)| config)
-    }
-
-    /// Like [`Config::from_file`], and also returns one warning for each size that was adjusted because only an
-    /// earlier release accepted it.
-    ///
-    /// # Errors
-    /// Those of [`Config::from_file`].
-    pub fn from_file_with_warnings(path: &Path) -> Result<(Self, Vec<String>)> {
-        Settings::from_file(path).map(|(settings, warnings)| (settings.config, warnings))
-    }
-
-    /// Reads a configuration from TOML text.
-    ///
-    /// # Errors
-    /// [`Error::Config`](crate::Error::Config) with the position of the first problem.
-    pub fn from_toml(text: &str) -> Result<Self> {
-        Self::parse(text).map(|(config, _)| config)
-    }
-
-    fn parse(text: &str) -> Result<(Self, Vec<String>)> {
-        Settings::parse(text).map(|(settings, warnings)| (settings.config, warnings))
-    }
-
-    /// The configuration as TOML, every field included except an unlimited `storage.max-response-size`.
-    pub fn to_toml(&self) -> String {
-        toml::to_string_pretty(self).expect("invariant: a configuration is plain tables, strings and numbers")
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, LogConfig, RocksDbConfig, compat};
+use super::{Config, LogConfig, RocksDbConfig, upgrade};
 use crate::{Error, Result};
 
 /// Everything that a store process is configured with.
@@ -35,7 +35,7 @@ pub(super) struct File {
 }
 
 impl Settings {
-    /// Reads a configuration file. Also returns the warnings of [`Config::from_file_with_warnings`].
+    /// Reads a configuration file. Also returns the warnings of [`Settings::parse`].
     ///
     /// # Errors
     /// [`Error::Config`] naming the file and what is wrong with it.
@@ -48,12 +48,16 @@ impl Settings {
         })
     }
 
-    pub(super) fn parse(text: &str) -> Result<(Self, Vec<String>)> {
+    /// Reads TOML text. Also returns a warning for each size that was adjusted because only an earlier release took it.
+    ///
+    /// # Errors
+    /// [`Error::Config`] with the position of the first problem.
+    pub fn parse(text: &str) -> Result<(Self, Vec<String>)> {
         let invalid = |e: toml::de::Error| Error::Config(e.to_string().trim_end().to_owned());
         let file: File = toml::from_str(text).map_err(invalid)?;
         file.rocksdb.validate()?;
         let (log_format, rocksdb, mut config) = (file.log.format, file.rocksdb.clone(), file.into());
-        let warnings = compat::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
+        let warnings = upgrade::adjust_sizes(&mut config, &toml::from_str(text).map_err(invalid)?);
         Ok((Self { config, log_format, rocksdb }, warnings))
     }
 
@@ -117,7 +121,7 @@ mod tests {
         let (settings, _) = Settings::parse("log = { format = 'json', level = 'debug' }\ngc.rate = 0").unwrap();
         assert_eq!((settings.log_format, settings.config.log.level.as_str()), (Format::Json, "debug"));
         assert_eq!(Settings::parse(&settings.to_toml()).unwrap().0, settings);
-        assert_eq!(Config::from_toml(&settings.to_toml()).unwrap(), settings.config);
+        assert_eq!(toml::from_str::<Config>(&settings.to_toml()).unwrap(), settings.config);
         let error = Settings::parse("\nlog.format = 'xml'").unwrap_err().to_string();
         assert!(error.contains("line 2") && error.contains("`text` or `json`"), "{error}");
     }

@@ -1,26 +1,31 @@
 //! Tests of reading, printing and checking a configuration.
 
 use super::*;
+use crate::Result;
 use fuzz::{bytes_like, proptest::prelude::*};
 
 fn message(result: Result<()>) -> String {
     result.expect_err("must be refused").to_string()
 }
 
+pub(super) fn parse(text: &str) -> Result<Config> {
+    Settings::parse(text).map(|(settings, _)| settings.config)
+}
+
 #[test]
 fn defaults_are_valid_and_print_as_they_read() {
     let config = Config::default();
     config.validate().unwrap();
-    let printed = config.to_toml();
+    let printed = Settings::from(config.clone()).to_toml();
     assert!(printed.contains("max-key-size = \"8KiB\""), "{printed}");
     assert!(printed.contains("raft-tick = \"50ms\""), "{printed}");
-    assert_eq!(Config::from_toml(&printed).unwrap(), config);
-    assert_eq!(Config::from_toml("").unwrap(), config);
+    assert_eq!(parse(&printed).unwrap(), config);
+    assert_eq!(parse("").unwrap(), config);
 }
 
 #[test]
 fn sizes_and_durations_take_units_or_plain_numbers() {
-    let config = Config::from_toml(
+    let config = parse(
         "[storage]\nmax-key-size = 4096\nblock-cache = \"1GiB\"\n[raftstore]\nraft-tick = \"1s\"\nstore-heartbeat = 2500\n",
     )
     .unwrap();
@@ -58,25 +63,25 @@ fn unknown_fields_and_wrong_types_are_refused() {
         ("[server]\naddr = 5", "addr"),
         ("not toml", "not toml"),
     ] {
-        let error = Config::from_toml(text).expect_err(text).to_string();
+        let error = parse(text).expect_err(text).to_string();
         assert!(error.contains(word), "{text}: {error}");
     }
 }
 
 #[test]
 fn earlier_key_names_are_aliases() {
-    let config = Config::from_toml("server.answer-memory = \"200MiB\"\ngc.keep = \"3h\"").unwrap();
+    let config = parse("server.answer-memory = \"200MiB\"\ngc.keep = \"3h\"").unwrap();
     assert_eq!((config.server.answer_memory, config.gc.keep), (ByteSize::mib(200), Millis(3 * 3_600_000)));
-    assert_eq!(Config::from_toml("server.response-memory = \"200MiB\"\ngc.life-time = \"3h\"").unwrap(), config);
-    let printed = config.to_toml();
+    assert_eq!(parse("server.response-memory = \"200MiB\"\ngc.life-time = \"3h\"").unwrap(), config);
+    let printed = Settings::from(config.clone()).to_toml();
     assert!(printed.contains("response-memory = \"200MiB\"") && printed.contains("life-time = \"3h\""), "{printed}");
-    let error = Config::from_toml("gc.keep = \"1h\"\ngc.life-time = \"3h\"").unwrap_err().to_string();
+    let error = parse("gc.keep = \"1h\"\ngc.life-time = \"3h\"").unwrap_err().to_string();
     assert!(error.contains("duplicate field `life-time`"), "{error}");
 }
 
 #[test]
 fn a_missing_file_is_named() {
-    let error = Config::from_file(Path::new("/nonexistent/tinykv.toml")).unwrap_err().to_string();
+    let error = Settings::from_file(std::path::Path::new("/nonexistent/tinykv.toml")).unwrap_err().to_string();
     assert!(error.contains("/nonexistent/tinykv.toml"), "{error}");
 }
 
@@ -156,9 +161,9 @@ proptest! {
     #![proptest_config(fuzz::cases(300))]
 
     #[test]
-    fn a_damaged_file_is_an_error_with_words_or_a_configuration(text in bytes_like(Config::default().to_toml().into_bytes())) {
-        match Config::from_toml(&String::from_utf8_lossy(&text)).and_then(|config| config.validate().map(|()| config)) {
-            Ok(config) => prop_assert_eq!(Config::from_toml(&config.to_toml()).unwrap(), config),
+    fn a_damaged_file_is_an_error_with_words_or_a_configuration(text in bytes_like(Settings::default().to_toml().into_bytes())) {
+        match parse(&String::from_utf8_lossy(&text)).and_then(|config| config.validate().map(|()| config)) {
+            Ok(config) => prop_assert_eq!(parse(&Settings::from(config.clone()).to_toml()).unwrap(), config),
             Err(error) => prop_assert!(!error.to_string().is_empty()),
         }
     }

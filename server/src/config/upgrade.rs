@@ -53,6 +53,7 @@ pub(super) fn adjust_sizes(config: &mut Config, file: &toml::Table) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Settings, tests::parse};
 
     fn sizes(message: &str, entry: &str) -> String {
         format!("[server]\ngrpc-max-message-size = {message:?}\n[raftstore]\nmax-entry-size = {entry:?}\n")
@@ -61,11 +62,11 @@ mod tests {
     #[test]
     fn the_file_that_the_first_release_printed_keeps_every_value() {
         let printed = include_str!("../../../tests/released/97be2a8/tinykv-server.toml");
-        let (config, warnings) = Config::parse(printed).unwrap();
+        let (Settings { config, .. }, warnings) = Settings::parse(printed).unwrap();
         config.validate().unwrap();
         assert_eq!(warnings, [""; 0]);
         assert_eq!(config.storage.max_response_size, ByteSize::kib(4032));
-        let now: toml::Table = toml::from_str(&config.to_toml()).unwrap();
+        let now: toml::Table = toml::from_str(&Settings::from(config.clone()).to_toml()).unwrap();
         for (section, keys) in toml::from_str::<toml::Table>(printed).unwrap() {
             for (key, value) in keys.as_table().unwrap() {
                 assert_eq!(now[&section].get(key), Some(value), "{section}.{key}");
@@ -75,8 +76,8 @@ mod tests {
 
     #[test]
     fn the_response_limit_is_off_by_default_and_has_a_range() {
-        assert!(!Config::default().to_toml().contains("max-response-size"));
-        let error = Config::from_toml("storage.max-response-size = 1").unwrap().validate().unwrap_err();
+        assert!(!Settings::default().to_toml().contains("max-response-size"));
+        let error = parse("storage.max-response-size = 1").unwrap().validate().unwrap_err();
         assert!(error.to_string().contains("storage.max-response-size"), "{error}");
     }
 
@@ -88,7 +89,7 @@ mod tests {
             ("32MiB", "20MiB", ["32MiB", "20MiB", "80MiB"], 2),
             ("1GiB", "512MiB", ["1GiB", "32MiB", "128MiB"], 4),
         ] {
-            let (config, warnings) = Config::parse(&sizes(message, entry)).unwrap();
+            let (Settings { config, .. }, warnings) = Settings::parse(&sizes(message, entry)).unwrap();
             config.validate().unwrap();
             let server = &config.server;
             let used = [server.grpc_max_message_size, config.raftstore.max_entry_size, server.request_memory];
@@ -101,10 +102,10 @@ mod tests {
     fn sizes_that_no_release_accepted_are_rejected() {
         let small_quota = "server.request-memory = \"1MiB\"".to_owned();
         for text in [sizes("8MiB", "8MiB"), sizes("63KiB", "32KiB"), sizes("1GiB", "513MiB"), small_quota] {
-            assert!(Config::from_toml(&text).unwrap().validate().is_err(), "{text}");
+            assert!(parse(&text).unwrap().validate().is_err(), "{text}");
         }
         for key in ["response-memory", "answer-memory"] {
-            assert!(Config::from_toml(&format!("server.{key} = \"1MiB\"")).unwrap().validate().is_err(), "{key}");
+            assert!(parse(&format!("server.{key} = \"1MiB\"")).unwrap().validate().is_err(), "{key}");
         }
     }
 }

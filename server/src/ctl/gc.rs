@@ -11,15 +11,6 @@ use storage::mvcc::{physical, timestamp};
 
 use super::{Cell, Ctl, Error, Output, Result};
 
-/// What a new safe point has come to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Collected {
-    /// The safe point that holds now.
-    pub safe_point: u64,
-    /// Locks of transactions that began before it and were ended.
-    pub locks: usize,
-}
-
 impl Ctl {
     /// The timestamp of so long ago.
     ///
@@ -35,27 +26,8 @@ impl Ctl {
     ///
     /// # Errors
     /// See [`Ctl::get`]. The safe point stays then.
-    pub async fn collect_garbage(&self, keep: Duration, pause: Duration) -> Result<Collected> {
-        let Collection { safe_point, locks, .. } = self.advance_safe_point(keep, pause).await?;
-        Ok(Collected { safe_point, locks })
-    }
-
-    /// The same, and names the service that held the safe point back.
-    ///
-    /// # Errors
-    /// See [`Ctl::collect_garbage`].
     pub async fn advance_safe_point(&self, keep: Duration, pause: Duration) -> Result<Collection> {
         Ok(self.maintenance(pause).await?.collect_garbage(self.ago(keep).await?, pause).await?)
-    }
-
-    /// Advances the safe point to `wanted`, as far as services allow.
-    pub(crate) async fn collect_up_to(&self, wanted: u64, pause: Duration) -> Result<Collection> {
-        Ok(self.maintenance(pause).await?.collect_garbage(wanted, pause).await?)
-    }
-
-    /// Returns an earlier safe point to a scheduler that has forgotten it.
-    pub(crate) async fn republish_safe_point(&self, ts: u64) -> Result<()> {
-        Ok(self.client.maintenance().republish_safe_point(ts).await?)
     }
 
     /// Keeps GC from passing `ts` for `ttl`, and returns `ts`. Without one, it keeps all history that is left.
@@ -150,11 +122,6 @@ impl Ctl {
             page.push(("keyspaces", keyspace_table(&keyspaces, &names, now)));
         }
         Ok(Output::Page(page))
-    }
-
-    /// The same connection in the keyspace with this id, whatever its state; `None` for API V1 data.
-    pub(crate) fn in_keyspace_id(&self, keyspace: Option<u32>) -> Self {
-        Self { client: self.client.in_keyspace_id(keyspace), ..self.clone() }
     }
 }
 

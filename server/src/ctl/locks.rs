@@ -1,6 +1,4 @@
-//! The commands that list and resolve locks: thin wrappers around [`client::Maintenance`].
-
-use std::time::Duration;
+//! The command that lists locks: a thin wrapper around [`client::Maintenance`].
 
 use bytes::Bytes;
 use proto::kvrpcpb::Op;
@@ -37,14 +35,5 @@ impl Ctl {
             ("given up in", "expires in"),
         ];
         Ok(Output::list_with_headings(columns, rows))
-    }
-
-    /// Resolves the locks of all transactions that began up to `ts`, rolling back those that still run. Returns the
-    /// number of locks. Every region is woken, with a `pause` before the next one.
-    ///
-    /// # Errors
-    /// See [`Ctl::get`]. The call can be repeated.
-    pub async fn end_transactions(&self, ts: u64, pause: Duration) -> Result<usize> {
-        Ok(self.maintenance(pause).await?.resolve_locks(.., ts, pause).await?)
     }
 }

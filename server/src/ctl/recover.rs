@@ -12,41 +12,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use client::SchedulerClient;
 use prost::Message;
 use proto::metapb::{Peer, PeerRole, Region, RegionEpoch, Store};
-use proto::recoverypb::{GcState, RestoreRequest, RestoreResponse};
+use proto::recoverypb::{GcState, RestoreResponse};
 use raftstore::records::recovery::{Report, Request, combine};
 use storage::hex::unhex;
 
-use super::scheduler_program::restore_by_program;
 use super::status_port::read_status_page;
 use super::{Error, Output, Result, StoppedStore};
 use crate::status::{RegionStatus, StatusPage};
-
-/// [`rebuild_scheduler`], for callers that do not link the `scheduler` crate. It runs `tinykv-scheduler`, which must be
-/// next to the current executable (or one directory up, as in a cargo target directory) or on the `PATH`.
-///
-/// # Errors
-/// Those of [`rebuild_scheduler`], or that the program cannot be run.
-pub async fn recover_scheduler(folder: &Path, stores: &[String], margin: Duration, with_holes: bool) -> Result<Output> {
-    rebuild_scheduler(folder, stores, margin, with_holes, restore_by_program).await
-}
-
-/// [`rebuild_scheduler`] with `scheduler::shell::restore`, which cannot take the stores' GC state. The barriers are
-/// lost, and reads of history that only an earlier release has swept are not rejected. Prefer [`rebuild_scheduler`].
-///
-/// # Errors
-/// Those of [`rebuild_scheduler`].
-pub async fn recover_scheduler_with(
-    folder: &Path,
-    stores: &[String],
-    margin: Duration,
-    with_holes: bool,
-    restore: fn(&Path, RestoreRequest) -> RestoreResponse,
-) -> Result<Output> {
-    let request = gather(stores, margin, with_holes).await?;
-    let gc_note = "GC barriers and safe points are lost. Set the barriers again, and do not read or flash back to a \
-                   timestamp before the recovery.";
-    write(folder, stores.len(), request, gc_note, |folder, request| restore(folder, request.base))
-}
 
 /// Writes a scheduler's state into the empty directory `folder`. `stores` are data directories and status addresses.
 /// Timestamps start `margin` above both the clock and the stores' newest timestamp. `restore` is
@@ -73,7 +45,7 @@ pub async fn rebuild_scheduler(
     write(folder, stores.len(), request, gc_note, restore)
 }
 
-async fn gather(stores: &[String], margin: Duration, with_holes: bool) -> Result<Request> {
+pub(crate) async fn gather(stores: &[String], margin: Duration, with_holes: bool) -> Result<Request> {
     let (reports, schedulers): (Vec<_>, Vec<_>) = stores.iter().map(|store| ask(store)).collect::<Result<_>>()?;
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     let request = combine(reports, now_ms, margin.as_millis() as u64, with_holes).map_err(Error::Recovery)?;
@@ -81,7 +53,7 @@ async fn gather(stores: &[String], margin: Duration, with_holes: bool) -> Result
     Ok(request)
 }
 
-fn write(
+pub(crate) fn write(
     folder: &Path,
     stores: usize,
     found: Request,

@@ -52,14 +52,6 @@ impl Ctl {
         }
     }
 
-    /// Removes everything in `[start, end)` ("" = unbounded), old versions and locks as well, whoever may be reading it.
-    ///
-    /// # Errors
-    /// See [`Ctl::get`]; what was removed before stays removed.
-    pub async fn txn_delete_range(&self, start: Bytes, end: Bytes) -> Result<()> {
-        Ok(self.client().await?.maintenance().destroy_range(range(start, end)).await?)
-    }
-
     /// Everything that is stored for a key: the lock, and how each transaction ended here, the latest first. `None` if that is nothing.
     ///
     /// # Errors

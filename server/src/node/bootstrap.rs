@@ -130,7 +130,7 @@ async fn propose_regions(store: &Store, scheduler: &SchedulerClient, log: &Logge
     retry(log, propose).await
 }
 
-pub(super) fn scheduler_error(error: SchedulerError) -> Error {
+pub(crate) fn scheduler_error(error: SchedulerError) -> Error {
     Error::Scheduler(error.to_string())
 }
 

@@ -18,8 +18,8 @@ use tonic::{Request, Response, Status};
 
 use super::dispatch::AnyService;
 use crate::blocking::in_pool;
-use crate::ctl::MIN_CHECK_RATE;
 use crate::identity::Identity;
+use crate::maintenance::MIN_CHECK_RATE;
 use crate::stop::StopSignal;
 
 /// The limit on concurrent checks of a store.

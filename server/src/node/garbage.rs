@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use client::{Collection, SchedulerClient};
+use client::{Client, Collection};
 use proto::kvrpcpb::Context;
 use proto::pdpb::GetAllKeyspacesGcStatesResponse;
 use raftstore::Router;
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::cluster_time::ClusterTime;
 use super::replicated::EngineExtras;
 use crate::config::GcConfig;
-use crate::ctl::Ctl;
+use crate::maintenance::paced_maintenance;
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
 
@@ -30,8 +30,7 @@ use crate::stop::StopSignal;
 pub(super) struct Collector<S, E: Engine> {
     pub(super) store: TxnStore<S>,
     pub(super) router: Router<E>,
-    pub(super) scheduler: SchedulerClient,
-    pub(super) ctl: Ctl,
+    pub(super) client: Client,
     pub(super) time: Arc<ClusterTime>,
     /// The one with the data.
     pub(super) engine: Option<Arc<dyn EngineExtras>>,
@@ -84,20 +83,27 @@ impl<S: Storage, E: Engine> Host for Collector<S, E> {
     }
 
     async fn timestamp(&self) -> Result<u64, String> {
-        let now = self.scheduler.tso(1).await.map_err(|error| error.to_string())?;
+        let now = self.client.scheduler().tso(1).await.map_err(|error| error.to_string())?;
         Ok(storage::mvcc::timestamp(now.physical as u64, now.logical as u64))
     }
 
     async fn gc_states(&self) -> Result<GetAllKeyspacesGcStatesResponse, String> {
-        self.scheduler.all_gc_states(true).await.map_err(|error| error.to_string())
+        self.client.scheduler().all_gc_states(true).await.map_err(|error| error.to_string())
     }
 
     async fn collect(&self, keyspace: Option<u32>, wanted: u64, pause: Duration) -> Result<Collection, String> {
-        self.ctl.in_keyspace_id(keyspace).collect_up_to(wanted, pause).await.map_err(|error| error.to_string())
+        let client = self.client.in_keyspace_id(keyspace);
+        let maintenance = paced_maintenance(&client, pause).await.map_err(|error| error.to_string())?;
+        maintenance.collect_garbage(wanted, pause).await.map_err(|error| error.to_string())
     }
 
     async fn republish(&self, keyspace: Option<u32>, ts: u64) -> Result<(), String> {
-        self.ctl.in_keyspace_id(keyspace).republish_safe_point(ts).await.map_err(|error| error.to_string())
+        self.client
+            .in_keyspace_id(keyspace)
+            .maintenance()
+            .republish_safe_point(ts)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     fn observe(&self, event: Event) {

@@ -6,7 +6,7 @@
 
 mod addresses;
 mod beacon;
-mod bootstrap;
+pub(crate) mod bootstrap;
 mod catch_up;
 mod cluster_time;
 mod consistency;
@@ -42,15 +42,18 @@ mod tests;
 use edge::Edge;
 pub use edge::Ports;
 #[cfg(feature = "rocksdb")]
-pub use open::{open_replicated, open_standalone};
-#[cfg(feature = "rocksdb")]
-pub(crate) use open::{open_replicated_with, open_standalone_with};
+pub use open::{open_replicated_with, open_standalone_with};
 
 use std::net::SocketAddr;
 
 use tokio::task::JoinHandle;
 
 use crate::Result;
+#[cfg(not(without_compat))]
+#[cfg(feature = "rocksdb")]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::node::{open_replicated, open_standalone};
 use crate::stop::StopTrigger;
 
 /// A store that has started.

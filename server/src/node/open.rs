@@ -18,7 +18,7 @@ use super::reclaimer::{Reclaimer, has_space};
 use super::replicated::{self, EngineExtras, Membership};
 use super::{Node, Ports, repair, standalone};
 use crate::clock::SystemClock;
-use crate::config::{Config, Settings};
+use crate::config::Settings;
 use crate::data_dir::{DataDir, Kind, Owner};
 use crate::{Error, Result};
 
@@ -28,11 +28,7 @@ const OPENING: &str = "starting: opening the data directory";
 ///
 /// # Errors
 /// A busy port, a data folder that cannot be used, an engine that does not open.
-pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
-    open_standalone_with(&config.clone().into(), log).await
-}
-
-pub(crate) async fn open_standalone_with(settings: &Settings, log: &Logger) -> Result<Node> {
+pub async fn open_standalone_with(settings: &Settings, log: &Logger) -> Result<Node> {
     let config = &settings.config;
     let security = Security::open(&config.security, log)?;
     let mut ports = Ports::bind(&config.server).await?.secured(security);
@@ -51,7 +47,7 @@ pub(crate) async fn open_standalone_with(settings: &Settings, log: &Logger) -> R
     dir.mark_complete(None)?;
     let engine = kv.clone();
     let reclaimer = Reclaimer::start(vec![kv.clone()], config, log)?;
-    standalone::serve(ports, kv, config, log, move || {
+    standalone::start(ports, kv, settings, log, move || {
         drop(reclaimer);
         engine.sync()?;
         engine.flush()?;
@@ -65,11 +61,7 @@ pub(crate) async fn open_standalone_with(settings: &Settings, log: &Logger) -> R
 ///
 /// # Errors
 /// A busy port, a data folder that cannot be used or belongs to another cluster, a scheduler that refuses this store.
-pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
-    open_replicated_with(&config.clone().into(), log).await
-}
-
-pub(crate) async fn open_replicated_with(settings: &Settings, log: &Logger) -> Result<Node> {
+pub async fn open_replicated_with(settings: &Settings, log: &Logger) -> Result<Node> {
     let config = &settings.config;
     let security = Security::open(&config.security, log)?;
     let mut ports = Ports::bind(&config.server).await?.secured(security.clone());
@@ -102,7 +94,8 @@ pub(crate) async fn open_replicated_with(settings: &Settings, log: &Logger) -> R
     let extras: Vec<(&'static str, Arc<dyn EngineExtras>)> =
         vec![("kv", Arc::new(kv.clone())), ("raft", Arc::new(raft.clone()))];
     let reclaimer = Reclaimer::start(vec![kv.clone(), raft.clone()], config, log)?;
-    replicated::serve(ports, engines, Membership { ident, scheduler, scheduler_away }, extras, config, log, move || {
+    let membership = Membership { ident, scheduler, scheduler_away };
+    replicated::start(ports, engines, membership, extras, settings, log, move || {
         drop(reclaimer);
         // Raft first: nothing that the data has seen may be missing from the log.
         raft.sync()?;

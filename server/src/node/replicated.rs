@@ -33,11 +33,15 @@ use super::storage::NodeStorage;
 use super::{Edge, Node, Ports};
 use crate::change_feed;
 use crate::clock::FallbackClock;
-use crate::config::Config;
-use crate::ctl::Ctl;
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::node::{connect, serve_replicated as serve};
+use crate::config::{Config, Settings};
 use crate::data_dir::DataDir;
 use crate::disk_space::{DiskSpace, Roomy};
 use crate::identity::Identity;
+use crate::maintenance::STEP_TIMEOUT;
 use crate::metrics::Metrics;
 use crate::service::TikvService;
 use crate::service::answers::AnswerMemory;
@@ -89,12 +93,12 @@ pub struct Membership {
 ///
 /// # Errors
 /// The store was removed from the cluster, the scheduler or the engines fail.
-pub async fn serve<E: Engine>(
+pub async fn start<E: Engine>(
     ports: Ports,
     engines: Engines<E>,
     Membership { ident, scheduler, scheduler_away }: Membership,
     extras: Vec<(&'static str, Arc<dyn EngineExtras>)>,
-    config: &Config,
+    Settings { config, .. }: &Settings,
     log: &Logger,
     at_end: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<Node> {
@@ -142,14 +146,13 @@ pub async fn serve<E: Engine>(
     let service = TikvService::new(raw, answers, inbox, concurrency, metrics.clone(), servers_stop.clone());
     let (waits, bell) = deadlocks::lock_waits();
     let timestamps = Arc::new(FallbackClock::new(&scheduler));
-    let ctl = Ctl::new(scheduler.clone(), ports.security().clone());
-    let service = service.with_snapshots(traffic).with_transactions(timestamps, waits.clone()).in_cluster(ctl.clone());
-    let service = service.with_store_id(ident.store_id);
+    let client = client::Client::with_scheduler(scheduler.clone(), ports.security().clone(), STEP_TIMEOUT);
+    let service = service.with_snapshots(traffic).with_transactions(timestamps, waits.clone());
+    let service = service.with_client(client.clone()).with_store_id(ident.store_id);
     let collector = Collector {
         store: service.transactions().store().clone(),
         router: router.clone(),
-        scheduler: scheduler.clone(),
-        ctl,
+        client,
         time,
         engine: extras.iter().find(|(name, _)| *name == "kv").map(|(_, engine)| engine.clone()),
         config: config.gc.clone(),
@@ -271,21 +274,11 @@ pub(super) async fn find_scheduler(
     }
 }
 
-/// Connects to the scheduler that `config` names, and waits for it as long as it takes.
-///
-/// # Errors
-/// The certificates are invalid, or something other than a scheduler responds at the address.
-#[deprecated(note = "use `client::SchedulerClient::connect_within`")]
-pub async fn connect(config: &Config, log: &Logger) -> Result<SchedulerClient> {
-    let security = security::Security::open(&config.security, log)?;
-    wait_for_scheduler(Endpoints::new(config.scheduler.endpoints.clone(), security), log).await.map_err(scheduler_error)
-}
-
 /// Connects to the scheduler, waiting for it as long as it takes.
 ///
 /// # Errors
 /// Something else answers at its address.
-async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> client::Result<SchedulerClient> {
+pub(crate) async fn wait_for_scheduler(endpoints: Endpoints, log: &Logger) -> client::Result<SchedulerClient> {
     loop {
         match SchedulerClient::connect_within(endpoints.clone(), SCHEDULER_PATIENCE, log.clone()).await {
             Ok(scheduler) => return Ok(scheduler),

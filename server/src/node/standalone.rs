@@ -9,7 +9,11 @@ use storage::raw::{Limits, WallClock};
 use super::storage::NodeStorage;
 use super::{Edge, Node, Ports};
 use crate::clock::SystemClock;
-use crate::config::Config;
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::node::serve_standalone as serve;
+use crate::config::{Config, Settings};
 use crate::disk_space::{DiskSpace, Roomy};
 use crate::metrics::Metrics;
 use crate::service::TikvService;
@@ -32,10 +36,10 @@ pub(super) fn limits(config: &Config) -> Limits {
 ///
 /// # Errors
 /// None for now; a start that can fail keeps its signature.
-pub async fn serve<E: Engine>(
+pub async fn start<E: Engine>(
     ports: Ports,
     engine: E,
-    config: &Config,
+    Settings { config, .. }: &Settings,
     log: &Logger,
     at_end: impl FnOnce() -> Result<()> + Send + 'static,
 ) -> Result<Node> {

@@ -5,14 +5,15 @@
 //! visits the others too, because leaders move and a client may ask only one store; a range that is already empty costs
 //! one read there, and no log entry.
 
+use std::ops::Bound;
+
 use bytes::Bytes;
+use client::Client;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::keyspace::{self, Mode};
 use proto::pdpb::Region;
 use storage::codec::decode_bytes_exact;
 use storage::mvcc::Key;
-
-use super::{Ctl, range};
 
 /// Regions that are handled concurrently.
 const CONCURRENCY: usize = 32;
@@ -28,50 +29,48 @@ struct Part {
     leader: u64,
 }
 
-impl Ctl {
-    /// Deletes `[start, end)` for the store `store_id`. With API V2 the keys have their prefix, and stay in one keyspace.
-    ///
-    /// # Errors
-    /// The text for the client. What was deleted before stays deleted.
-    pub(crate) async fn destroy_range(
-        &self,
-        store_id: u64,
-        is_v2: bool,
-        start: Bytes,
-        end: Bytes,
-    ) -> Result<(), String> {
-        let id = is_v2.then(|| keyspace_of(&start, &end)).transpose()?;
-        if !end.is_empty() && start >= end {
-            return Ok(());
-        }
-        let regions = self.regions_in(&start, &end).await.map_err(|error| error.to_string())?;
-        let mut owners = regions.iter().filter_map(|found| found.region.as_ref()).map(keyspace::of_region);
-        if let Some(id) = id.filter(|id| owners.any(|owner| owner != Some(*id))) {
-            return Err(format!(
-                "keyspace {id} does not exist; create a keyspace with `tinykv-ctl keyspace create NAME`"
-            ));
-        }
-        let mut parts = cut(start, end, &regions);
-        parts.sort_by_key(|part| part.leader != store_id);
-        let maintenance = &self.client.in_keyspace_id(id).maintenance();
-        // The client adds the prefix itself. Without it, the end of the keyspace becomes the unbounded end.
-        let bare = |key: Bytes| if is_v2 { key.slice(keyspace::PREFIX_LEN..) } else { key };
-        let deletions =
-            stream::iter(parts).map(|part| maintenance.destroy_range(range(bare(part.start), bare(part.end))));
-        deletions.buffer_unordered(CONCURRENCY).try_collect().await.map_err(|error| error.to_string())
+/// Deletes `[start, end)` for the store `store_id`. With API V2 the keys have their prefix, and stay in one keyspace.
+///
+/// # Errors
+/// The text for the client. What was deleted before stays deleted.
+pub(super) async fn destroy_range(
+    client: &Client,
+    store_id: u64,
+    is_v2: bool,
+    start: Bytes,
+    end: Bytes,
+) -> Result<(), String> {
+    let id = is_v2.then(|| keyspace_of(&start, &end)).transpose()?;
+    if !end.is_empty() && start >= end {
+        return Ok(());
     }
+    let regions = regions_in(client, &start, &end).await.map_err(|error| error.to_string())?;
+    let mut owners = regions.iter().filter_map(|found| found.region.as_ref()).map(keyspace::of_region);
+    if let Some(id) = id.filter(|id| owners.any(|owner| owner != Some(*id))) {
+        return Err(format!("keyspace {id} does not exist; create a keyspace with `tinykv-ctl keyspace create NAME`"));
+    }
+    let mut parts = cut(start, end, &regions);
+    parts.sort_by_key(|part| part.leader != store_id);
+    let maintenance = &client.in_keyspace_id(id).maintenance();
+    // The client adds the prefix itself. Without it, the end of the keyspace becomes the unbounded end.
+    let bare = |key: Bytes| if is_v2 { key.slice(keyspace::PREFIX_LEN..) } else { key };
+    let deletions = stream::iter(parts).map(|part| {
+        let end = bare(part.end);
+        let end = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
+        maintenance.destroy_range((Bound::Included(bare(part.start)), end))
+    });
+    deletions.buffer_unordered(CONCURRENCY).try_collect().await.map_err(|error| error.to_string())
+}
 
-    async fn regions_in(&self, start: &[u8], end: &[u8]) -> client::Result<Vec<Region>> {
-        let (mut from, end, mut regions) = (Key::bound(start), Key::bound(end), Vec::new());
-        loop {
-            let page = self.scheduler.scan_regions(&from, &end, PAGE).await?;
-            let is_full = page.len() == PAGE as usize;
-            from =
-                page.last().and_then(|last| last.region.as_ref()).map(|last| last.end_key.clone()).unwrap_or_default();
-            regions.extend(page);
-            if !is_full || from.is_empty() || (!end.is_empty() && from >= end) {
-                return Ok(regions);
-            }
+async fn regions_in(client: &Client, start: &[u8], end: &[u8]) -> client::Result<Vec<Region>> {
+    let (mut from, end, mut regions) = (Key::bound(start), Key::bound(end), Vec::new());
+    loop {
+        let page = client.scheduler().scan_regions(&from, &end, PAGE).await?;
+        let is_full = page.len() == PAGE as usize;
+        from = page.last().and_then(|last| last.region.as_ref()).map(|last| last.end_key.clone()).unwrap_or_default();
+        regions.extend(page);
+        if !is_full || from.is_empty() || (!end.is_empty() && from >= end) {
+            return Ok(regions);
         }
     }
 }

@@ -18,7 +18,6 @@
 //! | [`requests`] | the same for requests |
 //! | [`incoming`] | the same for streams between stores |
 //! | [`walks`] | how many scans run at a time |
-//! | [`shares`] | how memory is divided among clients |
 //! | `feedback` | `GetHealthFeedback` |
 //! | [`health`] | the standard health service |
 //!
@@ -30,6 +29,7 @@ pub mod answers;
 pub mod batch;
 pub mod context;
 pub mod deadlock;
+mod destroy;
 mod feedback;
 pub mod health;
 pub mod incoming;
@@ -41,7 +41,6 @@ mod read_load;
 pub mod region_error;
 pub mod requests;
 pub mod router;
-pub mod shares;
 pub mod split;
 pub mod tinysql;
 mod ttl_guard;
@@ -69,7 +68,9 @@ use storage::txn::Timestamps;
 use storage::txn::lock_waits::LockWaits;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::ctl::Ctl;
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::shares;
 use crate::metrics::Metrics;
 use crate::snapshots::SnapshotTraffic;
 use crate::stop::StopSignal;
@@ -97,7 +98,7 @@ pub struct TikvService<S: Storage> {
     metrics: Arc<Metrics>,
     stop: StopSignal,
     snapshots: Option<SnapshotTraffic>,
-    cluster: Option<Ctl>,
+    client: Option<client::Client>,
     feedback: Arc<Feedback>,
     store_id: u64,
 }
@@ -124,7 +125,7 @@ impl<S: Storage> TikvService<S> {
             metrics,
             stop,
             snapshots: None,
-            cluster: None,
+            client: None,
             feedback: Arc::new(Feedback::new(0)),
             store_id: 0,
         }
@@ -140,9 +141,9 @@ impl<S: Storage> TikvService<S> {
         Self { txn: self.txn.in_cluster(timestamps, waits), ..self }
     }
 
-    /// The same, with a way to all regions of the cluster.
-    pub fn in_cluster(self, cluster: Ctl) -> Self {
-        Self { cluster: Some(cluster), ..self }
+    /// The same, with a client for `UnsafeDestroyRange`, which reaches all regions.
+    pub fn with_client(self, client: client::Client) -> Self {
+        Self { client: Some(client), ..self }
     }
 
     /// The same, naming this store in its health feedback. `UnsafeDestroyRange` starts with the regions that it leads.
@@ -386,12 +387,12 @@ impl<S: Storage> Tikv for TikvService<S> {
         &self,
         request: Request<UnsafeDestroyRangeRequest>,
     ) -> Answer<UnsafeDestroyRangeResponse> {
-        let Some(cluster) = &self.cluster else { return unimplemented("UnsafeDestroyRange") };
+        let Some(client) = &self.client else { return unimplemented("UnsafeDestroyRange") };
         let UnsafeDestroyRangeRequest { context, start_key, end_key } = request.into_inner();
         let context = context.unwrap_or_default();
         let is_v2 = context.api_version() == ApiVersion::V2;
         let destroyed = match self.txn.check_context(&context) {
-            Ok(()) => cluster.destroy_range(self.store_id, is_v2, start_key, end_key).await,
+            Ok(()) => destroy::destroy_range(client, self.store_id, is_v2, start_key, end_key).await,
             Err(error) => Err(error),
         };
         let error = destroyed.err().unwrap_or_default();

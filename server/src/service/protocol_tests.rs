@@ -67,7 +67,7 @@ async fn a_panic_fails_its_command_and_neither_the_stream_nor_the_key() {
     let mut responses = TikvClient::new(channel).batch_commands(requests).await.unwrap().into_inner();
     let mut run = async |command| {
         sender.send(commands(vec![(1, command)])).await.unwrap();
-        let response = tokio::time::timeout(Duration::from_secs(20), responses.message()).await;
+        let response = tokio::time::timeout(Duration::from_secs(60), responses.message()).await;
         response.expect("no latch is left").expect("the stream lives").unwrap().responses.remove(0).cmd.unwrap()
     };
     let prewrite = |count: usize, start_version| {

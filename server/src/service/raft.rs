@@ -24,6 +24,7 @@ pub trait RaftInbox: Send + Sync + 'static {
     /// Which store this is; `None` = this node does not replicate and takes no messages.
     fn identity(&self) -> Option<Identity>;
     /// The id of this store; 0 if the node does not replicate.
+    #[cfg(not(without_compat))]
     #[deprecated(note = "use `identity`")]
     fn store_id(&self) -> u64 {
         self.identity().map_or(0, |identity| identity.store_id)

@@ -37,7 +37,7 @@ async fn start() -> (Node, TikvClient<Channel>) {
 
 pub(super) async fn start_with(config: Config) -> (Node, TikvClient<Channel>) {
     let ports = Ports::bind(&config.server).await.unwrap();
-    let node = standalone::serve(ports, MemEngine::new(), &config, &logger(), || Ok(())).await.unwrap();
+    let node = standalone::start(ports, MemEngine::new(), &config.into(), &logger(), || Ok(())).await.unwrap();
     let client = TikvClient::connect(format!("http://{}", node.addr())).await.unwrap();
     (node, client)
 }

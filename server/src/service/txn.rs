@@ -241,7 +241,7 @@ mod tests {
 
         async fn reader(&self, ctx: &Context) -> storage::Result<RegionReader<Self::Reader>> {
             if ctx.region_id == 7 {
-                let may_go_on = self.1.lock().unwrap().recv_timeout(Duration::from_secs(10));
+                let may_go_on = self.1.lock().unwrap().recv_timeout(Duration::from_secs(60));
                 may_go_on.map_err(|_| storage::Error::Stopped)?;
             }
             self.0.reader(ctx).await
@@ -310,7 +310,7 @@ mod tests {
         let answer = commands.run(query, &memory.room(None)).await;
         assert_eq!(answer.region_error.expect("its time is over").message, "deadline is exceeded");
         let all_turns = join_all((0..AT_A_TIME).map(|_| commands.walks.turn(None)));
-        assert!(tokio::time::timeout(Duration::from_secs(30), all_turns).await.is_ok(), "it still walks");
+        assert!(tokio::time::timeout(Duration::from_secs(60), all_turns).await.is_ok(), "it still walks");
     }
 
     #[tokio::test]

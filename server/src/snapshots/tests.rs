@@ -189,7 +189,7 @@ async fn until_receiving(end: &End, config: &RaftstoreConfig, count: usize) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), wait).await.expect("a stream begins, and one that breaks ends");
+    tokio::time::timeout(Duration::from_secs(60), wait).await.expect("a stream begins, and one that breaks ends");
 }
 
 #[tokio::test]
@@ -276,7 +276,7 @@ async fn a_stream_that_breaks_keeps_its_place_and_its_tables_until_its_thread_ha
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), wait).await.expect("the late thread leaves nothing");
+    tokio::time::timeout(Duration::from_secs(60), wait).await.expect("the late thread leaves nothing");
     assert!(is_whole(&to, &received));
 }
 

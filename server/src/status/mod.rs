@@ -7,8 +7,10 @@
 
 mod probes;
 
-use std::sync::Arc;
-
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::status::{hex, serve};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -18,12 +20,10 @@ use listener::{Http2, Listener};
 use security::Security;
 use security::expiry::Expiry;
 use serde::{Deserialize, Serialize};
-pub use storage::hex::hex;
 
 pub(crate) use self::probes::Readiness;
 use self::probes::{Sources, Unavailable};
 use crate::metrics::Metrics;
-use crate::stop::StopSignal;
 
 /// What `/status` answers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -146,21 +146,6 @@ impl Shared {
     }
 }
 
-/// Serves the status port of a store that is ready, until `stop`.
-pub async fn serve(
-    listener: Listener,
-    security: Security,
-    http2: Http2,
-    source: Arc<dyn StatusSource>,
-    metrics: Arc<Metrics>,
-    stop: StopSignal,
-) {
-    let readiness = Readiness::starting();
-    readiness.set_sources(source, metrics);
-    readiness.set_ready();
-    serve_from_start(listener, security, http2, readiness, stop.stopped()).await;
-}
-
 /// Serves the status port of a store that may still be starting, until `stop`.
 pub(crate) async fn serve_from_start(
     listener: Listener,
@@ -187,7 +172,7 @@ pub(crate) async fn serve_from_start(
 async fn status(State(shared): State<Shared>) -> Result<Json<StatusPage>, Unavailable> {
     let Sources { status, .. } = shared.readiness.sources().await?;
     let (gc_state, gc_state_error) = match status.gc_state() {
-        Ok(state) => (hex(&prost::Message::encode_to_vec(&state)), None),
+        Ok(state) => (storage::hex::hex(&prost::Message::encode_to_vec(&state)), None),
         Err(error) => (String::new(), Some(error)),
     };
     let certificate_seconds_left = shared.certificate_seconds_left();

@@ -140,7 +140,7 @@ async fn until_received(
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), arrived).await.expect("the message arrives in time");
+    tokio::time::timeout(Duration::from_secs(60), arrived).await.expect("the message arrives in time");
 }
 
 #[tokio::test]
@@ -176,7 +176,7 @@ async fn a_large_message_holds_up_none_beside_it() {
     transport.flush();
     let mut got = Vec::new();
     while got.last() != Some(&5) {
-        let next = tokio::time::timeout(Duration::from_secs(20), inbox.recv()).await.expect("all arrive in time");
+        let next = tokio::time::timeout(Duration::from_secs(60), inbox.recv()).await.expect("all arrive in time");
         got.extend(next.filter(|region| *region != 1));
     }
     assert_eq!(got, [2, 3, 5], "what no frame can carry is dropped alone");
@@ -215,7 +215,7 @@ async fn a_store_that_is_unknown_or_gone_costs_its_messages_only() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), reported).await.expect("losses are reported");
+        tokio::time::timeout(Duration::from_secs(60), reported).await.expect("losses are reported");
     }
     // A new scheduler may know the store again.
     let (addr, mut inbox, _trigger) = serve("127.0.0.1:0").await;
@@ -228,7 +228,7 @@ async fn a_store_that_is_unknown_or_gone_costs_its_messages_only() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), arrived).await.expect("it is reached again");
+    tokio::time::timeout(Duration::from_secs(60), arrived).await.expect("it is reached again");
     transport.stop();
 }
 

@@ -68,6 +68,7 @@ impl Matcher {
     }
 
     /// The oldest transaction that is not decided, and one of its keys.
+    #[cfg(any(test, not(without_compat)))]
     pub(super) fn oldest(&self) -> Option<(u64, &Bytes)> {
         self.open.keys().next().map(|(start_ts, key)| (*start_ts, key))
     }

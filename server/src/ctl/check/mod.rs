@@ -22,8 +22,6 @@ pub use self::report::CheckReport;
 use self::stores::{LAGGING, Stores, digest_from, is_transient, reason};
 use super::{Ctl, Error, Result};
 
-/// The lowest rate of a check in bytes per second. It bounds how long a store keeps an engine snapshot.
-pub const MIN_CHECK_RATE: u64 = 1 << 20;
 /// How long a region is retried after its first attempt, to outlast an election, a merge or a snapshot.
 const RETRY_TIME: Duration = Duration::from_secs(8);
 /// Waiting for a replica that has just been added or removed can use up that time.
@@ -61,7 +59,8 @@ impl Ctl {
     ///
     /// # Errors
     /// The scheduler fails before the first region is checked, the region is unknown, the rate is below
-    /// [`MIN_CHECK_RATE`], or the certificate is not an administrator's. All other failures are in the report.
+    /// [`MIN_CHECK_RATE`](super::MIN_CHECK_RATE), or the certificate is not an administrator's. All other
+    /// failures are in the report.
     pub async fn check_regions(
         &self,
         id: Option<u64>,

@@ -14,7 +14,7 @@ async fn raw_keys_expire_by_the_cluster_time_and_not_by_the_stores_clock() {
 
     // Five more members outvote the four that share this machine's clock.
     let endpoints = Endpoints::new(vec![cluster.scheduler.clone()], security(cluster.directory.path(), "store"));
-    let scheduler = SchedulerClient::connect(endpoints, log()).await.unwrap();
+    let scheduler = SchedulerClient::connect_within(endpoints, PATIENCE, log()).await.unwrap();
     let later = cluster.admin.cluster_time().await.unwrap() + Duration::from_secs(7_200);
     let began = std::time::Instant::now();
     let read = move || Reading::new(0, (later + began.elapsed()).as_millis() as u64);

@@ -103,7 +103,7 @@ impl Cluster {
         let engines = Engines { kv: MemEngine::new(), raft: MemEngine::new() };
         let ident = replicated::identity(&engines, &scheduler, &log()).await.unwrap();
         let membership = Membership { ident, scheduler, scheduler_away: false };
-        replicated::serve(ports, engines, membership, Vec::new(), &config, &log(), || Ok(())).await.unwrap()
+        replicated::start(ports, engines, membership, Vec::new(), &config.into(), &log(), || Ok(())).await.unwrap()
     }
 
     async fn stop(self) {

@@ -49,10 +49,11 @@ async fn each_step_of_joining_outlasts_a_scheduler_outage() {
     let membership = Membership { ident, scheduler: client.clone(), scheduler_away: false };
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let store = Store { id: 1001, address: other.local_addr().unwrap().to_string(), ..Default::default() };
+    let settings = config.into();
     let steps = futures_util::future::try_join3(
         bootstrap::identity(&new, &client, &counting),
         bootstrap::first_regions(&waiting, &store, &client, &counting),
-        replicated::serve(ports, registering, membership, Vec::new(), &config, &counting, || Ok(())),
+        replicated::start(ports, registering, membership, Vec::new(), &settings, &counting, || Ok(())),
     );
     let (_, (), node) = tokio::time::timeout(PATIENCE, steps).await.unwrap().unwrap();
     assert!(client.is_bootstrapped().await.unwrap());
