@@ -46,7 +46,10 @@ pub async fn recover_scheduler_with(
 fn restore_by_program(directory: &Path, request: Request) -> RestoreResponse {
     run(directory, &request).unwrap_or_else(|error| RestoreResponse {
         regions: Vec::new(),
-        error: format!("cannot run {PROGRAM}: {error}; put this release's {PROGRAM} on the PATH, or use `tinykv-ctl scheduler recover`"),
+        error: format!(
+            "cannot run {PROGRAM}: {error}; put this release's {PROGRAM} on the PATH, or use \
+             `tinykv-ctl scheduler recover`"
+        ),
     })
 }
 

@@ -6,8 +6,8 @@
 //!
 //! # Adding a key
 //!
-//! A store is started with [`Settings`]. [`Config`] and its sections are released and exhaustive, so a new key goes into
-//! a non-exhaustive section, such as [`RocksDbConfig`]:
+//! A store is started with [`Settings`]. [`Config`] and its sections are released and exhaustive, so a new key goes
+//! into a non-exhaustive section, such as [`RocksDbConfig`]:
 //!
 //! 1. Add the field, its default and its check in the section's file.
 //! 2. For a new section, add a field to both structs in `settings.rs`, and call its check in [`Settings::parse`].

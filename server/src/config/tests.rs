@@ -161,7 +161,9 @@ proptest! {
     #![proptest_config(fuzz::cases(300))]
 
     #[test]
-    fn a_damaged_file_is_an_error_with_words_or_a_configuration(text in bytes_like(Settings::default().to_toml().into_bytes())) {
+    fn a_damaged_file_is_an_error_with_words_or_a_configuration(
+        text in bytes_like(Settings::default().to_toml().into_bytes()),
+    ) {
         match parse(&String::from_utf8_lossy(&text)).and_then(|config| config.validate().map(|()| config)) {
             Ok(config) => prop_assert_eq!(parse(&Settings::from(config.clone()).to_toml()).unwrap(), config),
             Err(error) => prop_assert!(!error.to_string().is_empty()),

@@ -98,12 +98,8 @@ impl<S: Storage, E: Engine> Host for Collector<S, E> {
     }
 
     async fn republish(&self, keyspace: Option<u32>, ts: u64) -> Result<(), String> {
-        self.client
-            .in_keyspace_id(keyspace)
-            .maintenance()
-            .republish_safe_point(ts)
-            .await
-            .map_err(|error| error.to_string())
+        let maintenance = self.client.in_keyspace_id(keyspace).maintenance();
+        maintenance.republish_safe_point(ts).await.map_err(|error| error.to_string())
     }
 
     fn observe(&self, event: Event) {

@@ -7,7 +7,8 @@
 //! HTTP/2 ── headers, then frame by frame ──► message ── decoded: its parts, too ──► commands ── the last one is done: the room is free again
 //! ```
 //!
-//! The memory is divided among the connections (see [`listener::shares`]). What finds no room is refused with RESOURCE_EXHAUSTED.
+//! The memory is divided among the connections (see [`listener::shares`]). What finds no room is refused with
+//! RESOURCE_EXHAUSTED.
 //!
 //! Streams between stores have as much again for themselves, because they must not wait for clients (see [`super::incoming`]).
 
