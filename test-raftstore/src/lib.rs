@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`sim`] | the event loop that drives the `raftstore` stores, the clients and the faults of a run |
 //! | [`cluster`] | the cluster of the graded tests, which runs in the simulator or on threads |
+//! | `ext` | what no graded test uses: transactions, merges, crash points and the other campaigns |
 //! | [`show`] | regions, peers and keys as text |
 //! | the others | re-exported from [`sim_kit`]: virtual time, the network, faults, checkers, traces and verdicts |
 //!
@@ -12,8 +13,13 @@
 //! same seed always produces a byte-identical trace.
 
 pub mod cluster;
+#[cfg(not(without_compat))]
+mod compat;
+#[cfg(not(core_only))]
+pub mod ext;
 pub mod show;
 pub mod sim;
+#[cfg(not(core_only))]
 pub mod snapshot_isolation;
 
 pub use sim_kit::{

@@ -2,7 +2,7 @@
 
 use scheduler::state::OperatorKind;
 use test_raftstore::cluster::driver::{Driver, Step};
-use test_raftstore::sim::{HarnessLie, Simulation};
+use test_raftstore::sim::{InjectedBug, Simulation};
 
 /// The longest time that one action lets pass, in milliseconds.
 const LONGEST_WAIT: u64 = 10_000;
@@ -46,7 +46,7 @@ pub enum Action {
     /// `lead 2`, `add 4`, `remove 3`, with a key if another region is meant than the first.
     Order(Who, Want, String),
     /// `bug acknowledge-early`: the stores have a bug from now on.
-    Bug(HarnessLie),
+    Bug(InjectedBug),
 }
 
 /// What a region is to be like.
@@ -96,10 +96,10 @@ impl Action {
             ["lead", store, key @ ..] if key.len() < 2 => order(store, Want::Leader, key)?,
             ["add", store, key @ ..] if key.len() < 2 => order(store, Want::Member, key)?,
             ["remove", store, key @ ..] if key.len() < 2 => order(store, Want::NoMember, key)?,
-            ["bug", "acknowledge-early"] => Self::Bug(HarnessLie::AcknowledgeEarly),
-            ["bug", "read-locally"] => Self::Bug(HarnessLie::ReadLocally),
-            ["bug", "grant-every-vote"] => Self::Bug(HarnessLie::GrantEveryVote),
-            ["bug", "accept-every-append"] => Self::Bug(HarnessLie::AcceptEveryAppend),
+            ["bug", "acknowledge-early"] => Self::Bug(InjectedBug::AcknowledgeEarly),
+            ["bug", "read-locally"] => Self::Bug(InjectedBug::ReadLocally),
+            ["bug", "grant-every-vote"] => Self::Bug(InjectedBug::GrantEveryVote),
+            ["bug", "accept-every-append"] => Self::Bug(InjectedBug::AcceptEveryAppend),
             _ => return None,
         })
     }

@@ -1,4 +1,4 @@
-//! What a lab test needs of the thing that runs its stores. Two things do: the simulator, and threads with a real clock.
+//! The interface between a test and what runs its stores: the simulator, or threads with a real clock.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,10 +18,10 @@ use crate::show::outcome;
 use crate::sim::SimScheduler;
 use crate::verdict::{Failure, FailureKind};
 
-/// What came of a wait: time passed, or a rule broke meanwhile.
+/// The result of driving the cluster, which fails if an invariant is violated.
 pub type Step<T = ()> = Result<T, Box<Failure>>;
 
-/// Where the answer to something that was asked of one store appears.
+/// The future response to a request that was sent to one store.
 pub struct Pending<T>(Arc<Mutex<Slot<T>>>);
 
 enum Slot<T> {
@@ -30,14 +30,14 @@ enum Slot<T> {
     Dropped,
 }
 
-/// What a store has answered so far.
+/// The state of a request to one store.
 #[derive(Debug)]
 pub enum Reaction<T> {
-    /// Nothing yet.
+    /// There is no response yet.
     Silent,
-    /// This.
+    /// The store has responded.
     Answered(raftstore::Result<T, Refusal>),
-    /// It let go of the question: the store is gone.
+    /// The store dropped the callback, as it does when it crashes.
     Dropped,
 }
 
@@ -53,7 +53,7 @@ impl<T> fmt::Display for Reaction<T> {
 }
 
 impl<T: Send + 'static> Pending<T> {
-    /// A place for an answer, and the callback that puts one there.
+    /// A pending response, and the callback that completes it.
     #[allow(clippy::type_complexity, reason = "it is the type that raftstore's commands take")]
     pub fn new() -> (Self, Box<dyn FnOnce(raftstore::Result<T, Refusal>) + Send>) {
         let slot = Arc::new(Mutex::new(Slot::Waiting));
@@ -96,7 +96,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// What a run came to.
+/// The counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Steps of the simulator.
@@ -122,46 +122,46 @@ pub trait Driver {
     /// Lets time pass.
     ///
     /// # Errors
-    /// The first rule that broke.
+    /// The first violation of an invariant.
     fn advance(&mut self, ticks: u64) -> Step;
 
-    /// Gives a client work; it begins at once.
+    /// Starts a client with this workload.
     fn start_client(&mut self, work: Work);
 
-    /// Takes a client's work away. What it has asked for already may still be done.
+    /// Stops a client. Its request in flight may still take effect.
     fn abandon_client(&mut self, client: u64);
 
-    /// The clients whose work is done. They are gone then.
+    /// Removes and returns the workloads that have finished.
     fn finished_clients(&mut self) -> Vec<Work>;
 
-    /// Who of the clients is at what, for reports.
+    /// The operation that each client waits for, for reports.
     fn describe_clients(&self) -> String;
 
     /// How every link between stores behaves from now on.
     fn set_links(&mut self, quality: LinkQuality);
 
-    /// Stores of `side` and others cannot reach each other from now on; all other links are whole.
+    /// Cuts the links between the stores of `side` and the rest, and restores all other links.
     fn partition(&mut self, side: &BTreeSet<u64>);
 
     /// All faults of the network end.
     fn heal_network(&mut self);
 
-    /// A store's process ends without warning. What it had not synced may be lost.
+    /// Crashes a store. Its unsynced writes may be lost.
     ///
     /// # Errors
-    /// A rule that broke.
+    /// An invariant is violated.
     fn crash(&mut self, store: u64) -> Step;
 
-    /// Starts a store that is down on what its disks hold.
+    /// Restarts a store from its disks.
     ///
     /// # Errors
-    /// A rule that broke.
+    /// An invariant is violated.
     fn start(&mut self, store: u64) -> Step;
 
     /// Whether a store runs.
     fn is_running(&self, store: u64) -> bool;
 
-    /// What the peers of the running stores last said about themselves. At most a tick old.
+    /// The status of every running peer, at most one tick old.
     fn statuses(&self) -> Vec<PeerStatus>;
 
     /// What a store's data engine holds under a key, whether it runs or not.
@@ -185,41 +185,41 @@ pub trait Driver {
     /// Asks one store to read a key.
     ///
     /// # Errors
-    /// A rule that broke.
+    /// An invariant is violated.
     fn read_at(&mut self, store: u64, header: RequestHeader, key: Bytes) -> Step<Pending<Option<Bytes>>>;
 
     /// Asks one store to write.
     ///
     /// # Errors
-    /// A rule that broke.
+    /// An invariant is violated.
     fn write_at(&mut self, store: u64, header: RequestHeader, write: Write) -> Step<Pending<Option<CasOutcome>>>;
 
     /// Asks one store to change a region.
     ///
     /// # Errors
-    /// A rule that broke.
+    /// An invariant is violated.
     fn admin_at(&mut self, store: u64, header: RequestHeader, request: AdminRequest) -> Step<Pending<AdminResponse>>;
 
     /// Whether all replicas have come to the same state and the scheduler knows it.
     fn has_settled(&self) -> bool;
-    /// Whether no store owes an answer, as far as the driver can tell.
+    /// Whether every request has a response, as far as the driver can tell.
     fn has_answered(&self) -> bool {
         true
     }
 
-    /// The last checks: equal replicas, no open callback, a history that can be explained.
+    /// Checks that the replicas are equal, no callback is pending, and the history is linearizable.
     ///
     /// # Errors
-    /// What is wrong.
+    /// An invariant is violated.
     fn check_end(&mut self) -> Step;
 
-    /// What the run came to so far.
+    /// The counters so far.
     fn summary(&self) -> Summary;
 
     /// Who waits for whom.
     fn describe(&self) -> String;
 
-    /// Makes a verdict over this moment, with all that the driver knows of it.
+    /// Builds a failure report for the current step.
     fn verdict(&self, kind: FailureKind, id: &'static str, details: String) -> Box<Failure>;
 }
 

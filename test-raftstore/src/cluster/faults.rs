@@ -1,4 +1,4 @@
-//! What goes wrong in a cluster. Faults of one kind do not add up: each says what holds from then on.
+//! The faults that a test can inject. A new fault replaces the previous one of its kind.
 
 use std::collections::BTreeSet;
 
@@ -6,22 +6,22 @@ use super::{Cluster, SETTLING};
 use crate::network::LinkQuality;
 
 impl Cluster {
-    /// The stores of `side` and the others cannot reach each other; all other links are whole.
+    /// Cuts the links between the stores of `side` and the rest, and restores all other links.
     pub fn partition(&mut self, side: &[u64]) {
         self.driver.partition(&side.iter().copied().collect());
     }
 
-    /// A store that nobody reaches and that reaches nobody.
+    /// Cuts all links of one store.
     pub fn isolate(&mut self, store: u64) {
         self.partition(&[store]);
     }
 
-    /// All links are whole again. Loss stays as it is.
+    /// Ends the partition. Random message loss continues.
     pub fn reconnect(&mut self) {
         self.driver.partition(&BTreeSet::new());
     }
 
-    /// Messages get lost, doubled, late and out of order: of a thousand so many are lost.
+    /// Drops `permille` of every thousand messages, and duplicates, delays or reorders some others.
     pub fn lose_messages(&mut self, permille: u32) {
         self.driver.set_links(LinkQuality {
             drop_permille: permille,
@@ -32,13 +32,13 @@ impl Cluster {
         });
     }
 
-    /// A store's process ends without warning; what it had not synced may be lost.
+    /// Crashes a store. Its unsynced writes may be lost.
     pub fn crash(&mut self, store: u64) {
         let step = self.driver.crash(store);
         self.must(step);
     }
 
-    /// A store comes back, with what its disks hold.
+    /// Restarts a store from its disks.
     pub fn start_store(&mut self, store: u64) {
         let step = self.driver.start(store);
         self.must(step);
@@ -51,7 +51,7 @@ impl Cluster {
         }
     }
 
-    /// All stores that are down come back.
+    /// Restarts every store that is down.
     pub fn start_all(&mut self) {
         for store in self.stores() {
             if !self.driver.is_running(store) {
@@ -65,13 +65,13 @@ impl Cluster {
         self.stores().into_iter().filter(|store| self.driver.is_running(*store)).collect()
     }
 
-    /// All faults end: links are whole and lose nothing, all stores run.
+    /// Ends all faults, and restarts every store that is down.
     pub fn heal(&mut self) {
         self.driver.heal_network();
         self.start_all();
     }
 
-    /// Waits until all replicas have applied the same and the scheduler knows all regions as they are.
+    /// Waits until all replicas have converged, the scheduler's regions are current, and every request has a response.
     pub fn settle(&mut self) {
         self.wait("L-APPLY", "the replicas have not converged to the same state", SETTLING, |cluster| {
             cluster.driver.has_settled()

@@ -1,9 +1,11 @@
-//! The generic test: clients at work while things go wrong, again and again, and what must hold afterwards.
+//! The generic test: several iterations of client operations under faults.
 //!
-//! Each of the iterations has the same parts. **Faults**: every client gets a fixed number of operations done, on keys of its own and on
-//! keys that all share, while the chaos that the test asks for goes on from beginning to end. **Heal**: all faults end, with crashes all
-//! stores have crashed once more, and everything must come to rest within a bound. In the end every client reads all its keys, deletes
-//! them and reads again; then come the checks of what the test asked for, and of the whole history.
+//! In each iteration, every client completes a fixed number of operations on its own keys and on shared keys, while the
+//! faults of the test's [`Chaos`] continue. Then the faults end, and the cluster must converge within a time limit. A
+//! test with crashes first crashes all stores once more.
+//!
+//! Finally, every client reads its keys, deletes them and reads again. The test then checks that the compactions,
+//! splits and conf changes that it asked for have happened, and that the history is linearizable.
 
 use scheduler::state::OperatorKind;
 
@@ -17,35 +19,35 @@ use crate::verdict::{Failure, FailureKind};
 const ITERATIONS: u64 = 3;
 /// Operations of an iteration, over all clients.
 const OPERATIONS: u64 = 100;
-/// Of a thousand messages so many get lost, in tests that lose some.
+/// Messages dropped per thousand, in unreliable tests.
 const LOSS: u32 = 100;
-/// Ticks after which the faults of an iteration end although clients are still at work: nobody can promise to serve for as long as faults
-/// go on, and a seed may be unlucky.
+/// Ticks after which an iteration's faults end even if clients have not finished. Raft guarantees no progress while
+/// faults continue, and a seed may be unlucky.
 const FAULT_LIMIT: u64 = 40 * ELECTION;
 /// Ticks that an iteration may take.
 const ITERATION_LIMIT: u64 = FAULT_LIMIT + SETTLING;
 
-/// What a generic test is made of.
+/// The workload and the faults of a generic test.
 #[derive(Clone, Copy, Debug)]
 pub struct Chaos {
     /// How many clients.
     pub clients: u64,
-    /// Messages get lost, doubled, late and out of order.
+    /// Messages are lost, duplicated, delayed and reordered.
     pub unreliable: bool,
     /// Stores crash: one now and then, all at the end of an iteration.
     pub crash: bool,
-    /// The stores are cut into two sides, drawn anew all the time.
+    /// The stores are repeatedly partitioned into two random sides.
     pub partitions: bool,
     /// Entries after which the log is compacted.
     pub log_limit: Option<u64>,
     /// Regions are small, so that writes split them.
     pub split: bool,
-    /// Members of regions come and go.
+    /// Peers are added and removed.
     pub conf_change: bool,
 }
 
 impl Chaos {
-    /// So many clients, and nothing goes wrong.
+    /// This many clients, and no faults.
     pub const fn none(clients: u64) -> Self {
         Self {
             clients,
@@ -68,7 +70,7 @@ impl Chaos {
         Self { crash: true, ..self }
     }
 
-    /// The network falls apart, too.
+    /// The network is partitioned, too.
     pub const fn partitions(self) -> Self {
         Self { partitions: true, ..self }
     }
@@ -83,7 +85,7 @@ impl Chaos {
         Self { split: true, ..self }
     }
 
-    /// Members of regions come and go, too.
+    /// Peers are added and removed, too.
     pub const fn conf_change(self) -> Self {
         Self { conf_change: true, ..self }
     }
@@ -105,7 +107,7 @@ pub fn generic(name: &str, chaos: Chaos) {
 /// Runs the generic test for one seed in the simulator.
 ///
 /// # Errors
-/// What broke first.
+/// The first violation of an invariant.
 pub fn generic_seed(name: &str, chaos: Chaos, seed: u64) -> Result<Summary, Box<Failure>> {
     let environment = Environment::simulator(seed..seed + 1);
     run_seed(name, &chaos.setup(), &environment, seed, |cluster| Generic::new(cluster, chaos).run())
@@ -131,7 +133,7 @@ struct Generic<'a> {
 impl<'a> Generic<'a> {
     fn new(cluster: &'a mut Cluster, chaos: Chaos) -> Self {
         let mut rng = cluster.rng.fork("chaos");
-        // In quiet times nothing is gained by waiting; under chaos an iteration has to be long enough for it.
+        // Without faults, pauses gain nothing. With faults, an iteration must last long enough to meet them.
         let pause = if chaos.is_calm() { 1 } else { chaos.clients };
         let resting = (1..=chaos.clients).map(|id| Work::new(id, rng.fork("client"), pause)).collect();
         let (passed, next_partition, next_crash) = (0, 0, 0);
@@ -214,7 +216,7 @@ impl<'a> Generic<'a> {
         self.down = None;
     }
 
-    /// Somebody wants a region to have a peer more, or one less.
+    /// Adds an operator that adds or removes a peer.
     fn change_members(&mut self) {
         let (regions, stores) = (self.cluster.known_regions(), self.cluster.stores());
         let (Some(region), Some(store)) = (self.rng.pick(&regions), self.rng.pick(&stores).copied()) else { return };
@@ -251,7 +253,7 @@ impl<'a> Generic<'a> {
 
     /// With logs that are compacted: one store misses the iteration.
     fn send_away(&mut self) {
-        // Where members come and go, those that come need snapshots.
+        // With conf changes, the new peers need snapshots anyway.
         if self.chaos.log_limit.is_none() || self.chaos.conf_change {
             return;
         }
@@ -274,7 +276,7 @@ impl<'a> Generic<'a> {
         self.cluster.leave_behind(away, "");
     }
 
-    /// The store that was away has caught up, and not from the log.
+    /// Checks that the absent store has caught up through a snapshot.
     fn check_snapshots(&mut self, before: u64) {
         if let (Some(away), true) = (self.away.take(), self.cluster.snapshots() == before) {
             let details = format!("store {away} missed entries that were then compacted, but received no snapshot");
@@ -287,7 +289,7 @@ impl<'a> Generic<'a> {
         (self.down, self.away) = (None, None);
     }
 
-    /// Lets go wrong what is due.
+    /// Injects the faults that are due.
     fn strike(&mut self) {
         if self.chaos.partitions && self.passed >= self.next_partition {
             let stores = self.cluster.stores();
@@ -346,7 +348,7 @@ impl<'a> Generic<'a> {
         self.cluster.wait("L-LOG-GC", &what, PATIENCE, |cluster| too_long(cluster).is_none());
     }
 
-    /// There are as many regions as what was written makes necessary.
+    /// Checks that the regions have split as often as their data requires.
     fn check_splits(&mut self, written: usize) {
         if !self.chaos.split {
             return;

@@ -1,4 +1,4 @@
-//! What can be seen of a cluster from outside its stores.
+//! Inspects the stores of a test, and sends requests to a single store.
 
 use bytes::Bytes;
 use proto::metapb::{Peer, Region};
@@ -18,13 +18,13 @@ use crate::sim::lab::regions_of;
 use crate::verdict::FailureKind;
 
 impl Cluster {
-    /// What a store's data holds under a key, whether the store runs or not. Not a read: it asks nobody whether that is the newest.
+    /// The value of a key in a store's KV engine, even if the store is down. This bypasses Raft, so it may be stale.
     pub fn stored(&self, store: u64, key: &str) -> Option<String> {
         let stored = self.driver.stored(store, Cf::Raw, key.as_bytes())?;
         value::live(&stored, 1).ok().flatten().map(|value| text(&value))
     }
 
-    /// Waits until a store's data holds this under a key; `None`: nothing.
+    /// Waits until a store's KV engine has the expected value for a key, or none.
     #[track_caller]
     pub fn wait_stored(&mut self, store: u64, key: &str, expected: Option<&str>) {
         let what = match expected {
@@ -41,7 +41,7 @@ impl Cluster {
         self.expect_same(&what, self.stored(store, key).as_deref(), expected);
     }
 
-    /// The region of a key as the store that is ahead knows it.
+    /// The region of a key, with the newest epoch that any store has.
     #[track_caller]
     pub fn region(&self, key: &str) -> Region {
         let all = self.stores().into_iter().flat_map(|store| self.regions_on(store));
@@ -59,14 +59,14 @@ impl Cluster {
         regions_of(&self.driver.region_states(store))
     }
 
-    /// What the running peers of a region say about themselves.
+    /// The status of each running peer of a region.
     pub fn peers(&self, region: u64) -> Vec<PeerStatus> {
         let mut peers = self.driver.statuses();
         peers.retain(|status| status.region.id == region && self.driver.is_running(status.peer.store_id));
         peers
     }
 
-    /// The store whose peer leads the region of a key, if one does: of several the one in the highest term.
+    /// The store that leads the region of a key in the highest term, if any.
     pub fn leader_now(&self, key: &str) -> Option<u64> {
         let leading = |status: &PeerStatus| status.role == Role::Leader;
         let peers = self.peers(self.region(key).id);
@@ -91,7 +91,7 @@ impl Cluster {
         leader.unwrap_or_default()
     }
 
-    /// Index up to which a store's log of a region is compacted, and up to which it is applied, by its records.
+    /// The truncated index and the applied index in a store's `RaftApplyState` of a region.
     pub fn truncated_and_applied(&self, store: u64, region: u64) -> Option<(u64, u64)> {
         let state = self.driver.apply_state(store, region)?;
         Some((state.truncated_state.unwrap_or_default().index, state.applied_index))
@@ -102,8 +102,8 @@ impl Cluster {
         self.driver.summary().snapshots
     }
 
-    /// Writes until the log of the region of a key goes on behind all that a store can have that is cut off or down: it needs a snapshot
-    /// from then on.
+    /// Writes until the leader of a key's region has compacted its log past the last entry that `store` can have. That
+    /// store, which must be isolated or down, then needs a snapshot.
     #[track_caller]
     pub fn leave_behind(&mut self, store: u64, key: &str) {
         let leader = self.leader(key);
@@ -124,7 +124,7 @@ impl Cluster {
         self.fail(FailureKind::Stuck, "L-LOG-GC", format!("{details}\n{report}"));
     }
 
-    /// Asks one store, leader or not, for a key of a region as the test knows it, and waits so long for an answer.
+    /// Sends a read with `region`'s epoch to one store, leader or not, and waits up to `ticks` for the response.
     pub fn read_at(&mut self, store: u64, region: &Region, key: &str, ticks: u64) -> Reaction<Option<Bytes>> {
         let key = Bytes::copy_from_slice(key.as_bytes());
         let step = self.driver.read_at(store, header(region, store), key);
@@ -132,7 +132,7 @@ impl Cluster {
         self.await_answer(&pending, ticks)
     }
 
-    /// Asks one store, leader or not, to write a key of a region as the test knows it, and waits so long for an answer.
+    /// Sends a write with `region`'s epoch to one store, leader or not, and waits up to `ticks` for the response.
     pub fn write_at(
         &mut self,
         store: u64,
@@ -148,7 +148,7 @@ impl Cluster {
         self.await_answer(&pending, ticks)
     }
 
-    /// Waits so long for the answer to something that was asked of one store.
+    /// Waits up to `ticks` for a response.
     pub fn await_answer<T: Send + 'static>(&mut self, pending: &Pending<T>, ticks: u64) -> Reaction<T> {
         for _ in 0..ticks {
             match pending.take() {
@@ -169,13 +169,13 @@ impl Cluster {
         self.driver.scheduler().regions()
     }
 
-    /// The leader of a region as far as the scheduler has heard.
+    /// The leader of a region according to the scheduler.
     pub fn known_leader(&self, region: u64) -> Option<Peer> {
         self.driver.scheduler().leader(region)
     }
 }
 
-/// Where the data of users ends: behind it is the last of the first regions, which stays empty.
+/// The end of the users' keys. The region after it stays empty.
 pub fn end_of_data() -> Vec<u8> {
     proto::merge::reserved_boundary()
 }

@@ -1,19 +1,17 @@
-//! The cluster of a lab test: a small language for what happens to it, and verdicts when it does not hold.
+//! The cluster of a graded test: its operations, its faults, and its failure reports.
 //!
-//! A test says what it wants ([`Setup`]) and what happens ([`Cluster`]); [`run`] repeats it for each seed and lets the driver of the
-//! environment run the stores ([`setup`] lists the variables). The same test runs in the simulator and on threads.
+//! A test describes its stores ([`Setup`]) and scripts what happens to them ([`Cluster`]). [`run`] repeats it for each
+//! seed, in the simulator or on threads; [`setup`] lists the environment variables that choose.
 //!
-//! Whatever waits has a bound in ticks. What breaks ends the test with a verdict: the rule, the seed, the step, and the command that
-//! shows it again. Rules that a driver checks by itself, such as the invariants of the simulator, end it at the step that broke them.
+//! Every wait has a limit in ticks. A failure reports the invariant, the seed, the step, and the command that replays
+//! it. The simulator also checks its invariants after every step, and stops at the first violation.
 //!
-//! | file | what it holds |
+//! | File | Contents |
 //! |---|---|
-//! | `setup.rs` | how many stores, which settings; the environment |
-//! | `driver.rs` | what runs the stores, as a trait; the simulator implements it in `sim/lab.rs` |
-//! | `work.rs` | what a client does and what it must be told |
-//! | `faults.rs`, `look.rs`, `regions.rs` | a cluster's faults, what can be seen of it, changes of its regions |
-//! | `threads/` | stores and clients on threads |
-//! | `generic.rs` | the generic test: clients, chaos, crashes, and what must hold afterwards |
+//! | `setup.rs` | the stores, their settings, and the environment |
+//! | `faults.rs`, `look.rs`, `regions.rs` | injecting faults, inspecting stores, changing regions |
+//! | `generic.rs`, `work.rs` | the generic test, and the workload of its clients |
+//! | `driver.rs` | the trait that runs the stores, implemented in `sim/lab.rs` and `threads/` |
 
 pub mod driver;
 mod faults;
@@ -48,18 +46,18 @@ use crate::faults::FaultMix;
 use crate::history::{Answer, Operation, Outcome, text};
 use crate::rng::SeededRng;
 use crate::show::Show;
-use crate::sim::{Options, Simulation};
+use crate::sim::{Settings, Simulation};
 use crate::verdict::{Failure, FailureKind};
 
 /// Ticks of an election timeout.
 pub const ELECTION: u64 = 10;
-/// Ticks within which a healthy cluster does whatever it is asked for: ten election timeouts.
+/// Ticks within which a healthy cluster must serve any request: ten election timeouts.
 pub const PATIENCE: u64 = 10 * ELECTION;
-/// Ticks within which everything has come to rest after all faults have ended.
+/// Ticks within which the replicas must converge once all faults have ended.
 pub const SETTLING: u64 = 40 * ELECTION;
 /// Held by the test that runs on threads.
 static ON_THREADS: Mutex<()> = Mutex::new(());
-/// Clients of the test itself are counted from here.
+/// The ids of the test's own clients begin here.
 const FIRST_TESTER: u64 = 1000;
 
 /// The stores of one run of a test.
@@ -74,17 +72,17 @@ pub struct Cluster {
 /// Runs a test for every seed that the environment asks for, up to the first failure.
 ///
 /// # Panics
-/// If a run fails; the verdict is printed.
+/// If a run fails, after printing its report.
 pub fn run(name: &str, setup: &Setup, body: impl Fn(&mut Cluster)) {
     let environment = Environment::read().unwrap_or_else(|error| panic!("{error}"));
-    // Stores with clocks of their own do not share the machine with those of another test.
+    // Tests with real clocks run one at a time, so that they do not starve each other.
     let _alone = (environment.driver == DriverKind::Threads).then(|| lock(&ON_THREADS));
     for seed in environment.seeds.clone() {
         println!("{name}  seed {seed}  {environment}");
         if let Err(mut failure) = run_seed(name, setup, &environment, seed, &body) {
             failure.replay = replay_command(name, seed, &environment).into();
             println!("{failure}");
-            // The verdict says it all: no second message, no backtrace of the harness.
+            // Unlike `panic!`, this adds neither a message nor a backtrace of the harness to the report.
             resume_unwind(Box::new("see the failure report above"));
         }
     }
@@ -93,7 +91,7 @@ pub fn run(name: &str, setup: &Setup, body: impl Fn(&mut Cluster)) {
 /// Runs a test for one seed.
 ///
 /// # Errors
-/// What broke first.
+/// The first violation of an invariant.
 pub fn run_seed(
     name: &str,
     setup: &Setup,
@@ -107,7 +105,7 @@ pub fn run_seed(
 /// Runs a test on a cluster.
 ///
 /// # Errors
-/// What broke first.
+/// The first violation of an invariant.
 pub(crate) fn run_on(mut cluster: Cluster, body: impl FnOnce(&mut Cluster)) -> Result<Summary, Box<Failure>> {
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         body(&mut cluster);
@@ -148,16 +146,16 @@ impl Cluster {
         let (config, layout) = setup.config(seed);
         let driver: Box<dyn Driver> = match environment.driver {
             DriverKind::Sim => {
-                let options = Options {
+                let settings = Settings {
                     name: name.to_owned(),
                     stores: Some(setup.stores),
                     clients: Some(0),
                     faults: Some(FaultMix::NONE),
                     config: Some((config, layout)),
                     scripted: true,
-                    ..Options::campaign()
+                    ..Settings::campaign()
                 };
-                Box::new(Simulation::new(seed, options))
+                Box::new(Simulation::with_settings(seed, settings))
             }
             DriverKind::Threads => threads(name, seed, setup.stores, environment.engine, config, layout),
         };
@@ -170,7 +168,7 @@ impl Cluster {
         Self { driver, rng, setup: setup.clone(), tester: FIRST_TESTER }
     }
 
-    /// What a run that unwound has failed of.
+    /// Converts the payload of a panic into a failure report.
     fn failure_of(&self, payload: Box<dyn Any + Send>) -> Box<Failure> {
         let payload = match payload.downcast::<Failure>() {
             Ok(failure) => return failure,
@@ -181,7 +179,7 @@ impl Cluster {
         self.driver.verdict(FailureKind::Contract, "TEST-PANIC", text.to_owned())
     }
 
-    /// Ends the run with a verdict.
+    /// Ends the run with a failure.
     fn end<T>(&self, failure: Box<Failure>) -> T {
         resume_unwind(failure)
     }
@@ -190,7 +188,7 @@ impl Cluster {
         step.unwrap_or_else(|failure| self.end(failure))
     }
 
-    /// Ends the run: `details` are what is wrong.
+    /// Fails the run with the invariant `id`.
     #[track_caller]
     pub fn fail(&self, kind: FailureKind, id: &'static str, details: String) -> ! {
         let at = Location::caller();
@@ -226,7 +224,7 @@ impl Cluster {
         self.must(step);
     }
 
-    /// Waits until `condition` holds; the run has failed by the rule `id` if it does not within `ticks`.
+    /// Waits until `condition` holds. After `ticks`, fails the run with the invariant `id` and the message `what`.
     #[track_caller]
     pub fn wait(&mut self, id: &'static str, what: &str, ticks: u64, mut condition: impl FnMut(&mut Self) -> bool) {
         for _ in 0..ticks {
@@ -241,7 +239,7 @@ impl Cluster {
         }
     }
 
-    /// Gets an operation done by a client that looks for the leader and tries again; `None` if `ticks` are not enough.
+    /// Runs an operation through a client that finds the leader and retries; `None` if it takes more than `ticks`.
     pub fn ask(&mut self, operation: Operation, ticks: u64) -> Option<Answer> {
         self.tester += 1;
         let tester = self.tester;
@@ -305,14 +303,14 @@ impl Cluster {
         self.fail(FailureKind::Contract, "CLIENT-ANSWER", details)
     }
 
-    /// Reads a key, which must hold this.
+    /// Reads a key, and fails the run unless it has the expected value.
     #[track_caller]
     pub fn must_get(&mut self, key: &str, expected: &str) {
         let found = self.get(key);
         self.expect_same(&format!("get {key}"), found.as_deref(), Some(expected));
     }
 
-    /// Everything ends well: faults end, all stores come to the same state, every answer can be explained.
+    /// Ends all faults, waits for the replicas to converge, and checks that the history is linearizable.
     fn finish(&mut self) {
         self.heal();
         self.settle();

@@ -1,4 +1,4 @@
-//! Changes of regions, ordered by the test.
+//! Leader transfers, conf changes and splits that a test requests.
 
 use bytes::Bytes;
 use proto::metapb::{PeerRole, Region};
@@ -13,7 +13,7 @@ use super::{Cluster, ELECTION, PATIENCE, SETTLING};
 use crate::verdict::FailureKind;
 
 impl Cluster {
-    /// Orders a change from one store, for a region as the test knows it, and waits so long for the answer.
+    /// Sends an admin command with `region`'s epoch to one store, and waits up to `ticks` for the response.
     pub fn admin_at(
         &mut self,
         store: u64,
@@ -26,7 +26,7 @@ impl Cluster {
         self.await_answer(&pending, ticks)
     }
 
-    /// Asks the leader of a key's region, once, to hand over to the peer on a store.
+    /// Sends one request to transfer the leadership of a key's region to `store`.
     #[track_caller]
     pub fn ask_transfer(&mut self, key: &str, store: u64) -> Reaction<AdminResponse> {
         let (leader, region) = (self.leader(key), self.region(key));
@@ -36,7 +36,7 @@ impl Cluster {
         self.admin_at(leader, &region, AdminRequest { cmd_type, transfer_leader, ..Default::default() }, ELECTION)
     }
 
-    /// Has a key's region led by the peer on a store. One request has to be enough.
+    /// Transfers the leadership of a key's region to `store`. One request must suffice.
     #[track_caller]
     pub fn transfer_leader(&mut self, key: &str, store: u64) {
         let answer = self.ask_transfer(key, store);
@@ -51,7 +51,7 @@ impl Cluster {
         self.wait("L-CONF", &what, PATIENCE, |cluster| cluster.leader_now(key) == Some(store));
     }
 
-    /// The stores of a region's members, in order. Those without a vote are not counted.
+    /// The stores of the voters of a key's region, in ascending order.
     pub fn members(&self, key: &str) -> Vec<u64> {
         let region = self.region(key);
         let voters = region.peers.iter().filter(|peer| peer.role() == PeerRole::Voter);
@@ -60,12 +60,12 @@ impl Cluster {
         stores
     }
 
-    /// Has the scheduler order something of a region's leader, with each of its reports until that is done.
+    /// Adds an operator, whose steps the scheduler sends in heartbeat responses. Returns whether it was accepted.
     pub fn order(&mut self, region: u64, kind: OperatorKind) -> bool {
         self.driver.scheduler().add_operator(region, kind, self.driver.now_ms())
     }
 
-    /// Whether the scheduler wants something of a region.
+    /// Whether a region has a running operator.
     pub fn is_ordered(&self, region: u64) -> bool {
         self.driver.scheduler().running_operator(region).is_some()
     }
@@ -81,14 +81,14 @@ impl Cluster {
         });
     }
 
-    /// Has a key's region get a peer on a store, and waits until it votes.
+    /// Adds a peer on `store` to a key's region, and waits until it is a voter.
     #[track_caller]
     pub fn add_peer(&mut self, key: &str, store: u64) {
         let kind = OperatorKind::AddPeer { store_id: store, learner: false };
         self.must_change(key, kind, |cluster| cluster.members(key).contains(&store));
     }
 
-    /// Has a key's region lose its peer on a store, and waits until that is gone, data and all.
+    /// Removes the peer on `store` from a key's region, and waits until it is destroyed.
     #[track_caller]
     pub fn remove_peer(&mut self, key: &str, store: u64) {
         let region = self.region(key).id;
@@ -111,7 +111,7 @@ impl Cluster {
             }
             let leader = self.leader(key);
             let region = self.region(key);
-            // Whatever the answer: what counts is what the regions are afterwards.
+            // The response may be lost, so only the resulting regions count.
             self.admin_at(leader, &region, split_request(bound.clone()), ELECTION);
         }
         let leader = self.leader(key);

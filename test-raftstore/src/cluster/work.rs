@@ -1,8 +1,8 @@
-//! What one client of a lab test does, and what it must be told.
+//! The workload of one client of a graded test, and the responses that it expects.
 //!
-//! A client writes keys that only it writes (its *own* keys) and keys that all clients share. What it is told of its own keys must be
-//! what it wrote, which is checked at once; the shared ones are left to the linearizability check at the end of the run, and so are own
-//! keys with a write of unknown outcome: nobody can say what they hold.
+//! A client writes its *own* keys, which no other client writes, and shared keys. A read of an own key must return the
+//! client's last write, which is checked at once. The final linearizability check covers the shared keys, and own keys
+//! with a write whose outcome is unknown.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -185,7 +185,8 @@ impl Work {
         }
     }
 
-    /// Takes in how an operation has ended; `operation` as it was asked, which for a scan may be a part of what was wanted.
+    /// Takes in how an operation has ended; `operation` as it was asked, which for a scan may be a part of what was
+    /// wanted.
     pub fn completed(&mut self, operation: &Operation, outcome: &Outcome) {
         match (operation, outcome) {
             (Operation::Scan { end, .. }, Outcome::Ok(Answer::Pairs(pairs))) => self.scanned(end, pairs),

@@ -1,13 +1,16 @@
-//! A scheduler that is in charge: whether it does its work well, also when another scheduler takes over in the middle of it.
+//! The invariants of automatic placement, which also hold across failovers of the scheduler.
 //!
-//! | id | rule |
+//! | Id | Invariant |
 //! |---|---|
-//! | P-ONE | a region has one operator at a time: none takes the place of another, and there is never more than one replica too many |
-//! | P-HEALTHY | no order leaves a region with fewer good voters, unless it has more than are wanted. Good are those that have data, on stores that the scheduler does not take for lost |
-//! | P-BACK | no replica goes back to where it came from, as long as the cluster stays as it is |
-//! | P-RESUME | the next scheduler goes on with everything that was under way |
-//! | L-BALANCE | after healing, data and leaders are spread over the stores, up to 10 % or what one region makes |
-//! | L-SPREAD | after healing, replicas are in as many zones as there are |
+//! | P-ONE | no operator replaces a running one, and a region has at most one surplus replica |
+//! | P-HEALTHY | no step reduces a region's healthy voters, unless it has too many |
+//! | P-BACK | no replica moves back to a store that it left, while the cluster is unchanged |
+//! | P-RESUME | a new scheduler leader continues all running operators |
+//! | L-REPLICAS | after healing, every region has the configured number of voters, and no other peers |
+//! | L-BALANCE | after healing, data and leaders are balanced, within 10 % or the effect of moving one region |
+//! | L-SPREAD | after healing, replicas are in as many zones as possible |
+//!
+//! A voter is healthy if it has data, and the scheduler does not consider its store lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +19,10 @@ use proto::metapb::{Peer, PeerRole, Region};
 use proto::pdpb::RegionHeartbeatResponse;
 use scheduler::state::{Decision, OperatorKind};
 
-use super::driver::{Broken, Simulation};
-use super::finish::Stage;
 use crate::rng::SeededRng;
 use crate::show::{Show, listed};
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 
 /// How often a scheduler is followed by another one in a run, at the most.
@@ -93,9 +96,12 @@ fn broken(id: &'static str, details: String) -> Broken {
 
 impl Simulation {
     /// A store has reported, and the scheduler looks at the cluster.
-    pub(super) fn on_look(&mut self, store: u64, now_ms: u64) -> Result<(), Broken> {
-        if self.stage != Stage::Settling && self.placement.successions < SCHEDULERS && self.placement.rng.chance(20) {
-            self.placement.successions += 1;
+    pub(crate) fn run_scheduler(&mut self, store: u64, now_ms: u64) -> Result<(), Broken> {
+        if self.phase != RunPhase::Settling
+            && self.ext.placement.successions < SCHEDULERS
+            && self.ext.placement.rng.chance(20)
+        {
+            self.ext.placement.successions += 1;
             self.on_succession()?;
         }
         let (decisions, orders) = self.scheduler.look_around(store, now_ms);
@@ -103,14 +109,14 @@ impl Simulation {
             return Err(broken("P-ONE", format!("a running operator was replaced by another: {replaced}")));
         }
         let scene = (self.scheduler.regions().len(), self.scheduler.unfit_stores());
-        if self.stage == Stage::Faults || scene != self.placement.scene {
-            self.placement.scene = scene;
-            self.placement.left.clear();
+        if self.phase == RunPhase::Faults || scene != self.ext.placement.scene {
+            self.ext.placement.scene = scene;
+            self.ext.placement.left.clear();
         }
-        self.placement.check_back(&decisions).map_err(|details| broken("P-BACK", details))?;
+        self.ext.placement.check_back(&decisions).map_err(|details| broken("P-BACK", details))?;
         for (store, order) in orders {
-            self.check_order(&order)?;
-            self.send_order(store, order);
+            self.check_operator_step(&order)?;
+            self.send_operator_step(store, order);
         }
         Ok(())
     }
@@ -137,10 +143,10 @@ impl Simulation {
     }
 
     /// Does an order do harm?
-    pub(super) fn check_order(&self, answer: &RegionHeartbeatResponse) -> Result<(), Broken> {
+    pub(crate) fn check_operator_step(&self, answer: &RegionHeartbeatResponse) -> Result<(), Broken> {
         let regions = self.scheduler.regions();
         let known = regions.iter().find(|region| region.id == answer.region_id);
-        let Some(region) = known.filter(|_| self.options.self_running) else { return Ok(()) };
+        let Some(region) = known.filter(|_| self.settings.ext.auto_schedule) else { return Ok(()) };
         let wanted = self.scheduler.wanted_replicas();
         if region.peers.len() > wanted + 1 {
             let details = format!("{} has more than one surplus replica; configured replicas: {wanted}", region.show());
@@ -166,9 +172,24 @@ impl Simulation {
         }
     }
 
+    /// L-REPLICAS, L-SPREAD or L-BALANCE, if one of them does not hold yet.
+    pub(crate) fn unsettled_placement(&self, regions: &[Region]) -> Option<(&'static str, String)> {
+        if !self.settings.ext.auto_schedule {
+            return None;
+        }
+        let Some(lacking) = regions.iter().find(|region| !self.is_whole(region)) else { return self.misplaced() };
+        let why = self.scheduler.why(lacking.id, self.clock.now().as_micros() / 1000);
+        Some(("L-REPLICAS", format!("{} does not have the configured replicas: {why}", lacking.show())))
+    }
+
+    fn is_whole(&self, region: &Region) -> bool {
+        let voters = region.peers.iter().filter(|peer| peer.role() == PeerRole::Voter).count();
+        voters == region.peers.len() && voters == self.scheduler.wanted_replicas()
+    }
+
     /// Is everything where it should be in the end? If not, says what is not.
-    pub(super) fn misplaced(&self) -> Option<(&'static str, String)> {
-        if self.placement.has_zones {
+    fn misplaced(&self) -> Option<(&'static str, String)> {
+        if self.ext.placement.has_zones {
             let is_crowded = |region: &Region| {
                 let zones: BTreeSet<u64> = region.peers.iter().map(|peer| Placement::zone(peer.store_id)).collect();
                 zones.len() < region.peers.len()

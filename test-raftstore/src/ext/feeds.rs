@@ -1,8 +1,7 @@
-//! S-FEED: who follows the data of a region is told everything that is written to it, in order, with what it has replaced
-//! (`raftstore/src/event.rs`).
+//! S-FEED: a subscriber to a region's data receives every write, in order, with the value that it replaced.
 //!
-//! It is followed as a change feed would do it: wait until the store has applied as much as [`What::Followed`] names, read the region once, and take in
-//! what is told of later entries. So it is known at any moment what the next write has to replace.
+//! The checker works like a change feed. It waits until the store has applied the index in [`What::Followed`], reads
+//! the region once, and applies the events of later entries. So it always knows what the next write must replace.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,8 +11,9 @@ use proto::metapb::Region;
 use raftstore::event::{Cause, DataChange, Event, Interest, Subscriber, What};
 use storage::{Cf, Modify, Reader};
 
-use super::disk::{SimDisk, pairs};
 use crate::show::Show;
+use crate::sim::Simulation;
+use crate::sim::disk::{SimDisk, pairs};
 
 type Data = BTreeMap<(Cf, Bytes), Bytes>;
 
@@ -21,7 +21,7 @@ type Data = BTreeMap<(Cf, Bytes), Bytes>;
 enum Feed {
     /// The region has to be read when everything up to this index is applied.
     Promised(u64),
-    /// It was read at this index, and is this by now.
+    /// The index at which it was read, and its data after all later events.
     Reading(u64, Data),
 }
 
@@ -53,16 +53,16 @@ impl FeedCheck {
         *feed = Feed::Reading(applied, data);
     }
 
-    /// Whether all was told so far.
+    /// Checks the events so far.
     ///
     /// # Errors
-    /// The first write that does not follow from what was told before.
+    /// The first write that contradicts earlier events.
     pub fn check(&self) -> Result<(), String> {
         self.feeds().broken.clone().map_or(Ok(()), Err)
     }
 }
 
-/// Takes in a write.
+/// Applies a write, and checks the value that it replaces.
 fn take_in(data: &mut Data, change: &DataChange) -> Result<(), String> {
     let (place, value) = match &change.op {
         Modify::Put { cf, key, value } => ((*cf, key.clone()), Some(value.clone())),
@@ -112,11 +112,23 @@ impl Subscriber for FeedCheck {
     }
 }
 
-/// A listener of a store that is being started.
-pub fn listen(router: &raftstore::Router<SimDisk>) -> Arc<FeedCheck> {
-    let feeds = Arc::new(FeedCheck::default());
-    router.subscribers().add(feeds.clone());
-    feeds
+impl Simulation {
+    /// Subscribes a new checker to a store that has started.
+    pub(crate) fn start_feed_check(&mut self, store: u64) {
+        let Some(store) = self.stores.get_mut(&store) else { return };
+        let Some(running) = &store.running else { return };
+        store.ext.feeds = Arc::default();
+        running.parts.router.subscribers().add(store.ext.feeds.clone());
+    }
+
+    /// In half of the seeds, the checker follows most regions that the administrator works on.
+    pub(crate) fn maybe_follow(&mut self, store: u64, region: u64) {
+        let Some(running) = self.stores.get(&store).and_then(|store| store.running.as_ref()) else { return };
+        if self.ext.following.as_mut().is_some_and(|rng| rng.chance(700)) {
+            // The store may no longer have the region.
+            let _ = running.parts.router.follow(region, Interest::Replaced);
+        }
+    }
 }
 
 #[cfg(test)]

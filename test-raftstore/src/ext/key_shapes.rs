@@ -6,7 +6,6 @@
 //! are chosen by remainder, so that it is easy to run only them.
 
 use bytes::Bytes;
-use proto::format;
 use proto::keyspace::{self, Mode};
 use proto::metapb::Region;
 use proto::raft_cmdpb::AdminRequest;
@@ -14,11 +13,11 @@ use raftstore::assignment;
 use raftstore::region::contains_key;
 use storage::codec::encode_bytes;
 
-use super::driver::Simulation;
-use super::options::Options;
-use super::world::SimScheduler;
 use crate::cluster::regions::split_request_at;
 use crate::rng::SeededRng;
+use crate::sim::driver::Simulation;
+use crate::sim::settings::Settings;
+use crate::sim::world::SimScheduler;
 
 /// The seeds with this remainder and this divisor are affected.
 const SEEDS: (u64, u64) = (3, 8);
@@ -34,7 +33,7 @@ const PREFIXES: [&[u8]; 6] =
     [b"session:", &[b'p'; 40], b"binary\x01\x02\xf7", b"binary\x01\x02\xfe", b"12345678\xff", b"k\0\0\0\0\0\0\0\xf8"];
 
 /// The state of such a seed.
-pub(super) struct KeyShapes {
+pub(crate) struct KeyShapes {
     rng: SeededRng,
     /// The keys that were added to the workload.
     keys: Vec<Bytes>,
@@ -44,14 +43,14 @@ pub(super) struct KeyShapes {
 
 impl KeyShapes {
     /// Adds keys to the workload's `groups`, if the seed is affected.
-    pub(super) fn draw(
+    pub(crate) fn draw(
         seed: u64,
-        options: &Options,
+        settings: &Settings,
         scheduler: &SimScheduler,
         groups: &mut Vec<Vec<Bytes>>,
     ) -> Option<Self> {
-        let is_placement_only = options.self_running && seed != AUTO_SCHEDULE_SEED;
-        if seed % SEEDS.1 != SEEDS.0 || options.scripted || options.transactions || is_placement_only {
+        let is_placement_only = settings.ext.auto_schedule && seed != AUTO_SCHEDULE_SEED;
+        if seed % SEEDS.1 != SEEDS.0 || settings.scripted || settings.ext.transactions || is_placement_only {
             return None;
         }
         let mut rng = SeededRng::stream(seed, "key shapes");
@@ -95,15 +94,8 @@ impl KeyShapes {
 }
 
 impl Simulation {
-    /// The operator's next request and its region; `None` leaves the choice to `operator.rs`.
-    pub(super) fn draw_shaped_request(&mut self) -> Option<(Region, AdminRequest)> {
-        self.key_shapes.as_mut()?.draw_request(&self.scheduler, self.clock.now().as_micros() / 1000)
-    }
-
-    /// A store learns what the scheduler allows.
-    pub(super) fn tell_features(&self, store: u64) {
-        if let Some(running) = self.stores.get(&store).and_then(|store| store.running.as_ref()) {
-            running.parts.router.features().set(format::CURRENT, self.scheduler.exact_splits());
-        }
+    /// The operator's next request and its region; `None` leaves the choice to `sim/admin.rs`.
+    pub(crate) fn draw_shaped_request(&mut self) -> Option<(Region, AdminRequest)> {
+        self.ext.key_shapes.as_mut()?.draw_request(&self.scheduler, self.clock.now().as_micros() / 1000)
     }
 }

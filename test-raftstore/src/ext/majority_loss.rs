@@ -1,10 +1,7 @@
-//! Most stores are lost for good, with their disks, in the middle of everything. People give them up, and what is left goes on.
+//! Most stores are lost permanently, with their disks. The administrator declares them lost, and the rest recover.
 //!
-//! What only the lost ones had is gone, so all that the rules remember is forgotten: they hold anew for the stores that are left. One rule looks back:
-//!
-//! | id | rule |
-//! |---|---|
-//! | S-LEFT | what was committed stays committed if a store that is left has it on its disk |
+//! Data that only they had is gone, so the checkers start afresh. One invariant spans the loss, S-LEFT: a committed
+//! entry stays committed if a surviving store has it on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,29 +10,30 @@ use proto::metapb::Region;
 use proto::raft_serverpb::PeerState;
 use raftstore::region::peer_on_store;
 
-use super::client::Client;
-use super::driver::{Broken, Simulation};
-use super::event::Event;
-use super::members::Graveyard;
-use super::quorum_check::Heard;
-use super::region_check::RegionRecords;
-use super::region_history::RegionHistory;
-use super::state_check::AppliedStates;
-use super::store::SimStore;
+use crate::ext::ExtEvent;
+use crate::sim::checks::applied_state::AppliedStates;
+use crate::sim::checks::quorum::QuorumCheck;
+use crate::sim::checks::region_history::RegionHistory;
+use crate::sim::checks::regions::RegionRecords;
+use crate::sim::checks::tombstones::Tombstones;
+use crate::sim::client::Client;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::event::Event;
+use crate::sim::store::SimStore;
 use crate::verdict::FailureKind;
 use crate::view::{DurableEntry, PeerKey, PeerView};
 
-/// A store has to be silent for half a minute before it can be given up.
+/// A store must be silent for half a minute before it can be declared lost.
 const PATIENCE: u64 = 31_000_000;
-/// How long the last of them is given up after the first one, and stores that are left may crash, in virtual microseconds.
+/// The virtual microseconds over which stores are declared lost, and in which survivors may crash.
 const TURMOIL: u64 = 15_000_000;
 
-/// By region, the last committed entry that is left: its index and term.
-pub(super) type Left = BTreeMap<u64, (u64, u64)>;
+/// The index and term of each region's last committed entry that survives.
+pub(crate) type SurvivingEntries = BTreeMap<u64, (u64, u64)>;
 
 impl Simulation {
-    /// Takes most stores away, unless a region would have no whole replica any more.
-    pub(super) fn lose_most_stores(&mut self) -> Result<(), Broken> {
+    /// Removes most stores, unless that would leave a region without a complete replica.
+    pub(crate) fn lose_most_stores(&mut self) -> Result<(), Broken> {
         let lost = self.draw_lost();
         if lost.is_empty() {
             return Ok(());
@@ -45,7 +43,7 @@ impl Simulation {
             self.power_fails(*id, 0, SimStore::crash);
             self.lost.extend(self.stores.remove_entry(id));
             let given_up_in = self.crash_rng.within(PATIENCE..=PATIENCE + TURMOIL);
-            self.push_in(given_up_in, Event::GiveUp { store: *id });
+            self.push_in(given_up_in, ExtEvent::GiveUp { store: *id });
         }
         self.members.lost += lost.len() as u64;
         self.note("lost for good", 0, 0, vec![("stores", format!("{:?}", Vec::from_iter(&lost)).into())]);
@@ -55,12 +53,12 @@ impl Simulation {
         }
         self.forget_the_past();
         self.scheduler.run_by_itself(false);
-        self.left = Some(left);
+        self.ext.surviving = Some(left);
         Ok(())
     }
 
-    /// Half of the stores or more, so that what is left has a whole replica of each region, and none that was removed and does not know it: that one
-    /// goes, whatever it has.
+    /// Draws at least half of the stores. The survivors have a complete replica of each region, and no stale peer,
+    /// which would be destroyed whatever it holds.
     fn draw_lost(&mut self) -> BTreeSet<u64> {
         let regions = self.newest_regions();
         let all: Vec<u64> = self.stores.keys().copied().collect();
@@ -82,7 +80,7 @@ impl Simulation {
         BTreeSet::new()
     }
 
-    /// Has a store all keys of a region, and no change of its members still to apply, which may be the removal of this one?
+    /// Whether a store has all keys of a region, and no unapplied conf change, which might remove its peer.
     fn has_whole(&self, region: &Region, store: &SimStore) -> bool {
         let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
         let states = store.region_states();
@@ -91,7 +89,7 @@ impl Simulation {
         let peer = self.view.peers.get(&PeerKey { store: store.id, region: region.id });
         let is_at_rest = peer.is_some_and(|peer| peer.log.changes(peer.applied + 1, peer.last).next().is_none());
         // Flashbacks and merges that were rolled back change the version, but not the range.
-        let has_same_keys = |own: &Region| match self.transactions.desk.has_extensions {
+        let has_same_keys = |own: &Region| match self.ext.transactions.desk.is_combined {
             true => {
                 (&own.start_key, &own.end_key, of_region(own))
                     == (&region.start_key, &region.end_key, of_region(region))
@@ -101,7 +99,7 @@ impl Simulation {
         own.is_some_and(has_same_keys) && is_at_rest
     }
 
-    fn committed_and_left(&self, lost: &BTreeSet<u64>) -> Left {
+    fn committed_and_left(&self, lost: &BTreeSet<u64>) -> SurvivingEntries {
         let regions: BTreeSet<u64> = self.view.peers.keys().map(|key| key.region).collect();
         let left_of = |region: u64| {
             let knows_most = self.view.region(region).max_by_key(|peer| peer.commit)?;
@@ -121,44 +119,44 @@ impl Simulation {
         regions.into_iter().filter_map(|region| Some((region, left_of(region)?))).collect()
     }
 
-    /// All that was seen of the lost ones, and of what they had.
+    /// Resets the clients and the checkers, which remember data that may be lost.
     fn forget_the_past(&mut self) {
         self.clients.clear();
-        self.transactions.tasks.abandon_clients();
+        self.ext.transactions.tasks.abandon_clients();
         self.outstanding.clear();
         self.answers.take();
         self.invariants.forget_the_past();
         self.applied_states = AppliedStates::default();
         self.region_records = RegionRecords::default();
         self.region_history = RegionHistory::new(false);
-        self.graveyard = Graveyard::default();
-        self.merges.forget_the_past();
-        self.heard = Heard::default();
+        self.tombstones = Tombstones::default();
+        self.ext.merges.forget_the_past();
+        self.quorum = QuorumCheck::default();
         self.stores.values_mut().for_each(|store| store.checked = None);
     }
 
-    /// Somebody says that a store will never come back.
-    pub(super) fn on_give_up(&mut self, store: u64) -> Result<(), Broken> {
+    /// The administrator declares a store lost, and retries until the scheduler accepts that.
+    pub(crate) fn on_give_up(&mut self, store: u64) -> Result<(), Broken> {
         let taken = self.scheduler.give_up(store, self.clock.now().as_micros() / 1000);
         self.note("give up", store, 0, vec![("taken", u64::from(taken).into())]);
         if !taken {
-            self.push_in(1_000_000, Event::GiveUp { store });
+            self.push_in(1_000_000, ExtEvent::GiveUp { store });
         }
         Ok(())
     }
 
-    /// A store has reported, and the scheduler looks at what is left. Clients ask again where regions are, since nobody answers at the lost ones.
-    pub(super) fn on_look_at_what_is_left(&mut self, store: u64, now_ms: u64) {
+    /// Runs the scheduler after a store heartbeat. Clients drop their region caches, which may name only lost stores.
+    pub(crate) fn schedule_recovery(&mut self, store: u64, now_ms: u64) {
         self.clients.values_mut().for_each(Client::forget_regions);
         for (store, order) in self.scheduler.look_around(store, now_ms).1 {
-            self.send_order(store, order);
+            self.send_operator_step(store, order);
         }
     }
 
-    /// S-LEFT, when all is at rest again.
-    pub(super) fn check_left(&self) -> Result<(), Broken> {
+    /// Checks S-LEFT once the cluster has settled.
+    pub(crate) fn check_surviving(&self) -> Result<(), Broken> {
         for (region, (index, term)) in
-            self.left.iter().flatten().filter(|(region, _)| !self.merges.is_absorbed(**region))
+            self.ext.surviving.iter().flatten().filter(|(region, _)| !self.ext.merges.is_absorbed(**region))
         {
             let has = |peer: &PeerView| peer.log.term(*index).map_or(peer.truncated >= *index, |own| own == *term);
             let peers: Vec<&PeerView> = self.view.region(*region).collect();

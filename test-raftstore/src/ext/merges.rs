@@ -17,29 +17,12 @@ use raftstore::merge;
 use raftstore::region::peer_on_store;
 use scheduler::state::OperatorKind;
 
-use super::driver::{Broken, Simulation};
-use super::event::Event;
-use super::finish::Stage;
-use super::options::Options;
 use crate::rng::SeededRng;
 use crate::show::Show;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::event::Event;
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
-
-/// Ends the name of a run with merges. `Options` is a released struct, and so cannot get a field for them.
-const SUFFIX: &str = "-merges";
-
-impl Options {
-    /// The same run, in which an administrator also merges regions.
-    #[must_use]
-    pub fn with_merges(self) -> Self {
-        Self { name: self.name + SUFFIX, ..self }
-    }
-
-    /// Whether regions merge in the run.
-    pub fn has_merges(&self) -> bool {
-        self.name.ends_with(SUFFIX)
-    }
-}
 
 /// What the merges of a run came to.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,7 +39,7 @@ pub struct MergeCounters {
 }
 
 /// What was seen of merges.
-pub(super) struct Merges {
+pub(crate) struct Merges {
     rng: SeededRng,
     /// The version at which each absorbed region was frozen.
     absorbed: BTreeMap<u64, u64>,
@@ -70,17 +53,17 @@ pub(super) struct Merges {
 }
 
 impl Merges {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let (absorbed, versions, prepared, frozen, counters) = Default::default();
         Self { rng: SeededRng::stream(seed, "merges"), absorbed, versions, prepared, frozen, counters }
     }
 
-    pub(super) fn is_absorbed(&self, region_id: u64) -> bool {
+    pub(crate) fn is_absorbed(&self, region_id: u64) -> bool {
         self.absorbed.contains_key(&region_id)
     }
 
     /// A merge that only lost stores had committed is undone.
-    pub(super) fn forget_the_past(&mut self) {
+    pub(crate) fn forget_the_past(&mut self) {
         self.absorbed.clear();
         self.versions.clear();
     }
@@ -111,7 +94,7 @@ impl Merges {
     fn count_end(&mut self, source: &RegionLocalState, states: &[RegionLocalState]) {
         match source.merge_state.as_ref().and_then(|merge| merge.target.as_ref()) {
             Some(target) => {
-                let record = super::records::of_region(states, target.id);
+                let record = crate::sim::store::records::of_region(states, target.id);
                 self.counters.by_snapshot += u64::from(record.is_some_and(|it| it.state() == PeerState::Applying));
             }
             None => self.counters.left_behind += 1,
@@ -122,45 +105,45 @@ impl Merges {
 impl Simulation {
     /// What the merges have come to so far.
     pub fn merge_counters(&self) -> MergeCounters {
-        let (prepared, committed) = (self.merges.prepared.len() as u64, self.merges.absorbed.len() as u64);
-        MergeCounters { prepared, committed, ..self.merges.counters }
+        let (prepared, committed) = (self.ext.merges.prepared.len() as u64, self.ext.merges.absorbed.len() as u64);
+        MergeCounters { prepared, committed, ..self.ext.merges.counters }
     }
 
-    /// The administrator's next merge and its source; `None` leaves the choice to `operator.rs`.
-    pub(super) fn draw_merge(&mut self) -> Option<(Region, AdminRequest)> {
-        if !self.options.has_merges() || self.merges.rng.chance(400) {
+    /// The administrator's next merge and its source; `None` leaves the choice to `sim/admin.rs`.
+    pub(crate) fn draw_merge(&mut self) -> Option<(Region, AdminRequest)> {
+        if !self.settings.ext.merges || self.ext.merges.rng.chance(400) {
             return None;
         }
         let regions = self.scheduler.regions();
         let pairs = regions.windows(2).flat_map(|pair| [(&pair[0], &pair[1]), (&pair[1], &pair[0])]);
         let (aligned, others): (Vec<_>, Vec<_>) =
             pairs.partition(|(source, target)| obstacle(source, target).is_none());
-        let choice = if aligned.is_empty() || self.merges.rng.chance(100) { &others } else { &aligned };
-        let &(source, target) = self.merges.rng.pick(choice)?;
-        if let Some(kind) = next_alignment(source, target).filter(|_| self.options.members_change) {
+        let choice = if aligned.is_empty() || self.ext.merges.rng.chance(100) { &others } else { &aligned };
+        let &(source, target) = self.ext.merges.rng.pick(choice)?;
+        if let Some(kind) = next_alignment(source, target).filter(|_| self.settings.conf_changes) {
             self.scheduler.add_operator(source.id, kind, self.clock.now().as_micros() / 1000);
         }
         Some((source.clone(), merge::prepare(target.clone())))
     }
 
     /// Checks S-MERGE on a store's records. A store that has just frozen a replica may crash, and so miss the commit.
-    pub(super) fn check_merges(&mut self, store: u64, states: &[RegionLocalState]) -> Result<(), Broken> {
-        let checked = self.merges.check(store, states);
+    pub(crate) fn check_merges(&mut self, store: u64, states: &[RegionLocalState]) -> Result<(), Broken> {
+        let checked = self.ext.merges.check(store, states);
         let has_frozen = checked.map_err(|details| Broken { kind: FailureKind::Safety, id: "S-MERGE", details })?;
-        if has_frozen && self.stage == Stage::Faults && self.merges.rng.chance(self.ambush_permille) {
-            let (incarnation, micros) = (self.stores[&store].incarnation, self.merges.rng.within(0..=15_000));
+        if has_frozen && self.phase == RunPhase::Faults && self.ext.merges.rng.chance(self.targeted_crash_permille) {
+            let (incarnation, micros) = (self.stores[&store].incarnation, self.ext.merges.rng.within(0..=15_000));
             self.push_in(micros, Event::Die { store, incarnation });
         }
         Ok(())
     }
 
     /// Why the merges are not over, if they are not.
-    pub(super) fn unfinished_merge(&self) -> Option<(&'static str, String)> {
-        let mut frozen = self.merges.frozen.iter().filter(|(store, _)| self.stores.contains_key(store));
+    pub(crate) fn unfinished_merge(&self) -> Option<(&'static str, String)> {
+        let mut frozen = self.ext.merges.frozen.iter().filter(|(store, _)| self.stores.contains_key(store));
         let frozen = frozen.next().map(|(store, region)| format!("region {region} is still frozen on store {store}"));
         let orphan = self.stores.values().find_map(|store| {
             let router = &store.running.as_ref()?.parts.router;
-            let region = self.merges.absorbed.keys().find(|region| router.has_peer(**region))?;
+            let region = self.ext.merges.absorbed.keys().find(|region| router.has_peer(**region))?;
             Some(format!("store {} still has a peer of absorbed region {region}", store.id))
         });
         frozen.or(orphan).map(|reason| ("L-MERGE", reason))

@@ -3,15 +3,15 @@
 //! Owner: the driver, which gives each a turn every few virtual milliseconds. Invariant: the trace of a run without
 //! extensions does not depend on this module.
 
-use super::driver::{Broken, Simulation};
-use super::event::Event;
-use super::finish::Stage;
+use crate::ext::ExtEvent;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::finish::RunPhase;
 
 /// Microseconds between two turns in the fault phase. Afterwards, a turn precedes each check of the run's progress.
 const INTERVAL: u64 = 5_000;
 
 /// Acts on the cluster: clients, an administrator, a background job or a fault.
-pub(super) trait Workload {
+pub(crate) trait Workload {
     /// Does whatever is due.
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken>;
 
@@ -28,7 +28,7 @@ pub(super) trait Workload {
 }
 
 /// Watches the cluster, and never changes it.
-pub(super) trait Checker {
+pub(crate) trait Checker {
     /// Inspects the current state.
     fn observe(&mut self, _sim: &Simulation) -> Result<(), Broken> {
         Ok(())
@@ -42,42 +42,42 @@ pub(super) trait Checker {
 
 /// The extensions of a run.
 #[derive(Default)]
-pub(super) struct Extensions {
-    pub(super) workloads: Vec<Box<dyn Workload>>,
-    pub(super) checkers: Vec<Box<dyn Checker>>,
+pub(crate) struct Workloads {
+    pub(crate) workloads: Vec<Box<dyn Workload>>,
+    pub(crate) checkers: Vec<Box<dyn Checker>>,
 }
 
 impl Simulation {
-    pub(super) fn step_extensions(&mut self) -> Result<(), Broken> {
-        let mut extensions = std::mem::take(&mut self.extensions);
-        for workload in &mut extensions.workloads {
+    pub(crate) fn step_workloads(&mut self) -> Result<(), Broken> {
+        let mut combined = std::mem::take(&mut self.ext.combined);
+        for workload in &mut combined.workloads {
             self.current = 0;
             workload.step(self)?;
         }
-        extensions.checkers.iter_mut().try_for_each(|checker| checker.observe(self))?;
-        self.extensions = extensions;
-        if self.stage == Stage::Faults {
-            self.push_in(INTERVAL, Event::Extensions);
+        combined.checkers.iter_mut().try_for_each(|checker| checker.observe(self))?;
+        self.ext.combined = combined;
+        if self.phase == RunPhase::Faults {
+            self.push_in(INTERVAL, ExtEvent::Workloads);
         }
         Ok(())
     }
 
     /// Whether a workload continues the run.
-    pub(super) fn begin_epilogue(&mut self) -> bool {
-        let mut workloads = std::mem::take(&mut self.extensions.workloads);
+    pub(crate) fn begin_epilogue(&mut self) -> bool {
+        let mut workloads = std::mem::take(&mut self.ext.combined.workloads);
         let micros = workloads.iter_mut().find_map(|workload| workload.begin_epilogue(self));
-        self.extensions.workloads = workloads;
+        self.ext.combined.workloads = workloads;
         if let Some(micros) = micros {
-            self.options.heal_limit = self.clock.now().as_micros() - self.heal_at.as_micros() + micros;
+            self.settings.heal_limit = self.clock.now().as_micros() - self.heal_at.as_micros() + micros;
         }
         micros.is_some()
     }
 
-    pub(super) fn pending_workloads(&self) -> impl Iterator<Item = (&'static str, String)> {
-        self.extensions.workloads.iter().filter_map(|workload| workload.pending(self))
+    pub(crate) fn pending_workloads(&self) -> impl Iterator<Item = (&'static str, String)> {
+        self.ext.combined.workloads.iter().filter_map(|workload| workload.pending(self))
     }
 
-    pub(super) fn finish_checkers(&self) -> Result<(), Broken> {
-        self.extensions.checkers.iter().try_for_each(|checker| checker.finish(self))
+    pub(crate) fn finish_checkers(&self) -> Result<(), Broken> {
+        self.ext.combined.checkers.iter().try_for_each(|checker| checker.finish(self))
     }
 }

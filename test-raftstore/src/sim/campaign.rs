@@ -5,16 +5,19 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::client::reads::LeaseCounters;
 use super::driver::{Report, Simulation};
-use super::local_reads::LeaseCounters;
 use super::members::MemberCounters;
-use super::mistakes::MistakeCounters;
-use super::options::Options;
-use super::snapshots::SnapshotCounters;
-use super::transactions::TransactionCounters;
+use super::settings::Settings;
+use super::snapshot::SnapshotCounters;
 use crate::verdict::Failure;
 
-/// What a clean campaign came to.
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+#[allow(deprecated)]
+pub use crate::compat::campaign::{inspect_seeds, run_seed, run_seeds};
+
+/// The summed counters of the runs that passed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Totals {
     /// Seeds run.
@@ -27,19 +30,21 @@ pub struct Totals {
     pub crashes: u64,
     /// Tasks that background workers have done.
     pub background_tasks: u64,
-    /// Regions at the end of the runs that splits have made.
+    /// Regions that splits have created.
     pub new_regions: u64,
-    /// What became of members.
+    /// Conf changes and leader transfers.
     pub members: MemberCounters,
-    /// What became of operators' mistakes.
-    pub mistakes: MistakeCounters,
-    /// What became of transactions.
-    pub transactions: TransactionCounters,
-    /// What became of reads under a lease.
+    /// Administrator errors and their effects.
+    #[cfg(not(core_only))]
+    pub mistakes: crate::ext::admin_errors::MistakeCounters,
+    /// Transactions, by outcome.
+    #[cfg(not(core_only))]
+    pub transactions: crate::ext::transactions::TransactionCounters,
+    /// Lease reads, by outcome.
     pub leases: LeaseCounters,
-    /// Times a peer fell asleep.
+    /// How often a peer hibernated.
     pub sleeps: u64,
-    /// What became of snapshots.
+    /// Snapshots, by outcome.
     pub snapshots: SnapshotCounters,
     /// Messages lost, at random or at a cut.
     pub lost: u64,
@@ -57,7 +62,9 @@ impl Totals {
         self.new_regions += report.regions.saturating_sub(2) as u64;
         self.snapshots.add(&report.snapshots);
         self.members.add(&report.members);
+        #[cfg(not(core_only))]
         self.mistakes.add(&report.mistakes);
+        #[cfg(not(core_only))]
         self.transactions.add(&report.transactions);
         self.leases.add(&report.leases);
         self.sleeps += report.sleeps;
@@ -69,49 +76,35 @@ impl Totals {
 ///
 /// # Errors
 /// The failure, with the path of the trace if it could be written.
-pub fn run_seed(seed: u64, options: &Options, folder: &Path) -> Result<Report, Box<Failure>> {
-    run_and_trace(&mut Simulation::new(seed, options.clone()), folder)
+pub fn run_one(seed: u64, settings: &Settings, folder: &Path) -> Result<Report, Box<Failure>> {
+    run_and_trace(&mut Simulation::with_settings(seed, settings.clone()), folder)
 }
 
 fn run_and_trace(simulation: &mut Simulation, folder: &Path) -> Result<Report, Box<Failure>> {
     simulation.run().map_err(|mut failure| {
-        // A verdict without a trace is still a verdict.
+        // The failure is reported even if its trace cannot be written.
         failure.trace = simulation.trace().write(folder, &failure).ok();
         Box::new(failure)
     })
 }
 
-/// Runs `seeds` on `threads` threads and hands every clean report to `on_clean`, in no particular order.
+/// Runs `seeds` on `threads` threads, and passes each run that passed to `on_clean`, in no particular order.
 ///
 /// # Errors
-/// The failure of the smallest seed that fails, whatever the threads' order: all smaller ones are run to their ends.
-pub fn run_seeds(
+/// The failure of the smallest seed that fails. All smaller seeds run to their ends, whatever the threads' order.
+pub fn run(
     seeds: Range<u64>,
     threads: usize,
-    options: &Options,
-    folder: &Path,
-    mut on_clean: impl FnMut(&Report) + Send,
-) -> Result<(), Box<Failure>> {
-    inspect_seeds(seeds, threads, options, folder, |report, _| on_clean(report))
-}
-
-/// Like [`run_seeds`], but `on_clean` also gets the finished simulation.
-///
-/// # Errors
-/// Those of [`run_seeds`].
-pub fn inspect_seeds(
-    seeds: Range<u64>,
-    threads: usize,
-    options: &Options,
+    settings: &Settings,
     folder: &Path,
     mut on_clean: impl FnMut(&Report, &Simulation) + Send,
 ) -> Result<(), Box<Failure>> {
-    let prepare = |seed| (Simulation::new(seed, options.clone()), ());
+    let prepare = |seed| (Simulation::with_settings(seed, settings.clone()), ());
     run_each(seeds, threads, folder, prepare, |report, simulation, ()| on_clean(report, simulation))
 }
 
 /// Runs the simulation that `prepare` makes of each seed. Its second result is passed on to `on_clean`.
-pub(super) fn run_each<T>(
+pub(crate) fn run_each<T>(
     seeds: Range<u64>,
     threads: usize,
     folder: &Path,

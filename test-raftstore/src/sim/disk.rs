@@ -1,20 +1,28 @@
-//! The disks of a simulated store, and the lies that they can be told to tell.
+//! The engines of a simulated store, and the bugs that can be injected into them.
 //!
-//! A [`SimDisk`] is a [`MemEngine`], which models what a crash loses. A [`DiskLie`] breaks one promise of it on purpose: the
-//! simulator has to find out, or its checks are worth nothing (the crate's tests prove that it does).
+//! A [`SimDisk`] is a [`MemEngine`], which models what a crash loses. A [`DiskBug`] violates one of its guarantees, so
+//! that the crate's tests can prove that an invariant detects it.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use proto::raft_serverpb::RaftLocalState;
 use storage::{Cf, Durability, Engine, Error, MemEngine, Modify, Reader, Result, TableWriter, WriteBatch};
 
-use super::commit_log::CommitLog;
-use super::crash_points::{Description, Disk, INGESTED, Unsynced, Watch, of_batch, of_sync, of_tables};
+use super::hooks::DiskInterceptor;
 use crate::rng::SeededRng;
 
-/// A promise that a disk breaks.
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::DiskLie;
+
+/// The name of the change that ingests SST files.
+pub(crate) const INGESTED: &str = "ingested";
+
+/// A guarantee that a disk violates on purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskLie {
+pub enum DiskBug {
     /// `Sync` returns before anything is durable.
     SyncWithoutSyncing,
     /// A sync that writes nothing itself returns before what was written earlier is durable.
@@ -29,27 +37,19 @@ pub enum DiskLie {
 #[derive(Clone)]
 pub struct SimDisk {
     engine: MemEngine,
-    lie: Option<DiskLie>,
-    /// Who numbers the changes of this disk.
-    watch: Option<(Watch, Disk)>,
-    /// Where the commits that it stores are recorded.
-    pub(super) commits: Option<CommitLog>,
+    bug: Option<DiskBug>,
+    pub(crate) interceptor: Option<Arc<dyn DiskInterceptor>>,
 }
 
 impl SimDisk {
     /// An empty disk.
-    pub fn new(lie: Option<DiskLie>) -> Self {
-        Self { engine: MemEngine::new(), lie, watch: None, commits: None }
+    pub fn new(bug: Option<DiskBug>) -> Self {
+        Self { engine: MemEngine::new(), bug, interceptor: None }
     }
 
-    /// The same disk, watched.
-    pub(super) fn watched(self, watch: Watch, disk: Disk) -> Self {
-        Self { watch: Some((watch, disk)), ..self }
-    }
-
-    /// A copy of it as it is now, honest and without faults.
+    /// A copy of its current contents, without bugs or faults.
     pub fn copied(&self) -> Self {
-        Self { engine: self.engine.copied(), lie: None, watch: None, commits: None }
+        Self { engine: self.engine.copied(), bug: None, interceptor: None }
     }
 
     /// The engine behind it.
@@ -57,50 +57,39 @@ impl SimDisk {
         &self.engine
     }
 
-    /// The power fails: handles to this disk fail from now on. Of the un-synced batches a prefix of random length survives.
+    /// The power fails: handles to this disk fail from now on. Of the un-synced batches a prefix of random length
+    /// survives.
     pub fn crash(&self, rng: &mut SeededRng) -> Self {
         let survivors = rng.below(self.engine.unsynced() as u64 + 1) as usize;
         self.crash_to(survivors)
     }
 
     /// The power fails. Of the un-synced batches the first `survivors` survive.
-    pub(super) fn crash_to(&self, survivors: usize) -> Self {
+    pub(crate) fn crash_to(&self, survivors: usize) -> Self {
         let found = Self { engine: self.engine.crash(survivors), ..self.clone() };
-        if self.lie == Some(DiskLie::ForgetVote) {
+        if self.bug == Some(DiskBug::ForgetVote) {
             found.forget_votes();
         }
         found
     }
 
-    /// What a crash now would surely leave of a record.
+    /// The value of a record that is certain to survive a crash.
     pub fn durable(&self, cf: Cf, key: &[u8]) -> Option<Bytes> {
         self.engine.durable(cf, key)
     }
 
-    /// Changes the disk, with the knowledge of who watches it.
-    fn change(&self, watch: &Watch, disk: Disk, what: Description, change: impl FnOnce() -> Result<()>) -> Result<()> {
-        let unsynced = |unsynced: &mut Unsynced| {
-            let lost = self.engine.unsynced() > 0;
-            match disk {
-                Disk::Raft => unsynced.raft = lost,
-                Disk::Kv | Disk::Files => unsynced.kv = lost,
-            }
-        };
-        watch.around(disk, || what, unsynced, change, || Error::Stopped)
-    }
-
-    /// Changes tables beside the engine, or takes them in.
+    /// Creates, finishes, ingests or removes SST files.
     fn change_tables(&self, what: &str, name: &str, change: impl FnOnce() -> Result<()>) -> Result<()> {
-        match &self.watch {
-            Some((watch, disk)) => self.change(watch, *disk, of_tables(what, name), change),
+        match &self.interceptor {
+            Some(interceptor) => interceptor.change_tables(self, what, name, Box::new(change)),
             None => change(),
         }
     }
 
-    fn write_or_lie(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
-        match self.lie {
-            Some(DiskLie::SyncWithoutSyncing) => self.engine.write(batch, Durability::Buffered),
-            Some(DiskLie::ForgetApplyState) if durability == Durability::Buffered => {
+    pub(crate) fn write_directly(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
+        match self.bug {
+            Some(DiskBug::SyncWithoutSyncing) => self.engine.write(batch, Durability::Buffered),
+            Some(DiskBug::ForgetApplyState) if durability == Durability::Buffered => {
                 let mut kept = WriteBatch::new();
                 batch.into_ops().into_iter().filter(|op| !is_apply_state(op)).for_each(|op| kept.push(op));
                 self.engine.write(kept, durability)
@@ -109,9 +98,9 @@ impl SimDisk {
         }
     }
 
-    fn sync_or_lie(&self) -> Result<()> {
-        match self.lie {
-            Some(DiskLie::SyncWithoutSyncing | DiskLie::BarrierWithoutSyncing) => Ok(()),
+    pub(crate) fn sync_directly(&self) -> Result<()> {
+        match self.bug {
+            Some(DiskBug::SyncWithoutSyncing | DiskBug::BarrierWithoutSyncing) => Ok(()),
             _ => self.engine.sync(),
         }
     }
@@ -127,7 +116,7 @@ impl SimDisk {
                 batch.put(Cf::Default, key, state.encode_to_vec());
             }
         }
-        // A disk that fails here keeps its votes, which is no lie.
+        // If this write fails, the disk merely keeps its votes.
         let _ = self.engine.write(batch, Durability::Sync);
     }
 }
@@ -164,23 +153,14 @@ impl Engine for SimDisk {
     }
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
-        if let Some(commits) = &self.commits {
-            commits.record(batch.ops(), &self.engine);
+        match &self.interceptor {
+            Some(interceptor) => interceptor.write(self, batch, durability),
+            None => self.write_directly(batch, durability),
         }
-        let Some((watch, disk)) = &self.watch else { return self.write_or_lie(batch, durability) };
-        if batch.is_empty() && durability == Durability::Buffered {
-            return self.write_or_lie(batch, durability); // changes nothing
-        }
-        let what = of_batch(*disk, &batch, durability);
-        let durability = if watch.is_loose(&what) { Durability::Buffered } else { durability };
-        self.change(watch, *disk, what, || self.write_or_lie(batch, durability))
     }
 
     fn sync(&self) -> Result<()> {
-        let Some((watch, disk)) = &self.watch else { return self.sync_or_lie() };
-        let what = of_sync(*disk);
-        let loose = watch.is_loose(&what);
-        self.change(watch, *disk, what, || if loose { Ok(()) } else { self.sync_or_lie() })
+        self.interceptor.as_ref().map_or_else(|| self.sync_directly(), |interceptor| interceptor.sync(self))
     }
 
     fn table_writer(&self, name: &str, cf: Cf) -> Result<Self::TableWriter> {
@@ -200,8 +180,8 @@ impl Engine for SimDisk {
         cfs.iter().try_for_each(|cf| self.engine.check_tables(name, *cf))?;
         // A crash may come between two column families.
         cfs.iter().try_for_each(|cf| {
-            self.change_tables(INGESTED, name, || match self.lie {
-                Some(DiskLie::SyncWithoutSyncing) => {
+            self.change_tables(INGESTED, name, || match self.bug {
+                Some(DiskBug::SyncWithoutSyncing) => {
                     self.engine.write(self.engine.ingestion(name, &[*cf])?, Durability::Buffered)
                 }
                 _ => self.engine.ingest(name, &[*cf]),
@@ -222,7 +202,7 @@ impl Engine for SimDisk {
     }
 }
 
-/// Writes tables beside a simulated disk.
+/// Writes SST files for a simulated disk.
 pub struct SimTableWriter {
     inner: <MemEngine as Engine>::TableWriter,
     disk: SimDisk,

@@ -1,20 +1,19 @@
-//! What can happen in a run.
+//! The events of a run.
 
 use proto::metapb::Region;
 use proto::pdpb::RegionHeartbeatResponse;
-use proto::raft_serverpb::{RaftMessage, StoreIdent};
+use proto::raft_serverpb::RaftMessage;
 
 use super::client::Reply;
-use super::local_reads::ReadStep;
-use super::threads::Failed;
-use super::transactions::TransactionEvent;
+use super::client::reads::ReadStep;
+use super::store::threads::Stage;
 use super::world::{CallId, SchedulerMail};
 use crate::faults::Fault;
 use crate::history::OperationId;
 use crate::trace::EventId;
 
-/// What can happen. Events for a store carry its incarnation: those for an earlier life are void.
-pub(super) enum Event {
+/// An event for a store carries the store's incarnation, and is ignored if the store has restarted since.
+pub(crate) enum Event {
     Tick {
         store: u64,
         incarnation: u64,
@@ -25,7 +24,7 @@ pub(super) enum Event {
         incarnation: u64,
         poller: usize,
     },
-    /// It has written what that peer wanted, and lets go of it.
+    /// The poller has written that peer's state, and releases it.
     EndPoll {
         store: u64,
         incarnation: u64,
@@ -50,16 +49,16 @@ pub(super) enum Event {
         to: u64,
         message: Box<RaftMessage>,
     },
-    /// A snapshot moves on by a piece.
+    /// The next chunk of a snapshot arrives.
     Transfer {
         transfer: u64,
     },
-    /// A store begins to remove what it does not need of snapshots, or does it.
+    /// A store lists its obsolete snapshot files, or deletes those that it has listed.
     Collect {
         store: u64,
         incarnation: u64,
     },
-    /// The sender of a snapshot hears how it went.
+    /// The sender of a snapshot learns whether the transfer succeeded.
     SnapshotStatus {
         store: u64,
         incarnation: u64,
@@ -88,21 +87,19 @@ pub(super) enum Event {
         client: u64,
         operation: OperationId,
     },
-    /// A thread that reads under a lease goes on.
+    /// A lease read continues after a pause.
     Read(Box<ReadStep>),
-    /// Something happens to a transaction.
-    Transaction(TransactionEvent),
     /// A store's mail reaches the scheduler.
     Mail {
         store: u64,
         mail: SchedulerMail,
     },
-    /// Somebody wants a region split.
-    Operator,
-    /// Somebody wants other members, or another leader.
-    MemberWish,
-    /// The scheduler's answer to a heartbeat reaches the store.
-    Order {
+    /// The administrator sends an admin command, usually a split.
+    AdminRequest,
+    /// The administrator requests a conf change or a leader transfer.
+    MemberRequest,
+    /// An operator step reaches the leader's store.
+    OperatorStep {
         store: u64,
         answer: Box<RegionHeartbeatResponse>,
     },
@@ -119,54 +116,35 @@ pub(super) enum Event {
         store: u64,
         incarnation: u64,
     },
-    /// Another process takes the place of the store's, before anybody notices.
+    /// The store crashes, and restarts before any other store notices.
     Replace {
         store: u64,
         incarnation: u64,
     },
-    /// A process that should not run goes on.
-    Outsider {
-        number: u64,
-    },
-    /// What it says reaches a store.
-    FromOutside {
-        sender: StoreIdent,
-        message: Box<RaftMessage>,
-    },
-    /// A scheduler that was set back starts.
-    SchedulerStarts,
-    /// What is left on a store that was given up is moved away.
-    Exodus,
-    /// A store that is lost for good is given up.
-    GiveUp {
-        store: u64,
-    },
     Heal,
     Progress,
-    /// The requests that test a partial partition advance.
-    Trial,
-    /// The workloads and checkers of `extension.rs` get their turn.
-    Extensions,
+    #[cfg(not(core_only))]
+    Ext(crate::ext::ExtEvent),
 }
 
 impl Event {
-    /// The store and the stage that it lets work. A message may let a peer work at once.
-    pub(super) fn stage(&self) -> Option<(u64, Failed)> {
+    /// The store and the stage that this event runs. Delivering a message may poll its peer at once.
+    pub(crate) fn stage(&self) -> Option<(u64, Stage)> {
         match *self {
             Event::Poll { store, .. }
             | Event::EndPoll { store, .. }
             | Event::Deliver { to: store, .. }
-            | Event::Arrive { store, .. } => Some((store, Failed::Raft)),
-            Event::Persist { store, .. } => Some((store, Failed::LogWriter)),
-            Event::Apply { store, .. } => Some((store, Failed::Apply)),
-            Event::Work { store, .. } => Some((store, Failed::Worker)),
+            | Event::Arrive { store, .. } => Some((store, Stage::Raft)),
+            Event::Persist { store, .. } => Some((store, Stage::LogWriter)),
+            Event::Apply { store, .. } => Some((store, Stage::Apply)),
+            Event::Work { store, .. } => Some((store, Stage::Worker)),
             _ => None,
         }
     }
 }
 
 /// An event that waits for its time, and what caused it.
-pub(super) struct Queued {
+pub(crate) struct Queued {
     pub cause: EventId,
     pub event: Event,
 }

@@ -2,22 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use proto::metapb::Region;
-use proto::raft_serverpb::PeerState;
-use raftstore::store::largest_id_in;
 use storage::engine::mem::MemFault;
 
 use super::disk::SimDisk;
 use super::driver::{Broken, Simulation};
 use super::event::Event;
-use super::finish::Stage;
-use super::forgotten_check::check_log_owners;
-use super::members::{MemberCounters, check_no_data};
-use super::records::in_use;
-use super::snapshots::SnapshotCounters;
-use super::stages::is_injected;
+use super::finish::RunPhase;
+use super::hooks::{Ext, Hooks};
+use super::members::MemberCounters;
+use super::snapshot::SnapshotCounters;
 use super::store::SimStore;
-use super::timing::Timing;
+use super::store::stages::is_injected;
+use super::store::timing::Timing;
 use super::world::StoreAnswer;
 use crate::faults::{Fault, Victim};
 use crate::rng::SeededRng;
@@ -25,8 +21,8 @@ use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
 impl Simulation {
-    pub(super) fn on_fault(&mut self, fault: Fault) -> Result<(), Broken> {
-        if self.stage != Stage::Faults {
+    pub(crate) fn on_fault(&mut self, fault: Fault) -> Result<(), Broken> {
+        if self.phase != RunPhase::Faults {
             return Ok(());
         }
         self.current = 0;
@@ -72,62 +68,9 @@ impl Simulation {
                     disk.engine().faults().fail_next(kind, 1);
                 }
             }
-            Fault::Mistake(mistake) => self.on_mistake(mistake)?,
+            Fault::Mistake(mistake) => Ext::on_admin_error(self, mistake)?,
         }
         Ok(())
-    }
-
-    /// S-RESTART-EQ: each region on disk has its peer, also those that were being restored: no snapshot that has arrived is damaged here.
-    fn check_loaded(&self, id: u64) -> Result<(), Broken> {
-        let Some(store) = self.stores.get(&id) else { return Ok(()) };
-        let loaded = store.running.as_ref().map(|running| running.parts.router.region_ids()).unwrap_or_default();
-        for state in store.region_states().iter() {
-            let region = state.region.as_ref().map_or(0, |region| region.id);
-            let is_given_up = state.state() == PeerState::Unavailable && !store.before_repairs.is_empty();
-            let expected = state.state() != PeerState::Tombstone && !is_given_up;
-            if expected != loaded.contains(&region) {
-                let details = format!(
-                    "store {id} has region {region} in state {} on disk, but it started peers for regions {loaded:?}",
-                    state.state().as_str_name()
-                );
-                return Err(Broken { kind: FailureKind::Safety, id: "S-RESTART-EQ", details });
-            }
-        }
-        Ok(())
-    }
-
-    /// S-IDS: a store that starts knows every id on its disk, also those of removed peers. It tells the scheduler the largest one, and takes no smaller one
-    /// for a new region.
-    fn check_ids(&self, id: u64) -> Result<(), Broken> {
-        let Some(store) = self.stores.get(&id) else { return Ok(()) };
-        let known = store.running.as_ref().map(|running| running.parts.router.meta().lock().largest_id());
-        let on_disk = store.region_states().iter().map(largest_id_in).max();
-        if known.is_none() || known >= on_disk {
-            return Ok(());
-        }
-        let (known, on_disk) = (known.unwrap_or_default(), on_disk.unwrap_or_default());
-        let details = format!("store {id} takes {known} as its largest id, but its disk has id {on_disk}");
-        Err(Broken { kind: FailureKind::Safety, id: "S-IDS", details })
-    }
-
-    /// WRITE-ORDER: each log on disk has its region on disk.
-    fn check_log_owners(&self, id: u64) -> Result<(), Broken> {
-        let checked = self.stores.get(&id).map_or(Ok(()), |store| check_log_owners(&store.engines));
-        let broken = |details| Broken {
-            kind: FailureKind::Safety,
-            id: "WRITE-ORDER",
-            details: format!("store {id}: {details}"),
-        };
-        checked.map_err(broken)
-    }
-
-    /// S-TOMB: a start leaves no data that belongs to no region.
-    fn check_stray_data(&self, id: u64) -> Result<(), Broken> {
-        let Some(store) = self.stores.get(&id) else { return Ok(()) };
-        let left = check_no_data(&store.engines.kv, &Region::default(), &in_use(&store.region_states()));
-        let broken =
-            |details| Broken { kind: FailureKind::Safety, id: "S-TOMB", details: format!("store {id}: {details}") };
-        left.map_err(broken)
     }
 
     /// The store that a fault hits: for the leader, that of the first region in the highest term.
@@ -141,14 +84,14 @@ impl Simulation {
         }
     }
 
-    /// The power of these stores fails in the same moment. Now and then just after a write and before anybody heard of it.
-    pub(super) fn crash(&mut self, victims: BTreeSet<u64>, down: u64) -> Result<(), Broken> {
+    /// Cuts the power of these stores at once, sometimes just after a write whose completion was not reported yet.
+    pub(crate) fn crash(&mut self, victims: BTreeSet<u64>, down: u64) -> Result<(), Broken> {
         for id in victims {
             let [write_first, apply_first, work_first] =
                 [300, 300, 300].map(|permille| self.crash_rng.chance(permille));
             let Some(store) = self.stores.get_mut(&id) else { continue };
             let Some(running) = &mut store.running else { continue };
-            // A stage that fails here fails in a store that is about to be gone. Half of the time it fails in the middle of what it writes.
+            // Errors are ignored, because the store is about to crash. Half of these last writes fail midway.
             let mut break_off = |disk: &SimDisk| match self.crash_rng.below(4) {
                 0 => disk.engine().faults().fail_next(MemFault::Io, 1),
                 1 => disk.engine().faults().set_free_bytes(Some(self.crash_rng.below(3_000))),
@@ -182,8 +125,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// A store is gone at once. `lose` takes from its disks what was not synced.
-    pub(super) fn power_fails(&mut self, id: u64, down: u64, lose: impl FnOnce(&mut SimStore, &mut SeededRng)) {
+    /// Stops a store at once, for `down` microseconds. `lose` discards unsynced writes from its disks.
+    pub(crate) fn power_fails(&mut self, id: u64, down: u64, lose: impl FnOnce(&mut SimStore, &mut SeededRng)) {
         let Some(store) = self.stores.get_mut(&id) else { return };
         if let Some(running) = &store.running {
             self.snapshots.add(&SnapshotCounters::of_store(running.parts.router.metrics()));
@@ -200,7 +143,7 @@ impl Simulation {
         self.push_in(down, Event::Restart { store: id, incarnation });
     }
 
-    /// Clients with calls at a store that is gone see their connections break, whatever its last step would have answered.
+    /// Fails the requests in flight at a crashed store, even those that its last step responded to.
     fn break_connections(&mut self, store: u64) {
         let (lost, others): (Vec<_>, Vec<_>) = self
             .answers
@@ -217,10 +160,10 @@ impl Simulation {
         }
     }
 
-    pub(super) fn on_restart(&mut self, id: u64, incarnation: u64) -> Result<(), Broken> {
+    pub(crate) fn on_restart(&mut self, id: u64, incarnation: u64) -> Result<(), Broken> {
         let is_wanted =
             |store: &SimStore| store.incarnation == incarnation && store.running.is_none() && !store.is_kept_down;
-        if self.is_given_up(id) || !self.stores.get(&id).is_some_and(is_wanted) {
+        if Ext::is_absent(self, id) || !self.stores.get(&id).is_some_and(is_wanted) {
             return Ok(());
         }
         self.draw_file_error(id);
@@ -229,14 +172,13 @@ impl Simulation {
         let timing = store.timing;
         let started = store.start(&self.config, self.layout, &self.scheduler, &self.logger);
         let (incarnation, tick) = (store.incarnation, store.tick_interval());
-        if self.is_struck(id) {
-            self.strike_down();
+        if Ext::interrupt_start(self, id) {
             return Ok(());
         }
         if let Err(error) = started {
             self.note("no start", id, 0, vec![("error", error.to_string().into())]);
             if is_injected(&error) {
-                // The process ends, and somebody starts it again.
+                // The process exits, and its supervisor restarts it.
                 let down = self.crash_rng.within(50_000..=1_000_000);
                 self.push_in(down, Event::Restart { store: id, incarnation });
                 return Ok(());
@@ -254,8 +196,8 @@ impl Simulation {
             );
         }
         self.scheduler.register(id, incarnation, self.clock.now().as_micros() / 1000);
-        self.tell_features(id);
-        self.note_return(id);
+        self.send_features(id);
+        Ext::on_store_started(self, id);
         self.check_applied_state(id)?;
         self.check_logs_on_disk(id)?;
         self.check_log_owners(id)?;

@@ -1,44 +1,44 @@
 //! After the faults: healing, proving liveness, reading everything back, and the last checks.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Write as _;
 
 use bytes::Bytes;
 use proto::metapb::Region;
 use storage::Engine;
 
+use super::admin::ADMIN;
+use super::checks::applied_state::summarize;
+use super::checks::regions::check_cover;
+use super::checks::size::is_too_large;
 use super::client::{Client, Errand};
 use super::driver::{Broken, Simulation};
 use super::event::Event;
-use super::operator::OPERATOR;
-use super::region_check::{check_cover, in_short};
-use super::size_check::is_too_large;
-use super::state_check::summarize;
+use super::hooks::Ending;
+use super::hooks::{Ext, Hooks};
 use super::store::SimStore;
 use crate::faults::HEALTHY_SYNC;
 use crate::linearizability::{self, Verdict};
 use crate::rng::SeededRng;
-use crate::show::{Show, error_counts, peer_or_none};
 use crate::verdict::FailureKind;
-use crate::view::{PeerRole, PeerView};
+use crate::view::PeerView;
 
-/// How often the end of a run looks whether it can go on, in microseconds.
+/// Microseconds between two checks of whether a phase is over.
 const PROGRESS_INTERVAL: u64 = 20_000;
 /// The longest interval of split checks that a campaign draws, in microseconds.
 const SPLIT_CHECK_INTERVAL: u64 = 1_000_000;
 
 /// The longest time that a background task waits on a store that has nothing else to do, in microseconds.
-pub(super) const HEALTHY_WORK: u64 = 20_000;
+pub(crate) const HEALTHY_WORK: u64 = 20_000;
 
 /// The client that proves that a healed cluster serves.
 const PROBE: u64 = 0;
 
-/// Where a run is.
+/// The phases of a run, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum RunPhase {
     /// Faults strike.
     Faults,
-    /// Healed, and nobody asks for anything.
+    /// Healed: replicas must catch up without new requests.
     Resting,
     /// Healed: the probe writes and reads in every region; the clients go on.
     Probing,
@@ -52,14 +52,14 @@ pub enum Stage {
     Done,
 }
 
-impl Stage {
+impl RunPhase {
     /// Whether clients that draw their operations start new ones.
     pub fn clients_draw(self) -> bool {
         matches!(self, Self::Faults | Self::Probing)
     }
 
-    /// What ends this stage, for reports.
-    fn goal(self) -> &'static str {
+    /// What ends this phase, for reports.
+    pub(super) fn goal(self) -> &'static str {
         match self {
             Self::Faults => "the faults to end",
             Self::Resting => "the replicas to catch up without new requests",
@@ -72,12 +72,10 @@ impl Stage {
 }
 
 impl Simulation {
-    /// Every fault ends, every store runs.
-    pub(super) fn on_heal(&mut self) -> Result<(), Broken> {
+    /// Ends all faults, and restarts every store that is down.
+    pub(crate) fn on_heal(&mut self) -> Result<(), Broken> {
         self.current = 0;
-        if self.options.most_are_lost {
-            self.lose_most_stores()?;
-        }
+        Ext::before_heal(self)?;
         self.note("heal", 0, 0, Vec::new());
         self.network.heal();
         self.work_micros = HEALTHY_WORK;
@@ -93,10 +91,10 @@ impl Simulation {
         for (store, incarnation) in down {
             self.on_restart(store, incarnation)?;
         }
-        self.on_scheduler_starts()?;
+        Ext::after_heal(self)?;
         self.push_in(PROGRESS_INTERVAL, Event::Progress);
-        match self.occasions.resting {
-            true => self.stage = Stage::Resting,
+        match self.variations.resting {
+            true => self.phase = RunPhase::Resting,
             false => self.probe(),
         }
         Ok(())
@@ -109,39 +107,38 @@ impl Simulation {
         let mut probe = Client::new(PROBE, SeededRng::stream(self.seed, "probe"));
         probe.script = Some(script);
         self.clients.insert(PROBE, probe);
-        self.stage = Stage::Probing;
+        self.phase = RunPhase::Probing;
         for client in self.clients.keys().copied().collect::<Vec<_>>() {
             self.push_in(1, Event::ClientNext { client });
         }
     }
 
-    pub(super) fn on_progress(&mut self) -> Result<(), Broken> {
-        self.step_extensions()?;
+    pub(crate) fn on_progress(&mut self) -> Result<(), Broken> {
+        Ext::on_progress(self)?;
         let probe_done =
             self.clients.get(&PROBE).is_some_and(|probe| probe.script.as_ref().is_some_and(VecDeque::is_empty));
-        let all_idle = self.clients.values().all(|client| client.current.is_none()) && self.transactions.are_idle();
-        match self.stage {
-            Stage::Resting if all_idle && self.has_caught_up() => self.probe(),
-            Stage::Probing if probe_done && self.clock.now() > self.heal_at + self.options.calm_time => {
-                self.transactions.close();
-                self.stage = Stage::Draining;
+        let all_idle =
+            self.clients.values().all(|client| client.current.is_none()) && Ext::unfinished_requests(self).is_none();
+        match self.phase {
+            RunPhase::Resting if all_idle && self.has_caught_up() => self.probe(),
+            RunPhase::Probing if probe_done && self.clock.now() > self.heal_at + self.settings.calm_time => {
+                Ext::on_drain(self);
+                self.phase = RunPhase::Draining;
             }
-            Stage::Draining if all_idle => self.read_everything(),
-            Stage::Reading if probe_done && all_idle => self.stage = Stage::Settling,
-            // A read that a follower has passed on to a leader that was deposed comes to the next one a little later.
-            Stage::Settling if self.has_settled() && self.check_callbacks().is_ok() => {
+            RunPhase::Draining if all_idle => self.read_everything(),
+            RunPhase::Reading if probe_done && all_idle => self.phase = RunPhase::Settling,
+            // A read that a follower forwarded to a former leader reaches the new one a little later.
+            RunPhase::Settling if self.has_settled() && self.check_callbacks().is_ok() => {
                 self.check_replicas()?;
-                self.check_left()?;
-                if !self.transactions.desk.has_extensions && self.begin_trial() {
-                    return Ok(());
-                }
-                if !self.begin_epilogue() {
-                    self.stage = Stage::Done;
+                match Ext::on_settled(self)? {
+                    Ending::Done => self.phase = RunPhase::Done,
+                    Ending::SettleAgain => {}
+                    Ending::TakenOver => return Ok(()),
                 }
             }
             _ => {}
         }
-        if self.clock.now() > self.heal_at + self.options.heal_limit + self.time_for_splits() {
+        if self.clock.now() > self.heal_at + self.settings.heal_limit + self.time_for_splits() {
             return Err(self.stuck());
         }
         self.push_in(PROGRESS_INTERVAL, Event::Progress);
@@ -150,13 +147,13 @@ impl Simulation {
 
     /// Microseconds that the splits so far may have taken: a split check can yield as little as one new region.
     fn time_for_splits(&self) -> u64 {
-        let has_drained = matches!(self.stage, Stage::Settling | Stage::Done);
+        let has_drained = matches!(self.phase, RunPhase::Settling | RunPhase::Done);
         if has_drained { self.scheduler.regions().len() as u64 * SPLIT_CHECK_INTERVAL } else { 0 }
     }
 
     fn read_everything(&mut self) {
         let gets = self.workload.keys.iter().flatten().cloned().map(Errand::Get);
-        // Also the regions in which nobody has a key must serve.
+        // Regions without any key of the workload must serve too.
         let regions = self.scheduler.regions();
         let of_region = |region: &Region| {
             let key = Bytes::from([&region.start_key[..], b"probe"].concat());
@@ -166,14 +163,12 @@ impl Simulation {
         if let Some(probe) = self.clients.get_mut(&PROBE) {
             probe.script = Some(script);
         }
-        if self.options.transactions && !self.transactions.desk.has_extensions {
-            self.transactions.audit(self.seed);
-        }
-        self.stage = Stage::Reading;
+        Ext::on_final_reads(self);
+        self.phase = RunPhase::Reading;
         self.push_in(1, Event::ClientNext { client: PROBE });
     }
 
-    /// Whether each replica has all that any of its region has.
+    /// Whether all replicas of each region have the same applied index.
     fn has_caught_up(&self) -> bool {
         self.newest_regions().iter().all(|region| {
             let is_member = |peer: &&PeerView| region.peers.iter().any(|member| member.id == peer.peer);
@@ -183,16 +178,16 @@ impl Simulation {
     }
 
     /// Whether the scheduler knows all regions as they are, and all peers of each have applied the same last entry.
-    pub(super) fn has_settled(&self) -> bool {
-        // A store that was given up comes back in the end. Only its start makes up for what its crash has left undone.
+    pub(crate) fn has_settled(&self) -> bool {
+        // Even an absent store returns in the end. Only its restart completes the work that its crash interrupted.
         if self.stores.values().any(|store| store.running.is_none()) {
             return false;
         }
-        if self.local_reads.held_up > 0 || self.pending_workloads().next().is_some() {
+        if self.local_reads.held_up > 0 || !Ext::pending_work(self).is_empty() {
             return false;
         }
-        // A split may wait for ids that got lost; it is given up some ticks later.
-        if self.outstanding.keys().any(|call| call.client == OPERATOR) || self.at_a_transaction() {
+        // A split whose ids were lost in transit times out some ticks later.
+        if self.outstanding.keys().any(|call| call.client == ADMIN) || Ext::unfinished_requests(self).is_some() {
             return false;
         }
         let regions = self.scheduler.regions();
@@ -215,22 +210,13 @@ impl Simulation {
         })
     }
 
-    /// Members on stores that there still are. A lost one stays on the list until another store can take its place.
+    /// Counts the members that are not on lost stores. Those stay members until they can be replaced.
     fn members_left(&self, region: &Region) -> usize {
         region.peers.iter().filter(|peer| self.stores.contains_key(&peer.store_id)).count()
     }
 
-    /// Whether a store has not answered a command of a transaction.
-    fn at_a_transaction(&self) -> bool {
-        let is_alive = |store, incarnation| {
-            let store = self.stores.get(&store).filter(|store| store.incarnation == incarnation);
-            store.is_some_and(|store| store.running.is_some())
-        };
-        !self.transactions.are_answered(is_alive)
-    }
-
     /// A region that should have been split.
-    fn too_large_region(&self) -> Option<Region> {
+    pub(super) fn too_large_region(&self) -> Option<Region> {
         let is_too_large = |region: &Region| {
             let mut peers = self.view.region(region.id);
             let Some(peer) = peers.next() else { return false };
@@ -243,11 +229,11 @@ impl Simulation {
     }
 
     /// Equal logs, fully applied, must have made equal data.
-    pub(super) fn check_replicas(&self) -> Result<(), Broken> {
+    pub(crate) fn check_replicas(&self) -> Result<(), Broken> {
         if let Err(details) = check_cover(&self.newest_regions()) {
             return Err(Broken { kind: FailureKind::Safety, id: "S-COVER", details });
         }
-        self.check_graves()?;
+        self.check_destroyed_peers()?;
         for region in self.scheduler.regions() {
             let members = region.peers.iter().filter_map(|peer| self.stores.get(&peer.store_id));
             let digests: Vec<(u64, u64)> =
@@ -263,8 +249,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// Every call that a store took in its present life has been answered by now.
-    pub(super) fn check_callbacks(&self) -> Result<(), Broken> {
+    /// S-CB-ONCE: every request that a store has accepted since its last start has a response.
+    pub(crate) fn check_callbacks(&self) -> Result<(), Broken> {
         let waiting = self.outstanding.iter().find(|(_, (store, incarnation))| {
             self.stores.get(store).is_some_and(|sim_store| sim_store.incarnation == *incarnation)
         });
@@ -278,9 +264,9 @@ impl Simulation {
         }
     }
 
-    /// Is there an order of all operations that explains every answer?
-    pub(super) fn check_history(&self) -> Result<(), Broken> {
-        if self.left.is_some() {
+    /// Checks that the clients' history is linearizable.
+    pub(crate) fn check_history(&self) -> Result<(), Broken> {
+        if !self.lost.is_empty() {
             return Ok(()); // what was acknowledged may be lost
         }
         let verdict = linearizability::check(&self.history);
@@ -292,8 +278,8 @@ impl Simulation {
         Err(Broken { kind, id, details: verdict.to_string() })
     }
 
-    /// Each region as the store that is ahead knows it.
-    pub(super) fn newest_regions(&self) -> Vec<Region> {
+    /// Each region with the newest epoch that any store has.
+    pub(crate) fn newest_regions(&self) -> Vec<Region> {
         let mut newest: BTreeMap<u64, Region> = BTreeMap::new();
         let version =
             |region: &Region| region.region_epoch.map(|epoch| (epoch.version, epoch.conf_ver)).unwrap_or_default();
@@ -302,99 +288,6 @@ impl Simulation {
                 newest.insert(region.id, region);
             }
         }
-        newest.into_values().filter(|region| !self.merges.is_absorbed(region.id)).collect()
+        newest.into_values().filter(|region| !Ext::is_retired(self, region.id)).collect()
     }
-
-    /// Who waits for whom.
-    pub(super) fn stuck(&self) -> Broken {
-        if let (Stage::Settling, true, Err(unanswered)) = (self.stage, self.has_settled(), self.check_callbacks()) {
-            return unanswered;
-        }
-        let leaderless = |region: u64| !self.view.region(region).any(|peer| peer.role == PeerRole::Leader);
-        let regions = self.newest_regions();
-        let members = self.unsettled_members();
-        let too_large = self.too_large_region();
-        let pending: Vec<_> = self.pending_workloads().collect();
-        let id = match self.stage {
-            // A range that is in no region on any disk has no store to wait for.
-            _ if check_cover(&regions).is_err() => "S-COVER",
-            _ if regions.iter().any(|region| leaderless(region.id)) => "L-LEADER",
-            _ if !pending.is_empty() => pending[0].0,
-            Stage::Settling if self.at_a_transaction() => "T-ANSWER",
-            Stage::Draining | Stage::Reading if !self.transactions.are_idle() => "T-PROGRESS",
-            Stage::Settling if check_cover(&self.scheduler.regions()).is_err() => "L-REGION-KNOWN",
-            Stage::Settling if self.outstanding.keys().any(|call| call.client == OPERATOR) => "S-CB-ONCE",
-            Stage::Settling if too_large.is_some() => "L-SPLIT",
-            Stage::Resting => "L-APPLY",
-            Stage::Settling => members.as_ref().map_or("L-APPLY", |(id, _)| id),
-            _ => "L-COMMIT",
-        };
-        let (healed, now, goal) = (self.heal_at, self.clock.now(), self.stage.goal());
-        let mut details = match self.options.scripted {
-            true => format!("state of the cluster at {now}:\n"),
-            false => format!("the faults ended at {healed}; at {now} the run still waits for {goal}\n"),
-        };
-        details += &self.transactions.describe();
-        for (_, reason) in pending.into_iter().chain(members) {
-            let _ = writeln!(details, "{reason}");
-        }
-        if let Some(region) = too_large {
-            let _ = writeln!(details, "{} exceeds its size limit", in_short(&region));
-        }
-        if let Err(gap) = check_cover(&self.scheduler.regions()) {
-            let _ = writeln!(details, "the scheduler does not know all regions: {gap}");
-        }
-        for region in &regions {
-            let (start, end) = (region.start_key.show(), region.end_key.show());
-            let (epoch, peers) = (region.region_epoch.unwrap_or_default().show(), region.peers.show());
-            let _ = writeln!(details, "region {} [{start}, {end}) ({epoch}), members {peers}:", region.id);
-            for peer in self.view.region(region.id) {
-                let running = self.stores.get(&peer.key.store).and_then(|store| store.running.as_ref());
-                let reads = running.map(|running| running.reads.describe(region.id)).unwrap_or_default();
-                let _ = writeln!(details, "  {}", describe(peer, !reads.is_empty()));
-                for line in reads {
-                    let _ = writeln!(details, "    {line}");
-                }
-            }
-            if leaderless(region.id) {
-                let _ = writeln!(details, "  the region has no leader");
-            }
-            if let Some(leader) = self.scheduler.leader(region.id) {
-                let _ = writeln!(details, "  last leader known to the scheduler: {}", leader.show());
-            }
-        }
-        for client in self.clients.values().filter(|client| client.current.is_some()) {
-            let waits_for = client.current.as_ref().map(|current| current.operation.to_string()).unwrap_or_default();
-            let errors = error_counts(&client.causes);
-            let _ = writeln!(details, "client {} waits for `{waits_for}`; its errors in this run: {errors}", client.id);
-        }
-        Broken { kind: FailureKind::Stuck, id, details }
-    }
-}
-
-fn describe(peer: &PeerView, has_reads: bool) -> String {
-    let role = match peer.role {
-        PeerRole::Follower => "follower",
-        PeerRole::Candidate => "candidate",
-        PeerRole::Leader => "leader",
-    };
-    let waits = match peer.role {
-        _ if peer.applied < peer.commit => "waits for its apply worker",
-        PeerRole::Leader if peer.commit < peer.last => "waits for a quorum",
-        PeerRole::Candidate => "waits for votes",
-        PeerRole::Follower if peer.leader == 0 => "waits for a leader",
-        _ if has_reads => "has unanswered reads",
-        _ => "idle",
-    };
-    format!(
-        "store {} peer {}: {role} in term {} (vote: {}, leader: {}), applied {}, commit {}, last {}: {waits}",
-        peer.key.store,
-        peer.peer,
-        peer.term,
-        peer_or_none(peer.vote),
-        peer_or_none(peer.leader),
-        peer.applied,
-        peer.commit,
-        peer.last
-    )
 }

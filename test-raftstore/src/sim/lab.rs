@@ -1,5 +1,5 @@
-//! The simulator in the hands of a test: nothing comes from outside but what the test does, and time passes when the test lets it.
-//! The invariants are checked after every step as ever.
+//! Lets a test drive the simulator. The test supplies all faults and requests, and decides when time passes. The
+//! invariants are still checked after every step.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +9,16 @@ use proto::raft_cmdpb::{AdminRequest, AdminResponse};
 use proto::raft_serverpb::{PeerState, RaftApplyState, RegionLocalState};
 use raftstore::peer::PeerStatus;
 use raftstore::{AdminCommand, ReadCommand, RequestHeader, Router, Write, WriteCommand, keys};
+use sim_kit::panics::capture;
 use storage::raw::value;
 use storage::{CasOutcome, Cf, Reader};
-use test_raft::panics::capture;
 
 use super::client::Client;
 use super::disk::{SimDisk, pairs};
 use super::driver::{Broken, Simulation};
 use super::event::Event;
-use super::finish::Stage;
-use super::options::NOMINAL_TICK;
+use super::finish::RunPhase;
+use super::settings::NOMINAL_TICK;
 use super::store::SimStore;
 use super::world::SimScheduler;
 use crate::cluster::driver::{Driver, Pending, Step, Summary};
@@ -35,7 +35,7 @@ const FOR_EVER: u64 = 1 << 60;
 
 impl Simulation {
     /// Lets something happen that may break a rule or panic.
-    pub(super) fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Broken>) -> Step<T> {
+    pub(crate) fn guarded<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Broken>) -> Step<T> {
         let outcome = capture(|| work(self)).unwrap_or_else(|panic| Err(self.panicked(panic)));
         outcome.map_err(|broken| self.traced(broken))
     }
@@ -128,7 +128,7 @@ impl Driver for Simulation {
         // Calls and mail take the same roads.
         self.client_loss_permille = quality.drop_permille / 10;
         self.mail_loss_permille = quality.drop_permille;
-        self.stage = Stage::Faults;
+        self.phase = RunPhase::Faults;
     }
 
     fn partition(&mut self, side: &BTreeSet<u64>) {
@@ -146,7 +146,7 @@ impl Driver for Simulation {
         for store in self.stores.values_mut() {
             store.sync_micros = HEALTHY_SYNC;
         }
-        self.stage = Stage::Probing;
+        self.phase = RunPhase::Probing;
         self.heal_at = self.clock.now();
     }
 

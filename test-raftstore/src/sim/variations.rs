@@ -1,60 +1,60 @@
-//! What happens now and then, in some seeds and not in others, so that both are seen. Each kind is drawn from a stream of its own.
+//! Behaviours that each occur in half of the seeds. Each is drawn from a random stream of its own.
 //!
-//! | kind | what happens |
+//! | Variation | Behaviour |
 //! |---|---|
-//! | lending | a thread that brings a message lets the peer work at once (`pollers.rs`) |
-//! | following | somebody wants to know what is written to a region (`feed_check.rs`) |
-//! | stopping | a store is stopped in order, as for an upgrade |
-//! | telling | a store's transport tells it that another store cannot be reached |
-//! | replacing | while a peer stands for election against somebody who reads under a lease, other voters' processes are replaced in a moment |
-//! | resting | after the faults nobody asks for anything for a while: what a replica has missed has to come by itself |
+//! | lending | the thread that delivers a message polls the peer at once (`store/pollers.rs`) |
+//! | stopping | a store shuts down gracefully |
+//! | telling | the transport reports unreachable stores |
+//! | replacing | voters restart instantly while a candidate challenges a leaseholder |
+//! | resting | clients pause after the faults, so replicas must catch up without new requests |
 //!
-//! S-HAND-OVER: a peer that says that it has handed over, because its store is about to stop, owes no client an answer, and leads only if nobody else can.
+//! S-HAND-OVER: a peer that is ready for shutdown has no pending request, and leads only if it is the sole voter.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raftstore::event::Interest;
-
 use super::driver::{Broken, Simulation};
 use super::event::Event;
-use super::finish::Stage;
-use super::options::Options;
+use super::finish::RunPhase;
+use super::settings::Settings;
 use super::store::SimStore;
 use crate::rng::SeededRng;
 use crate::show::counted;
 use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 
-/// Which of them a seed sees.
-pub struct Occasions {
+/// The variations of one seed.
+pub struct Variations {
     /// Whether pollers are lent.
     pub lending: bool,
-    following: Option<SeededRng>,
     stopping: Option<SeededRng>,
     telling: Option<SeededRng>,
     replacing: Option<SeededRng>,
-    /// Whether everybody rests when the faults are over.
+    /// Whether the clients pause after the fault phase.
     pub resting: bool,
 }
 
-impl Occasions {
-    /// Those of a seed. A test that does everything itself sees none.
-    pub fn draw(seed: u64, options: &Options) -> Self {
-        let draw = |kind| Some(SeededRng::stream(seed, kind)).filter(|_| !options.scripted);
-        let half = |kind| draw(kind).and_then(|mut rng| rng.chance(500).then_some(rng));
+/// The random stream of the variation `kind`, if this seed has it.
+pub(crate) fn in_half_of_the_seeds(seed: u64, settings: &Settings, kind: &str) -> Option<SeededRng> {
+    let mut rng = SeededRng::stream(seed, kind);
+    (!settings.scripted && rng.chance(500)).then_some(rng)
+}
+
+impl Variations {
+    /// Draws them. A scripted run has none.
+    pub fn draw(seed: u64, settings: &Settings) -> Self {
+        let half = |kind| in_half_of_the_seeds(seed, settings, kind);
         Self {
             lending: half("lending").is_some(),
-            following: half("following"),
             stopping: half("stopping"),
             telling: half("telling"),
             replacing: half("replacing"),
-            resting: half("resting").is_some() && !options.transactions && !options.most_are_lost,
+            resting: half("resting").is_some(),
         }
     }
 }
 
-/// Regions of which a store was told that they are handed over.
+/// The regions whose peers have reported that they are ready for shutdown.
 #[derive(Clone, Default)]
 pub struct HandedOver(Arc<Mutex<BTreeSet<u64>>>);
 
@@ -68,10 +68,10 @@ impl HandedOver {
     }
 }
 
-/// Looks at a peer that says that it has handed over.
+/// Checks a peer that has reported that it is ready for shutdown.
 ///
 /// # Errors
-/// What it has still to do.
+/// Its unfinished work.
 fn check_handed_over(peer: &PeerView) -> Result<(), String> {
     let others = peer.voters.iter().flatten().any(|voter| *voter != peer.peer);
     match (peer.role, peer.clients) {
@@ -86,16 +86,12 @@ fn check_handed_over(peer: &PeerView) -> Result<(), String> {
 }
 
 impl Simulation {
-    /// Something may happen to a region's peer on this store, or to the store.
-    pub(super) fn on_occasion(&mut self, store: u64, region: u64) {
+    /// Sometimes shuts a store down gracefully, as an upgrade does.
+    pub(crate) fn maybe_shut_down(&mut self, store: u64) {
         let Some(sim_store) = self.stores.get(&store) else { return };
         let (incarnation, Some(running)) = (sim_store.incarnation, &sim_store.running) else { return };
         let router = running.parts.router.clone();
-        if self.occasions.following.as_mut().is_some_and(|rng| rng.chance(700)) {
-            // A region that is gone meanwhile cannot be followed.
-            let _ = router.follow(region, Interest::Replaced);
-        }
-        let stops = self.occasions.stopping.as_mut();
+        let stops = self.variations.stopping.as_mut();
         let patience = stops.and_then(|rng| rng.chance(150).then(|| rng.within(1_000..=1_000_000)));
         let Some(patience) = patience else { return };
         for region in router.region_ids() {
@@ -106,33 +102,33 @@ impl Simulation {
         self.push_in(patience, Event::Die { store, incarnation });
     }
 
-    /// A peer stands for election. Who had promised somebody else to elect nobody must not have forgotten it after a restart.
-    pub(super) fn on_candidate(&mut self, key: PeerKey) {
+    /// Sometimes restarts the voters when a peer becomes a candidate. They must still honour the leader's lease.
+    pub(crate) fn on_candidate(&mut self, key: PeerKey) {
         let reads = |store: &SimStore| {
             store.running.as_ref().is_some_and(|running| running.parts.router.leases().term_of(key.region).is_some())
         };
         let others = self.stores.values().filter(|store| store.id != key.store);
         let (readers, voters): (Vec<&SimStore>, Vec<&SimStore>) = others.partition(|store| reads(store));
         let voters: Vec<(u64, u64)> = voters.iter().map(|store| (store.id, store.incarnation)).collect();
-        let is_time = !readers.is_empty() && self.stage == Stage::Faults;
-        if is_time && self.occasions.replacing.as_mut().is_some_and(|rng| rng.chance(700)) {
+        let is_time = !readers.is_empty() && self.phase == RunPhase::Faults;
+        if is_time && self.variations.replacing.as_mut().is_some_and(|rng| rng.chance(700)) {
             for (store, incarnation) in voters {
                 self.push_in(1, Event::Replace { store, incarnation });
             }
         }
     }
 
-    /// A message to a store was lost, because there is no way to it: its sender may notice.
-    pub(super) fn on_unreachable(&mut self, from: u64, to: u64) {
-        let notices = self.occasions.telling.as_mut().is_some_and(|rng| rng.chance(50));
+    /// Sometimes tells the sender of a dropped message that the other store is unreachable.
+    pub(crate) fn on_unreachable(&mut self, from: u64, to: u64) {
+        let notices = self.variations.telling.as_mut().is_some_and(|rng| rng.chance(50));
         let running = self.stores.get(&from).and_then(|store| store.running.as_ref()).filter(|_| notices);
         if let Some(running) = running {
             running.parts.router.unreachable(to);
         }
     }
 
-    /// Looks at a peer that has worked, and may have said that it has handed over.
-    pub(super) fn check_hand_over(&self, key: PeerKey) -> Result<(), Broken> {
+    /// Checks S-HAND-OVER for a peer that was polled.
+    pub(crate) fn check_hand_over(&self, key: PeerKey) -> Result<(), Broken> {
         let running = self.stores.get(&key.store).and_then(|store| store.running.as_ref());
         let Some(peer) = self.view.peers.get(&key) else { return Ok(()) };
         if !running.is_some_and(|running| running.handed_over.take(key.region)) {

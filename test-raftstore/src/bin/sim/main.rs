@@ -3,6 +3,9 @@
 //! The exit code is 0 if no seed violated an invariant, and 2 for invalid arguments. It is 1 if a seed failed: the
 //! report is then on standard output, and the trace is in `target/lab`.
 
+#[cfg(not(core_only))]
+mod ext;
+
 use std::fs;
 use std::num::NonZero;
 use std::ops::Range;
@@ -13,14 +16,13 @@ use std::time::Instant;
 use clap::{Parser, ValueEnum};
 use test_raftstore::faults::FaultMix;
 use test_raftstore::show::counted;
-use test_raftstore::sim::campaign::{Totals, inspect_seeds};
-use test_raftstore::sim::disk::DiskLie;
+use test_raftstore::sim::campaign::{self, Totals};
+use test_raftstore::sim::disk::DiskBug;
 use test_raftstore::sim::external::Externals;
-use test_raftstore::sim::shrink::shrink;
-use test_raftstore::sim::swarm::{self, Coverage};
-use test_raftstore::sim::transactions::CallCounts;
-use test_raftstore::sim::{HarnessLie, Options, Report, Simulation};
+use test_raftstore::sim::shrink::minimize;
+use test_raftstore::sim::{InjectedBug, Report, Settings, Simulation};
 use test_raftstore::trace::default_folder;
+use test_raftstore::verdict::Failure;
 
 /// A run allocates and frees small things all the time.
 #[global_allocator]
@@ -45,26 +47,9 @@ struct Arguments {
     /// Run only these faults, administrator requests and client operations, such as fault:3,admin:1,operation:2.17
     #[arg(long, value_name = "EVENTS")]
     only: Option<Externals>,
-    /// Run transactional clients, and check their history for snapshot isolation.
-    #[arg(long)]
-    transactions: bool,
-    /// Keep one of five stores down, and check that the scheduler replaces its replicas automatically.
-    #[arg(long = "auto-schedule", alias = "self-running")]
-    #[arg(conflicts_with_all = ["transactions", "stores", "all_faults", "all_mistakes"])]
-    self_running: bool,
-    /// Permanently lose most stores after the fault phase, and check that the cluster recovers from the rest.
-    #[arg(long = "majority-loss", alias = "most-are-lost")]
-    #[arg(conflicts_with_all = ["transactions", "self_running", "stores", "all_faults", "all_mistakes"])]
-    most_are_lost: bool,
-    /// Let each seed draw its own subset of all workloads, administrative operations and faults.
-    ///
-    /// Prints the pairs of them that overlapped. A campaign of 5,000 seeds or more fails if a possible pair never did.
-    #[arg(long, conflicts_with_all = ["transactions", "self_running", "most_are_lost", "merges", "shrink", "only"])]
-    #[arg(conflicts_with_all = ["stores", "fault_seconds", "all_faults", "all_mistakes", "lie"])]
-    all: bool,
-    /// Also merge regions.
-    #[arg(long)]
-    merges: bool,
+    #[cfg(not(core_only))]
+    #[command(flatten)]
+    ext: ext::ExtArguments,
     /// Number of seeds to run in parallel. The default is the number of cores.
     #[arg(long)]
     threads: Option<NonZero<usize>>,
@@ -81,15 +66,16 @@ struct Arguments {
     ///
     /// The errors are: a store of another cluster connects, the scheduler is restored from an old backup, a copy of a
     /// store's directory is started, and a removed store is restarted.
+    #[cfg(not(core_only))]
     #[arg(long = "all-admin-errors", alias = "all-mistakes")]
     all_mistakes: bool,
     /// Inject a bug, to check that an invariant detects it.
     #[arg(long = "inject-bug", alias = "lie", value_name = "BUG", value_enum)]
-    lie: Option<Lie>,
+    bug: Option<Bug>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Lie {
+enum Bug {
     /// The Raft engine acknowledges synced writes before they are durable.
     SyncWithoutSyncing,
     /// The KV engine ignores a sync that has no write batch of its own.
@@ -123,39 +109,39 @@ fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let faults = match (arguments.all_mistakes, arguments.all_faults) {
-        (true, _) => Some(FaultMix::WITH_MISTAKES),
-        (false, true) => Some(FaultMix::ALL),
-        (false, false) => None,
-    };
-    let usual = if arguments.transactions { Options::transactions() } else { Options::campaign() };
-    let mut options = match (arguments.self_running, arguments.most_are_lost) {
-        (true, _) => Options { only: arguments.only, ..Options::self_running() },
-        (_, true) => Options { only: arguments.only, ..Options::losses() },
-        _ => Options { stores: arguments.stores, faults, only: arguments.only, ..usual },
-    };
-    if arguments.merges {
-        options = options.with_merges();
+    let threads = arguments.threads.map_or_else(all_cores, NonZero::get);
+    #[cfg(not(core_only))]
+    if arguments.ext.all {
+        return ext::run_combined(arguments, threads);
+    }
+    let mut settings = Settings::campaign();
+    #[cfg(not(core_only))]
+    arguments.ext.select_campaign(&mut settings);
+    settings.stores = arguments.stores.or(settings.stores);
+    settings.only = arguments.only;
+    if arguments.all_faults {
+        settings.faults = Some(FaultMix::ALL);
+    }
+    #[cfg(not(core_only))]
+    if arguments.all_mistakes {
+        settings.faults = Some(FaultMix::WITH_MISTAKES);
     }
     if let Some(seconds) = arguments.fault_seconds {
-        options.fault_time = seconds * 1_000_000;
+        settings.fault_time = seconds * 1_000_000;
     }
-    if let Some(lie) = arguments.lie {
-        options.lie_name = lie.to_possible_value().map(|value| value.get_name().to_string());
-        tell(&mut options, lie);
+    if let Some(bug) = arguments.bug {
+        settings.bug_name = bug.to_possible_value().map(|value| value.get_name().to_string());
+        inject(&mut settings, bug);
     }
     match (arguments.replay, arguments.shrink) {
-        (Some(seed), _) if arguments.all => {
-            println!("features: {}", swarm::features(seed));
-            replay(seed, || swarm::simulation(seed), arguments.trace)
+        (Some(seed), _) => replay(seed, || Simulation::with_settings(seed, settings.clone()), arguments.trace),
+        (None, Some(seed)) => shrink_seed(seed, &settings),
+        (None, None) => {
+            let mut progress = Progress::start(&arguments.seeds, threads);
+            let on_clean = |report: &Report, simulation: &Simulation| progress.add(report, simulation);
+            let outcome = campaign::run(arguments.seeds, threads, &settings, &default_folder(), on_clean);
+            progress.finish(outcome, |()| true)
         }
-        (Some(seed), _) => replay(seed, || Simulation::new(seed, options.clone()), arguments.trace),
-        (None, Some(seed)) => shrink_seed(seed, &options),
-        (None, None) => campaign(
-            arguments.seeds,
-            arguments.threads.map_or_else(all_cores, NonZero::get),
-            (!arguments.all).then_some(&options),
-        ),
     }
 }
 
@@ -166,12 +152,12 @@ fn all_cores() -> usize {
 /// Runs that a failing seed is worth.
 const SHRINK_RUNS: usize = 2_000;
 
-fn shrink_seed(seed: u64, options: &Options) -> ExitCode {
-    let Some(mut shrunk) = shrink(seed, options, SHRINK_RUNS) else {
+fn shrink_seed(seed: u64, settings: &Settings) -> ExitCode {
+    let Some(mut shrunk) = minimize(seed, settings, SHRINK_RUNS) else {
         println!("seed {seed} passed: nothing to shrink");
         return ExitCode::SUCCESS;
     };
-    let mut simulation = Simulation::new(seed, shrunk.options.clone());
+    let mut simulation = Simulation::with_settings(seed, shrunk.settings.clone());
     let again = simulation.run().err().is_some_and(|failure| failure.id == shrunk.failure.id);
     shrunk.failure.trace = simulation.trace().write(&default_folder().join("shrunk"), &shrunk.failure).ok();
     println!("{}", shrunk.failure);
@@ -185,84 +171,82 @@ fn shrink_seed(seed: u64, options: &Options) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn tell(options: &mut Options, lie: Lie) {
-    match lie {
-        Lie::SyncWithoutSyncing => options.lies.raft = Some(DiskLie::SyncWithoutSyncing),
-        Lie::BarrierWithoutSyncing => options.lies.kv = Some(DiskLie::BarrierWithoutSyncing),
-        Lie::ForgetVote => options.lies.raft = Some(DiskLie::ForgetVote),
-        Lie::ForgetApplyState => options.lies.kv = Some(DiskLie::ForgetApplyState),
-        Lie::ReadLocally => options.harness_lie = Some(HarnessLie::ReadLocally),
-        Lie::AcknowledgeEarly => options.harness_lie = Some(HarnessLie::AcknowledgeEarly),
-        Lie::GrantEveryVote => options.harness_lie = Some(HarnessLie::GrantEveryVote),
-        Lie::AcceptEveryAppend => options.harness_lie = Some(HarnessLie::AcceptEveryAppend),
-        Lie::CorruptEntries => options.harness_lie = Some(HarnessLie::CorruptEntries),
+fn inject(settings: &mut Settings, bug: Bug) {
+    match bug {
+        Bug::SyncWithoutSyncing => settings.disk_bugs.raft = Some(DiskBug::SyncWithoutSyncing),
+        Bug::BarrierWithoutSyncing => settings.disk_bugs.kv = Some(DiskBug::BarrierWithoutSyncing),
+        Bug::ForgetVote => settings.disk_bugs.raft = Some(DiskBug::ForgetVote),
+        Bug::ForgetApplyState => settings.disk_bugs.kv = Some(DiskBug::ForgetApplyState),
+        Bug::ReadLocally => settings.injected_bug = Some(InjectedBug::ReadLocally),
+        Bug::AcknowledgeEarly => settings.injected_bug = Some(InjectedBug::AcknowledgeEarly),
+        Bug::GrantEveryVote => settings.injected_bug = Some(InjectedBug::GrantEveryVote),
+        Bug::AcceptEveryAppend => settings.injected_bug = Some(InjectedBug::AcceptEveryAppend),
+        Bug::CorruptEntries => settings.injected_bug = Some(InjectedBug::CorruptEntries),
     }
 }
 
-/// Without `options`, each seed draws its own.
-fn campaign(seeds: Range<u64>, threads: usize, options: Option<&Options>) -> ExitCode {
-    println!("running seeds {}..{} on {}", seeds.start, seeds.end, counted(threads, "thread", "threads"));
-    let wanted = seeds.end.saturating_sub(seeds.start);
-    let started = Instant::now();
-    let mut reported = started;
-    let mut totals = Totals::default();
-    let mut merges = [("prepared", 0), ("committed", 0), ("absorbed by snapshots", 0), ("sources left behind", 0)];
-    let mut calls = CallCounts::new();
-    let on_clean = |report: &Report, simulation: &Simulation| {
-        simulation.client_calls().into_iter().for_each(|(call, count)| *calls.entry(call).or_default() += count);
-        totals.add(report);
-        let run = simulation.merge_counters();
-        let counts = [run.prepared, run.committed, run.by_snapshot, run.left_behind];
-        merges.iter_mut().zip(counts).for_each(|((_, sum), count)| *sum += count);
-        if reported.elapsed().as_secs() >= 10 {
-            println!("progress: {} of {wanted} seeds passed after {} s", totals.seeds, started.elapsed().as_secs());
-            reported = Instant::now();
-        }
-    };
-    let outcome = match options {
-        Some(options) => inspect_seeds(seeds, threads, options, &default_folder(), on_clean).map(|()| None),
-        None => swarm::run_seeds(seeds, threads, &default_folder(), on_clean).map(Some),
-    };
-    let has_passed = match &outcome {
-        Ok(coverage) => {
-            print_totals(&totals);
-            print_row("merges", &merges);
-            let completed = |call| (call, calls.get(&(call, "ok")).copied().unwrap_or(0));
-            print_row(
-                "maintenance",
-                &["collect_garbage", "flashback", "destroy_range", "backup", "feed"].map(completed),
-            );
-            coverage.as_ref().is_none_or(|coverage| check_coverage(coverage, wanted))
-        }
-        Err(failure) => {
-            println!("{failure}");
-            false
-        }
-    };
-    // The benchmarks read the rate from the last line.
-    let seconds = started.elapsed().as_secs_f64().max(0.001);
-    let (seed_rate, step_rate) = (totals.seeds as f64 / seconds, totals.steps as f64 / seconds);
-    println!("seeds passed: {}, {seed_rate:.1} seeds/s, {step_rate:.0} steps/s", totals.seeds);
-    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+/// Counts and prints what the seeds of a campaign have exercised.
+struct Progress {
+    wanted: u64,
+    started: Instant,
+    reported: Instant,
+    totals: Totals,
+    #[cfg(not(core_only))]
+    ext: ext::Counts,
 }
 
-/// Prints the pairs that have overlapped. Returns whether they suffice for a campaign of this many seeds.
-fn check_coverage(coverage: &Coverage, seeds: u64) -> bool {
-    println!("{coverage}");
-    let (missing, required_from) = (coverage.missing(), Coverage::SEEDS_FOR_ALL_PAIRS);
-    if seeds < required_from {
-        println!("all pairs are required in a campaign of {required_from} seeds or more");
-    } else if !missing.is_empty() {
-        println!("FAIL sim-all  these pairs never overlapped: {}", missing.join(", "));
-        println!("  check that both features still take effect, or run more seeds");
+impl Progress {
+    fn start(seeds: &Range<u64>, threads: usize) -> Self {
+        println!("running seeds {}..{} on {}", seeds.start, seeds.end, counted(threads, "thread", "threads"));
+        Self {
+            wanted: seeds.end.saturating_sub(seeds.start),
+            started: Instant::now(),
+            reported: Instant::now(),
+            totals: Totals::default(),
+            #[cfg(not(core_only))]
+            ext: ext::Counts::default(),
+        }
     }
-    seeds < required_from || missing.is_empty()
+
+    #[allow(unused_variables, reason = "only the extensions inspect the simulation")]
+    fn add(&mut self, report: &Report, simulation: &Simulation) {
+        self.totals.add(report);
+        #[cfg(not(core_only))]
+        self.ext.add(simulation);
+        if self.reported.elapsed().as_secs() >= 10 {
+            let seconds = self.started.elapsed().as_secs();
+            println!("progress: {} of {} seeds passed after {seconds} s", self.totals.seeds, self.wanted);
+            self.reported = Instant::now();
+        }
+    }
+
+    /// If every seed has passed, `suffices` decides whether the campaign has.
+    fn finish<T>(&self, outcome: Result<T, Box<Failure>>, suffices: impl FnOnce(T) -> bool) -> ExitCode {
+        let totals = &self.totals;
+        let has_passed = match outcome {
+            Ok(result) => {
+                print_totals(totals);
+                #[cfg(not(core_only))]
+                self.ext.print(totals);
+                suffices(result)
+            }
+            Err(failure) => {
+                println!("{failure}");
+                false
+            }
+        };
+        // The benchmarks read the rate from the last line.
+        let seconds = self.started.elapsed().as_secs_f64().max(0.001);
+        let (seed_rate, step_rate) = (totals.seeds as f64 / seconds, totals.steps as f64 / seconds);
+        println!("seeds passed: {}, {seed_rate:.1} seeds/s, {step_rate:.0} steps/s", totals.seeds);
+        if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
 }
 
 /// Prints what the seeds have exercised, one topic per line.
 fn print_totals(totals: &Totals) {
     let (ok, failed, unknown) = totals.outcomes;
-    let Totals { snapshots, members, mistakes, transactions, leases, .. } = totals;
+    let Totals { snapshots, members, leases, .. } = totals;
     print_row("operations", &[("ok", ok as u64), ("failed", failed as u64), ("undetermined", unknown as u64)]);
     print_row("faults", &[("crashes", totals.crashes), ("lost messages", totals.lost), ("lost stores", members.lost)]);
     print_row("regions", &[("created by splits", totals.new_regions), ("leader transfers", members.transfers)]);
@@ -272,24 +256,6 @@ fn print_totals(totals: &Totals) {
     );
     print_row("snapshots", &[("sent", snapshots.sent), ("failed", snapshots.failed), ("restored", snapshots.restored)]);
     print_row("lease reads", &[("served", leases.reads), ("lease expired during the read", leases.too_late)]);
-    print_row(
-        "admin errors",
-        &[
-            ("messages from another cluster", mistakes.refused),
-            ("scheduler restores", mistakes.set_back),
-            ("copied stores", mistakes.copies),
-            ("peers on removed stores", mistakes.brought_back),
-        ],
-    );
-    print_row(
-        "transactions",
-        &[
-            ("committed", transactions.committed),
-            ("rolled back", transactions.rolled_back),
-            ("client crashes", transactions.died),
-            ("locks resolved", transactions.resolved),
-        ],
-    );
 }
 
 /// Prints the counts of a topic that are not zero, if there are any.
@@ -339,5 +305,15 @@ fn replay(seed: u64, simulation: impl Fn() -> Simulation, file: Option<PathBuf>)
             println!("{failure}");
             ExitCode::FAILURE
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    #[test]
+    fn conflicts_name_existing_flags() {
+        super::Arguments::command().debug_assert();
     }
 }

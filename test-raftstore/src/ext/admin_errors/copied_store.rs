@@ -13,7 +13,7 @@ use raftstore::snapshot::MemDir;
 use super::outsider::Outsider;
 use super::{CLUSTER_ID, ident};
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::options::NOMINAL_TICK;
+use crate::sim::settings::NOMINAL_TICK;
 use crate::sim::store::SimStore;
 use crate::verdict::FailureKind;
 
@@ -24,7 +24,7 @@ impl Simulation {
         let Engines { kv, raft } = &sim_store.engines;
         let engines = Engines { kv: kv.copied(), raft: raft.copied() };
         let copy = SimStore::on_disks(store, engines, MemDir::new(), NOMINAL_TICK);
-        self.consequences.counters.copies += 1;
+        self.ext.admin_errors.counters.copies += 1;
         let ident: StoreIdent = ident(CLUSTER_ID, store);
         self.start_outsider(Outsider { ident, store: copy, until: self.clock.now() + lasts })
     }

@@ -1,26 +1,24 @@
-//! What becomes of the operators' mistakes ([`crate::mistakes`]) in a run. The answers to them are those of production: the state machine of
-//! the scheduler, the rule by which a store takes a stream, and raftstore itself.
+//! Carries out administrator errors ([`crate::mistakes`]). Production code has to withstand them: the scheduler's state
+//! machine, a store's check of a sender, and raftstore.
 //!
-//! | file | what it does |
+//! | File | Error |
 //! |---|---|
-//! | `outsider.rs` | a process that should not run: a whole store, to which nobody talks and which talks to everybody |
-//! | `forgotten.rs` | a store of another cluster, and words of somebody whom no region knows |
-//! | `twice.rs` | a copy of a store's folder that is started while the store runs |
-//! | `set_back.rs` | a scheduler that works on an old copy of its folder |
-//! | `absence.rs` | a store that was given up, and comes back |
+//! | `other_cluster.rs` | a store of another cluster connects; a non-member sends messages |
+//! | `copied_store.rs` | a copy of a store's directory is started while the store runs |
+//! | `outsider.rs` | the extra process of those two, which sends messages but receives none |
+//! | `old_backup.rs` | the scheduler is restored from an old backup |
+//! | `absence.rs` | a store returns long after its peers were removed |
 //!
-//! Beside the rules for everybody there are two for these:
-//!
-//! | id | rule |
+//! | Id | Invariant |
 //! |---|---|
-//! | S-END | a peer with data that did not apply its own removal has its tombstone only if its region goes on without it somewhere |
-//! | S-ONE-START | no second process is registered as a store while the first one reports, or leads a region |
+//! | S-END | an initialised peer is destroyed only if a conf change has removed it |
+//! | S-ONE-START | a copy of a running store is never registered, and never leads |
 
 mod absence;
-mod forgotten;
+mod copied_store;
+mod old_backup;
+mod other_cluster;
 mod outsider;
-mod set_back;
-mod twice;
 
 use std::collections::BTreeMap;
 
@@ -29,13 +27,12 @@ use raftstore::store::check_sender;
 
 use self::absence::Absent;
 use self::outsider::Outsider;
-use super::driver::{Broken, Simulation};
-use super::event::Event;
-use crate::mistakes::Mistake;
+use crate::ext::ExtEvent;
+use crate::faults::{Fault, FaultPlan};
+use crate::mistakes::{Mistake, Mistakes};
 use crate::rng::SeededRng;
-
-/// The cluster of a run.
-pub(super) const CLUSTER_ID: u64 = 1;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::store::{CLUSTER_ID, ident};
 
 /// What became of mistakes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,7 +70,7 @@ impl MistakeCounters {
 }
 
 /// Mistakes whose consequences are not over yet.
-pub(super) struct Consequences {
+pub(crate) struct AdminErrors {
     /// Draws everything that has to do with mistakes, so that nothing else of a seed depends on them.
     rng: SeededRng,
     outsiders: BTreeMap<u64, Outsider>,
@@ -81,8 +78,9 @@ pub(super) struct Consequences {
     pub counters: MistakeCounters,
 }
 
-impl Consequences {
-    pub fn new(rng: SeededRng) -> Self {
+impl AdminErrors {
+    pub fn new(seed: u64) -> Self {
+        let rng = SeededRng::stream(seed, "mistakes");
         Self { rng, outsiders: BTreeMap::new(), absent: None, counters: MistakeCounters::default() }
     }
 
@@ -93,13 +91,19 @@ impl Consequences {
     }
 }
 
-/// How a store names itself.
-pub(super) fn ident(cluster_id: u64, store_id: u64) -> StoreIdent {
-    StoreIdent { cluster_id, store_id, ..Default::default() }
-}
-
 impl Simulation {
-    pub(super) fn on_mistake(&mut self, mistake: Mistake) -> Result<(), Broken> {
+    /// Draws the administrator errors of the run, and appends them to its faults.
+    pub(crate) fn plan_admin_errors(&mut self, stores: &[u64], plan: &mut FaultPlan) {
+        let rng = &mut self.ext.admin_errors.rng;
+        let kinds = self.settings.faults.map_or_else(|| Mistakes::draw(rng), |mix| mix.mistakes);
+        let errors = Mistake::draw_all(rng, kinds, stores, self.heal_at);
+        plan.faults.extend(errors.into_iter().map(|(at, error)| (at, Fault::Mistake(error))));
+        if kinds.old_schedulers || kinds.copied_folders {
+            self.scheduler.ask_again();
+        }
+    }
+
+    pub(crate) fn on_mistake(&mut self, mistake: Mistake) -> Result<(), Broken> {
         match mistake {
             Mistake::ForgottenStore { store, lasts } => self.start_forgotten(store, lasts),
             Mistake::Slander { store } => self.slander(store),
@@ -115,15 +119,15 @@ impl Simulation {
 
     /// A message of a process that should not run is on its way.
     fn send_from_outside(&mut self, sender: StoreIdent, message: RaftMessage) {
-        let delay = self.consequences.rng.within(50..=1_000);
-        self.push_in(delay, Event::FromOutside { sender, message: Box::new(message) });
+        let delay = self.ext.admin_errors.rng.within(50..=1_000);
+        self.push_in(delay, ExtEvent::FromOutside { sender, message: Box::new(message) });
     }
 
     /// It has arrived at whoever has the address of its receiver now.
-    pub(super) fn on_message_from_outside(&mut self, sender: StoreIdent, message: RaftMessage) -> Result<(), Broken> {
+    pub(crate) fn on_message_from_outside(&mut self, sender: StoreIdent, message: RaftMessage) -> Result<(), Broken> {
         let (to, region) = (message.to_peer.map_or(0, |peer| peer.store_id), message.region_id);
         if check_sender(&ident(CLUSTER_ID, to), Some(&sender)).is_err() {
-            self.consequences.counters.refused += 1;
+            self.ext.admin_errors.counters.refused += 1;
             return Ok(());
         }
         let Some(running) = self.stores.get(&to).and_then(|store| store.running.as_ref()) else { return Ok(()) };

@@ -3,32 +3,32 @@
 //! The cluster has gone on since the copy was made: regions were split, members came and went, and more ids were given out than the copy
 //! knows to be reserved. Until enough stores have reported, the scheduler gives out none, and what it has forgotten it learns from them.
 
-use super::super::driver::{Broken, Simulation};
-use super::super::event::Event;
+use crate::ext::ExtEvent;
+use crate::sim::driver::{Broken, Simulation};
 
 impl Simulation {
     /// The scheduler is away from now on; what is sent to it is lost.
     pub(super) fn stop_scheduler(&mut self, down: u64) -> Result<(), Broken> {
         if self.scheduler.stop() {
-            self.push_in(down, Event::SchedulerStarts);
+            self.push_in(down, ExtEvent::SchedulerStarts);
         }
         Ok(())
     }
 
     /// It is back, and works on the copy. The stores notice that and report.
-    pub(in crate::sim) fn on_scheduler_starts(&mut self) -> Result<(), Broken> {
+    pub(crate) fn on_scheduler_starts(&mut self) -> Result<(), Broken> {
         if !self.scheduler.start_on_copy() {
             return Ok(());
         }
         self.current = 0;
         self.note("scheduler starts", 0, 0, Vec::new());
-        self.consequences.counters.set_back += 1;
+        self.ext.admin_errors.counters.set_back += 1;
         self.report_again();
         Ok(())
     }
 
     /// The stores notice that the scheduler is back, or another one, and tell it what they know.
-    pub(in crate::sim) fn report_again(&mut self) {
+    pub(crate) fn report_again(&mut self) {
         let running = self.stores.values().filter_map(|store| Some((store.id, store.running.as_ref()?)));
         let known: Vec<_> = running.map(|(id, store)| (id, store.parts.router.meta().lock().largest_id())).collect();
         for (store, largest_id) in known {

@@ -25,7 +25,7 @@ use super::outsider::Outsider;
 use crate::rng::SeededRng;
 use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::options::NOMINAL_TICK;
+use crate::sim::settings::NOMINAL_TICK;
 use crate::sim::store::SimStore;
 
 const OTHER_CLUSTER: u64 = 2;
@@ -79,8 +79,8 @@ impl Simulation {
         for region in regions.iter().filter(|region| region.peers.iter().any(|peer| peer.store_id == store)) {
             let newest = self.view.region(region.id).map(|peer| peer.term).fold(INITIAL_TERM, u64::max);
             let last = self.draw_last_entry(region.id);
-            let term = self.consequences.rng.within(last.term..=newest.max(last.term) + 3);
-            let region = counterpart(region, store, &mut self.consequences.rng);
+            let term = self.ext.admin_errors.rng.within(last.term..=newest.max(last.term) + 3);
+            let region = counterpart(region, store, &mut self.ext.admin_errors.rng);
             found_region(&engines, &region, term, last).expect("invariant: memory does not fail");
         }
         let store = SimStore::on_disks(store, engines, MemDir::new(), NOMINAL_TICK);
@@ -91,7 +91,7 @@ impl Simulation {
     /// Where the log of another cluster's region ends: at its beginning, or by chance just like one of those here.
     fn draw_last_entry(&mut self, region: u64) -> RaftTruncatedState {
         let logs: Vec<_> = self.view.region(region).map(|peer| (peer.last, peer.log.term(peer.last))).collect();
-        match self.consequences.rng.pick(&logs) {
+        match self.ext.admin_errors.rng.pick(&logs) {
             Some((index, Some(term))) if *index > INITIAL_INDEX => RaftTruncatedState { index: *index, term: *term },
             _ => RaftTruncatedState { index: INITIAL_INDEX, term: INITIAL_TERM },
         }
@@ -105,8 +105,8 @@ impl Simulation {
         let whole = states.iter().filter(|state| state.state() == PeerState::Normal);
         for region in whole.filter_map(|state| state.region.as_ref()) {
             let Some(own) = region.peers.iter().find(|peer| peer.store_id == store) else { continue };
-            running.parts.router.raft_message(draw_slander(region, own, &mut self.consequences.rng));
-            self.consequences.counters.slanders += 1;
+            running.parts.router.raft_message(draw_slander(region, own, &mut self.ext.admin_errors.rng));
+            self.ext.admin_errors.counters.slanders += 1;
         }
         self.after_step(store, &[])
     }

@@ -13,13 +13,13 @@ use raftstore::{Write, WriteCommand};
 use storage::Modify;
 
 use crate::clock::VirtualTime;
+use crate::ext::ExtEvent;
 use crate::show::Show;
+use crate::sim::client::requests::header;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::event::Event;
-use crate::sim::finish::Stage;
-use crate::sim::options::NOMINAL_TICK;
+use crate::sim::finish::RunPhase;
+use crate::sim::settings::NOMINAL_TICK;
 use crate::sim::store::SimStore;
-use crate::sim::traffic::header;
 use crate::sim::world::SimScheduler;
 use crate::verdict::FailureKind;
 
@@ -93,38 +93,38 @@ impl Simulation {
         let nobody = Arc::new(if is_foreign { scheduler } else { scheduler.out_of_reach() });
         let started = outsider.store.start(&self.config, self.layout, &nobody, &self.logger);
         started.map_err(|error| broken(&outsider.ident, &error))?;
-        let number = self.consequences.outsiders.keys().next_back().map_or(1, |last| last + 1);
-        self.consequences.outsiders.insert(number, outsider);
-        self.push_in(1, Event::Outsider { number });
+        let number = self.ext.admin_errors.outsiders.keys().next_back().map_or(1, |last| last + 1);
+        self.ext.admin_errors.outsiders.insert(number, outsider);
+        self.push_in(1, ExtEvent::Outsider { number });
         Ok(())
     }
 
     /// An outsider goes on, until somebody notices it; at the latest when everything heals.
-    pub(in crate::sim) fn on_outsider(&mut self, number: u64) -> Result<(), Broken> {
-        let Some(mut outsider) = self.consequences.outsiders.remove(&number) else { return Ok(()) };
-        if self.stage != Stage::Faults || self.clock.now() >= outsider.until {
+    pub(crate) fn on_outsider(&mut self, number: u64) -> Result<(), Broken> {
+        let Some(mut outsider) = self.ext.admin_errors.outsiders.remove(&number) else { return Ok(()) };
+        if self.phase != RunPhase::Faults || self.clock.now() >= outsider.until {
             outsider.store.stop();
             return self.end_outsider(&outsider.ident);
         }
         let is_foreign = outsider.ident.cluster_id != super::CLUSTER_ID;
         if is_foreign {
-            outsider.write(super::forgotten::other_data);
+            outsider.write(super::other_cluster::other_data);
         }
         let said = outsider.tick().map_err(|error| broken(&outsider.ident, &error))?;
         if !is_foreign {
-            self.consequences.counters.copied_voices += said.len() as u64;
+            self.ext.admin_errors.counters.copied_voices += said.len() as u64;
             outsider.check_leads_nothing()?;
         }
         for message in said {
             self.send_from_outside(outsider.ident, message);
         }
-        self.consequences.outsiders.insert(number, outsider);
-        self.push_in(NOMINAL_TICK, Event::Outsider { number });
+        self.ext.admin_errors.outsiders.insert(number, outsider);
+        self.push_in(NOMINAL_TICK, ExtEvent::Outsider { number });
         Ok(())
     }
 
     fn end_outsider(&mut self, ident: &StoreIdent) -> Result<(), Broken> {
-        if ident.cluster_id != super::CLUSTER_ID || self.stage != Stage::Faults {
+        if ident.cluster_id != super::CLUSTER_ID || self.phase != RunPhase::Faults {
             return Ok(());
         }
         self.refuse_copy(ident.store_id)

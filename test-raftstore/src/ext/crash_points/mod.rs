@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `scenarios.rs` | the scripts |
 //! | `run.rs` | a run, and all of them |
-//! | `watch.rs`, `dir.rs` | numbers the changes of a store's disks, and refuses them when its power has failed |
+//! | `watch.rs`, `store.rs`, `dir.rs` | numbers the changes of a store's disks, and refuses them when its power has failed |
 //! | `strike.rs` | what the driver does then |
 //! | `point.rs` | names of crashes |
 //! | `records.rs`, `rows.rs` | what a change is about, the rows of the table, and the count of crashes |
@@ -24,6 +24,7 @@ mod records;
 mod rows;
 mod run;
 mod scenarios;
+mod store;
 mod strike;
 mod watch;
 
@@ -33,5 +34,4 @@ pub use run::{explore, replay};
 pub use scenarios::{ALL as SCENARIOS, Scenario};
 pub use watch::{Disk, Watch};
 
-pub(super) use dir::WatchedDir;
-pub(super) use records::{Description, INGESTED, of_batch, of_sync, of_tables};
+pub(crate) use store::{around_start, watch_store};

@@ -12,6 +12,7 @@ use storage::{Cf, Durability, Modify, WriteBatch};
 use super::rows::{Mark, Row};
 use super::watch::Disk;
 use crate::show::counted;
+use crate::sim::disk::INGESTED;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -139,9 +140,6 @@ pub fn of_sync(disk: Disk) -> Description {
         }
     }
 }
-
-/// What is said of tables that become part of the engine.
-pub const INGESTED: &str = "ingested";
 
 /// A change of the tables of a name, beside the kv engine. A restore takes them in.
 pub fn of_tables(what: &str, name: &str) -> Description {

@@ -6,8 +6,9 @@ use super::rows::{Mark, Tally};
 use super::scenarios::{self, Scenario};
 use super::watch::{Disk, Effect};
 use crate::cluster::{Cluster, Setup, Summary, run_on};
+use crate::ext::ExtSettings;
 use crate::faults::FaultMix;
-use crate::sim::{Options, Simulation};
+use crate::sim::{Settings, Simulation};
 use crate::verdict::{Failure, FailureKind};
 
 /// Events of a trace that are kept: a run is short.
@@ -27,7 +28,7 @@ fn run(scenario: &Scenario, loose: Option<Mark>, store: u64, strikes: &[Strike])
     let (mut config, mut layout) = setup.config(seed);
     (scenario.settings)(&mut config);
     layout.log_writer = scenario.log_writer;
-    let options = Options {
+    let settings = Settings {
         name: format!("crash-points-{}", scenario.name),
         stores: Some(scenario.stores),
         clients: Some(0),
@@ -35,14 +36,14 @@ fn run(scenario: &Scenario, loose: Option<Mark>, store: u64, strikes: &[Strike])
         config: Some((config, layout)),
         scripted: true,
         trace_capacity: TRACE,
-        watch: Some(watch.clone()),
+        ext: ExtSettings { watch: Some(watch.clone()), ..ExtSettings::default() },
         replay: Some(point(scenario, store, strikes).replay_command()),
-        ..Options::campaign()
+        ..Settings::campaign()
     };
     if scenario.from_birth {
         watch.open();
     }
-    let cluster = Cluster::on(Box::new(Simulation::new(seed, options)), &setup, seed);
+    let cluster = Cluster::on(Box::new(Simulation::with_settings(seed, settings)), &setup, seed);
     let outcome = run_on(cluster, |cluster| (scenario.script)(cluster, &watch));
     Run { effects: watch.effects(), recovery: watch.recovery(), outstanding: watch.outstanding(), outcome }
 }

@@ -4,7 +4,7 @@
 
 use super::point::{Files, Image, Outage};
 use crate::sim::Simulation;
-use crate::sim::options::NOMINAL_TICK;
+use crate::sim::settings::NOMINAL_TICK;
 use crate::sim::store::SimStore;
 
 /// How long a store is down that nobody misses.
@@ -14,21 +14,21 @@ const LONG: u64 = 40 * NOMINAL_TICK;
 
 impl Simulation {
     /// Has the power of a store failed in the event that is being handled?
-    pub(in crate::sim) fn is_struck(&self, store: u64) -> bool {
-        self.options.watch.as_ref().is_some_and(|watch| watch.is_struck(store))
+    pub(crate) fn is_struck(&self, store: u64) -> bool {
+        self.settings.ext.watch.as_ref().is_some_and(|watch| watch.is_struck(store))
     }
 
     /// An event is over.
-    pub(in crate::sim) fn end_event(&mut self) {
-        if let Some(watch) = &self.options.watch {
+    pub(crate) fn end_event(&mut self) {
+        if let Some(watch) = &self.settings.ext.watch {
             watch.next_event();
             self.strike_down();
         }
     }
 
     /// Takes down the store whose power has failed, if there is one.
-    pub(in crate::sim) fn strike_down(&mut self) {
-        let strike = self.options.watch.as_ref().and_then(super::Watch::take_strike);
+    pub(crate) fn strike_down(&mut self) {
+        let strike = self.settings.ext.watch.as_ref().and_then(super::Watch::take_strike);
         let Some((store, strike)) = strike else { return };
         let down = if strike.outage == Outage::Long { LONG } else { SHORT };
         self.power_fails(store, down, |store, _| store.crash_to(strike.image));

@@ -97,7 +97,7 @@ impl Watch {
     }
 
     /// Is this change one of those that are not synced?
-    pub(in crate::sim) fn is_loose(&self, what: &Description) -> bool {
+    pub(crate) fn is_loose(&self, what: &Description) -> bool {
         self.state().loose.is_some_and(|loose| what.marks.contains(&loose))
     }
 
@@ -112,7 +112,7 @@ impl Watch {
     }
 
     /// Are changes numbered?
-    pub(in crate::sim) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.state().open
     }
 
@@ -174,13 +174,13 @@ impl Watch {
     }
 
     /// Has the power of this store failed, with the driver still to do what follows from it?
-    pub(in crate::sim) fn is_struck(&self, store: u64) -> bool {
+    pub(crate) fn is_struck(&self, store: u64) -> bool {
         let state = self.state();
         state.struck.is_some() && state.store == store
     }
 
     /// The driver does what follows: the disks are found as the strike says, with nothing un-synced.
-    pub(in crate::sim) fn take_strike(&self) -> Option<(u64, Strike)> {
+    pub(crate) fn take_strike(&self) -> Option<(u64, Strike)> {
         let mut state = self.state();
         let strike = state.struck.take()?;
         state.lives += 1;
@@ -189,12 +189,12 @@ impl Watch {
     }
 
     /// An event is over.
-    pub(in crate::sim) fn next_event(&self) {
+    pub(crate) fn next_event(&self) {
         self.state().event += 1;
     }
 
     /// The store starts, or has started.
-    pub(in crate::sim) fn set_starting(&self, starting: bool) {
+    pub(crate) fn set_starting(&self, starting: bool) {
         self.state().starting = starting;
     }
 

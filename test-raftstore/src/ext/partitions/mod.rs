@@ -12,20 +12,13 @@ mod trial;
 use std::collections::BTreeSet;
 
 use self::trial::Trial;
-use super::driver::Simulation;
-use super::finish::Stage;
-use super::options::Options;
 use crate::faults::FaultMix;
 use crate::rng::SeededRng;
 use crate::show::listed;
-
-/// One end of a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Node {
-    Store(u64),
-    Scheduler,
-    Clients,
-}
+use crate::sim::driver::Simulation;
+use crate::sim::finish::RunPhase;
+use crate::sim::settings::Settings;
+use crate::sim::world::Node;
 
 /// Links that drop everything, as sender and receiver.
 type Cuts = BTreeSet<(Node, Node)>;
@@ -60,35 +53,32 @@ pub struct Partitions {
 
 impl Partitions {
     /// Draws them from a random stream of their own.
-    pub fn new(seed: u64, options: &Options, mix: FaultMix, stores: &[u64]) -> Self {
+    pub fn new(seed: u64, settings: &Settings, mix: FaultMix, stores: &[u64]) -> Self {
         let mut rng = SeededRng::stream(seed, "partitions");
-        let is_on = (options.self_running || options.transactions) && !options.scripted && !options.most_are_lost;
+        let is_on = (settings.ext.auto_schedule || settings.ext.transactions)
+            && !settings.scripted
+            && !settings.ext.majority_loss;
         let mut early = Cuts::new();
         if let Some(store) = rng.pick(stores).filter(|_| is_on && mix.partitions && rng.chance(300)) {
             let other = if rng.chance(700) { Node::Scheduler } else { Node::Clients };
             cut_link(&mut early, &mut rng, Node::Store(*store), other);
         }
-        let early = (early, rng.within(0..=options.fault_time / 3));
+        let early = (early, rng.within(0..=settings.fault_time / 3));
         // The bound of the trial holds for the default timeouts only.
-        let wants_trial = is_on && options.config.is_none() && rng.chance(500);
+        let wants_trial = is_on && settings.config.is_none() && rng.chance(500);
         Self { rng, early, wants_trial, trial: None }
     }
 }
 
 impl Simulation {
     /// Whether messages from one node to the other are dropped.
-    pub(super) fn is_cut(&self, from: Node, to: Node) -> bool {
-        let Partitions { early: (early, since), trial, .. } = &self.partitions;
+    pub(crate) fn is_cut(&self, from: Node, to: Node) -> bool {
+        let Partitions { early: (early, since), trial, .. } = &self.ext.partitions;
         match trial {
             Some(trial) => trial.cuts.contains(&(from, to)),
             None => {
-                self.stage == Stage::Faults && early.contains(&(from, to)) && self.clock.now().as_micros() >= *since
+                self.phase == RunPhase::Faults && early.contains(&(from, to)) && self.clock.now().as_micros() >= *since
             }
         }
-    }
-
-    /// Whether two nodes reach each other in both directions.
-    pub(super) fn are_connected(&self, one: Node, other: Node) -> bool {
-        !self.is_cut(one, other) && !self.is_cut(other, one)
     }
 }

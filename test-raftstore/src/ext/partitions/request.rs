@@ -18,8 +18,8 @@ use storage::raw::{Limits, Unlimited};
 use storage::txn::{Timestamps, TxnStore};
 use storage::{Cf, Error, Modify, Reader, Storage};
 
-use super::super::disk::SimDisk;
 use crate::show::Show;
+use crate::sim::disk::SimDisk;
 
 /// The key of a request, which also decides its kind.
 #[derive(Clone, Debug)]

@@ -12,12 +12,12 @@ use proto::kvrpcpb::Context;
 use proto::metapb::Region;
 use raftstore::membership::conf_state;
 
-use super::super::driver::{Broken, Simulation};
-use super::super::event::Event;
-use super::super::finish::Stage;
 use super::request::{self, Oracle, Response, Target};
 use super::{Cuts, Node, cut_link, describe_cuts};
 use crate::clock::VirtualTime;
+use crate::ext::ExtEvent;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
@@ -58,8 +58,8 @@ struct Client {
 
 impl Simulation {
     /// Begins a trial, if this run has one.
-    pub(in crate::sim) fn begin_trial(&mut self) -> bool {
-        if !self.partitions.wants_trial || !self.timings.are_equal() {
+    pub(crate) fn begin_trial(&mut self) -> bool {
+        if !self.ext.partitions.wants_trial || !self.timings.are_equal() {
             return false;
         }
         let cuts = self.draw_cuts();
@@ -87,8 +87,8 @@ impl Simulation {
                 last_error: String::new(),
             })
         });
-        self.partitions.trial = Some(Trial { cuts, oracle: Oracle::default(), clients: clients.collect() });
-        self.push_in(STEP, Event::Trial);
+        self.ext.partitions.trial = Some(Trial { cuts, oracle: Oracle::default(), clients: clients.collect() });
+        self.push_in(STEP, ExtEvent::Trial);
         true
     }
 
@@ -96,7 +96,7 @@ impl Simulation {
     fn draw_cuts(&mut self) -> Cuts {
         let leaders = self.view.peers.values().filter(|peer| peer.role == PeerRole::Leader);
         let leaders: Vec<Node> = leaders.map(|peer| Node::Store(peer.key.store)).collect();
-        let (rng, mut cuts) = (&mut self.partitions.rng, Cuts::new());
+        let (rng, mut cuts) = (&mut self.ext.partitions.rng, Cuts::new());
         let Some(&victim) = rng.pick(&leaders) else { return cuts };
         let others: Vec<Node> = self.stores.keys().map(|id| Node::Store(*id)).filter(|node| *node != victim).collect();
         if rng.chance(600) {
@@ -116,20 +116,20 @@ impl Simulation {
     }
 
     /// Advances every client of the trial.
-    pub(in crate::sim) fn on_trial(&mut self) -> Result<(), Broken> {
-        let Some(trial) = &mut self.partitions.trial else { return Ok(()) };
+    pub(crate) fn on_trial(&mut self) -> Result<(), Broken> {
+        let Some(trial) = &mut self.ext.partitions.trial else { return Ok(()) };
         let (mut clients, oracle) = (std::mem::take(&mut trial.clients), trial.oracle.clone());
         for client in &mut clients {
             self.step_client(client, &oracle)?;
         }
         clients.retain(|client| client.rounds_left > 0);
         if clients.is_empty() {
-            self.stage = Stage::Done;
+            self.phase = RunPhase::Done;
         }
-        if let Some(trial) = &mut self.partitions.trial {
+        if let Some(trial) = &mut self.ext.partitions.trial {
             trial.clients = clients;
         }
-        self.push_in(STEP, Event::Trial);
+        self.push_in(STEP, ExtEvent::Trial);
         Ok(())
     }
 
@@ -211,7 +211,7 @@ impl Simulation {
     }
 
     fn unserved(&self, client: &Client, region: Option<&Region>) -> Broken {
-        let cuts = self.partitions.trial.as_ref().map(|trial| &trial.cuts);
+        let cuts = self.ext.partitions.trial.as_ref().map(|trial| &trial.cuts);
         let peers = region.into_iter().flat_map(|region| self.view.region(region.id));
         let roles: Vec<String> =
             peers.map(|peer| format!("{:?} on store {}", peer.role, peer.key.store).to_lowercase()).collect();

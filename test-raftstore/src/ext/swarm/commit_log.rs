@@ -8,47 +8,50 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use storage::mvcc::{Key, Write, WriteKind, split_versioned};
-use storage::{Cf, Modify, Reader};
+use storage::{Cf, Durability, Modify, Reader, WriteBatch};
+
+use crate::sim::disk::SimDisk;
+use crate::sim::hooks::DiskInterceptor;
 
 /// A put or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Version {
-    pub(super) start_ts: u64,
-    pub(super) value: Option<Bytes>,
+pub(crate) struct Version {
+    pub(crate) start_ts: u64,
+    pub(crate) value: Option<Bytes>,
 }
 
 /// The contents of a [`CommitLog`]. Keys are encoded like region boundaries.
 #[derive(Default)]
-pub(super) struct Commits {
+pub(crate) struct Commits {
     /// By key and commit timestamp.
     versions: BTreeMap<Bytes, BTreeMap<u64, Version>>,
     /// The commit timestamps of each start timestamp.
-    pub(super) commit_ts: BTreeMap<u64, BTreeSet<u64>>,
+    pub(crate) commit_ts: BTreeMap<u64, BTreeSet<u64>>,
 }
 
 impl Commits {
     /// The versions of a key with their commit timestamps, oldest first.
-    pub(super) fn versions(&self, key: &Bytes) -> impl DoubleEndedIterator<Item = (u64, &Version)> + use<'_> {
+    pub(crate) fn versions(&self, key: &Bytes) -> impl DoubleEndedIterator<Item = (u64, &Version)> + use<'_> {
         self.versions.get(key).into_iter().flatten().map(|(commit_ts, version)| (*commit_ts, version))
     }
 
     /// What a read at `ts` must return.
-    pub(super) fn value_at(&self, key: &Bytes, ts: u64) -> Option<Bytes> {
+    pub(crate) fn value_at(&self, key: &Bytes, ts: u64) -> Option<Bytes> {
         self.versions.get(key)?.range(..=ts).next_back()?.1.value.clone()
     }
 }
 
 /// Clones share the log.
 #[derive(Clone, Default)]
-pub(super) struct CommitLog(Arc<Mutex<Commits>>);
+pub(crate) struct CommitLog(Arc<Mutex<Commits>>);
 
 impl CommitLog {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Commits> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Commits> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the commits of a batch that is about to be written to `engine`.
-    pub(super) fn record(&self, batch: &[Modify], engine: &impl Reader) {
+    pub(crate) fn record(&self, batch: &[Modify], engine: &impl Reader) {
         for (stored_key, record) in puts(batch, Cf::Write) {
             let (key, commit_ts) = split_versioned(stored_key).expect("invariant: a commit record has a timestamp");
             let (key, write) = (Key::from_encoded(key), Write::parse(record).expect("invariant: stores write records"));
@@ -77,4 +80,11 @@ fn puts(batch: &[Modify], wanted: Cf) -> impl DoubleEndedIterator<Item = (&Bytes
 fn long_value(key: &Bytes, batch: &[Modify], engine: &impl Reader) -> Option<Bytes> {
     let in_batch = puts(batch, Cf::Default).rfind(|(written, _)| *written == key).map(|(_, value)| value.clone());
     in_batch.or_else(|| engine.get(Cf::Default, key).ok()?)
+}
+
+impl DiskInterceptor for CommitLog {
+    fn write(&self, disk: &SimDisk, batch: WriteBatch, durability: Durability) -> storage::Result<()> {
+        self.record(batch.ops(), disk.engine());
+        disk.write_directly(batch, durability)
+    }
 }

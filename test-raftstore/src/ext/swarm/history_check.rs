@@ -1,7 +1,7 @@
 //! Compares all that the programs were told with what the stores have committed.
 //!
 //! The check of `make sim-txn` infers the history from unique values and from outcomes that clients look up. Neither
-//! works beside flashbacks and unrestricted GC, so this one reads the [commit log](crate::sim::commit_log).
+//! works beside flashbacks and unrestricted GC, so this one reads the [commit log](crate::ext::swarm::commit_log).
 //!
 //! | invariant | |
 //! |---|---|
@@ -19,11 +19,11 @@ use client_core::Layout;
 use client_core::feed::Change;
 
 use super::run::{Run, Scope};
+use crate::ext::swarm::commit_log::{Commits, Version};
+use crate::ext::transactions::sharing;
+use crate::ext::workload::Checker;
 use crate::show::Show;
-use crate::sim::commit_log::{Commits, Version};
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Checker;
-use crate::sim::transactions::sharing;
 use crate::snapshot_isolation::{Fate, History, Read, Transaction, Violation, broken, time};
 use crate::verdict::FailureKind;
 
@@ -70,7 +70,7 @@ impl Checker for HistoryCheck {
             if self.safe_points.insert(scope, safe_point) == Some(safe_point) {
                 continue;
             }
-            let (history, claims) = (sim.transactions.desk.history(), self.run.claims.borrow());
+            let (history, claims) = (sim.ext.transactions.desk.history(), self.run.claims.borrow());
             for txn in
                 history.transactions().filter(|it| it.start_ts < safe_point && claims.scopes[&it.client] == scope)
             {
@@ -81,7 +81,7 @@ impl Checker for HistoryCheck {
     }
 
     fn finish(&self, sim: &Simulation) -> Result<(), Broken> {
-        if sim.left.is_some() {
+        if sim.ext.surviving.is_some() {
             return Ok(()); // A lost majority takes acknowledged writes with it.
         }
         self.check(sim).map_err(|it| Broken { kind: FailureKind::Safety, id: it.rule, details: it.to_string() })
@@ -94,7 +94,7 @@ impl HistoryCheck {
     }
 
     fn check(&self, sim: &Simulation) -> Result<(), Violation> {
-        let (run, desk) = (&self.run, &sim.transactions.desk);
+        let (run, desk) = (&self.run, &sim.ext.transactions.desk);
         let (commits, claims, history) = (run.commits.lock(), run.claims.borrow(), desk.history());
         for scope in run.scopes() {
             let truth = Truth { commits: &commits, scope };

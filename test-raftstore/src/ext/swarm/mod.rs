@@ -9,11 +9,12 @@
 //! | `programs/` | clients and administrative tools, as futures over `client-core` |
 //! | `cluster/` | operations and faults that act on stores and the scheduler, and the stores' background jobs |
 //! | `run.rs` | the state that they share |
-//! | `history_check.rs` | the safety invariants |
+//! | `history_check.rs`, `commit_log.rs` | the safety invariants, and the true history that they compare with |
 //! | `health/` | the health model, its invariants, and the long outages that test them |
 //! | `overlaps.rs`, `coverage.rs` | which pairs of features have met, in a seed and in a campaign |
 
 mod cluster;
+mod commit_log;
 mod coverage;
 mod features;
 mod health;
@@ -26,6 +27,7 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use raftstore::split::SplitLimits;
 
@@ -34,10 +36,11 @@ use self::features::{Feature, Features};
 use self::history_check::HistoryCheck;
 use self::overlaps::Overlaps;
 use self::run::Run;
-use super::campaign::run_each;
-use super::driver::{Cast, Report, Simulation};
-use super::options::Options;
+use super::ExtSettings;
 use crate::rng::SeededRng;
+use crate::sim::campaign::run_each;
+use crate::sim::driver::{Report, Simulation};
+use crate::sim::settings::Settings;
 use crate::trace::{DEFAULT_CAPACITY, Trace};
 use crate::verdict::Failure;
 
@@ -54,7 +57,7 @@ pub fn simulation(seed: u64) -> Simulation {
     simulation
 }
 
-/// Like [`inspect_seeds`](super::campaign::inspect_seeds), for this campaign. Returns the pairs that overlapped.
+/// Like [`run`](crate::sim::campaign::run), for this campaign. Returns the pairs that overlapped.
 ///
 /// # Errors
 /// The failure of the smallest seed that fails. Its trace is in `directory`.
@@ -75,7 +78,7 @@ pub fn run_seeds(
 
 fn prepare(seed: u64) -> (Simulation, Rc<Run>) {
     let (features, mut rng) = (Features::draw(seed), SeededRng::stream(seed, "swarm"));
-    let mut sim = Simulation::with_cast(seed, draw_options(seed, features, &mut rng), Cast::Extensions);
+    let mut sim = Simulation::with_settings(seed, draw_settings(seed, features, &mut rng));
     if !features.has(Feature::Splits) || rng.chance(850) {
         sim.config.split = SplitLimits::default();
     }
@@ -86,36 +89,36 @@ fn prepare(seed: u64) -> (Simulation, Rc<Run>) {
         sim.config.log_gc_count_limit = defaults.log_gc_count_limit;
         sim.config.log_gc_size_limit = defaults.log_gc_size_limit;
     }
-    sim.transactions.has_delays = features.has(Feature::Delays);
+    sim.ext.transactions.has_delays = features.has(Feature::Delays);
     sim.scheduler.ask_again();
     sim.scheduler.allow_exact_splits(rng.chance(500));
     let keyspaces = if features.has(Feature::Keyspaces) { 1 + usize::from(rng.chance(250)) } else { 0 };
-    let (keys, keyspaces) = (sim.transactions.workload.keys().to_vec(), vec![Cell::new(None); keyspaces]);
+    let (keys, keyspaces) = (sim.ext.transactions.workload.keys().to_vec(), vec![Cell::new(None); keyspaces]);
     let run = Rc::new(Run { features, keys, keyspaces, ..Run::default() });
-    sim.stores.values_mut().for_each(|store| store.engines.kv.commits = Some(run.commits.clone()));
+    sim.stores.values_mut().for_each(|store| store.engines.kv.interceptor = Some(Arc::new(run.commits.clone())));
     let programs = programs::Programs::start(&mut sim, &run);
-    sim.extensions.workloads = cluster::workloads(&mut sim, &run);
-    sim.extensions.workloads.insert(0, Box::new(programs));
-    sim.extensions.checkers = vec![Box::new(Overlaps::new(&run)), Box::new(HistoryCheck::new(&run))];
+    sim.ext.combined.workloads = cluster::workloads(&mut sim, &run);
+    sim.ext.combined.workloads.insert(0, Box::new(programs));
+    sim.ext.combined.checkers = vec![Box::new(Overlaps::new(&run)), Box::new(HistoryCheck::new(&run))];
     health::install(&mut sim, &run);
     (sim, run)
 }
 
-fn draw_options(seed: u64, features: Features, rng: &mut SeededRng) -> Options {
+fn draw_settings(seed: u64, features: Features, rng: &mut SeededRng) -> Settings {
     let stores = *rng.pick(&[1, 3, 3, 3, 4, 4, 4, 5]).unwrap_or(&3);
-    let most_are_lost = features.has(Feature::MajorityLoss);
-    Options {
+    let majority_loss = features.has(Feature::MajorityLoss);
+    Settings {
         name: "sim-all".to_owned(),
         stores: Some(stores),
         replicas: rng.chance(800).then_some(stores.min(3) as usize),
-        members_change: features.has(Feature::ConfChanges),
-        most_are_lost,
+        conf_changes: features.has(Feature::ConfChanges),
+        ext: ExtSettings { transactions: true, combined: true, majority_loss, ..ExtSettings::default() },
         clients: Some(if features.has(Feature::Raw) { rng.within(0..=2) } else { 0 }),
         faults: Some(features.fault_mix(rng)),
         fault_time: rng.within(2_500_000..=4_500_000),
         calm_time: 300_000,
-        heal_limit: if most_are_lost { 180_000_000 } else { 45_000_000 },
+        heal_limit: if majority_loss { 180_000_000 } else { 45_000_000 },
         replay: Some(format!("make replay-all SEED={seed}")),
-        ..Options::transactions()
+        ..Settings::transactions()
     }
 }

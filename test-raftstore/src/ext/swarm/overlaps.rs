@@ -12,12 +12,12 @@ use proto::raft_serverpb::PeerState;
 
 use super::features::Feature;
 use super::run::Run;
+use crate::ext::workload::Checker;
 use crate::faults::HEALTHY_SYNC;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Checker;
-use crate::sim::finish::Stage;
-use crate::sim::records::of_region;
+use crate::sim::finish::RunPhase;
 use crate::sim::store::SimStore;
+use crate::sim::store::records::of_region;
 
 pub(super) struct Overlaps {
     run: Rc<Run>,
@@ -60,12 +60,12 @@ impl Overlaps {
             (Feature::Partitions, any(&|from| any(&|to| sim.network.is_cut(from.id, to.id)))),
             (Feature::LossyNetwork, sim.client_loss_permille > 0),
             (Feature::WrongClocks, self.run.wrong_clock.get().is_some_and(|id| id == 0 || any(&|it| it.id == id))),
-            (Feature::Delays, sim.transactions.has_delays),
+            (Feature::Delays, sim.ext.transactions.has_delays),
             (Feature::SlowDisks, any(&|store| store.sync_micros > HEALTHY_SYNC)),
             (Feature::StalledDisks, any(&|store| store.running.iter().any(|it| it.threads.stalled.contains(&true)))),
             (Feature::FailingDisks, any(&has_failed)),
-            (Feature::FullDisks, any(&|store| store.free_bytes.is_some())),
-            (Feature::AdminErrors, any(&|store| sim.consequences.involve(store.id))),
+            (Feature::FullDisks, any(&|store| store.ext.free_bytes.is_some())),
+            (Feature::AdminErrors, any(&|store| sim.ext.admin_errors.involve(store.id))),
         ];
         let mut features = self.run.calls_in(region);
         features.extend(states.into_iter().filter_map(|(feature, is_on)| is_on.then_some(feature)));
@@ -85,7 +85,7 @@ fn is_splitting(sim: &Simulation, region: u64) -> bool {
 impl Checker for Overlaps {
     fn observe(&mut self, sim: &Simulation) -> Result<(), Broken> {
         let last = std::mem::take(&mut self.last);
-        if sim.stage != Stage::Faults {
+        if sim.phase != RunPhase::Faults {
             // The loss ends the fault phase, and interrupts whatever was in progress.
             for (region, mut features) in last {
                 let lost = region.peers.iter().filter(|peer| sim.lost.contains_key(&peer.store_id)).count();

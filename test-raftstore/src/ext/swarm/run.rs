@@ -14,8 +14,8 @@ use proto::metapb::Region;
 use super::coverage::Pair;
 use super::features::{Feature, Features};
 use super::history_check::Claims;
-use crate::sim::commit_log::CommitLog;
-use crate::sim::transactions::own_client::raw::SUFFIX;
+use crate::ext::swarm::commit_log::CommitLog;
+use crate::ext::transactions::own_client::raw::SUFFIX;
 
 /// A keyspace id, or `None` for API V1.
 pub(super) type Scope = Option<u32>;

@@ -17,9 +17,9 @@ use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, Error, Event as Sent, Res
 use raftstore::event::{Event, Subscriber};
 use raftstore::{RegionSnapshot, Router};
 
-use super::super::StoreSnapshot;
-use super::super::disk::SimDisk;
 use super::desk::Commands;
+use crate::sim::StoreSnapshot;
+use crate::sim::disk::SimDisk;
 
 /// Rows of a scan that are sent with one fetch.
 const PIECE: usize = 3;

@@ -14,11 +14,11 @@ use storage::raw::Unlimited;
 use storage::txn::lock_waits::{Sleep, Timer};
 use storage::txn::{Chore, Command, Timestamps, TxnStore};
 
-use super::super::disk::SimDisk;
 use super::changes::{ChangeService, Fetch};
 use super::own_client::{GcWorld, Tenants};
 use super::sharing::Shares;
 use super::subscriber::Fed;
+use crate::sim::disk::SimDisk;
 use crate::snapshot_isolation::History;
 
 /// The commands of transactions on one store.
@@ -231,7 +231,7 @@ pub struct Desk {
     history: RefCell<History>,
     counters: RefCell<TransactionCounters>,
     fed: RefCell<Fed>,
-    pub(in crate::sim) shares: RefCell<Shares>,
+    pub(crate) shares: RefCell<Shares>,
     pub(super) gc: GcWorld,
     pub(super) tenants: Tenants,
     calls: RefCell<CallCounts>,
@@ -243,16 +243,16 @@ pub struct Desk {
     is_closed: Cell<bool>,
     /// Extensions run the clients, the stores' GC and expiry jobs, and the check of the history. The safe points are
     /// then those of the run's scheduler instead of `gc`, and may pass running transactions.
-    pub(in crate::sim) has_extensions: bool,
+    pub(crate) is_combined: bool,
 }
 
 impl Desk {
-    pub(super) fn for_extensions() -> Self {
-        Self { has_extensions: true, ..Self::default() }
+    pub(super) fn for_combined() -> Self {
+        Self { is_combined: true, ..Self::default() }
     }
 
     /// Adds a line to the trace.
-    pub(in crate::sim) fn log(&self, line: String) {
+    pub(crate) fn log(&self, line: String) {
         self.wish(Wish::Log(line));
     }
 

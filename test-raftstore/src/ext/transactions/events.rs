@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use futures_channel::oneshot;
 
-use super::super::driver::{Broken, Simulation};
-use super::super::event::Event;
-use super::super::finish::Stage;
 use super::changes::ChangeService;
 use super::desk::{Letter, Reply, Service, Wish};
 use super::tasks::{Owner, TaskId};
+use crate::ext::ExtEvent;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 use storage::raw::Limits;
 use storage::txn::TxnStore;
@@ -59,32 +59,32 @@ pub enum TransactionEvent {
 
 impl Simulation {
     fn push_transaction(&mut self, micros: u64, event: TransactionEvent) {
-        self.push_in(micros, Event::Transaction(event));
+        self.push_in(micros, ExtEvent::Transaction(event));
     }
 
     /// Tasks that can go on since the last event get their turns.
-    pub(in crate::sim) fn schedule_tasks(&mut self) {
-        for task in self.transactions.tasks.take_woken() {
+    pub(crate) fn schedule_tasks(&mut self) {
+        for task in self.ext.transactions.tasks.take_woken() {
             let wait = self.draw_wait(0..=LONGEST_TURN);
             self.push_transaction(wait, TransactionEvent::Turn(task));
         }
     }
 
-    pub(in crate::sim) fn on_transaction(&mut self, event: TransactionEvent) -> Result<(), Broken> {
+    pub(crate) fn on_transaction(&mut self, event: TransactionEvent) -> Result<(), Broken> {
         match event {
             TransactionEvent::Turn(task) => return self.on_turn(task),
             TransactionEvent::Arrive { call, store, letter } => self.on_command(call, store, letter),
             TransactionEvent::Reply { call, reply } => {
-                if let Some(client) = self.transactions.calls.remove(&call) {
+                if let Some(client) = self.ext.transactions.calls.remove(&call) {
                     self.note("txn answer", 0, 0, vec![("call", call.into())]);
                     let _gone = client.send(reply);
                 }
             }
-            TransactionEvent::GiveUp { call } => drop(self.transactions.calls.remove(&call)),
+            TransactionEvent::GiveUp { call } => drop(self.ext.transactions.calls.remove(&call)),
             TransactionEvent::Timestamp(client) => {
                 let now_ms = self.clock.now().as_micros() / 1000;
-                let ts = self.transactions.next_timestamp(now_ms, self.has_delays());
-                let delay = self.transactions.rng.within(20..=1_000);
+                let ts = self.ext.transactions.next_timestamp(now_ms, self.has_delays());
+                let delay = self.ext.transactions.rng.within(20..=1_000);
                 self.push_transaction(delay, TransactionEvent::Timestamped(ts, client));
             }
             TransactionEvent::Timestamped(ts, client) => drop(client.send(ts)),
@@ -94,38 +94,38 @@ impl Simulation {
     }
 
     fn has_delays(&self) -> bool {
-        self.stage == Stage::Faults && self.transactions.has_delays
+        self.phase == RunPhase::Faults && self.ext.transactions.has_delays
     }
 
     /// How long something takes. While there are faults a process may stand still, or the scheduler be away, for longer than anybody leads.
     fn draw_wait(&mut self, usual: RangeInclusive<u64>) -> u64 {
-        let (has_delays, rng) = (self.has_delays(), &mut self.transactions.rng);
+        let (has_delays, rng) = (self.has_delays(), &mut self.ext.transactions.rng);
         let stands_still = has_delays && rng.chance(3);
         rng.within(if stands_still { 0..=LONGEST_STANDSTILL } else { usual })
     }
 
     fn on_turn(&mut self, task: TaskId) -> Result<(), Broken> {
-        let Some(owner) = self.transactions.tasks.owner(task) else { return Ok(()) };
+        let Some(owner) = self.ext.transactions.tasks.owner(task) else { return Ok(()) };
         let store = match owner {
             Owner::Client(_) => None,
             Owner::Store { store, incarnation } if self.running(store, incarnation).is_some() => Some(store),
             Owner::Store { .. } => {
-                self.transactions.tasks.abandon(task);
+                self.ext.transactions.tasks.abandon(task);
                 return Ok(());
             }
         };
         // In production a store learns a safe point well before any store deletes below it.
-        if let Some((_, service)) = store.and_then(|store| self.transactions.services.get(&store))
-            && !self.transactions.desk.has_extensions
+        if let Some((_, service)) = store.and_then(|store| self.ext.transactions.services.get(&store))
+            && !self.ext.transactions.desk.is_combined
         {
-            self.transactions.desk.gc.tell(service.commands.safe_point());
+            self.ext.transactions.desk.gc.tell(service.commands.safe_point());
         }
-        self.transactions.desk.history().forget_before(self.transactions.desk.gc.safe_point());
-        self.transactions.tasks.poll(task);
-        if let Some((id, details)) = self.transactions.desk.violation.take() {
+        self.ext.transactions.desk.history().forget_before(self.ext.transactions.desk.gc.safe_point());
+        self.ext.transactions.tasks.poll(task);
+        if let Some((id, details)) = self.ext.transactions.desk.violation.take() {
             return Err(Broken { kind: FailureKind::Safety, id, details });
         }
-        for wish in self.transactions.desk.take() {
+        for wish in self.ext.transactions.desk.take() {
             self.carry_out(wish);
         }
         store.map_or(Ok(()), |store| self.after_step(store, &[]))
@@ -134,9 +134,9 @@ impl Simulation {
     fn carry_out(&mut self, wish: Wish) {
         match wish {
             Wish::Send { client, store, letter, reply } => {
-                self.transactions.last_call += 1;
-                let call = self.transactions.last_call;
-                self.transactions.calls.insert(call, reply);
+                self.ext.transactions.last_call += 1;
+                let call = self.ext.transactions.last_call;
+                self.ext.transactions.calls.insert(call, reply);
                 let fields = vec![("client", client.into()), ("call", call.into()), ("what", letter.name.into())];
                 self.note("txn call", store, letter.region, fields);
                 for delay in self.draw_arrivals() {
@@ -155,15 +155,15 @@ impl Simulation {
                 self.push_transaction(delay, TransactionEvent::Timestamp(client));
             }
             Wish::Pause(micros, client) => self.push_transaction(micros, TransactionEvent::Paused(client)),
-            Wish::Spawn(client, work) => self.transactions.tasks.spawn(Owner::Client(client), work),
+            Wish::Spawn(client, work) => self.ext.transactions.tasks.spawn(Owner::Client(client), work),
             Wish::Log(line) => self.note("program", 0, 0, vec![("what", line.into())]),
         }
     }
 
     /// When a message arrives: once as a rule; while there are faults also twice, or much later, or never.
     fn draw_arrivals(&mut self) -> Vec<u64> {
-        let (has_delays, rng) = (self.has_delays(), &mut self.transactions.rng);
-        if self.stage != Stage::Faults {
+        let (has_delays, rng) = (self.has_delays(), &mut self.ext.transactions.rng);
+        if self.phase != RunPhase::Faults {
             return vec![rng.within(50..=1_000)];
         }
         let copies = if rng.chance(self.client_loss_permille) { 0 } else { 1 + usize::from(rng.chance(40)) };
@@ -174,8 +174,8 @@ impl Simulation {
     }
 
     /// The services of a store's present life; `None` while it is down.
-    pub(in crate::sim) fn service_of(&mut self, store: u64) -> Option<Service> {
-        let (sim_store, transactions) = (self.stores.get(&store)?, &mut self.transactions);
+    pub(crate) fn service_of(&mut self, store: u64) -> Option<Service> {
+        let (sim_store, transactions) = (self.stores.get(&store)?, &mut self.ext.transactions);
         let (incarnation, router) = (sim_store.incarnation, &sim_store.running.as_ref()?.parts.router);
         if let Some((_, service)) = transactions.services.get(&store).filter(|(life, _)| *life == incarnation) {
             return Some(service.clone());
@@ -183,7 +183,7 @@ impl Simulation {
         let outside = Arc::new(transactions.desk.stores.clone());
         let commands = TxnStore::new(raftstore::RaftStorage::new(router.clone()), Limits::default());
         let commands = commands.with_timestamps(outside.clone()).with_waiting(outside, LockWaits::default());
-        if transactions.desk.has_extensions {
+        if transactions.desk.is_combined {
             commands.safe_point().suspect(u64::MAX); // Until its GC job has started.
         }
         let changes = Rc::new(ChangeService::new(router.clone(), sim_store.engines.kv.clone()));
@@ -197,11 +197,11 @@ impl Simulation {
         let Some(incarnation) = self.stores.get(&store).map(|store| store.incarnation) else { return };
         let Some(service) = self.service_of(store) else {
             // The connection is refused.
-            self.transactions.calls.remove(&call);
+            self.ext.transactions.calls.remove(&call);
             return;
         };
         self.note("txn arrive", store, letter.region, vec![("call", call.into()), ("what", letter.name.into())]);
-        let transactions = &mut self.transactions;
+        let transactions = &mut self.ext.transactions;
         // What a thread does once a second in production.
         if transactions.rng.chance(50) {
             let service = service.clone();

@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use proto::kvrpcpb::LockInfo;
 
-use super::super::driver::{Broken, Simulation};
 use super::tasks::Owner;
 use super::{AUDITOR, CallCounts, TransactionCounters, Transactions};
+use crate::sim::driver::{Broken, Simulation};
 use crate::snapshot_isolation::{Fate, Violation, check};
 use crate::verdict::FailureKind;
 
@@ -69,7 +69,7 @@ impl Transactions {
         let committed = ended(|fate| matches!(fate, Fate::Committed(_))) as u64;
         let rolled_back = ended(|fate| *fate == Fate::RolledBack) as u64;
         let counters = TransactionCounters { committed, rolled_back, ..*self.desk.counters() };
-        if self.desk.has_extensions {
+        if self.desk.is_combined {
             return Ok(counters);
         }
         check(&history)?;
@@ -90,19 +90,28 @@ pub(super) fn in_doubt(txn: &crate::snapshot_isolation::Transaction) -> Option<L
 }
 
 impl Simulation {
+    /// Whether a store has not answered a command of a transaction.
+    pub(crate) fn has_unanswered_command(&self) -> bool {
+        let is_alive = |store, incarnation| {
+            let store = self.stores.get(&store).filter(|store| store.incarnation == incarnation);
+            store.is_some_and(|store| store.running.is_some())
+        };
+        !self.ext.transactions.are_answered(is_alive)
+    }
+
     /// How often each call of the project's own client had each outcome.
     pub fn client_calls(&self) -> CallCounts {
-        self.transactions.desk.calls()
+        self.ext.transactions.desk.calls()
     }
 
     /// The history of all transactions is one of snapshot isolation.
-    pub(in crate::sim) fn check_transactions(&self) -> Result<TransactionCounters, Broken> {
+    pub(crate) fn check_transactions(&self) -> Result<TransactionCounters, Broken> {
         let broken = |violation: Violation| Broken {
             kind: FailureKind::Safety,
             id: violation.rule,
             details: violation.to_string(),
         };
-        let mut counters = self.transactions.check().map_err(broken)?;
+        let mut counters = self.ext.transactions.check().map_err(broken)?;
         for running in self.stores.values().filter_map(|store| store.running.as_ref()) {
             let router = &running.parts.router;
             counters.in_memory += router.locks().kept();

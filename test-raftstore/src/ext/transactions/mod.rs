@@ -19,22 +19,22 @@
 //! | `finish.rs` | the last questions and checks |
 
 mod changes;
-pub(super) mod desk;
+pub(crate) mod desk;
 mod events;
 mod finish;
 mod future;
 mod locks;
-pub(super) mod own_client;
+pub(crate) mod own_client;
 mod pipelined;
-pub(super) mod port;
-pub(super) mod queries;
+pub(crate) mod port;
+pub(crate) mod queries;
 mod reads;
 mod requests;
-pub(super) mod sharing;
-pub(super) mod subscriber;
+pub(crate) mod sharing;
+pub(crate) mod subscriber;
 pub mod tasks;
 mod transaction;
-pub(super) mod workload;
+pub(crate) mod workload;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -43,6 +43,8 @@ use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
+use proto::metapb::Region;
+use raftstore::region::contains_key;
 use raftstore::split::{bound_for_raw, bound_for_transactional};
 use scheduler::state::TimestampOracle;
 use storage::MemEngine;
@@ -51,15 +53,15 @@ pub use self::desk::{CallCounts, TransactionCounters};
 pub use self::events::TransactionEvent;
 
 use self::desk::{Desk, Reply, Service};
-pub(super) use self::own_client::is_own_raw_key;
+pub(crate) use self::own_client::is_own_raw_key;
 use self::own_client::{Process, World, bulk};
 use self::port::Port;
 use self::subscriber::Subscriber;
 use self::tasks::{Owner, Tasks};
 use self::workload::{Workload, live};
-use super::driver::Simulation;
-use super::world::SimScheduler;
 use crate::rng::SeededRng;
+use crate::sim::driver::Simulation;
+use crate::sim::world::SimScheduler;
 
 /// Bits of a timestamp that count within one millisecond.
 const LOGICAL_BITS: u32 = 18;
@@ -69,9 +71,9 @@ const AUDITOR: u64 = 0;
 /// See the module.
 pub struct Transactions {
     rng: SeededRng,
-    pub(super) tasks: Tasks,
-    pub(super) desk: Rc<Desk>,
-    pub(super) workload: Rc<Workload>,
+    pub(crate) tasks: Tasks,
+    pub(crate) desk: Rc<Desk>,
+    pub(crate) workload: Rc<Workload>,
     scheduler: Arc<SimScheduler>,
     oracle: TimestampOracle<MemEngine>,
     /// The disk of the scheduler, as far as timestamps are concerned.
@@ -84,7 +86,7 @@ pub struct Transactions {
     /// Region boundaries among the keys of programs that a test has added.
     extra_split_keys: Vec<Bytes>,
     /// Whether processes pause, requests are late and timestamps jump during the faults.
-    pub(super) has_delays: bool,
+    pub(crate) has_delays: bool,
 }
 
 impl Transactions {
@@ -126,8 +128,8 @@ impl Transactions {
     }
 
     /// No clients, for a run whose extensions start their own.
-    pub(super) fn for_extensions(seed: u64, scheduler: &Arc<SimScheduler>, clock: &Arc<AtomicU64>) -> Self {
-        Self { desk: Rc::new(Desk::for_extensions()), ..Self::new(seed, false, scheduler, clock) }
+    pub(crate) fn for_combined(seed: u64, scheduler: &Arc<SimScheduler>, clock: &Arc<AtomicU64>) -> Self {
+        Self { desk: Rc::new(Desk::for_combined()), ..Self::new(seed, false, scheduler, clock) }
     }
 
     /// Some runs also have a raw client, up to two garbage collectors, an operator who flashes back and destroys keys, and
@@ -159,7 +161,7 @@ impl Transactions {
     }
 
     /// Region boundaries between the keys that the own client's random programs use, and at the empty key.
-    pub(super) fn split_keys(&self) -> Vec<Bytes> {
+    pub(crate) fn split_keys(&self) -> Vec<Bytes> {
         let keys = std::iter::once(&[][..]).chain(self.workload.free_keys().iter().map(|key| &key[..]));
         let transactional = keys.map(bound_for_transactional);
         let raw = own_client::own_raw_keys().filter_map(|key| bound_for_raw(&key)).step_by(2);
@@ -169,7 +171,7 @@ impl Transactions {
         all
     }
 
-    pub(super) fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
+    pub(crate) fn process(&self, client: u64, death_permille: u32, seed: u64, clock: &Arc<AtomicU64>) -> Process {
         let rng = SeededRng::stream(seed, &format!("own client {client}"));
         Process::new(client, rng, (&self.desk, &self.scheduler, clock), death_permille)
     }
@@ -189,7 +191,7 @@ impl Transactions {
     }
 
     /// A timestamp for somebody who asks now. Now and then the scheduler has just been started again, and is ahead of its clock.
-    pub(super) fn next_timestamp(&mut self, now_ms: u64, may_restart: bool) -> u64 {
+    pub(crate) fn next_timestamp(&mut self, now_ms: u64, may_restart: bool) -> u64 {
         if may_restart && self.rng.chance(1) {
             self.oracle = load_oracle(&self.oracle_disk);
         }
@@ -198,22 +200,31 @@ impl Transactions {
     }
 
     /// Timestamps continue from the window on a rebuilt scheduler's disk.
-    pub(super) fn restart_oracle(&mut self, disk: MemEngine) {
+    pub(crate) fn restart_oracle(&mut self, disk: MemEngine) {
         (self.oracle, self.oracle_disk) = (load_oracle(&disk), disk);
     }
 
-    pub(super) fn port(&self, client: u64, death_permille: u32, seed: u64) -> Port {
+    pub(crate) fn port(&self, client: u64, death_permille: u32, seed: u64) -> Port {
         let rng = SeededRng::stream(seed, &format!("transactions of {client}"));
         Port::new(client, rng, self.desk.clone(), self.scheduler.clone(), death_permille)
     }
 }
 
 impl Simulation {
+    /// In a run with transactions, half of the administrator's splits are among their keys.
+    pub(crate) fn draw_transactional_split_keys(&mut self, region: &Region) -> Option<Vec<Bytes>> {
+        (self.settings.ext.transactions && self.rng.chance(500)).then(|| {
+            let mut keys = self.ext.transactions.split_keys();
+            keys.retain(|key| *key > region.start_key && contains_key(region, key) && self.rng.chance(500));
+            keys
+        })
+    }
+
     /// Adds a bulk reader and a bulk loader to a run with transactions. No campaign has them by default, so that its
     /// seeds keep their traces.
     pub fn with_bulk_transfers(mut self) -> Self {
-        let transactions = &mut self.transactions;
-        let [reader, loader] = bulk::CLIENTS.map(|client| transactions.process(client, 0, self.seed, &self.truth));
+        let transactions = &mut self.ext.transactions;
+        let [reader, loader] = bulk::CLIENTS.map(|client| transactions.process(client, 0, self.seed, &self.true_time));
         let [reading, loading] = bulk::CLIENTS.map(Owner::Client);
         transactions.tasks.spawn(reading, bulk::copy(reader, transactions.workload.clone()));
         transactions.tasks.spawn(loading, bulk::load(loader));

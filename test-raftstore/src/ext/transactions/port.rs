@@ -16,10 +16,10 @@ use raftstore::region::contains_key;
 use storage::mvcc::Key;
 use storage::txn::{Answer, Command};
 
-use super::super::region_cache::RegionCache;
-use super::super::world::SimScheduler;
 use super::desk::{Desk, Letter, Wish};
 use crate::rng::SeededRng;
+use crate::sim::client::region_cache::RegionCache;
+use crate::sim::world::SimScheduler;
 use crate::snapshot_isolation::History;
 
 /// Why a client does not go on with its transaction.

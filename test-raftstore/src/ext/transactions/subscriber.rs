@@ -142,19 +142,19 @@ impl Subscriber {
 }
 
 /// A feed with its streams to the stores.
-pub(in crate::sim) struct Connection {
-    pub(in crate::sim) feed: Feed,
+pub(crate) struct Connection {
+    pub(crate) feed: Feed,
     streams: BTreeMap<u64, Fetch>,
 }
 
 impl Connection {
-    pub(in crate::sim) fn new(feed: Feed) -> Self {
+    pub(crate) fn new(feed: Feed) -> Self {
         Self { feed, streams: BTreeMap::new() }
     }
 
     /// Subscribes to the parts that wait, and fetches from every store once. An error ends the feed.
     /// New streams get the ids after `last_stream`.
-    pub(in crate::sim) async fn poll(&mut self, sender: &Sender<World>, last_stream: &mut u64) -> Result<(), Error> {
+    pub(crate) async fn poll(&mut self, sender: &Sender<World>, last_stream: &mut u64) -> Result<(), Error> {
         for start in self.feed.waiting().cloned().collect::<Vec<_>>() {
             let Some(region) = sender.locate_part(&start).await? else { continue };
             let Ok((store, request)) = sender.subscribe_part(&mut self.feed, &start, region) else { continue };
@@ -186,7 +186,7 @@ impl Connection {
     }
 
     /// Resolves the locks of old transactions, whose clients may be gone.
-    pub(in crate::sim) async fn resolve_old_locks(&self, sender: &Sender<World>) {
+    pub(crate) async fn resolve_old_locks(&self, sender: &Sender<World>) {
         let Ok(now) = sender.cluster().timestamp().await else { return };
         sender.resolve_abandoned(self.feed.locks_before(now.saturating_sub(compose(LONG_OPEN, 0))), now).await;
     }

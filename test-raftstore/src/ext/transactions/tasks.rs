@@ -90,7 +90,7 @@ impl Tasks {
     }
 
     /// The processes of all clients are gone.
-    pub(in crate::sim) fn abandon_clients(&mut self) {
+    pub(crate) fn abandon_clients(&mut self) {
         self.tasks.retain(|_, task| !matches!(task.owner, Owner::Client(_)));
     }
 

@@ -1,22 +1,24 @@
-//! S-ANSWER: who is told that a write is done finds it in the engine of the store that says so. Checked at the moment of the answer, which may be in the
-//! middle of a step: the client may read at once, under a lease, on another thread than the one that has answered.
+//! S-ANSWER: an acknowledged write is in the KV engine of the store that acknowledged it.
+//!
+//! This is checked inside the callback, because the client may read at once, under a lease, on another thread.
 
 use bytes::Bytes;
 use raftstore::Write;
 use storage::{CasOutcome, Cf, Modify, Reader};
 
-use super::disk::SimDisk;
 use crate::show::Show;
+use crate::sim::disk::SimDisk;
 
-/// What a key held when a write to it came in. Nobody writes the same value twice, so it cannot be there again when the write is done.
-pub struct Witness {
+/// What a key held when a write to it came in. Nobody writes the same value twice, so it cannot be there again when the
+/// write is done.
+pub struct PriorValue {
     kv: SimDisk,
     key: Bytes,
     before: Bytes,
     after: Option<Bytes>,
 }
 
-impl Witness {
+impl PriorValue {
     /// `None` if the key holds nothing, which may come again.
     pub fn new(write: &Write, kv: &SimDisk) -> Option<Self> {
         let (key, after) = match write {
@@ -63,15 +65,15 @@ mod tests {
         let write =
             |change: &Modify| kv.write([change.clone()].into_iter().collect::<WriteBatch>(), Durability::Buffered);
         let second = Write::Changes(vec![put("second")]);
-        assert!(Witness::new(&second, &kv).is_none(), "nothing is there");
+        assert!(PriorValue::new(&second, &kv).is_none(), "nothing is there");
         write(&put("first")).unwrap();
-        let witness = Witness::new(&second, &kv).unwrap();
-        assert!(witness.check(None).is_err());
+        let prior = PriorValue::new(&second, &kv).unwrap();
+        assert!(prior.check(None).is_err());
         let failed = CasOutcome { succeeded: false, previous: None };
-        assert_eq!(witness.check(Some(&failed)), Ok(()), "nothing was to be written");
+        assert_eq!(prior.check(Some(&failed)), Ok(()), "nothing was to be written");
         write(&put("second")).unwrap();
-        assert_eq!(witness.check(None), Ok(()));
+        assert_eq!(prior.check(None), Ok(()));
         write(&put("third")).unwrap();
-        assert_eq!(witness.check(None), Ok(()), "somebody else has written since");
+        assert_eq!(prior.check(None), Ok(()), "somebody else has written since");
     }
 }

@@ -1,8 +1,8 @@
-//! R-APPLY-SAME for the state itself: replicas that have applied the same entries hold the same data, at every moment and also
-//! right after a crash (S-RESTART-EQ).
+//! R-APPLY-SAME for the state itself: replicas that have applied the same entries hold the same data, at every moment
+//! and also right after a crash (S-RESTART-EQ).
 //!
-//! The data that a store holds is compared with what the first store at the same applied index held. So an entry that was
-//! applied twice, half or not at all shows at once, even where later writes would cover it up.
+//! The data that a store holds is compared with what the first store at the same applied index held. So an entry that
+//! was applied twice, half or not at all shows at once, even where later writes would cover it up.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
@@ -14,7 +14,7 @@ use raftstore::keys;
 use rustc_hash::FxHasher;
 use storage::{Cf, Cursor, Engine, Reader};
 
-use super::disk::SimDisk;
+use crate::sim::disk::SimDisk;
 
 /// A value's head is unique in a run; its padding need not be hashed.
 const HASHED_BYTES: usize = 64;
@@ -34,7 +34,8 @@ pub struct AppliedStates {
 }
 
 impl AppliedStates {
-    /// Compares the data of `region` on `store`, which has all of it, with what others held at the same applied index. Returns that index.
+    /// Compares the data of `region` on `store`, which has all of it, with what others held at the same applied index.
+    /// Returns that index.
     ///
     /// # Errors
     /// Which stores differ, at which index.

@@ -1,9 +1,10 @@
-//! What a store relies on, checked in the middle of a step. Another thread may act on it at once, and the power may fail before the step is over.
+//! Invariants that are checked in the middle of a step, because another thread may act, or the power may fail, before
+//! the step ends.
 //!
-//! | id | rule |
+//! | Id | Invariant |
 //! |---|---|
-//! | R-PROMISE | what a message promises is on the disk when the message is handed to the network: the term, the vote, the entries (Raft, figure 2, persistent state) |
-//! | R-OWN-DISK | what a peer takes for durable is on its disk, and what it takes for applied is written |
+//! | R-PROMISE | the term, vote and entries that a message vouches for are durable when it is sent (Raft, figure 2) |
+//! | R-OWN-DISK | what a peer considers persisted is durable, and what it considers applied is written |
 
 use prost::Message;
 use proto::eraftpb::MessageType;
@@ -14,9 +15,9 @@ use raftstore::region::INITIAL_TERM;
 use raftstore::{Engines, keys};
 use storage::{Cf, Reader};
 
-use super::disk::SimDisk;
-use super::durable::Durable;
 use crate::show::peer_or_none;
+use crate::sim::disk::SimDisk;
+use crate::sim::store::durable::Durable;
 use crate::view::DurableEntry;
 
 /// R-PROMISE, for a message that is about to leave.
@@ -31,7 +32,7 @@ pub fn check_promise(disks: Durable<'_>, message: &RaftMessage) -> Result<(), St
     let is_kept = term <= kept.0 && vote.is_none_or(|vote| vote.0 < kept.0 || vote == kept);
     let acknowledged = inner.msg_type() == MessageType::MsgAppendResponse && !inner.reject && inner.index > 0;
     let is_held = !acknowledged || disks.entry(region, peer, inner.index) != DurableEntry::Missing;
-    if (is_kept && is_held) || disks.is_buried(region, peer) {
+    if (is_kept && is_held) || disks.is_destroyed(region, peer) {
         return Ok(());
     }
     let sent = format!("store {} region {region}: peer {peer} sent {}", disks.store, inner.msg_type().as_str_name());

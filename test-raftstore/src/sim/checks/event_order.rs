@@ -1,6 +1,7 @@
-//! S-STREAM: what a store tells of a region comes in order. The index never goes back; a change begins with the region that the one before it
-//! has left; a leader is deposed before it leads again, in a later term; nothing comes behind the end. `raftstore/src/event.rs` promises it to
-//! everybody who keeps up with regions, and what would break otherwise is built on it.
+//! S-STREAM: a region's events are ordered, as `raftstore::event` guarantees to its subscribers.
+//!
+//! The index never decreases. A change starts from the region that the previous change left. A leader steps down before
+//! it leads again, in a later term. Removal ends the stream.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -53,14 +54,14 @@ impl Stream {
 }
 
 #[derive(Default)]
-struct Told {
+struct Streams {
     streams: BTreeMap<u64, Stream>,
     broken: Option<String>,
 }
 
 /// Listens to a store for as long as it runs.
 #[derive(Default)]
-pub struct StreamCheck(Mutex<Told>);
+pub struct StreamCheck(Mutex<Streams>);
 
 impl StreamCheck {
     /// Whether all was in order so far.

@@ -1,14 +1,15 @@
-//! While a store may read from a region without asking anybody, by true time, whatever the clocks say:
+//! The invariants that hold while a store has a lease, in true time, whatever the clocks show.
 //!
-//! - S-LEASE: nobody leads the region in a later term, and no majority of its voters has an election timeout shorter than the rest of the lease.
-//! - S-AHEAD: no other store shows more of the region. Any of them may be read.
+//! - S-LEASE: the region has no leader of a later term, and no majority of its voters has an election timeout that is
+//!   shorter than the rest of the lease.
+//! - S-AHEAD: no other store has applied more entries, because any replica may serve reads.
 
 use prost::Message;
 use proto::raft_serverpb::RaftApplyState;
 use raftstore::keys;
 use storage::{Cf, Reader};
 
-use super::driver::{Broken, Simulation};
+use crate::sim::driver::{Broken, Simulation};
 use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 
@@ -45,7 +46,7 @@ fn check_ahead(applied: &[(u64, bool, u64)]) -> Result<(), String> {
 
 impl Simulation {
     /// Called when a peer of the region has worked: only that elects a leader or extends a lease.
-    pub(super) fn check_leases(&self, region: u64) -> Result<(), Broken> {
+    pub(crate) fn check_leases(&self, region: u64) -> Result<(), Broken> {
         let leaders = self.view.region(region).filter(|peer| peer.role == PeerRole::Leader);
         let newest = leaders.max_by_key(|peer| peer.term).map(|peer| (peer.key.store, peer.term));
         let running = self.stores.iter().filter_map(|(id, store)| Some((*id, store.running.as_ref()?)));
@@ -69,7 +70,8 @@ impl Simulation {
         check_ahead(&applied.collect::<Vec<_>>()).map_err(broken("S-AHEAD"))
     }
 
-    /// Finds a lease during which the other voters could elect a leader if its holder were cut off now. Few seeds cut it off at that moment.
+    /// Finds a lease during which the other voters could elect a leader if its holder were cut off now. Few seeds cut
+    /// it off at that moment.
     fn check_length(&self, store: u64, region: u64) -> Result<(), String> {
         let running = self.stores.get(&store).and_then(|store| store.running.as_ref());
         let left = running.and_then(|running| running.parts.router.leases().left(region));

@@ -1,9 +1,8 @@
-//! S-META-AGREE: what a store knows of a region says the same in all places: the peer in memory, the map of regions with its index, the
-//! record on disk. S-SNAP-RANGE: what is being restored has a member on this store. Checked on every peer that a poll has changed, and on
-//! every store that has written.
+//! S-META-AGREE: a peer, the store's region map and the `RegionLocalState` agree on the region. S-SNAP-RANGE: a store
+//! restores only snapshots of regions of which it is a member.
 //!
-//! The record may be ahead of the peer: the apply worker writes first and tells afterwards. They are compared when both have applied
-//! the same entries.
+//! The apply worker writes the record before it notifies the peer, so the two are compared only at equal applied
+//! indexes.
 
 use prost::Message;
 use proto::metapb::Region;
@@ -13,9 +12,9 @@ use raftstore::peer::Peer;
 use raftstore::store::StoreMeta;
 use storage::{Cf, Reader};
 
-use super::disk::SimDisk;
-use super::region_check::in_short;
+use super::regions::in_short;
 use crate::show::{Show, peer_or_none};
+use crate::sim::disk::SimDisk;
 
 /// Compares a peer with the map of its store, and with the record of its region on the disk.
 ///

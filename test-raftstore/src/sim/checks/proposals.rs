@@ -1,7 +1,7 @@
-//! R-DROP-TOLD: a proposal is in the log at the place that its proposer was told, or the proposer was told that it is not (Raft, section 8: a
-//! client of which nobody knows what became of its command has to ask again). Checked on every peer that was polled.
+//! R-DROP-TOLD: each pending proposal of a leader is in its log, at the recorded index. A dropped proposal must fail,
+//! so that its client retries (Raft, section 8).
 //!
-//! Who was told nothing at all is found at the end, by S-CB-ONCE: a callback without an answer.
+//! S-CB-ONCE finds the proposals that never get any response.
 
 /// Compares what a leader of `term` waits for with its log.
 ///

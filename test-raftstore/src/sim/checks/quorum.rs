@@ -1,11 +1,11 @@
-//! L-QUORUM: a leader that no quorum speaks to steps down (Raft thesis, 6.2). Its clients would wait for it, and look for nobody else.
+//! L-QUORUM: a leader that hears from no quorum steps down (Raft thesis, 6.2), so that its clients move on.
 //!
-//! A leader looks once an election timeout who has spoken since the last time; so after two of them without a quorum it has noticed. They are counted by
-//! its own clock: a store that is busy for long misses ticks.
+//! A leader checks once per election timeout, so it notices within two. They are counted in its own ticks, because a
+//! busy store misses some.
 
 use std::collections::BTreeMap;
 
-use super::driver::{Broken, Simulation};
+use crate::sim::driver::{Broken, Simulation};
 use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 
@@ -21,14 +21,14 @@ fn moment(peer: &PeerView) -> Moment {
 
 /// Who has spoken to whom, and when.
 #[derive(Debug, Default)]
-pub struct Heard {
+pub struct QuorumCheck {
     /// By region, receiver and sender; in the life of the receiver.
     last: BTreeMap<(u64, u64, u64), Moment>,
     /// The term in which a peer leads, and since when it does so with the same voters.
     reigns: BTreeMap<PeerKey, (u64, Moment)>,
 }
 
-impl Heard {
+impl QuorumCheck {
     /// A message of `from` has reached a peer.
     pub fn note(&mut self, peer: &PeerView, from: u64) {
         self.last.insert((peer.key.region, peer.peer, from), moment(peer));
@@ -68,11 +68,11 @@ impl Heard {
 
 impl Simulation {
     /// Looks at a peer that has worked.
-    pub(super) fn check_quorum(&mut self, key: PeerKey) -> Result<(), Broken> {
+    pub(crate) fn check_quorum(&mut self, key: PeerKey) -> Result<(), Broken> {
         let Some(peer) = self.view.peers.get(&key) else { return Ok(()) };
         let timing = self.stores.get(&key.store).and_then(|store| store.timing);
         let limit = PATIENCE * timing.map_or(self.config.election_ticks, |timing| timing.election_ticks) as u64;
-        self.heard.check(peer, limit).map_err(|details| Broken {
+        self.quorum.check(peer, limit).map_err(|details| Broken {
             kind: FailureKind::Stuck,
             id: "L-QUORUM",
             details: format!("store {} region {}: {details}", key.store, key.region),
@@ -95,15 +95,15 @@ mod tests {
             ..PeerView::default()
         };
         let at = |ticks| PeerView { ticks, ..leader.clone() };
-        let mut heard = Heard::default();
-        assert_eq!(heard.check(&at(100), 50), Ok(()));
-        assert_eq!(heard.check(&at(150), 50), Ok(()), "it has just begun");
-        heard.note(&at(140), 3);
-        assert_eq!(heard.check(&at(190), 50), Ok(()));
-        assert!(heard.check(&at(191), 50).unwrap_err().contains("no majority"));
+        let mut quorum = QuorumCheck::default();
+        assert_eq!(quorum.check(&at(100), 50), Ok(()));
+        assert_eq!(quorum.check(&at(150), 50), Ok(()), "it has just begun");
+        quorum.note(&at(140), 3);
+        assert_eq!(quorum.check(&at(190), 50), Ok(()));
+        assert!(quorum.check(&at(191), 50).unwrap_err().contains("no majority"));
         let others = PeerView { voters_before: Some([vec![1], Vec::new()]), ..at(200) };
-        assert_eq!(heard.check(&others, 50), Ok(()), "others vote from now on");
-        assert_eq!(heard.check(&PeerView { role: PeerRole::Follower, ..at(900) }, 50), Ok(()));
-        assert_eq!(heard.check(&at(901), 50), Ok(()), "it leads again");
+        assert_eq!(quorum.check(&others, 50), Ok(()), "others vote from now on");
+        assert_eq!(quorum.check(&PeerView { role: PeerRole::Follower, ..at(900) }, 50), Ok(()));
+        assert_eq!(quorum.check(&at(901), 50), Ok(()), "it leads again");
     }
 }

@@ -1,7 +1,5 @@
-//! S-READ-REGION: the region that comes with a read is the one in force where the read takes place, that is: the one whose record is in the
-//! same snapshot (TiKV hands out the region of the moment of the snapshot as well). Checked on every read that is answered.
-//!
-//! It cannot change afterwards, for the type says so: nobody can write to what an `Arc` shares.
+//! S-READ-REGION: the region that a read returns equals the `RegionLocalState` in the read's engine snapshot, as in
+//! TiKV. It cannot change later, because it is shared through an `Arc`.
 
 use prost::Message;
 use proto::metapb::Region;

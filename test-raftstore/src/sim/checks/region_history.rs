@@ -1,5 +1,5 @@
-//! What the log makes of a region, worked out a second time beside the stores: the commands of each region's log are followed once, in
-//! order, and every store must come to the same region at the same index.
+//! What the log makes of a region, worked out a second time beside the stores: the commands of each region's log are
+//! followed once, in order, and every store must come to the same region at the same index.
 //!
 //! | id | rule | from |
 //! |---|---|---|
@@ -9,9 +9,9 @@
 //! | S-KEYSPACE | an assignment marks a region exactly if it is empty at that index | `raftstore/src/assignment.rs` |
 //! | S-ONCE | what a client asks for is carried out once: who hears that an attempt was lost may try again, so it must not come later | Raft, section 8 |
 //!
-//! The entries are read from the store that comes to an index first, right after it has applied them: its log cannot have let go of them
-//! yet, and nobody was told of the outcome. So a value that is refused there can be nowhere on that store, for no client
-//! writes a value twice before it is told so.
+//! The entries are read from the store that comes to an index first, right after it has applied them: its log cannot
+//! have let go of them yet, and nobody was told of the outcome. So a value that is refused there can be nowhere on that
+//! store, for no client writes a value twice before it is told so.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,10 +31,11 @@ use raftstore::region::contains_key;
 use raftstore::split::{exact::parts_of, with_unseen_version};
 use storage::{Cf, Reader};
 
-use super::disk::SimDisk;
-use super::region_check::in_short;
-use super::state_check::summarize;
+use super::applied_state::summarize;
+use super::regions::in_short;
 use crate::show::{Show, quoted};
+use crate::sim::disk::SimDisk;
+use crate::sim::hooks::{Ext, Hooks};
 
 /// The course of one region.
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl Course {
                 None => Ok(Writes::Done(command.requests)),
             };
         };
-        let next = region_behind(now, &sent, &admin, entry.term, is_empty);
+        let next = region_after_command(now, &sent, &admin, entry.term, is_empty);
         if let Some(next) = next.filter(|_| merge::allows(self.prepared_at, &admin)) {
             self.prepared_at = admin.prepare_merge.map(|_| entry.index);
             self.regions.insert(entry.index, next);
@@ -221,7 +222,7 @@ fn is_inside(region: &Region, request: &Request) -> bool {
 }
 
 /// The region behind an admin command of this term; `None` if it stays as it is.
-fn region_behind(
+fn region_after_command(
     region: &Region,
     sent: &RegionEpoch,
     admin: &AdminRequest,
@@ -263,7 +264,7 @@ fn value_of(request: &Request) -> Option<(&str, &Bytes, &Bytes)> {
     let put = request.put.as_ref().map(|put| (&put.cf[..], &put.key, &put.value));
     let written = put.or_else(|| request.compare_and_swap.as_ref().map(|swap| (&swap.cf[..], &swap.key, &swap.value)));
     // The own client repeats a write that got no response, so its values are not unique.
-    written.filter(|(_, key, _)| !super::transactions::is_own_raw_key(key))
+    written.filter(|(_, key, _)| !Ext::is_private_key(key))
 }
 
 /// Does a store hold what a request writes?
@@ -327,7 +328,8 @@ mod tests {
         (raft, kv)
     }
 
-    /// What is said of a store that begins with the whole key space, follows a log, and then says that its region is this one.
+    /// What is said of a store that begins with the whole key space, follows a log, and then says that its region is
+    /// this one.
     fn verdict(log: &[RaftCmdRequest], held: &[&'static str], says: &Region) -> &'static str {
         let mut history = RegionHistory::new(true);
         let (raft, kv) = store(log, held);

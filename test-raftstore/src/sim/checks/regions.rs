@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_serverpb::RegionLocalState;
 
-use super::boundary_check::Marks;
+use super::boundaries::Marks;
 use crate::show::{Show, quoted};
 
 /// What was seen of the regions so far.
@@ -42,7 +42,7 @@ impl RegionRecords {
         Ok(())
     }
 
-    /// Checks the boundaries and marks of one store's regions (`boundary_check.rs`).
+    /// Checks the boundaries and marks of one store's regions (`boundaries.rs`).
     ///
     /// # Errors
     /// The rule and what is wrong.

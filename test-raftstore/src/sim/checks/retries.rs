@@ -1,20 +1,19 @@
-//! L-CLIENT: when everything is healed, a client gets each operation done within a bounded number of refusals.
+//! L-CLIENT: after healing, each operation succeeds within a bounded number of region errors.
 //!
-//! What remains to be learned then is who leads and where the regions are, and each refusal teaches some of that. A client that is refused
-//! again and again was taught nothing, or is refused for a reason that it can do nothing about. While nobody leads the region there is nothing
-//! to be learned, even if followers still name a leader that has stepped down, as one does that finds its own demotion in the log that it took
-//! over: how long that may last is the business of L-LEADER.
+//! Each error should correct the client's idea of the leader or of the regions. Errors do not count while the region
+//! has no leader, even if followers still name one that has stepped down. L-LEADER limits that time.
 
 use proto::metapb::Region;
 
-use super::client::Client;
 use crate::show::error_counts;
+use crate::sim::client::Client;
 
 /// Refusals of one operation. Two are seen; the rest is for splits and transfers that come in between.
 const REFUSALS: u32 = 10;
 
-/// Does a refusal with this cause, which names this leader and these regions, say no more than that nobody leads here yet?
-pub fn is_for_want_of_a_leader(cause: &str, leader: Option<u64>, regions: &[Region]) -> bool {
+/// Does a refusal with this cause, which names this leader and these regions, say no more than that nobody leads here
+/// yet?
+pub fn means_no_leader(cause: &str, leader: Option<u64>, regions: &[Region]) -> bool {
     let silent = ["not leader", "region not found", "read index not ready", "connection refused"];
     leader.is_none() && regions.is_empty() && silent.contains(&cause)
 }
@@ -36,10 +35,10 @@ pub fn check_refusals(client: &Client) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::client::Current;
     use super::*;
     use crate::history::Operation;
     use crate::rng::SeededRng;
+    use crate::sim::client::Current;
 
     #[test]
     fn a_client_that_is_refused_again_and_again_is_noticed() {
@@ -57,9 +56,9 @@ mod tests {
 
     #[test]
     fn to_be_told_that_nobody_leads_does_not_count() {
-        assert!(is_for_want_of_a_leader("not leader", None, &[]));
-        assert!(!is_for_want_of_a_leader("not leader", Some(2), &[]), "that one is to be asked");
-        assert!(!is_for_want_of_a_leader("epoch not match", None, &[Region::default()]));
-        assert!(!is_for_want_of_a_leader("key not in region", None, &[]));
+        assert!(means_no_leader("not leader", None, &[]));
+        assert!(!means_no_leader("not leader", Some(2), &[]), "that one is to be asked");
+        assert!(!means_no_leader("epoch not match", None, &[Region::default()]));
+        assert!(!means_no_leader("key not in region", None, &[]));
     }
 }

@@ -5,8 +5,8 @@
 //! | S-SIZE | a region is no larger than the upper bound that its peer has for it: what the last walk found, and all that was put since |
 //! | L-SPLIT | after healing, no region stays larger than the limits allow, unless there is no place to cut it |
 //!
-//! Both say what `raftstore/src/split/size.rs` promises. The estimate beside the bound promises nothing: a put may overwrite, and a delete may
-//! hit nothing.
+//! Both say what `raftstore/src/split/size.rs` promises. The estimate beside the bound promises nothing: a put may
+//! overwrite, and a delete may hit nothing.
 
 use proto::metapb::Region;
 use raftstore::split::{CutPolicy, SplitLimits, check_region, check_region_exactly};
@@ -30,8 +30,8 @@ pub fn check_bound(bound: (u64, u64), size: (u64, u64)) -> Result<(), String> {
     }
 }
 
-/// Should a region of this size have been split, and can it be? A walk that finds a region within its limits is not repeated before a
-/// sixteenth of what a part holds has been written; so much may a region be over them.
+/// Should a region of this size have been split, and can it be? A walk that finds a region within its limits is not
+/// repeated before a sixteenth of what a part holds has been written; so much may a region be over them.
 pub fn is_too_large(
     reader: &impl Reader,
     region: &Region,

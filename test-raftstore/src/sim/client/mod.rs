@@ -1,7 +1,11 @@
 //! A client: what it asks next, whom, and what it makes of an answer.
 //!
-//! A client has one operation at a time. It repeats an attempt only after an answer that rules out any effect; once an attempt is
-//! in doubt (no answer, a broken connection), a write ends as unknown and is never repeated.
+//! A client has one operation at a time. It repeats an attempt only after an answer that rules out any effect; once an
+//! attempt is in doubt (no answer, a broken connection), a write ends as unknown and is never repeated.
+
+pub(crate) mod reads;
+pub(crate) mod region_cache;
+pub(crate) mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,12 +15,13 @@ use raftstore::{Refusal, RegionSnapshot, Write};
 use storage::raw::value;
 use storage::{CasOutcome, Cf, CompareAndSwap, Modify, Reader};
 
+use self::region_cache::RegionCache;
 use super::disk::pairs;
-use super::region_cache::RegionCache;
 use super::world::SimScheduler;
 use crate::cluster::work::Work;
 use crate::history::{Answer, History, Operation, OperationId};
 use crate::rng::SeededRng;
+use crate::sim::hooks::{Ext, Hooks};
 
 /// The keys that clients share.
 #[derive(Clone, Debug)]
@@ -63,7 +68,7 @@ pub struct Current {
     pub call: u64,
     /// The region that it went to.
     pub region: u64,
-    /// How many attempts were refused although somebody leads the region (see `client_check.rs`).
+    /// How many attempts were refused although somebody leads the region (see `checks/retries.rs`).
     pub refusals: u32,
     /// An attempt may have had an effect that the client does not know of.
     pub in_doubt: bool,
@@ -299,7 +304,7 @@ pub fn read_from(operation: &Operation, reader: &impl Reader) -> Answer {
             let upper = (!end.is_empty()).then_some(end.as_ref());
             let cursor = reader.cursor(Cf::Raw, Some(start), upper).expect("invariant: reading memory does not fail");
             let found = pairs(cursor).into_iter().filter_map(|(key, stored)| Some((key, plain(stored)?)));
-            let found = found.filter(|(key, _)| !super::transactions::is_own_raw_key(key));
+            let found = found.filter(|(key, _)| !Ext::is_private_key(key));
             Answer::Pairs(found.take(*limit).collect())
         }
         other => {

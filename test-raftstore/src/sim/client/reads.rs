@@ -1,5 +1,5 @@
-//! Reads of clients under a lease, on the thread that took the request in. It may be held up between its steps, for longer than the lease lasts. Some
-//! come in one message, and share a snapshot.
+//! Reads of clients under a lease, on the thread that took the request in. It may be held up between its steps, for
+//! longer than the lease lasts. Some come in one message, and share a snapshot.
 //!
 //! Some clients ask any member, and take its answer (`raftstore/src/peer/replica_read.rs`).
 
@@ -10,13 +10,13 @@ use proto::metapb::Region;
 use raftstore::lease::{LocalRead, View};
 use raftstore::{ReadCommand, RequestHeader};
 
-use super::StoreSnapshot;
-use super::disk::SimDisk;
-use super::driver::{Broken, Simulation};
-use super::event::Event;
-use super::finish::Stage;
-use super::world::CallId;
 use crate::rng::SeededRng;
+use crate::sim::StoreSnapshot;
+use crate::sim::disk::SimDisk;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::event::Event;
+use crate::sim::finish::RunPhase;
+use crate::sim::world::CallId;
 
 /// What became of reads that found a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,17 +36,17 @@ impl LeaseCounters {
 }
 
 /// See the module.
-pub(super) struct LocalReads {
-    pub(super) counters: LeaseCounters,
+pub(crate) struct LocalReads {
+    pub(crate) counters: LeaseCounters,
     /// Reads whose message nobody has worked on yet, by store and its incarnation.
-    messages: BTreeMap<(u64, u64), Vec<Asked>>,
+    messages: BTreeMap<(u64, u64), Vec<ArrivedRead>>,
     /// Threads that are held up.
-    pub(super) held_up: usize,
+    pub(crate) held_up: usize,
     rng: SeededRng,
 }
 
 impl LocalReads {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let rng = SeededRng::stream(seed, "local reads");
         Self { counters: LeaseCounters::default(), messages: BTreeMap::new(), held_up: 0, rng }
     }
@@ -62,7 +62,7 @@ impl LocalReads {
 }
 
 /// A read that has come to a store.
-pub(super) struct Asked {
+pub(crate) struct ArrivedRead {
     call: CallId,
     store: u64,
     incarnation: u64,
@@ -72,30 +72,30 @@ pub(super) struct Asked {
 }
 
 /// What a thread with reads does next.
-pub(super) enum ReadStep {
+pub(crate) enum ReadStep {
     /// It works on a message with several of them, from one client.
     Message { store: u64, incarnation: u64 },
     /// One of these gets its turn, when others have had theirs.
-    Turn(Asked, Arc<View<SimDisk>>),
+    Turn(ArrivedRead, Arc<View<SimDisk>>),
     /// One has its snapshot, and looks at the clock.
-    Finish(Asked, LocalRead<StoreSnapshot>),
+    Finish(ArrivedRead, LocalRead<StoreSnapshot>),
 }
 
 impl Simulation {
     /// The store that a read goes to if its client does not look for the leader.
-    pub(super) fn draw_replica(&mut self, region: &Region) -> Option<u64> {
+    pub(crate) fn draw_replica(&mut self, region: &Region) -> Option<u64> {
         let rng = &mut self.local_reads.rng;
-        let is_wanted = self.stage == Stage::Faults && rng.chance(300);
+        let is_wanted = self.phase == RunPhase::Faults && rng.chance(300);
         rng.pick(&region.peers).filter(|_| is_wanted).map(|peer| peer.store_id)
     }
 
     /// A client's read has reached a store: alone, or in a message with others.
-    pub(super) fn begin_read(&mut self, call: CallId, store: u64, header: RequestHeader) {
+    pub(crate) fn begin_read(&mut self, call: CallId, store: u64, header: RequestHeader) {
         let Some(sim_store) = self.stores.get(&store) else { return };
         let incarnation = sim_store.incarnation;
-        let takes_any = self.stage == Stage::Faults && self.local_reads.rng.chance(700);
-        let asked = Asked { call, store, incarnation, header, takes_any };
-        if self.stage == Stage::Faults && self.local_reads.rng.chance(500) {
+        let takes_any = self.phase == RunPhase::Faults && self.local_reads.rng.chance(700);
+        let asked = ArrivedRead { call, store, incarnation, header, takes_any };
+        if self.phase == RunPhase::Faults && self.local_reads.rng.chance(500) {
             let message = self.local_reads.messages.entry((store, incarnation)).or_default();
             message.push(asked);
             if message.len() == 1 {
@@ -113,7 +113,7 @@ impl Simulation {
     }
 
     /// A thread goes on.
-    pub(super) fn on_read_step(&mut self, step: ReadStep) -> Result<(), Broken> {
+    pub(crate) fn on_read_step(&mut self, step: ReadStep) -> Result<(), Broken> {
         self.local_reads.held_up -= 1;
         let (store, incarnation) = match &step {
             ReadStep::Message { store, incarnation } => (*store, *incarnation),
@@ -147,10 +147,10 @@ impl Simulation {
     }
 
     fn draw_pause(&mut self) -> Option<u64> {
-        self.local_reads.draw_pause().filter(|_| self.stage == Stage::Faults)
+        self.local_reads.draw_pause().filter(|_| self.phase == RunPhase::Faults)
     }
 
-    fn take_snapshot(&mut self, asked: Asked, view: Option<&View<SimDisk>>) {
+    fn take_snapshot(&mut self, asked: ArrivedRead, view: Option<&View<SimDisk>>) {
         let Some(running) = self.running(asked.store, asked.incarnation) else { return };
         let leases = running.parts.router.leases();
         let read = match view {
@@ -164,7 +164,7 @@ impl Simulation {
         }
     }
 
-    fn finish_read(&mut self, asked: Asked, read: LocalRead<StoreSnapshot>) {
+    fn finish_read(&mut self, asked: ArrivedRead, read: LocalRead<StoreSnapshot>) {
         let Some(running) = self.running(asked.store, asked.incarnation) else { return };
         match running.parts.router.leases().finish(read) {
             Some(view) => {
@@ -178,7 +178,7 @@ impl Simulation {
         }
     }
 
-    fn read_after_a_round(&mut self, Asked { call, store, incarnation, header, takes_any }: Asked) {
+    fn read_after_a_round(&mut self, ArrivedRead { call, store, incarnation, header, takes_any }: ArrivedRead) {
         let callback = self.answers.on_read(call);
         let Some(running) = self.running(store, incarnation) else { return };
         let (router, command) = (&running.parts.router, ReadCommand { header, callback });

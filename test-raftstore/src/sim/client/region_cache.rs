@@ -7,8 +7,8 @@ use bytes::Bytes;
 use proto::metapb::Region;
 use raftstore::region::contains_key;
 
-use super::world::SimScheduler;
 use crate::rng::SeededRng;
+use crate::sim::world::SimScheduler;
 
 /// See the module.
 #[derive(Default)]

@@ -3,18 +3,19 @@
 use proto::metapb::{Peer, Region};
 use raftstore::{RequestHeader, WriteCommand};
 
-use super::answer_check::Witness;
-use super::client::{Current, Reply, covers, read, read_from, write_request, written};
-use super::client_check::{check_refusals, is_for_want_of_a_leader};
-use super::driver::{Broken, Simulation};
-use super::event::Event;
-use super::external::External;
-use super::finish::Stage;
-use super::options::{HarnessLie, NOMINAL_TICK};
-use super::partitions::Node;
-use super::read_check::check_read;
-use super::world::{CallId, StoreAnswer};
+use super::{Current, Reply, covers, read, read_from, write_request, written};
 use crate::history::{Answer, OperationId, Outcome};
+use crate::sim::checks::acknowledgement::PriorValue;
+use crate::sim::checks::reads::check_read;
+use crate::sim::checks::retries::{check_refusals, means_no_leader};
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::event::Event;
+use crate::sim::external::External;
+use crate::sim::finish::RunPhase;
+use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::settings::{InjectedBug, NOMINAL_TICK};
+use crate::sim::world::Node;
+use crate::sim::world::{CallId, StoreAnswer};
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
@@ -23,10 +24,10 @@ const OPERATION_TIMEOUT: u64 = 1_000_000;
 
 impl Simulation {
     /// A client starts its next operation.
-    pub(super) fn on_client_next(&mut self, id: u64) -> Result<(), Broken> {
-        let drawing = self.stage.clients_draw();
+    pub(crate) fn on_client_next(&mut self, id: u64) -> Result<(), Broken> {
+        let drawing = self.phase.clients_draw();
         let Some(client) = self.clients.get_mut(&id) else { return Ok(()) };
-        let idle = self.options.scripted && client.work.is_none();
+        let idle = self.settings.scripted && client.work.is_none();
         if client.current.is_some() || idle || (client.script.is_none() && !drawing) {
             return Ok(());
         }
@@ -50,7 +51,7 @@ impl Simulation {
     }
 
     /// A client makes an attempt.
-    pub(super) fn on_client_call(&mut self, id: u64, operation: OperationId) -> Result<(), Broken> {
+    pub(crate) fn on_client_call(&mut self, id: u64, operation: OperationId) -> Result<(), Broken> {
         let Some(client) = self.clients.get_mut(&id) else { return Ok(()) };
         let Some(current) = client.current.clone().filter(|current| current.id == operation) else { return Ok(()) };
         let Some(region) = client.region_of_operation(&current.operation, &self.scheduler) else {
@@ -74,7 +75,7 @@ impl Simulation {
         let replica = if current.operation.is_read_only() { self.draw_replica(&region) } else { None };
         let store = replica.unwrap_or(leader);
         self.note("call", store, region.id, vec![("client", id.into()), ("call", call.call.into())]);
-        if !self.client_loses() && !self.is_cut(Node::Clients, Node::Store(store)) {
+        if !self.client_loses() && !Ext::is_cut(self, Node::Clients, Node::Store(store)) {
             let delay = self.rng.within(50..=1_000);
             self.push_in(delay, Event::Arrive { call, store, region: Box::new(region) });
         }
@@ -82,11 +83,11 @@ impl Simulation {
     }
 
     fn client_loses(&mut self) -> bool {
-        self.stage == Stage::Faults && self.rng.chance(self.client_loss_permille)
+        self.phase == RunPhase::Faults && self.rng.chance(self.client_loss_permille)
     }
 
     /// A call reaches its store.
-    pub(super) fn on_arrive(&mut self, call: CallId, store: u64, region: &Region) -> Result<(), Broken> {
+    pub(crate) fn on_arrive(&mut self, call: CallId, store: u64, region: &Region) -> Result<(), Broken> {
         let Some(current) = self.clients.get(&call.client).and_then(|client| client.current.clone()) else {
             return Ok(());
         };
@@ -110,16 +111,16 @@ impl Simulation {
         match write_request(&current.operation) {
             Some(write) => {
                 // In a test of its own, clients may write the same value twice.
-                let witness = Witness::new(&write, &data).filter(|_| !self.options.scripted);
-                let callback = self.answers.on_write(call, witness);
+                let prior = PriorValue::new(&write, &data).filter(|_| !self.settings.scripted);
+                let callback = self.answers.on_write(call, prior);
                 router.write(WriteCommand { header, write, callback });
-                if self.options.harness_lie == Some(HarnessLie::AcknowledgeEarly)
+                if self.settings.injected_bug == Some(InjectedBug::AcknowledgeEarly)
                     && !matches!(current.operation, crate::history::Operation::CompareAndSwap { .. })
                 {
                     self.send_reply(call, store, Reply::Done(Answer::Done))?;
                 }
             }
-            None if self.options.harness_lie == Some(HarnessLie::ReadLocally) => {
+            None if self.settings.injected_bug == Some(InjectedBug::ReadLocally) => {
                 self.outstanding.remove(&call);
                 let answer = read_from(&current.operation, data.engine());
                 self.send_reply(call, store, Reply::Done(answer))?;
@@ -130,7 +131,7 @@ impl Simulation {
     }
 
     /// Sends the answers that stores gave during a step back to their clients.
-    pub(super) fn pick_up_answers(&mut self) -> Result<(), Broken> {
+    pub(crate) fn pick_up_answers(&mut self) -> Result<(), Broken> {
         for (call, answer) in self.answers.take() {
             let Some((store, incarnation)) = self.outstanding.remove(&call) else { continue };
             let running = self.stores.get(&store).filter(|sim_store| sim_store.incarnation == incarnation);
@@ -156,7 +157,7 @@ impl Simulation {
     }
 
     /// Turns a store's answer into a reply and sends it.
-    pub(super) fn reply(&mut self, call: CallId, store: u64, answer: StoreAnswer) {
+    pub(crate) fn reply(&mut self, call: CallId, store: u64, answer: StoreAnswer) {
         let current = self.clients.get(&call.client).and_then(|client| client.current.as_ref());
         let Some(current) = current.filter(|current| current.call == call.call) else { return };
         let reply = match answer {
@@ -170,7 +171,7 @@ impl Simulation {
     }
 
     fn send_reply(&mut self, call: CallId, store: u64, reply: Reply) -> Result<(), Broken> {
-        if !self.client_loses() && !self.is_cut(Node::Store(store), Node::Clients) {
+        if !self.client_loses() && !Ext::is_cut(self, Node::Store(store), Node::Clients) {
             let delay = self.rng.within(50..=1_000);
             self.push_in(delay, Event::Reply { call, store, reply });
         }
@@ -178,7 +179,7 @@ impl Simulation {
     }
 
     /// A reply reaches its client.
-    pub(super) fn on_reply(&mut self, call: CallId, store: u64, reply: Reply) -> Result<(), Broken> {
+    pub(crate) fn on_reply(&mut self, call: CallId, store: u64, reply: Reply) -> Result<(), Broken> {
         let Some(client) = self.clients.get_mut(&call.client) else { return Ok(()) };
         let Some(current) = client.current.as_mut().filter(|current| current.call == call.call) else { return Ok(()) };
         let operation = current.id;
@@ -192,14 +193,14 @@ impl Simulation {
         match reply {
             Reply::Done(answer) => self.complete(call.client, operation, Outcome::Ok(answer)),
             Reply::Retry { cause, leader, regions } => {
-                let counts = is_led && !is_for_want_of_a_leader(cause, leader, &regions);
+                let counts = is_led && !means_no_leader(cause, leader, &regions);
                 if let Some(current) = &mut client.current {
                     current.in_doubt = false;
                     current.refusals += u32::from(counts);
                     // Answers to this call come too late from now on.
                     current.call = 0;
                 }
-                if self.stage == Stage::Reading {
+                if self.phase == RunPhase::Reading {
                     check_refusals(client).map_err(|details| Broken {
                         kind: FailureKind::Stuck,
                         id: "L-CLIENT",
@@ -226,7 +227,7 @@ impl Simulation {
     }
 
     /// A client has waited long enough.
-    pub(super) fn on_deadline(&mut self, id: u64, operation: OperationId) -> Result<(), Broken> {
+    pub(crate) fn on_deadline(&mut self, id: u64, operation: OperationId) -> Result<(), Broken> {
         let Some(client) = self.clients.get_mut(&id) else { return Ok(()) };
         let Some(current) = client.current.as_ref().filter(|current| current.id == operation) else { return Ok(()) };
         *client.causes.entry("timed out").or_default() += 1;
@@ -268,6 +269,6 @@ impl Simulation {
     }
 }
 
-pub(super) fn header(region: &Region, peer: Peer) -> RequestHeader {
+pub(crate) fn header(region: &Region, peer: Peer) -> RequestHeader {
     RequestHeader { region_id: region.id, epoch: region.region_epoch.unwrap_or_default(), peer, ..Default::default() }
 }

@@ -1,6 +1,8 @@
-//! The simulator in the hands of a person, who does one thing at a time and looks at what comes of it: the playground is made of this.
+//! Lets a person drive the simulator one action at a time, for the playground.
 //!
-//! Nothing breaks by itself. Messages take their time, so that they can be seen on their way, and clocks show the true time.
+//! There are no random faults. Messages are slow enough to be seen in flight, and clocks do not drift.
+
+mod picture;
 
 use std::sync::Arc;
 
@@ -11,9 +13,9 @@ use scheduler::state::OperatorKind;
 
 use super::client::Client;
 use super::driver::{Broken, Simulation};
-use super::finish::Stage;
-use super::options::{HarnessLie, Options};
-use super::store_clock::StoreClock;
+use super::finish::RunPhase;
+use super::settings::{InjectedBug, Settings};
+use super::store::clock::StoreClock;
 use crate::cluster::Setup;
 use crate::cluster::driver::{Driver, Pending, Step, header};
 use crate::cluster::look::end_of_data;
@@ -26,7 +28,7 @@ use crate::trace::TraceEvent;
 use crate::view::PeerRole;
 
 /// How long messages travel.
-pub(super) const ROAD: LinkQuality = LinkQuality { min_delay: 8_000, max_delay: 14_000, ..LinkQuality::CLEAN };
+pub(crate) const SLOW_LINKS: LinkQuality = LinkQuality { min_delay: 8_000, max_delay: 14_000, ..LinkQuality::CLEAN };
 /// Clients of the person are counted from here.
 const FIRST_CLIENT: u64 = 1;
 /// The longest time in which a person waits for news, in microseconds.
@@ -44,7 +46,7 @@ impl Simulation {
     pub fn by_hand(seed: u64, stores: u64) -> Self {
         let mut setup = Setup::new(stores).config(seed);
         setup.0.hibernate_ticks = 0;
-        let options = Options {
+        let settings = Settings {
             name: "playground".to_owned(),
             stores: Some(stores),
             replicas: Some(stores.min(3) as usize),
@@ -52,14 +54,14 @@ impl Simulation {
             faults: Some(FaultMix::NONE),
             config: Some(setup),
             scripted: true,
-            ..Options::campaign()
+            ..Settings::campaign()
         };
-        let mut simulation = Self::new(seed, options);
-        simulation.network.set_quality(ROAD);
+        let mut simulation = Self::with_settings(seed, settings);
+        simulation.network.set_quality(SLOW_LINKS);
         // Clients ask leaders, and their calls arrive.
-        simulation.stage = Stage::Probing;
+        simulation.phase = RunPhase::Probing;
         for store in simulation.stores.values_mut() {
-            store.clock = Some(Arc::new(StoreClock::exact(simulation.truth.clone())));
+            store.clock = Some(Arc::new(StoreClock::exact(simulation.true_time.clone())));
         }
         simulation
     }
@@ -136,14 +138,15 @@ impl Simulation {
         }
     }
 
-    /// Whether an event can be seen: it is about the data of users, or about a whole store. Stores also tell each other that they live.
-    pub(super) fn is_shown(&self, event: &TraceEvent) -> bool {
+    /// Whether an event can be seen: it is about the data of users, or about a whole store. Stores also tell each other
+    /// that they live.
+    pub(crate) fn is_shown(&self, event: &TraceEvent) -> bool {
         let is_sign_of_life = event.region == 0 && ["send", "deliver", "drop"].contains(&event.kind);
         SHOWN.contains(&event.kind) && !is_sign_of_life && self.is_shown_region(event.region)
     }
 
     /// Behind the data of users is a region that stays empty.
-    pub(super) fn is_shown_region(&self, region: u64) -> bool {
+    pub(crate) fn is_shown_region(&self, region: u64) -> bool {
         self.scheduler.find(&end_of_data()).is_none_or(|(last, _)| last.id != region)
     }
 
@@ -183,9 +186,9 @@ impl Simulation {
     }
 
     /// Puts a bug into the cluster.
-    pub fn put_bug(&mut self, bug: HarnessLie) {
+    pub fn put_bug(&mut self, bug: InjectedBug) {
         self.note_from_outside(format!("injected bug: {bug}"));
-        self.options.harness_lie = Some(bug);
+        self.settings.injected_bug = Some(bug);
     }
 
     /// Has the scheduler see to another leader of a key's region, or to other members. It does one thing at a time.

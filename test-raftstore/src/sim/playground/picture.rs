@@ -1,4 +1,5 @@
-//! What a person sees of a simulation: stores with their peers and logs, messages on their way, clients, and what has happened.
+//! What a person sees of a simulation: stores with their peers and logs, messages on their way, clients, and what has
+//! happened.
 
 use prost::Message as _;
 use proto::eraftpb::{Entry, Message};
@@ -10,11 +11,12 @@ use storage::hex::hex;
 use storage::raw::value;
 use storage::{Cf, Modify, Reader};
 
-use super::by_hand::ROAD;
-use super::driver::Simulation;
-use super::event::Event;
-use super::store::SimStore;
+use super::SLOW_LINKS;
 use crate::history::text;
+use crate::sim::driver::Simulation;
+use crate::sim::event::Event;
+use crate::sim::store::SimStore;
+use crate::sim::world::messages::index_of;
 use crate::trace::EventId;
 use crate::view::{DurableEntry, PeerKey, PeerRole, PeerView};
 
@@ -141,11 +143,11 @@ impl Simulation {
     fn messages(&self) -> Vec<Value> {
         let now = self.clock.now().as_micros();
         let on_their_way = self.queue.iter().filter_map(|(at, queued)| {
-            let left = ((at.as_micros() - now).saturating_mul(1000) / ROAD.max_delay).min(1000);
+            let left = ((at.as_micros() - now).saturating_mul(1000) / SLOW_LINKS.max_delay).min(1000);
             let (from, to, region, message) = match &queued.event {
                 Event::Deliver { from, to, message } => (*from, *to, message.region_id, message.message.as_ref()?),
                 Event::Transfer { transfer } => {
-                    let (from, to, region) = self.transfers.road(*transfer)?;
+                    let (from, to, region) = self.transfers.route(*transfer)?;
                     let told = json!({ "id": queued.cause, "from": from, "to": to, "region": region, "left": 500, "type": "MsgSnapshot" });
                     return self.is_shown_region(region).then_some((queued.cause, told));
                 }
@@ -167,12 +169,6 @@ impl Simulation {
         });
         told.collect()
     }
-}
-
-/// The index that a message is about. That of a snapshot is in the snapshot.
-pub(super) fn index_of(message: &Message) -> u64 {
-    let metadata = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
-    metadata.map_or(message.index, |metadata| metadata.index)
 }
 
 fn message_picture(id: EventId, (from, to, region): (u64, u64, u64), left: u64, message: &Message) -> Value {

@@ -2,12 +2,12 @@
 
 use raftstore::snapshot::SnapshotDir;
 
-use super::driver::Simulation;
-use super::finish::Stage;
+use crate::sim::driver::Simulation;
+use crate::sim::finish::RunPhase;
 
 /// What happens to a transfer. Pieces count from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mishap {
+pub enum TransferFault {
     /// Nothing.
     Nothing,
     /// The stream says that it ends before this piece.
@@ -17,14 +17,14 @@ pub enum Mishap {
     /// A bit of this piece changes on the way.
     ChangesAt(usize),
     /// The sender's files are damaged on its disk.
-    Rots,
+    FilesCorrupted,
     /// The sender's files are gone.
-    Disappears,
+    FilesDeleted,
     /// The receiver cannot open a file just now.
     NoFile,
 }
 
-impl Mishap {
+impl TransferFault {
     /// For reports.
     pub fn describe(self) -> String {
         match self {
@@ -32,63 +32,65 @@ impl Mishap {
             Self::EndsAt(at) => format!("the stream ended before chunk {at}"),
             Self::BreaksAt(at) => format!("the connection broke before chunk {at}"),
             Self::ChangesAt(at) => format!("chunk {at} was corrupted in transit"),
-            Self::Rots => "the sender's files were corrupted".to_owned(),
-            Self::Disappears => "the sender's files were deleted".to_owned(),
+            Self::FilesCorrupted => "the sender's files were corrupted".to_owned(),
+            Self::FilesDeleted => "the sender's files were deleted".to_owned(),
             Self::NoFile => "the receiver could not open a file".to_owned(),
         }
     }
 
-    /// Is there something wrong with the first `pieces` pieces?
-    pub fn spoils(self, pieces: usize) -> bool {
+    /// Is there something wrong with the first `chunks` pieces?
+    pub fn corrupts(self, chunks: usize) -> bool {
         match self {
-            Self::ChangesAt(at) => at < pieces,
-            Self::Rots | Self::Disappears => pieces > 0,
+            Self::ChangesAt(at) => at < chunks,
+            Self::FilesCorrupted | Self::FilesDeleted => chunks > 0,
             Self::Nothing | Self::EndsAt(_) | Self::BreaksAt(_) | Self::NoFile => false,
         }
     }
 }
 
 impl Simulation {
-    /// Does a snapshot come once more than the network would have it? Messages are doubled seldom, and snapshots are few.
-    pub(super) fn comes_again(&mut self) -> bool {
-        self.stage == Stage::Faults && self.mishaps && self.crash_rng.chance(150)
+    /// Does a snapshot come once more than the network would have it? Messages are doubled seldom, and snapshots are
+    /// few.
+    pub(crate) fn draw_duplicate(&mut self) -> bool {
+        self.phase == RunPhase::Faults && self.has_transfer_faults && self.crash_rng.chance(150)
     }
 
     /// What happens to the next transfer.
-    pub(super) fn draw_mishap(&mut self) -> Mishap {
-        if self.stage != Stage::Faults || !self.mishaps {
-            return Mishap::Nothing;
+    pub(crate) fn draw_transfer_fault(&mut self) -> TransferFault {
+        if self.phase != RunPhase::Faults || !self.has_transfer_faults {
+            return TransferFault::Nothing;
         }
         let at = self.crash_rng.below(4) as usize;
         match self.crash_rng.below(24) {
-            0 => Mishap::EndsAt(at),
-            1 => Mishap::ChangesAt(at),
-            2 => Mishap::Rots,
-            3 => Mishap::Disappears,
-            4 => Mishap::NoFile,
-            5..=9 => Mishap::BreaksAt(at),
-            _ => Mishap::Nothing,
+            0 => TransferFault::EndsAt(at),
+            1 => TransferFault::ChangesAt(at),
+            2 => TransferFault::FilesCorrupted,
+            3 => TransferFault::FilesDeleted,
+            4 => TransferFault::NoFile,
+            5..=9 => TransferFault::BreaksAt(at),
+            _ => TransferFault::Nothing,
         }
     }
 
     /// Damages the files of a snapshot on its sender's disk, or removes them.
-    pub(super) fn spoil_files(&mut self, sender: u64, mishap: Mishap, prefix: &str) {
+    pub(crate) fn corrupt_files(&mut self, sender: u64, fault: TransferFault, prefix: &str) {
         let Some(dir) = self.stores.get(&sender).map(|store| &store.snapshot_dir) else { return };
         let files = dir.list().unwrap_or_default();
         // Each time another byte: what is damaged twice in the same place is whole again.
         let byte = self.snapshots.damaged as usize % 8;
         for file in files.iter().filter(|file| file.starts_with(prefix)) {
-            let spoiled = match mishap {
-                Mishap::Rots => dir.damage(file, byte),
+            let spoiled = match fault {
+                TransferFault::FilesCorrupted => dir.damage(file, byte),
                 _ => dir.remove(file),
             };
             self.snapshots.damaged += u64::from(spoiled.is_ok());
         }
     }
 
-    /// A store that starts may have too many files open, or a disk that fails for a moment. At the next start that is over.
-    pub(super) fn draw_file_error(&mut self, store: u64) {
-        let fails = self.stage == Stage::Faults && self.mishaps && self.crash_rng.chance(100);
+    /// A store that starts may have too many files open, or a disk that fails for a moment. At the next start that is
+    /// over.
+    pub(crate) fn draw_file_error(&mut self, store: u64) {
+        let fails = self.phase == RunPhase::Faults && self.has_transfer_faults && self.crash_rng.chance(100);
         let calls = if fails { self.crash_rng.within(1..=3) } else { 0 };
         if let Some(store) = self.stores.get(&store) {
             store.snapshot_dir.fail_next(calls);

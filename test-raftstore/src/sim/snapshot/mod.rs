@@ -1,4 +1,7 @@
-//! What became of the snapshots of a run, and what must not have become of them.
+//! Snapshots between stores: their transfers, faults and counters.
+
+mod faults;
+pub(crate) mod transfers;
 
 use raftstore::metrics::Metrics;
 
@@ -66,7 +69,7 @@ impl SnapshotCounters {
 
 impl Simulation {
     /// What became of all snapshots so far.
-    pub(super) fn all_snapshots(&self) -> SnapshotCounters {
+    pub(crate) fn all_snapshots(&self) -> SnapshotCounters {
         let mut all = self.snapshots;
         for running in self.stores.values().filter_map(|store| store.running.as_ref()) {
             all.add(&SnapshotCounters::of_store(running.parts.router.metrics()));
@@ -74,9 +77,9 @@ impl Simulation {
         all
     }
 
-    /// SNAP-OWNER: what has arrived whole is whole when it is restored. Nothing here damages the tables of received snapshots, so nobody but the store
-    /// itself can have done it.
-    pub(super) fn check_restored(&self, store: u64) -> Result<(), Broken> {
+    /// SNAP-OWNER: what has arrived whole is whole when it is restored. Nothing here damages the tables of received
+    /// snapshots, so nobody but the store itself can have done it.
+    pub(crate) fn check_restored(&self, store: u64) -> Result<(), Broken> {
         let running = self.stores.get(&store).and_then(|store| store.running.as_ref());
         if running.is_none_or(|running| running.parts.router.metrics().snapshots_damaged.get() == 0) {
             return Ok(());

@@ -1,24 +1,25 @@
 //! Snapshots on their way: a message, and the bytes of its files, piece by piece.
 //!
-//! A transfer takes its time and many steps, and whatever else happens comes in between: other transfers, also of the same snapshot to the same store;
-//! collections; crashes. It may break off at any piece. Then its sender hears of it and may begin another one, while the thread that writes at the
-//! receiver has not noticed yet. Whatever happens, the sender hears how it went.
+//! A transfer takes its time and many steps, and whatever else happens comes in between: other transfers, also of the
+//! same snapshot to the same store; collections; crashes. It may break off at any piece. Then its sender hears of it
+//! and may begin another one, while the thread that writes at the receiver has not noticed yet. Whatever happens, the
+//! sender hears how it went.
 
 use std::collections::BTreeMap;
 
 use proto::raft_serverpb::RaftMessage;
 use raftstore::snapshot::{Garbage, ReceivedSnapshot, SnapshotId, SnapshotSink, SnapshotSource, decode_data};
 
-use super::driver::{Broken, Simulation};
-use super::event::{Event, Queued};
-use super::finish::Stage;
-use super::mishaps::Mishap;
+use super::faults::TransferFault;
 use crate::network::Fate;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::event::{Event, Queued};
+use crate::sim::finish::RunPhase;
 use crate::trace::Field;
 use crate::verdict::FailureKind;
 
 /// Bytes of a piece of a snapshot.
-const PIECE: usize = 256;
+const CHUNK_BYTES: usize = 256;
 
 /// Everything under way.
 #[derive(Default)]
@@ -39,23 +40,23 @@ struct Transfer {
     source: Option<SnapshotSource>,
     /// What writes at the receiver, once the stream has begun, and the receiver's life by then.
     sink: Option<(SnapshotSink, u64)>,
-    mishap: Mishap,
+    fault: TransferFault,
     /// Pieces that have arrived.
-    pieces: usize,
+    chunks: usize,
     /// Bytes that have not.
     missing: u64,
 }
 
 impl Transfers {
     /// Where a snapshot comes from, where it goes, and its region.
-    pub(super) fn road(&self, transfer: u64) -> Option<(u64, u64, u64)> {
+    pub(crate) fn route(&self, transfer: u64) -> Option<(u64, u64, u64)> {
         self.running.get(&transfer).map(|found| (found.from, found.to, found.message.region_id))
     }
 }
 
 impl Simulation {
     /// A store hands a snapshot to the network.
-    pub(super) fn send_snapshot(
+    pub(crate) fn send_snapshot(
         &mut self,
         from: u64,
         message: RaftMessage,
@@ -72,8 +73,9 @@ impl Simulation {
             }
             Fate::Arrives(arrivals) => {
                 let cause = self.trace.record(self.current, "send", from, message.region_id, fields);
-                // A duplicate is a transfer of its own: a sender that did not hear of the first one's end has tried again.
-                let transfers = arrivals.len() + usize::from(self.comes_again());
+                // A duplicate is a transfer of its own: a sender that did not hear of the first one's end has tried
+                // again.
+                let transfers = arrivals.len() + usize::from(self.draw_duplicate());
                 for _ in 0..transfers {
                     let transfer = self.begin_transfer(from, incarnation, message.clone());
                     let at = self.clock.now() + self.rng.within(500..=50_000);
@@ -85,10 +87,10 @@ impl Simulation {
     }
 
     fn begin_transfer(&mut self, from: u64, incarnation: u64, message: RaftMessage) -> u64 {
-        let mishap = self.draw_mishap();
+        let fault = self.draw_transfer_fault();
         let id = snapshot_id(&message);
-        if matches!(mishap, Mishap::Rots | Mishap::Disappears) {
-            self.spoil_files(from, mishap, &format!("gen_{id}_"));
+        if matches!(fault, TransferFault::FilesCorrupted | TransferFault::FilesDeleted) {
+            self.corrupt_files(from, fault, &format!("gen_{id}_"));
         }
         let running = self.stores.get(&from).and_then(|store| store.running.as_ref());
         let source = running.and_then(|running| running.snapshots.source(id).ok());
@@ -96,7 +98,7 @@ impl Simulation {
         let snapshot = message.message.as_ref().and_then(|inner| inner.snapshot.as_ref());
         let files = snapshot.and_then(|snapshot| decode_data(snapshot).ok()).map(|(_, meta)| meta.cf_files);
         let missing = files.unwrap_or_default().iter().map(|file| file.size).sum();
-        let transfer = Transfer { from, incarnation, to, message, source, sink: None, mishap, pieces: 0, missing };
+        let transfer = Transfer { from, incarnation, to, message, source, sink: None, fault, chunks: 0, missing };
         self.transfers.last += 1;
         self.transfers.running.insert(self.transfers.last, transfer);
         self.transfers.last
@@ -109,7 +111,7 @@ impl Simulation {
         self.push_in(delay, Event::SnapshotStatus { store, incarnation, region, to_peer, ok });
     }
 
-    pub(super) fn on_snapshot_status(
+    pub(crate) fn on_snapshot_status(
         &mut self,
         store: u64,
         incarnation: u64,
@@ -124,7 +126,7 @@ impl Simulation {
     }
 
     /// The next piece of a snapshot reaches its receiver, or its end does.
-    pub(super) fn on_transfer(&mut self, number: u64) -> Result<(), Broken> {
+    pub(crate) fn on_transfer(&mut self, number: u64) -> Result<(), Broken> {
         let Some(mut transfer) = self.transfers.running.remove(&number) else { return Ok(()) };
         if transfer.source.is_none()
             && let Some((sink, _)) = transfer.sink
@@ -133,7 +135,7 @@ impl Simulation {
             drop(sink.finish());
             return Ok(());
         }
-        let moved = self.move_on(&mut transfer);
+        let moved = self.send_chunk(&mut transfer);
         let (from, to, region) = (transfer.from, transfer.to, transfer.message.region_id);
         if matches!(moved, Ok(None)) {
             self.transfers.running.insert(number, transfer);
@@ -159,9 +161,9 @@ impl Simulation {
     }
 
     /// Moves a piece. Returns the snapshot when all of it has arrived.
-    fn move_on(&mut self, transfer: &mut Transfer) -> Result<Option<Box<ReceivedSnapshot>>, String> {
+    fn send_chunk(&mut self, transfer: &mut Transfer) -> Result<Option<Box<ReceivedSnapshot>>, String> {
         let text = |error: raftstore::Error| error.to_string();
-        let (from, to, mishap) = (transfer.from, transfer.to, transfer.mishap);
+        let (from, to, fault) = (transfer.from, transfer.to, transfer.fault);
         let source = transfer.source.as_mut().ok_or("the sender has no snapshot files")?;
         if self.running(from, transfer.incarnation).is_none() {
             return Err("the sender crashed".to_owned());
@@ -177,19 +179,19 @@ impl Simulation {
         }
         let sink = transfer.sink.as_mut().filter(|(_, incarnation)| *incarnation == receiver.incarnation);
         let (sink, _) = sink.ok_or("the receiver restarted")?;
-        if mishap == Mishap::BreaksAt(transfer.pieces) {
+        if fault == TransferFault::BreaksAt(transfer.chunks) {
             return Err("the connection broke".to_owned());
         }
-        let ends = mishap == Mishap::EndsAt(transfer.pieces);
-        if let Some(piece) = if ends { None } else { source.next_chunk(PIECE).map_err(text)? } {
-            let mut piece = piece.to_vec();
-            piece[0] ^= u8::from(mishap == Mishap::ChangesAt(transfer.pieces));
-            transfer.pieces += 1;
-            transfer.missing = transfer.missing.saturating_sub(piece.len() as u64);
-            return sink.write(&piece).map(|()| None).map_err(text);
+        let ends = fault == TransferFault::EndsAt(transfer.chunks);
+        if let Some(chunk) = if ends { None } else { source.next_chunk(CHUNK_BYTES).map_err(text)? } {
+            let mut chunk = chunk.to_vec();
+            chunk[0] ^= u8::from(fault == TransferFault::ChangesAt(transfer.chunks));
+            transfer.chunks += 1;
+            transfer.missing = transfer.missing.saturating_sub(chunk.len() as u64);
+            return sink.write(&chunk).map(|()| None).map_err(text);
         }
         let Some((sink, _)) = transfer.sink.take() else { return Ok(None) };
-        receiver.snapshot_dir.fail_next(u64::from(mishap == Mishap::NoFile));
+        receiver.snapshot_dir.fail_next(u64::from(fault == TransferFault::NoFile));
         let received = sink.finish().map(|received| Some(Box::new(received))).map_err(text);
         receiver.snapshot_dir.fail_next(0);
         received
@@ -197,17 +199,17 @@ impl Simulation {
 
     /// A snapshot is there, whole.
     fn arrive(&mut self, transfer: &Transfer, received: Box<ReceivedSnapshot>) -> Result<(), Broken> {
-        let Transfer { to, mishap, pieces, missing, .. } = *transfer;
+        let Transfer { to, fault, chunks, missing, .. } = *transfer;
         let region = received.message.region_id;
-        if missing > 0 || mishap.spoils(pieces) {
+        if missing > 0 || fault.corrupts(chunks) {
             let details = format!(
                 "store {to} accepted a bad snapshot of region {region}: {}; bytes missing: {missing}",
-                mishap.describe()
+                fault.describe()
             );
             return Err(Broken { kind: FailureKind::Safety, id: "SNAP-WHOLE", details });
         }
         self.snapshots.arrived += 1;
-        if self.stage == Stage::Faults && self.crash_rng.chance(self.ambush_permille) {
+        if self.phase == RunPhase::Faults && self.crash_rng.chance(self.targeted_crash_permille) {
             let incarnation = self.stores.get(&to).map_or(0, |store| store.incarnation);
             let soon = self.crash_rng.within(1..=40_000);
             self.push_in(soon, Event::Die { store: to, incarnation });
@@ -229,7 +231,7 @@ impl Simulation {
     }
 
     /// A store looks what it does not need any more of snapshots, and a while later it removes that.
-    pub(super) fn on_collect(&mut self, store: u64, incarnation: u64) -> Result<(), Broken> {
+    pub(crate) fn on_collect(&mut self, store: u64, incarnation: u64) -> Result<(), Broken> {
         if let Some(garbage) = self.transfers.garbage.remove(&store) {
             // What cannot be removed now is garbage again.
             let _ = garbage.remove();

@@ -7,13 +7,14 @@ use raftstore::Clock;
 
 use crate::rng::SeededRng;
 
-/// A clock stands still for so many microseconds at the most before it catches up. It is less than what ticks that come late take off a lease.
+/// A clock stands still for so many microseconds at the most before it catches up. It is less than what ticks that come
+/// late take off a lease.
 const LONGEST_STOP: u64 = 20_000;
 
 /// The clock of one store. It outlives its crashes.
 pub struct StoreClock {
     /// True time in microseconds.
-    truth: Arc<AtomicU64>,
+    true_time: Arc<AtomicU64>,
     course: Mutex<Course>,
 }
 
@@ -51,41 +52,41 @@ impl Course {
         self.leg = Leg { end: self.at + length, speed, jump };
     }
 
-    fn run_to(&mut self, truth: u64) {
-        self.shown += (truth - self.at) * self.leg.speed;
-        self.at = truth;
+    fn run_to(&mut self, true_time: u64) {
+        self.shown += (true_time - self.at) * self.leg.speed;
+        self.at = true_time;
     }
 
-    fn at(&mut self, truth: u64) -> u64 {
-        while self.leg.end <= truth {
+    fn at(&mut self, true_time: u64) -> u64 {
+        while self.leg.end <= true_time {
             self.run_to(self.leg.end);
             self.shown += self.leg.jump * 1000;
             self.draw_leg();
         }
-        self.run_to(truth);
+        self.run_to(true_time);
         self.shown
     }
 }
 
 impl StoreClock {
     /// A clock whose speed is off by up to `drift` thousandths, over the true time of the run.
-    pub fn new(truth: Arc<AtomicU64>, rng: SeededRng, drift: u64) -> Self {
+    pub fn new(true_time: Arc<AtomicU64>, rng: SeededRng, drift: u64) -> Self {
         let leg = Leg { end: 0, speed: 0, jump: 0 };
-        Self { truth, course: Mutex::new(Course { rng, drift, at: 0, shown: 1, leg }) }
+        Self { true_time, course: Mutex::new(Course { rng, drift, at: 0, shown: 1, leg }) }
     }
 }
 
 impl StoreClock {
     /// A clock that shows the true time.
-    pub fn exact(truth: Arc<AtomicU64>) -> Self {
+    pub fn exact(true_time: Arc<AtomicU64>) -> Self {
         let (rng, leg) = (SeededRng::stream(0, "clock"), Leg { end: u64::MAX, speed: 1000, jump: 0 });
-        Self { truth, course: Mutex::new(Course { rng, drift: 0, at: 0, shown: 1, leg }) }
+        Self { true_time, course: Mutex::new(Course { rng, drift: 0, at: 0, shown: 1, leg }) }
     }
 }
 
 impl Clock for StoreClock {
     fn now(&self) -> u64 {
-        self.course.lock().unwrap_or_else(PoisonError::into_inner).at(self.truth.load(Ordering::Relaxed))
+        self.course.lock().unwrap_or_else(PoisonError::into_inner).at(self.true_time.load(Ordering::Relaxed))
     }
 }
 
@@ -97,11 +98,11 @@ mod tests {
     fn clocks_are_slow_only_as_far_as_they_may() {
         const STEP: u64 = 400_000;
         for seed in 0..50 {
-            let truth = Arc::new(AtomicU64::new(0));
-            let clock = StoreClock::new(truth.clone(), SeededRng::stream(seed, "clock"), 100);
+            let true_time = Arc::new(AtomicU64::new(0));
+            let clock = StoreClock::new(true_time.clone(), SeededRng::stream(seed, "clock"), 100);
             let passed = (1..200).map(|step| {
                 let before = clock.now();
-                truth.store(step * STEP, Ordering::Relaxed);
+                true_time.store(step * STEP, Ordering::Relaxed);
                 (clock.now() - before) / 1000
             });
             let passed: Vec<u64> = passed.collect();

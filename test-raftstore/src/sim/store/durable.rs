@@ -6,7 +6,7 @@ use proto::raft_serverpb::{RaftApplyState, RaftLocalState, RegionLocalState};
 use raftstore::{Engines, keys};
 use storage::Cf;
 
-use super::disk::SimDisk;
+use crate::sim::disk::SimDisk;
 use crate::view::DurableEntry;
 
 /// The disks of a store, as they would be found.
@@ -28,7 +28,7 @@ impl Durable<'_> {
     }
 
     /// Whether the tombstone of this peer is there, or a later peer in its place.
-    pub fn is_buried(&self, region: u64, peer: u64) -> bool {
+    pub fn is_destroyed(&self, region: u64, peer: u64) -> bool {
         let Some(state) = self.kv::<RegionLocalState>(&keys::region_state(region)) else { return false };
         let members = state.region.iter().flat_map(|region| &region.peers);
         let buried = state.removed_records.iter().any(|removed| removed.id >= peer);
@@ -42,7 +42,7 @@ impl Durable<'_> {
 
     /// What stands at an index of the log of a region.
     pub fn entry(&self, region: u64, peer: u64, index: u64) -> DurableEntry {
-        if self.is_buried(region, peer) {
+        if self.is_destroyed(region, peer) {
             return DurableEntry::Buried;
         }
         let state: RaftApplyState = self.kv(&keys::apply_state(region)).unwrap_or_default();

@@ -2,48 +2,63 @@
 //!
 //! A crash drops all stages at once and keeps of the disks what a power failure would leave. Nothing else outlives it.
 
+pub(crate) mod clock;
+pub(crate) mod durable;
+pub(crate) mod observe;
+pub(crate) mod pollers;
+pub(crate) mod records;
+pub(crate) mod stages;
+pub(crate) mod threads;
+pub(crate) mod timing;
+pub(crate) mod waiting_reads;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
 use proto::metapb::Region;
-use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState};
+use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, StoreIdent};
 use raftstore::peer::Peer;
 use raftstore::poller::RaftPoller;
-use raftstore::snapshot::{MemDir, SnapshotDir, SnapshotStore};
+use raftstore::snapshot::{MemDir, SnapshotStore};
 use raftstore::store::{Layout, bootstrap};
 use raftstore::{Config, Engines, StoreParts, build, keys};
 use slog::Logger;
 use storage::{Cf, Reader};
 
-use super::crash_points::{Disk, Watch, WatchedDir};
-use super::disk::{DiskLie, SimDisk};
-use super::durable::Durable;
-use super::feed_check::{self, FeedCheck};
-use super::forgotten_check::check_identity;
-use super::meta_check::{check_map, check_peer};
-use super::mistakes::{CLUSTER_ID, ident};
-use super::observe::{Observed, observe};
-use super::occasions::HandedOver;
-use super::options::NOMINAL_TICK;
-use super::pollers::Pollers;
-use super::promise_check::check_own_disk;
-use super::proposal_check::check_proposals;
-use super::records::{RecordCache, Records, in_use, of_region};
-use super::store_clock::StoreClock;
-use super::stream_check::StreamCheck;
-use super::threads::Threads;
-use super::timing::Timing;
-use super::waiting_reads::WaitingReads;
+use self::clock::StoreClock;
+use self::durable::Durable;
+use self::observe::{Observed, observe};
+use self::pollers::Pollers;
+use self::records::{RecordCache, Records, in_use, of_region};
+use self::threads::Threads;
+use self::timing::Timing;
+use self::waiting_reads::WaitingReads;
+use super::checks::durability::check_own_disk;
+use super::checks::event_order::StreamCheck;
+use super::checks::metadata::{check_map, check_peer};
+use super::checks::proposals::check_proposals;
+use super::disk::{DiskBug, SimDisk};
+use super::settings::NOMINAL_TICK;
+use super::variations::HandedOver;
 use super::world::{Outbox, SimScheduler};
 use crate::faults::HEALTHY_SYNC;
 use crate::rng::SeededRng;
+use crate::sim::hooks::{Ext, Hooks};
 use crate::view::{ClusterView, DurableEntry, PeerKey};
+
+/// The cluster of a run.
+pub(crate) const CLUSTER_ID: u64 = 1;
+
+/// A store's identity.
+pub(crate) fn ident(cluster_id: u64, store_id: u64) -> StoreIdent {
+    StoreIdent { cluster_id, store_id, ..Default::default() }
+}
 
 /// The stages of a running store.
 pub struct Running {
-    /// The stages, but for the pollers.
+    /// The stages, except the pollers.
     pub parts: StoreParts<SimDisk, Outbox>,
     /// Its snapshots.
     pub snapshots: SnapshotStore,
@@ -51,38 +66,36 @@ pub struct Running {
     pub threads: Threads,
     /// Its pollers.
     pub pollers: Pollers,
-    /// What it has told of its regions.
+    /// Checks the order of its region events.
     pub stream: Arc<StreamCheck>,
-    /// What it has told of their data.
-    pub feeds: Arc<FeedCheck>,
-    /// What it was told by peers that hand over.
+    /// The peers that are ready for shutdown.
     pub handed_over: HandedOver,
     /// A stage has failed; the store is about to stop.
     pub failing: bool,
     /// The reads that wait at its peers.
-    pub(super) reads: WaitingReads,
+    pub(crate) reads: WaitingReads,
 }
 
-/// What a look at a peer came to: the rule that it breaks, and how.
-type Checked = Result<(), (&'static str, String)>;
+/// The error is the id of the violated invariant, and the details.
+pub(crate) type Checked = Result<(), (&'static str, String)>;
 
 /// A peer that was polled.
 pub struct Polled {
     /// Where it is.
     pub key: PeerKey,
-    /// What has become of it.
+    /// How it has changed.
     pub observed: Observed,
-    /// Whether it breaks a rule.
+    /// Whether it violates an invariant.
     pub checked: Checked,
 }
 
-/// See the module.
+/// A simulated store, running or not.
 pub struct SimStore {
     /// Its id.
     pub id: u64,
     /// Its disks.
     pub engines: Engines<SimDisk>,
-    /// The folder of the snapshots that it makes.
+    /// The directory of its snapshots.
     pub snapshot_dir: MemDir,
     /// Its stages; `None` while it is down.
     pub running: Option<Running>,
@@ -94,45 +107,33 @@ pub struct SimStore {
     pub tick_micros: u64,
     /// Its own settings, if they differ from the run's.
     pub timing: Option<Timing>,
-    /// What it counts its leases by; without, it has none.
+    /// The clock for its leases. Without one, it takes no leases.
     pub clock: Option<Arc<StoreClock>>,
     /// Whether a peer may work on the thread that brings it a message.
     pub lends_pollers: bool,
-    /// What it has sent and the network has not got yet.
+    /// The messages that it has sent in this step.
     pub outbox: Outbox,
     /// It is not restarted, even after healing.
-    pub(super) is_kept_down: bool,
+    pub(crate) is_kept_down: bool,
     /// `MsgAppend` does not reach it, while all other messages do.
-    pub(super) drops_appends: bool,
-    /// The free space of its disk, while that is scarce.
-    pub(super) free_bytes: Option<u64>,
+    pub(crate) drops_appends: bool,
     /// Its disks before each repair of its Raft log. They hold the entries that it had acknowledged.
-    pub(super) before_repairs: Vec<Engines<SimDisk>>,
-    /// What its kv disk says of its regions.
+    pub(crate) before_repairs: Vec<Engines<SimDisk>>,
+    /// The `RegionLocalState` records in its KV engine.
     records: RecordCache,
     /// The records that were checked last.
     pub checked: Option<Records>,
-    /// Times a peer fell asleep, in its earlier lives.
+    /// How often its peers hibernated before its last start.
     slept: u64,
-    /// Who numbers what it does to its disks.
-    watch: Option<Watch>,
+    #[cfg(not(core_only))]
+    pub(crate) ext: crate::ext::StoreState,
 }
 
 impl SimStore {
-    /// A store that has an identity and a peer of each of `regions`, not started. If its changes are numbered already, its disks are
-    /// empty until it starts.
-    pub fn create(id: u64, regions: &[Region], tick_micros: u64, lies: Lies, watch: Option<&Watch>) -> Self {
-        let watch = watch.filter(|watch| watch.store() == id).cloned();
-        let disk = |lie, disk| match &watch {
-            Some(watch) => SimDisk::new(lie).watched(watch.clone(), disk),
-            None => SimDisk::new(lie),
-        };
-        let engines = Engines { kv: disk(lies.kv, Disk::Kv), raft: disk(lies.raft, Disk::Raft) };
-        let store = Self { watch, ..Self::on_disks(id, engines, MemDir::new(), tick_micros) };
-        if !store.watch.as_ref().is_some_and(Watch::is_open) {
-            store.bootstrap(regions).expect("invariant: a new store in memory can be bootstrapped");
-        }
-        store
+    /// A store with empty disks, not started.
+    pub fn new(id: u64, tick_micros: u64, disk_bugs: DiskBugs) -> Self {
+        let engines = Engines { kv: SimDisk::new(disk_bugs.kv), raft: SimDisk::new(disk_bugs.raft) };
+        Self::on_disks(id, engines, MemDir::new(), tick_micros)
     }
 
     /// A store on disks that have its identity, not started.
@@ -151,18 +152,17 @@ impl SimStore {
             outbox: Outbox::default(),
             is_kept_down: false,
             drops_appends: false,
-            free_bytes: None,
             before_repairs: Vec::new(),
             records: RecordCache::default(),
             checked: None,
             slept: 0,
-            watch: None,
+            #[cfg(not(core_only))]
+            ext: Default::default(),
         }
     }
 
-    /// What every start of a store does before anything else: it has an identity then, and its first peers of those regions that are still
-    /// as they were in the beginning.
-    fn bootstrap(&self, regions: &[Region]) -> raftstore::Result<()> {
+    /// Writes the store's identity, and its peers of those `regions` that still have their initial epoch.
+    pub(crate) fn bootstrap(&self, regions: &[Region]) -> raftstore::Result<()> {
         bootstrap::write_ident(&self.engines, &ident(CLUSTER_ID, self.id))?;
         for region in regions {
             bootstrap::create_initial_peer(&self.engines, self.id, region)?;
@@ -170,32 +170,10 @@ impl SimStore {
         Ok(())
     }
 
-    /// Makes up for a bootstrap that a crash has interrupted.
-    fn found(&self, scheduler: &SimScheduler) -> raftstore::Result<()> {
-        if self.watch.is_none() {
-            return Ok(()); // it was done when the store was made
-        }
-        check_identity(&self.engines).map_err(raftstore::Error::Corrupted)?;
-        self.bootstrap(&scheduler.regions())
-    }
-
-    fn set_starting(&self, starting: bool) {
-        if let Some(watch) = &self.watch {
-            watch.set_starting(starting);
-        }
-    }
-
-    fn snapshot_folder(&self) -> Arc<dyn SnapshotDir> {
-        match &self.watch {
-            Some(watch) => Arc::new(WatchedDir::new(self.snapshot_dir.clone(), watch.clone())),
-            None => Arc::new(self.snapshot_dir.clone()),
-        }
-    }
-
     /// Starts the stages on what the disks hold.
     ///
     /// # Errors
-    /// Those of loading; after a crash they mean that something was lost or torn.
+    /// Loading failed. After a crash, this means that a write was lost or torn.
     pub fn start(
         &mut self,
         config: &Config,
@@ -204,18 +182,16 @@ impl SimStore {
         logger: &Logger,
     ) -> raftstore::Result<()> {
         let config = &self.timing.map_or_else(|| config.clone(), |timing| timing.apply_to(config));
-        self.set_starting(true);
         self.outbox = Outbox::of(self.id, self.engines.clone());
         let (engines, outbox) = (self.engines.clone(), self.outbox.clone());
-        let snapshots = SnapshotStore::new(self.snapshot_folder(), self.engines.kv.clone());
-        let parts = self.found(scheduler).and_then(|()| {
-            build(config.clone(), layout, engines, snapshots.clone(), outbox, scheduler.clone(), logger)
-        });
-        self.set_starting(false);
-        let mut parts = parts?;
+        let (mut parts, snapshots) = Ext::around_start(self, scheduler, |directory| {
+            let snapshots = SnapshotStore::new(directory, self.engines.kv.clone());
+            let parts = build(config.clone(), layout, engines, snapshots.clone(), outbox, scheduler.clone(), logger)?;
+            Ok((parts, snapshots))
+        })?;
         self.incarnation += 1;
         let pollers = Pollers::new(std::mem::take(&mut parts.pollers), self.id, self.engines.clone());
-        // One that writes for itself is not lent.
+        // Without a log writer, a poll waits for the disk, so it never runs on another stage's thread.
         if self.lends_pollers && layout.log_writer {
             pollers.lend(&parts.router);
         }
@@ -224,9 +200,8 @@ impl SimStore {
         if let Some(clock) = &self.clock {
             parts.router.leases().start_with(clock.clone(), config, Duration::from_micros(self.configured_tick()));
         }
-        let (feeds, handed_over) = (feed_check::listen(&parts.router), HandedOver::default());
-        let reads = WaitingReads::default();
-        let running = Running { parts, snapshots, threads, pollers, stream, feeds, handed_over, failing: false, reads };
+        let (handed_over, reads) = (HandedOver::default(), WaitingReads::default());
+        let running = Running { parts, snapshots, threads, pollers, stream, handed_over, failing: false, reads };
         self.running = Some(running);
         Ok(())
     }
@@ -240,14 +215,14 @@ impl SimStore {
         self.tick_micros * self.configured_tick() / NOMINAL_TICK
     }
 
-    /// Times a peer of it fell asleep.
+    /// How often its peers have hibernated.
     pub fn sleeps(&self) -> u64 {
         let now = self.running.as_ref().map(|running| running.parts.router.metrics().peers_fallen_asleep.get());
         self.slept + now.unwrap_or_default()
     }
 
-    /// The stages are gone.
-    pub(super) fn stop(&mut self) {
+    /// Drops the stages.
+    pub(crate) fn stop(&mut self) {
         self.slept = self.sleeps();
         if let Some(running) = self.running.take() {
             running.parts.router.clear();
@@ -262,9 +237,8 @@ impl SimStore {
         self.snapshot_dir = self.snapshot_dir.crash(survivors);
     }
 
-    /// Lets a poller handle one mailbox, and notes in the view what became of the peer in it. Of a peer that has changed it says also
-    /// whether it agrees with what the store knows of its region (S-META-AGREE), and its log with what clients wait for (R-DROP-TOLD). The poller
-    /// keeps the peer until it has finished its round.
+    /// Lets a poller handle one mailbox, updates the view, and checks the peer if it has changed. The poller holds the
+    /// peer until the end of its round.
     ///
     /// # Errors
     /// Those of the stage; they are fatal for the store.
@@ -277,7 +251,7 @@ impl SimStore {
         Ok(self.look(poller, view).pop())
     }
 
-    /// Looks at the peers that a poller has in its hands.
+    /// Observes and checks the peers that a poller holds.
     pub fn look(&self, poller: usize, view: &mut ClusterView) -> Vec<Polled> {
         let Some(running) = &self.running else { return Vec::new() };
         let router = &running.parts.router;
@@ -307,15 +281,15 @@ impl SimStore {
         };
         agrees.map_err(|details| ("S-META-AGREE", details))?;
         running.stream.check().map_err(|details| ("S-STREAM", details))?;
-        running.feeds.check().map_err(|details| ("S-FEED", details))?;
+        Ext::check_store(self)?;
         check_own_disk(self.durable(), peer).map_err(|details| ("R-OWN-DISK", details))?;
         let raft = &peer.node().raft;
-        // Others wait for the outcome of what an earlier leader has begun.
+        // A former leader's proposals may be missing from its log until it learns their outcome.
         let term = if raft.is_leader() { raft.term() } else { return Ok(()) };
         check_proposals(term, peer.proposed(), |index| raft.log_term(index)).map_err(|details| ("R-DROP-TOLD", details))
     }
 
-    /// What the kv disk says of the regions now.
+    /// The `RegionLocalState` records in its KV engine.
     pub fn region_states(&self) -> Records {
         self.records.get(self.engines.kv.engine())
     }
@@ -330,8 +304,8 @@ impl SimStore {
         self.region_states().iter().any(|state| state.state() == PeerState::Applying)
     }
 
-    /// Looks for holes in the log of a region: entries that are not compacted according to the durable apply state must be there
-    /// whatever a power failure leaves of the raft disk (invariant WRITE-ORDER: kv synced, then log entries deleted).
+    /// WRITE-ORDER: the log has every entry after the durable truncated index. A store must sync the KV engine before
+    /// it deletes log entries.
     ///
     /// # Errors
     /// The first hole.
@@ -355,7 +329,7 @@ impl SimStore {
     }
 
     /// What it has made durable at an index of a peer's log, even if that log was corrupted later.
-    pub(super) fn acknowledged_entry(&self, region: u64, peer: u64, index: u64) -> DurableEntry {
+    pub(crate) fn acknowledged_entry(&self, region: u64, peer: u64, index: u64) -> DurableEntry {
         let disks = [&self.engines].into_iter().chain(self.before_repairs.iter().rev());
         let mut entries = disks.map(|engines| Durable { store: self.id, engines }.entry(region, peer, index));
         entries.find(|entry| *entry != DurableEntry::Missing).unwrap_or(DurableEntry::Missing)
@@ -367,13 +341,13 @@ impl SimStore {
     }
 }
 
-/// Which promises the disks of a store break.
+/// The bugs of a store's two disks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lies {
-    /// The disk of the data.
-    pub kv: Option<DiskLie>,
-    /// The disk of the logs.
-    pub raft: Option<DiskLie>,
+pub struct DiskBugs {
+    /// The KV engine.
+    pub kv: Option<DiskBug>,
+    /// The Raft engine.
+    pub raft: Option<DiskBug>,
 }
 
 /// All stores of a run, by id.

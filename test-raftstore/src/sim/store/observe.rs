@@ -10,7 +10,7 @@ use raftstore::peer::Peer;
 use raftstore::peer_storage::PeerStorage;
 use rustc_hash::FxHasher;
 
-use super::disk::SimDisk;
+use crate::sim::disk::SimDisk;
 use crate::view::{ClusterView, PeerKey, PeerRole, PeerView};
 
 /// What has become of a peer since it was looked at last.

@@ -1,8 +1,9 @@
 //! The pollers of a store, and how they are lent.
 //!
-//! In production a thread that brings a message to a peer at rest lets it work at once, with a poller that waits ([`Shortcut`]). So a peer may work in
-//! the middle of what another stage does, and see what that has done by then, and nothing of the rest. Here it is the same, in half of the seeds whose
-//! layout allows it. Such a peer is looked at, and put back into its mailbox, when the step is over.
+//! In production a thread that brings a message to a peer at rest lets it work at once, with a poller that waits
+//! ([`Shortcut`]). So a peer may work in the middle of what another stage does, and see what that has done by then, and
+//! nothing of the rest. Here it is the same, in half of the seeds whose layout allows it. Such a peer is looked at, and
+//! put back into its mailbox, when the step is over.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,14 +12,15 @@ use raftstore::batch::{ReadyMailbox, Shortcut};
 use raftstore::poller::RaftPoller;
 use raftstore::{Engines, Router};
 
-use super::disk::SimDisk;
 use super::durable::Durable;
-use super::promise_check::check_own_disk;
-use super::world::Outbox;
+use crate::sim::checks::durability::check_own_disk;
+use crate::sim::disk::SimDisk;
+use crate::sim::world::Outbox;
 
 type SimPoller = RaftPoller<SimDisk, Outbox>;
 
-/// See the module. The router holds a handle to them, and they hold the router: when this value goes, the pollers go, and with them the circle.
+/// See the module. The router holds a handle to them, and they hold the router: when this value goes, the pollers go,
+/// and with them the circle.
 pub struct Pollers(Arc<Shared>);
 
 struct Shared {
@@ -39,7 +41,8 @@ pub struct Lent {
     pub broken: Option<String>,
 }
 
-/// All of it runs on one thread; a poisoned lock only means that a stage has panicked, which the driver reports by itself.
+/// All of it runs on one thread; a poisoned lock only means that a stage has panicked, which the driver reports by
+/// itself.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

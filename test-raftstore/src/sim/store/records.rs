@@ -12,7 +12,7 @@ use raftstore::keys;
 use raftstore::store::region_states;
 use storage::{Cf, MemEngine, Reader};
 
-use super::disk::pairs;
+use crate::sim::disk::pairs;
 
 /// The records of one store, ordered by region id. Whoever holds the same `Arc` as before has seen them.
 pub type Records = Arc<[RegionLocalState]>;

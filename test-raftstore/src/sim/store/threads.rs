@@ -1,17 +1,18 @@
 //! What stands for the threads of a store: when each of them gets its turn.
 //!
-//! A stage may have several. They run one step at a time, like everything here, but between two steps of one the others go on: a poller that writes
-//! for itself has peers in its hands while others poll, and a background worker has taken a task that others overtake.
+//! A stage may have several. They run one step at a time, like everything here, but between two steps of one the others
+//! go on: a poller that writes for itself has peers in its hands while others poll, and a background worker has taken a
+//! task that others overtake.
 
 use raftstore::StoreParts;
 use raftstore::worker::Task;
 
-use super::StoreSnapshot;
-use super::disk::SimDisk;
-use super::driver::Simulation;
-use super::event::Event;
-use super::store::Running;
-use super::world::Outbox;
+use super::Running;
+use crate::sim::StoreSnapshot;
+use crate::sim::disk::SimDisk;
+use crate::sim::driver::Simulation;
+use crate::sim::event::Event;
+use crate::sim::world::Outbox;
 
 /// What the threads of a store are about to do. One that is about to do something is not scheduled again.
 pub struct Threads {
@@ -24,7 +25,7 @@ pub struct Threads {
     /// Background workers, and what they have taken.
     pub working: Vec<Work>,
     /// Whether the log writer, and the apply workers, wait for a stalled disk and get no turn.
-    pub(super) stalled: [bool; 2],
+    pub(crate) stalled: [bool; 2],
 }
 
 /// What a background worker is at.
@@ -41,14 +42,14 @@ pub enum Work {
 
 /// Which stage has failed.
 #[derive(Clone, Copy)]
-pub enum Failed {
+pub enum Stage {
     Raft,
     LogWriter,
     Apply,
     Worker,
 }
 
-impl Failed {
+impl Stage {
     /// Its name in traces.
     pub fn name(self) -> &'static str {
         match self {
@@ -73,12 +74,12 @@ impl Threads {
     }
 
     /// A stage gets no turn any more.
-    pub fn stop(&mut self, stage: Failed) {
+    pub fn stop(&mut self, stage: Stage) {
         match stage {
-            Failed::Raft => self.polling.fill(true),
-            Failed::LogWriter => self.persisting = true,
-            Failed::Apply => self.applying.fill(true),
-            Failed::Worker => self.working.iter_mut().for_each(|work| *work = Work::Stopped),
+            Stage::Raft => self.polling.fill(true),
+            Stage::LogWriter => self.persisting = true,
+            Stage::Apply => self.applying.fill(true),
+            Stage::Worker => self.working.iter_mut().for_each(|work| *work = Work::Stopped),
         }
     }
 }
@@ -102,7 +103,7 @@ impl Running {
 
 impl Simulation {
     /// Gives a turn to all threads of a store that have something to do.
-    pub(super) fn schedule_threads(&mut self, store: u64) {
+    pub(crate) fn schedule_threads(&mut self, store: u64) {
         let Some(sim_store) = self.stores.get_mut(&store) else { return };
         let (incarnation, sync) = (sim_store.incarnation, sim_store.sync_micros);
         let Some(Running { parts, threads, pollers, .. }) = &mut sim_store.running else { return };

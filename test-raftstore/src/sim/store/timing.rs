@@ -1,5 +1,5 @@
-//! Gives the stores of some seeds different election timeouts and tick lengths, and changes them at restarts, as a rolling change of
-//! `raftstore.election-ticks` or `raftstore.raft-tick` does. S-LEASE must hold regardless.
+//! Gives the stores of some seeds different election timeouts and tick lengths, and changes them at restarts, as a
+//! rolling change of `raftstore.election-ticks` or `raftstore.raft-tick` does. S-LEASE must hold regardless.
 //!
 //! Owner: the driver. Scripted runs, which include all graded tests, and runs with given settings keep equal settings.
 
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use raftstore::Config;
 
-use super::options::{NOMINAL_TICK, Options};
 use crate::clock::VirtualTime;
 use crate::rng::SeededRng;
+use crate::sim::settings::{NOMINAL_TICK, Settings};
 
 /// The settings of one store that decide its election timeout.
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +22,8 @@ pub struct Timing {
     pub since: VirtualTime,
 }
 
-/// Election ticks and tick lengths. The shortest timeout exceeds the longest heartbeat interval, so every mix can keep a leader. Most are
-/// short, because a lease is in danger only if a majority times out before it ends.
+/// Election ticks and tick lengths. The shortest timeout exceeds the longest heartbeat interval, so every mix can keep
+/// a leader. Most are short, because a lease is in danger only if a majority times out before it ends.
 const CHOICES: [(usize, u64); 5] =
     [(12, NOMINAL_TICK), (24, NOMINAL_TICK), (3, NOMINAL_TICK), (4, 40_000), (5, 30_000)];
 
@@ -48,9 +48,9 @@ pub struct Timings(Option<SeededRng>);
 
 impl Timings {
     /// A third of the seeds have unequal settings.
-    pub fn new(seed: u64, options: &Options) -> Self {
+    pub fn new(seed: u64, settings: &Settings) -> Self {
         let mut rng = SeededRng::stream(seed, "timings");
-        Self((!options.scripted && options.config.is_none() && rng.chance(333)).then_some(rng))
+        Self((!settings.scripted && settings.config.is_none() && rng.chance(333)).then_some(rng))
     }
 
     /// Whether all stores use the run's settings.

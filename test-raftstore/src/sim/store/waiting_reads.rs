@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use raftstore::peer::Peer;
 
-use super::disk::SimDisk;
 use crate::show::counted;
+use crate::sim::disk::SimDisk;
 
 /// The reads of a store's peers, by region.
 #[derive(Default)]
-pub(super) struct WaitingReads(RefCell<BTreeMap<u64, Reads>>);
+pub(crate) struct WaitingReads(RefCell<BTreeMap<u64, Reads>>);
 
 /// The reads of one peer.
 #[derive(Clone, Copy, Default)]
@@ -34,7 +34,7 @@ struct Reads {
 }
 
 impl WaitingReads {
-    pub(super) fn record(&self, peer: &Peer<SimDisk>) {
+    pub(crate) fn record(&self, peer: &Peer<SimDisk>) {
         let raft = &peer.node().raft;
         let (is_leader, pending_in_raft) = (raft.is_leader(), raft.pending_reads());
         let mut reads = Reads { is_leader, pending_in_raft, queued: peer.queued_reads(), ..Reads::default() };
@@ -51,7 +51,7 @@ impl WaitingReads {
     }
 
     /// One line for each thing that reads of the region wait for.
-    pub(super) fn describe(&self, region: u64) -> Vec<String> {
+    pub(crate) fn describe(&self, region: u64) -> Vec<String> {
         self.0.borrow().get(&region).map(Reads::describe).unwrap_or_default()
     }
 }

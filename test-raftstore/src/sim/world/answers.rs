@@ -8,8 +8,8 @@ use storage::CasOutcome;
 
 use super::lock;
 use crate::sim::StoreSnapshot;
-use crate::sim::answer_check::Witness;
-use crate::sim::operator::OPERATOR;
+use crate::sim::admin::ADMIN;
+use crate::sim::checks::acknowledgement::PriorValue;
 
 /// One attempt of a client's operation at one store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ impl CallId {
     /// For reports.
     pub fn describe(&self) -> String {
         match self.client {
-            OPERATOR => format!("admin request {}", self.call),
+            ADMIN => format!("admin request {}", self.call),
             client => format!("request {} of client {client}", self.call),
         }
     }
@@ -59,11 +59,11 @@ impl Answers {
     }
 
     /// A callback for a write, with somebody who looks whether the answer is true.
-    pub fn on_write(&self, call: CallId, witness: Option<Witness>) -> WriteCallback {
+    pub fn on_write(&self, call: CallId, prior: Option<PriorValue>) -> WriteCallback {
         let guard = Guard { call, queue: Some(self.queue.clone()) };
         Box::new(move |result| {
-            let checked = match (&result, witness) {
-                (Ok(outcome), Some(witness)) => witness.check(outcome.as_ref()),
+            let checked = match (&result, prior) {
+                (Ok(outcome), Some(prior)) => prior.check(outcome.as_ref()),
                 _ => Ok(()),
             };
             guard.answer(checked.map_or_else(StoreAnswer::Untrue, |()| StoreAnswer::Written(result)));

@@ -1,21 +1,20 @@
-//! Messages leave a store: the rules hear them, lies change them, the network decides when they arrive.
+//! Sends Raft messages: injects bugs, checks invariants, and lets the network decide when they arrive.
 
-use proto::eraftpb::MessageType;
+use proto::eraftpb::{Message, MessageType};
 use proto::raft_serverpb::RaftMessage;
 use raft_rules::Said;
 use raftstore::entry;
 
-use super::driver::{Broken, Simulation};
-use super::event::{Event, Queued};
-use super::options::HarnessLie;
-use super::picture::index_of;
 use crate::network::Fate;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::event::{Event, Queued};
+use crate::sim::settings::InjectedBug;
 use crate::verdict::FailureKind;
 
 impl Simulation {
-    pub(super) fn send(&mut self, from: u64, mut message: RaftMessage) -> Result<(), Broken> {
-        if let Some(lie) = self.options.harness_lie {
-            self.tell_lie(lie, &mut message);
+    pub(crate) fn send(&mut self, from: u64, mut message: RaftMessage) -> Result<(), Broken> {
+        if let Some(bug) = self.settings.injected_bug {
+            self.inject_bug(bug, &mut message);
         }
         let (to_peer, from_peer) = (message.to_peer.unwrap_or_default(), message.from_peer.unwrap_or_default());
         let to = to_peer.store_id;
@@ -80,12 +79,12 @@ impl Simulation {
         }
     }
 
-    fn tell_lie(&mut self, lie: HarnessLie, message: &mut RaftMessage) {
+    fn inject_bug(&mut self, bug: InjectedBug, message: &mut RaftMessage) {
         let Some(inner) = &mut message.message else { return };
-        match (lie, inner.msg_type()) {
-            (HarnessLie::GrantEveryVote, MessageType::MsgRequestVoteResponse) => inner.reject = false,
-            (HarnessLie::AcceptEveryAppend, MessageType::MsgAppendResponse) => inner.reject = false,
-            (HarnessLie::CorruptEntries, MessageType::MsgAppend) if self.crash_rng.chance(20) => {
+        match (bug, inner.msg_type()) {
+            (InjectedBug::GrantEveryVote, MessageType::MsgRequestVoteResponse) => inner.reject = false,
+            (InjectedBug::AcceptEveryAppend, MessageType::MsgAppendResponse) => inner.reject = false,
+            (InjectedBug::CorruptEntries, MessageType::MsgAppend) if self.crash_rng.chance(20) => {
                 if let Some(entry) = inner.entries.first_mut() {
                     entry.data = Default::default();
                 }
@@ -93,4 +92,10 @@ impl Simulation {
             _ => {}
         }
     }
+}
+
+/// The index that a message is about. That of a snapshot is in the snapshot.
+pub(crate) fn index_of(message: &Message) -> u64 {
+    let metadata = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
+    metadata.map_or(message.index, |metadata| metadata.index)
 }

@@ -6,9 +6,9 @@ use proto::raft_serverpb::RaftMessage;
 use raftstore::{Engines, Transport};
 
 use super::lock;
+use crate::sim::checks::durability::check_promise;
 use crate::sim::disk::SimDisk;
-use crate::sim::durable::Durable;
-use crate::sim::promise_check::check_promise;
+use crate::sim::store::durable::Durable;
 
 /// Collects what a store sends, for the driver to hand to the network.
 #[derive(Clone, Default)]

@@ -1,43 +1,32 @@
-//! The scheduler: its real state machine, behind a post box.
-
-mod administration;
+//! The simulated scheduler: the real state machine behind a request queue.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use proto::featurepb::StoreReport;
-use proto::metapb::{Peer, Region, Store, StoreLabel};
-use proto::operatorpb::Schedule;
+use proto::metapb::{Peer, Region, Store};
 use proto::pdpb::{OperatorStatus, RegionHeartbeatRequest, RegionHeartbeatResponse, StoreStats};
 use raftstore::store::bootstrap::{initial_id_count, initial_regions};
 use raftstore::{KnownRegion, ProbeCallback, RegionCallback, SchedulerLink, SplitIdsCallback};
-use scheduler::state::{
-    Admission, Cluster, DEFAULT_SCHEDULE, Decision, Error, MANUAL, NewKeyspace, OperatorKind, Options, RegionInfo,
-    RegionTree, StoreInfo,
-};
+use scheduler::state::{Admission, Cluster, Error, MANUAL, OperatorKind, Options, RegionInfo, RegionTree, StoreInfo};
 use storage::MemEngine;
 
 use super::lock;
 use crate::show::Show;
-use crate::sim::placement_check::Placement;
-
-/// More ids than the scheduler reserves at a time.
-const IDS_OF_MONTHS: u32 = 1_100;
 
 /// Bytes that every store has free.
-const ROOM: u64 = 1 << 40;
+const FREE_BYTES: u64 = 1 << 40;
 
 /// What a store sends to the scheduler.
 pub enum SchedulerMail {
-    /// A leader's report.
+    /// A region heartbeat.
     Heartbeat(Box<RegionHeartbeatRequest>),
     /// A split that was applied.
     Split(Vec<Region>),
-    /// A question for a region, by a peer that has no leader.
+    /// A query for a region, from a peer that has no leader.
     Region(Region, RegionCallback),
-    /// A store's report on itself.
+    /// A store heartbeat.
     Store(Box<StoreStats>),
-    /// A question for ids.
+    /// A request for the ids of a split.
     Question(Region, u32, SplitIdsCallback),
 }
 
@@ -54,73 +43,44 @@ impl SchedulerMail {
     }
 }
 
-struct SchedulerState {
-    cluster: Cluster<MemEngine>,
-    disk: MemEngine,
-    /// The last copy of the disk that somebody has made.
-    copy: MemEngine,
-    is_away: bool,
-    outgoing: Vec<SchedulerMail>,
+pub(crate) struct SchedulerState {
+    pub(crate) cluster: Cluster<MemEngine>,
+    /// While the scheduler is down, all mail to it is lost.
+    pub(crate) is_down: bool,
+    pub(crate) outgoing: Vec<SchedulerMail>,
     /// The probes that were sent since the driver last looked; `None` if probes are dropped.
     probes: Option<Vec<ProbeCallback>>,
-    /// The present start of each store.
+    /// The current incarnation of each store.
     starts: BTreeMap<u64, u64>,
-    /// The last report of each leader, by store and region.
-    reported: BTreeMap<(u64, u64), RegionHeartbeatRequest>,
-    /// Stores tell once more what they have told when the scheduler is back. Only one that was set back, or has to tell two processes apart, needs it.
-    asks_again: bool,
-    exact_splits: bool,
-    /// Its disk is gone, and it stays away until it is rebuilt.
-    is_lost: bool,
-    /// How often it has started on an old or a rebuilt disk.
-    resets: u64,
-    /// The highest GC safe point that API V1 and each keyspace have had.
-    highest_safe_points: BTreeMap<Option<u32>, u64>,
+    pub(crate) exact_splits: bool,
+    #[cfg(not(core_only))]
+    pub(crate) ext: crate::ext::scheduler::State,
 }
 
 impl SchedulerState {
-    /// A store has started, or the scheduler does not know yet that it has.
+    /// Registers a store's current incarnation.
     fn register(&mut self, store_id: u64, now_ms: u64) -> scheduler::state::Result<()> {
         let incarnation = self.starts.get(&store_id).copied().unwrap_or_default();
-        if self.cluster.cluster_format() > proto::format::FIRST {
-            self.report_format(store_id)?;
-        }
+        #[cfg(not(core_only))]
+        self.report_format_if_raised(store_id)?;
         self.cluster.start_store(&Store { incarnation, ..store(store_id) }, now_ms)
     }
 
-    fn report_format(&mut self, store_id: u64) -> scheduler::state::Result<()> {
-        self.cluster.report_store(StoreReport { store_id, format: proto::format::CURRENT, ..Default::default() })
-    }
-
-    /// Starts on an old or a rebuilt disk, with the same settings.
-    fn start_on(&mut self, disk: MemEngine) {
-        let (max_peer_count, schedule) = (self.cluster.config().max_peer_count, *self.cluster.schedule());
-        let options = Options { new_cluster_id: None, max_peer_count, schedule };
-        self.cluster = Cluster::open(disk.clone(), options).expect("invariant: a copy can be opened");
-        (self.disk, self.is_away) = (disk, false);
-        self.resets += 1;
-    }
-
-    fn report_formats(&mut self) {
-        let stores: Vec<u64> = self.cluster.stores().iter().map(|store| store.meta.id).collect();
-        stores.into_iter().try_for_each(|id| self.report_format(id)).expect("invariant: memory does not fail");
-    }
-
-    /// As a store reports: if the scheduler does not know its start, it registers again.
+    /// Like a real store, registers again if the scheduler does not know this incarnation.
     fn store_heartbeat(&mut self, stats: StoreStats, now_ms: u64) {
         let incarnation = self.starts.get(&stats.store_id).copied().unwrap_or_default();
-        let stats = StoreStats { incarnation, available: ROOM, ..stats };
+        let stats = StoreStats { incarnation, available: FREE_BYTES, ..stats };
         let refused = self.cluster.store_heartbeat(stats.clone(), now_ms).err();
         if matches!(refused, Some(Error::StoreRunsElsewhere { .. } | Error::UnknownStore { .. }))
             && self.register(stats.store_id, now_ms).is_ok()
         {
-            // What is still wrong shows in ids that are never given out.
+            // If this fails too, the scheduler allocates no ids, and the run gets stuck.
             let _ = self.cluster.store_heartbeat(stats, now_ms);
         }
     }
 }
 
-/// Refuses a report if anything that is known of these keys, or of this region, is newer.
+/// Rejects a heartbeat if this region, or one that overlaps it, is known with a newer epoch or term.
 fn admit_newer(regions: &RegionTree, region: &RegionInfo) -> scheduler::state::Result<Admission> {
     let epoch = |info: &RegionInfo| info.meta.region_epoch.unwrap_or_default();
     let overlapping: Vec<&RegionInfo> = regions.scan(&region.meta.start_key, &region.meta.end_key).collect();
@@ -137,7 +97,7 @@ fn admit_newer(regions: &RegionTree, region: &RegionInfo) -> scheduler::state::R
     Ok(Admission { displaced, meta_changed: true })
 }
 
-/// What a replica without a leader is told.
+/// The response to a peer that has no leader.
 fn known(cluster: &Cluster<MemEngine>, asked: &Region) -> KnownRegion {
     let known = cluster.regions().get(asked.id).map(|region| region.meta.clone());
     let region = known.unwrap_or_else(|| Region { id: asked.id, ..Default::default() });
@@ -147,19 +107,20 @@ fn known(cluster: &Cluster<MemEngine>, asked: &Region) -> KnownRegion {
     KnownRegion { region, removed_stores: ids(removed), stores: ids(there), heirs }
 }
 
-fn store(id: u64) -> Store {
+pub(crate) fn store(id: u64) -> Store {
     Store { id, address: format!("127.0.0.1:{}", 20_000 + id), ..Default::default() }
 }
 
-/// The scheduler's real state machine, behind a post box: what stores send is collected for the driver, which delivers or loses it.
+/// The scheduler's real state machine. Requests wait in a queue for the driver, which delivers or drops them.
 pub struct SimScheduler {
-    state: Mutex<SchedulerState>,
-    /// Whether starts of stores are let in.
-    admits: bool,
+    pub(crate) state: Mutex<SchedulerState>,
+    /// Whether the stores that use it count as registered.
+    pub(crate) admits: bool,
 }
 
 impl SimScheduler {
-    /// A scheduler that knows these stores, and the first regions, which it returns: with peers on the first `replicas` stores.
+    /// A scheduler that knows these stores, and the first regions, which it returns: with peers on the first `replicas`
+    /// stores.
     pub fn new(store_ids: &[u64], replicas: usize) -> (Self, Vec<Region>) {
         let options = Options { new_cluster_id: Some(1), max_peer_count: replicas as u32, schedule: MANUAL };
         let disk = MemEngine::new();
@@ -175,99 +136,34 @@ impl SimScheduler {
         cluster.bootstrap(&first_start(store_ids[0]), regions.clone()).expect("invariant: the first regions are taken");
         let state = SchedulerState {
             cluster,
-            copy: disk.copied(),
-            disk,
-            is_away: false,
+            is_down: false,
             outgoing: Vec::new(),
             probes: None,
             starts: BTreeMap::new(),
-            reported: BTreeMap::new(),
-            asks_again: false,
             exact_splits: false,
-            is_lost: false,
-            resets: 0,
-            highest_safe_points: BTreeMap::new(),
+            #[cfg(not(core_only))]
+            ext: crate::ext::scheduler::State::new(disk),
         };
         (Self { state: Mutex::new(state), admits: true }, regions)
     }
 
-    /// The same as a process sees it that the scheduler has not let in.
-    pub fn out_of_reach(self) -> Self {
-        Self { admits: false, ..self }
-    }
-
-    /// A store finds that the scheduler is back, and tells it again what it has told.
-    pub fn report_again(&self, store_id: u64, largest_id: u64) {
-        let mut state = lock(&self.state);
-        let reports = state.reported.range((store_id, 0)..=(store_id, u64::MAX));
-        let reports = reports.map(|(_, report)| SchedulerMail::Heartbeat(Box::new(report.clone())));
-        let reports: Vec<_> = reports.collect();
-        state.outgoing.extend(reports);
-        let stats = StoreStats { store_id, largest_id, ..Default::default() };
-        state.outgoing.push(SchedulerMail::Store(Box::new(stats)));
-    }
-
-    /// The scheduler is told everything, and takes what is newer: nobody has written its own rule yet.
+    /// Uses a built-in check for stale heartbeats, so that tests do not depend on project 3C.
     pub fn admit_what_is_newer(&self) {
         lock(&self.state).cluster.admit_by(admit_newer);
     }
 
-    /// From now on the scheduler sees to replicas and leaders by itself, and gives a store ten seconds to come back. The stores may be in zones.
-    pub fn run_by_itself(&self, has_zones: bool) {
-        let mut state = lock(&self.state);
-        state.asks_again = true;
-        let stores: Vec<u64> = state.cluster.stores().iter().map(|store| store.meta.id).collect();
-        for store in stores.into_iter().filter(|_| has_zones) {
-            let zone = StoreLabel { key: "zone".to_owned(), value: Placement::zone(store).to_string() };
-            state.cluster.change_store(store, &[zone], None).expect("invariant: the store is there");
-        }
-        let schedule = Schedule { max_store_down_seconds: 10, ..DEFAULT_SCHEDULE };
-        state.cluster.put_schedule(schedule).expect("invariant: memory does not fail");
-    }
-
-    /// What the scheduler decides now that a store has reported, and what it orders: a store, and an order for a leader there.
-    pub fn look_around(&self, store_id: u64, now_ms: u64) -> (Vec<Decision>, Vec<(u64, RegionHeartbeatResponse)>) {
-        let mut state = lock(&self.state);
-        if state.is_away {
-            return Default::default();
-        }
-        let changed = state.cluster.new_orders(store_id, now_ms).into_iter().map(|order| (store_id, order));
-        let mut orders: Vec<_> = changed.collect();
-        // Without new ids there is nothing new for a while.
-        let decisions = state.cluster.look_around(now_ms).unwrap_or_default();
-        orders.extend(decisions.iter().filter_map(|decision| state.cluster.order_now(decision.region_id, now_ms)));
-        (decisions, orders)
-    }
-
-    /// Another scheduler takes over, with what is on disk.
-    pub fn succeed(&self) {
-        let mut state = lock(&self.state);
-        let (max_peer_count, schedule) = (state.cluster.config().max_peer_count, *state.cluster.schedule());
-        let options = Options { new_cluster_id: None, max_peer_count, schedule };
-        let is_current = state.cluster.check_heard().is_ok();
-        state.cluster = Cluster::open(state.disk.clone(), options).expect("invariant: memory does not fail");
-        if is_current {
-            state.cluster.mark_state_current();
-        }
-    }
-
     /// From now on the stores' probes wait for [`SimScheduler::answer_probes`] instead of being dropped.
-    pub(in crate::sim) fn take_probes(&self) {
+    pub(crate) fn take_probes(&self) {
         lock(&self.state).probes = Some(Vec::new());
     }
 
     /// Answers the probes that wait, or drops them if their sender is not `reachable` or the scheduler is down.
-    pub(in crate::sim) fn answer_probes(&self, reachable: bool) {
+    pub(crate) fn answer_probes(&self, reachable: bool) {
         let mut state = lock(&self.state);
         let probes = state.probes.as_mut().map(std::mem::take).unwrap_or_default();
-        if reachable && !state.is_away {
+        if reachable && !state.is_down {
             probes.into_iter().for_each(|on_success| on_success());
         }
-    }
-
-    /// Allows or forbids exact splits. A store learns it when it starts, and with its next heartbeat.
-    pub fn allow_exact_splits(&self, allow: bool) {
-        lock(&self.state).exact_splits = allow;
     }
 
     /// Whether exact splits are allowed.
@@ -275,116 +171,15 @@ impl SimScheduler {
         lock(&self.state).exact_splits
     }
 
-    /// Starts to create a keyspace, unless it exists or is being created. The orders travel with the heartbeats. Repeat
-    /// the call until [`SimScheduler::keyspace_id`] knows the keyspace, because the scheduler may be down or lose its state.
-    pub fn create_keyspace(&self, name: &str, now_ms: u64) {
-        let mut state = lock(&self.state);
-        if state.is_away {
-            return;
-        }
-        state.report_formats();
-        // A rejection shows in that the keyspace has no id.
-        let _ = state.cluster.create_keyspace(NewKeyspace::named(name), now_ms);
-    }
-
-    /// The id of a keyspace whose creation is complete.
-    pub fn keyspace_id(&self, name: &str) -> Option<u32> {
-        lock(&self.state).cluster.keyspace_by_name(name).map(|keyspace| keyspace.id)
-    }
-
-    /// The orders for new keyspaces that are due, each with the store of the region's leader.
-    pub(in crate::sim) fn keyspace_orders(&self, now_ms: u64) -> Vec<(u64, RegionHeartbeatResponse)> {
-        let mut state = lock(&self.state);
-        if state.is_away { Vec::new() } else { state.cluster.keyspace_orders(now_ms) }
-    }
-
-    /// What is under way, by region.
-    pub fn running_operators(&self) -> Vec<(u64, OperatorKind)> {
-        let state = lock(&self.state);
-        let running = state.cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Running);
-        running.map(|(region_id, operator)| (region_id, operator.kind)).collect()
-    }
-
-    /// An operator that had to make room for another one.
-    pub fn replaced_operator(&self) -> Option<String> {
-        let state = lock(&self.state);
-        let mut replaced = state.cluster.operators().filter(|(_, operator)| operator.status == OperatorStatus::Replace);
-        replaced.next().map(|(region_id, operator)| format!("region {region_id}: {}", operator.kind))
-    }
-
-    /// The stores that the scheduler does not count on: they were silent for long, or are to leave.
-    pub fn unfit_stores(&self) -> Vec<u64> {
-        let state = lock(&self.state);
-        let limit = state.cluster.schedule().max_store_down_seconds * 1000;
-        state.cluster.stores().iter().filter(|store| store.silent_ms() >= limit).map(|store| store.meta.id).collect()
-    }
-
-    /// The weight of what each store has, and how many regions it leads.
-    pub fn loads(&self) -> BTreeMap<u64, (u64, u64)> {
-        let state = lock(&self.state);
-        let load = |id: u64| {
-            let load = state.cluster.regions().load_of(id);
-            (id, (load.weight(), load.leader_count as u64))
-        };
-        state.cluster.stores().iter().map(|store| load(store.meta.id)).collect()
-    }
-
-    /// How many replicas each region should have.
-    pub fn wanted_replicas(&self) -> usize {
-        lock(&self.state).cluster.config().max_peer_count as usize
-    }
-
-    /// Why a region is as it is.
-    pub fn why(&self, region_id: u64, now_ms: u64) -> String {
-        lock(&self.state).cluster.why_region(region_id, now_ms).unwrap_or_default()
-    }
-
-    /// From now on, stores keep what they tell, for a scheduler that forgets it.
-    pub fn ask_again(&self) {
-        lock(&self.state).asks_again = true;
-    }
-
-    /// A store has started.
+    /// Registers a store that has started.
     pub fn register(&self, store_id: u64, incarnation: u64, now_ms: u64) {
         let mut state = lock(&self.state);
         state.starts.insert(store_id, incarnation);
-        state.reported.retain(|(store, _), _| *store != store_id);
-        if !state.is_away {
+        #[cfg(not(core_only))]
+        state.ext.forget_heartbeats(store_id);
+        if !state.is_down {
             state.register(store_id, now_ms).expect("invariant: a store can start again at its address");
         }
-    }
-
-    /// Another process says that it is this store, at another address. Is it taken for the store?
-    pub fn admits_elsewhere(&self, store_id: u64, now_ms: u64) -> bool {
-        let elsewhere = Store { address: "127.0.0.2:1".to_owned(), incarnation: u64::MAX, ..store(store_id) };
-        let mut state = lock(&self.state);
-        !state.is_away && state.cluster.start_store(&elsewhere, now_ms).is_ok()
-    }
-
-    /// Somebody copies the scheduler's folder. The cluster goes on for so long afterwards that it needs ids which the copy does not know to be
-    /// reserved.
-    pub fn back_up(&self) {
-        let mut state = lock(&self.state);
-        state.copy = state.disk.copied();
-        // While the scheduler does not give any out, nothing goes on.
-        let _ = state.cluster.alloc_ids(IDS_OF_MONTHS);
-    }
-
-    /// The scheduler stops: what is sent to it is lost. Returns false if it has stopped already.
-    pub fn stop(&self) -> bool {
-        !std::mem::replace(&mut lock(&self.state).is_away, true)
-    }
-
-    /// A scheduler that has stopped starts on the last copy of the folder. It has forgotten what came after that, and its operators. Returns
-    /// false if it runs.
-    pub fn start_on_copy(&self) -> bool {
-        let mut state = lock(&self.state);
-        if !state.is_away || state.is_lost {
-            return false;
-        }
-        let copy = state.copy.copied();
-        state.start_on(copy);
-        true
     }
 
     /// Takes what was sent since the last call.
@@ -392,10 +187,10 @@ impl SimScheduler {
         std::mem::take(&mut lock(&self.state).outgoing)
     }
 
-    /// A piece of mail arrives. What the scheduler refuses, because it knows better, is lost. Returns the answer to a heartbeat.
+    /// Handles a request, and returns the response if it is a region heartbeat. Stale requests are dropped.
     pub fn deliver(&self, mail: SchedulerMail, now_ms: u64) -> Option<RegionHeartbeatResponse> {
         let mut state = lock(&self.state);
-        if state.is_away {
+        if state.is_down {
             return None;
         }
         match mail {
@@ -419,28 +214,13 @@ impl SimScheduler {
         None
     }
 
-    /// Somebody wants something done. Returns whether the scheduler sees to it.
+    /// Adds an operator. Returns whether the scheduler accepted it.
     pub fn add_operator(&self, region: u64, kind: OperatorKind, now_ms: u64) -> bool {
         let mut state = lock(&self.state);
-        !state.is_away && state.cluster.add_operator(region, kind, now_ms).is_ok()
+        !state.is_down && state.cluster.add_operator(region, kind, now_ms).is_ok()
     }
 
-    /// Somebody says that a store is lost for good. Returns whether the scheduler believes that.
-    pub fn give_up(&self, store: u64, now_ms: u64) -> bool {
-        let mut state = lock(&self.state);
-        !state.is_away && state.cluster.give_up_store(store, now_ms).is_ok()
-    }
-
-    /// Does the scheduler see to it that a region has no peer on this store?
-    pub fn is_leaving(&self, region: u64, store: u64) -> bool {
-        match self.running_operator(region) {
-            Some(OperatorKind::RemovePeer { store_id }) => store_id == store,
-            Some(OperatorKind::MovePeer { from, .. }) => from == store,
-            _ => false,
-        }
-    }
-
-    /// What the scheduler still wants to do with a region.
+    /// The running operator of a region.
     pub fn running_operator(&self, region: u64) -> Option<OperatorKind> {
         let state = lock(&self.state);
         let operator = state.cluster.operator(region)?;
@@ -478,10 +258,8 @@ impl SchedulerLink for SimScheduler {
 
     fn region_heartbeat(&self, heartbeat: RegionHeartbeatRequest) {
         let mut state = lock(&self.state);
-        if let (true, Some(region), Some(leader)) = (state.asks_again, &heartbeat.region, &heartbeat.leader) {
-            let place = (leader.store_id, region.id);
-            state.reported.insert(place, heartbeat.clone());
-        }
+        #[cfg(not(core_only))]
+        state.ext.remember_heartbeat(&heartbeat);
         state.outgoing.push(SchedulerMail::Heartbeat(Box::new(heartbeat)));
     }
 

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use proto::raft_serverpb::PeerState;
 
 use super::{Pace, lacks_quorum, note, replicas_in};
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 use crate::view::{PeerRole, PeerView};
 
 const RESERVE: u64 = 256 << 20;
@@ -29,7 +29,7 @@ impl FullDisks {
     }
 
     fn blocked_region(&self, sim: &Simulation) -> Option<u64> {
-        let is_only_fault = sim.stores.values().any(|store| store.free_bytes.is_some())
+        let is_only_fault = sim.stores.values().any(|store| store.ext.free_bytes.is_some())
             && sim.lost.is_empty()
             && sim.stores.values().all(|store| store.running.is_some())
             && replicas_in(sim, PeerState::Unavailable).is_empty();
@@ -51,7 +51,8 @@ fn needs_new_replica_for_quorum(sim: &Simulation, candidate: &PeerView) -> bool 
     let region = candidate.key.region;
     lacks_quorum(candidate, |voter| {
         let store = sim.view.stores.get(&(region, **voter)).and_then(|store| sim.stores.get(store));
-        store.is_none_or(|it| it.free_bytes != LEVELS[2]) || sim.view.region(region).any(|peer| peer.peer == **voter)
+        store.is_none_or(|it| it.ext.free_bytes != LEVELS[2])
+            || sim.view.region(region).any(|peer| peer.peer == **voter)
     })
 }
 
@@ -59,23 +60,25 @@ impl Workload for FullDisks {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
         if self.pace.is_due(sim) {
             let levels = &LEVELS[..self.pace.rng.within(1..=4).min(3) as usize];
-            sim.stores.values_mut().for_each(|store| store.free_bytes = self.pace.rng.pick(levels).copied().flatten());
-            let short = Vec::from_iter(sim.stores.values().filter_map(|it| Some((it.id, it.free_bytes? >> 20))));
+            sim.stores
+                .values_mut()
+                .for_each(|store| store.ext.free_bytes = self.pace.rng.pick(levels).copied().flatten());
+            let short = Vec::from_iter(sim.stores.values().filter_map(|it| Some((it.id, it.ext.free_bytes? >> 20))));
             note(sim, 0, "fill_disks", format!("stores below their reserve, with their free MiB: {short:?}"));
         }
-        if sim.stage != Stage::Faults {
+        if sim.phase != RunPhase::Faults {
             let done = sim.view.peers.values().filter(|it| match it.role {
                 PeerRole::Leader => it.commit == it.last || needs_snapshot_for_quorum(sim, it),
                 _ => sim.stores.values().all(|store| store.running.is_some()) && needs_new_replica_for_quorum(sim, it),
             });
             self.serving.extend(done.map(|peer| peer.key.region));
             if self.blocked_region(sim).is_none() {
-                sim.stores.values_mut().for_each(|store| store.free_bytes = None);
+                sim.stores.values_mut().for_each(|store| store.ext.free_bytes = None);
             }
         }
         for store in sim.stores.values() {
             if let Some(running) = &store.running {
-                running.parts.router.disk().report(store.free_bytes.unwrap_or(u64::MAX), RESERVE);
+                running.parts.router.disk().report(store.ext.free_bytes.unwrap_or(u64::MAX), RESERVE);
             }
         }
         Ok(())
@@ -83,7 +86,8 @@ impl Workload for FullDisks {
 
     fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
         let region = self.blocked_region(sim)?;
-        let full = Vec::from_iter(sim.stores.values().filter(|it| it.free_bytes == LEVELS[2]).map(|store| store.id));
+        let full =
+            Vec::from_iter(sim.stores.values().filter(|it| it.ext.free_bytes == LEVELS[2]).map(|store| store.id));
         Some(("L-SERVICE", format!("region {region} does not serve while the disks of stores {full:?} are full")))
     }
 }

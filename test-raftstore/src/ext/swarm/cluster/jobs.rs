@@ -21,14 +21,14 @@ use store_gc::{Host, Settings};
 use super::super::features::Feature;
 use super::super::programs::CLIENTS;
 use super::super::run::Run;
+use crate::ext::transactions::own_client::World;
+use crate::ext::transactions::tasks::Owner;
+use crate::ext::workload::Workload;
 use crate::rng::SeededRng;
 use crate::show::Show;
 use crate::sim::disk::{SimDisk, pairs};
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
-use crate::sim::transactions::own_client::World;
-use crate::sim::transactions::tasks::Owner;
+use crate::sim::finish::RunPhase;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -52,12 +52,12 @@ impl Jobs {
 
     fn start(&mut self, sim: &mut Simulation, store: u64, incarnation: u64) {
         let (Some(service), Some(running)) = (sim.service_of(store), &sim.stores[&store].running) else { return };
-        let world = World::new(CLIENTS + store, &sim.transactions.desk, &sim.scheduler, &sim.truth, sim.step);
+        let world = World::new(CLIENTS + store, &sim.ext.transactions.desk, &sim.scheduler, &sim.true_time, sim.step);
         let host = SimHost(Sender::new(Arc::new(world), REQUEST_TIMEOUT));
         let (router, settings, log) = (running.parts.router.clone(), self.settings, sim.logger.clone());
         let (rounds, handle) =
             abortable(async move { store_gc::run(&host, service.commands, router, settings, log).await });
-        sim.transactions.tasks.spawn(Owner::Store { store, incarnation }, rounds.map(drop));
+        sim.ext.transactions.tasks.spawn(Owner::Store { store, incarnation }, rounds.map(drop));
         self.started.insert((store, incarnation), handle);
     }
 
@@ -96,7 +96,7 @@ impl Workload for Jobs {
                 self.start(sim, life.0, life.1);
             }
         }
-        self.is_done = sim.stage == Stage::Settling && self.leftover(sim).is_none();
+        self.is_done = sim.phase == RunPhase::Settling && self.leftover(sim).is_none();
         if self.is_done {
             self.started.values().for_each(AbortHandle::abort);
         }
@@ -104,7 +104,7 @@ impl Workload for Jobs {
     }
 
     fn pending(&self, sim: &Simulation) -> Option<(&'static str, String)> {
-        (sim.stage == Stage::Settling && !self.is_done).then(|| ("L-JOBS", self.leftover(sim).unwrap_or_default()))
+        (sim.phase == RunPhase::Settling && !self.is_done).then(|| ("L-JOBS", self.leftover(sim).unwrap_or_default()))
     }
 }
 

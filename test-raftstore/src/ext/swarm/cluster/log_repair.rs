@@ -12,14 +12,14 @@ use scheduler::state::OperatorKind;
 use storage::engine::mem::MemFault;
 
 use super::{Pace, is_dispensable, note, replicas_in};
+use crate::ext::workload::Workload;
 use crate::rng::SeededRng;
+use crate::sim::admin::ADMIN;
 use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
-use crate::sim::operator::OPERATOR;
-use crate::sim::stages::is_injected;
+use crate::sim::finish::RunPhase;
 use crate::sim::store::SimStore;
+use crate::sim::store::stages::is_injected;
 use crate::verdict::FailureKind;
 
 pub(super) struct LogRepair(pub(super) Pace);
@@ -29,7 +29,7 @@ impl LogRepair {
         let stores = match self.0.is_due(sim) {
             true => sim.stores.keys().copied().collect(),
             // Merges are short, and a random moment would rarely hit one.
-            false if sim.stage == Stage::Faults && self.0.rng.chance(100) => {
+            false if sim.phase == RunPhase::Faults && self.0.rng.chance(100) => {
                 replicas_in(sim, PeerState::Merging).into_iter().map(|(store, _)| store).collect()
             }
             false => Vec::new(),
@@ -53,7 +53,7 @@ impl Workload for LogRepair {
 /// Whether every region keeps its quorum if the store loses its log now.
 pub(super) fn may_lose_log(sim: &Simulation, store: u64) -> bool {
     // A peer that has just responded to a leader's probe may be part of the next quorum.
-    let may_probe = sim.outstanding.keys().any(|call| call.client == OPERATOR)
+    let may_probe = sim.outstanding.keys().any(|call| call.client == ADMIN)
         && sim.scheduler.running_operators().iter().any(|(_, kind)| *kind != OperatorKind::Split);
     let is_settled = !may_probe
         && sim.stores.values().all(|store| store.running.is_some())

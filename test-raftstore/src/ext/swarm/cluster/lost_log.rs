@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use super::log_repair::{corrupt_log, may_lose_log, pending_repair};
 use super::{Pace, note};
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 
 pub(super) struct LostLog {
     pace: Pace,
@@ -45,7 +45,7 @@ impl Workload for LostLog {
         let lagging = match (self.pace.is_due(sim), self.lagging) {
             (true, None) => self.pace.rng.pick(&stores).copied(),
             (true, Some(_)) => None,
-            (false, lagging) => lagging.filter(|_| sim.stage == Stage::Faults),
+            (false, lagging) => lagging.filter(|_| sim.phase == RunPhase::Faults),
         };
         self.stall(sim, lagging);
         let Some(lagging) = lagging.filter(|_| self.pace.rng.chance(100)) else { return Ok(()) };

@@ -14,8 +14,8 @@ use super::super::programs::CLIENTS;
 use super::super::run::{Run, private_keys};
 use super::{Pace, now_ms};
 use crate::cluster::regions::split_request_at;
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
 
 pub(super) struct Splits(pub(super) Rc<Run>, pub(super) Pace);
 

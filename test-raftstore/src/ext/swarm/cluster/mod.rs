@@ -20,10 +20,10 @@ use proto::raft_serverpb::PeerState;
 use super::features::Feature;
 use super::run::Run;
 use crate::clock::VirtualTime;
+use crate::ext::workload::Workload;
 use crate::rng::SeededRng;
 use crate::sim::driver::Simulation;
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 use crate::view::PeerView;
 
 /// The workloads of a seed.
@@ -65,7 +65,7 @@ impl Pace {
     }
 
     fn is_due(&mut self, sim: &Simulation) -> bool {
-        let is_due = sim.stage == Stage::Faults && sim.clock.now() >= self.next;
+        let is_due = sim.phase == RunPhase::Faults && sim.clock.now() >= self.next;
         if is_due {
             self.next = sim.clock.now() + 1_000 * self.rng.within(self.millis.clone());
         }

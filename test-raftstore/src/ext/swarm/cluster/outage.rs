@@ -15,9 +15,9 @@ use scheduler::state::{Error, OperatorKind};
 
 use super::super::run::Run;
 use super::{Pace, is_dispensable, note, replicas_in};
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 use crate::view::{PeerKey, PeerRole};
 
 pub(super) struct Outage {
@@ -43,7 +43,7 @@ impl Outage {
         let changing = sim.scheduler.running_operators();
         let begun = changing.iter().find(|operator| !self.changing.contains(operator)).map(|(region, _)| *region);
         self.changing = changing;
-        let stalled = if sim.stage != Stage::Faults || self.run.outage.get().is_some() {
+        let stalled = if sim.phase != RunPhase::Faults || self.run.outage.get().is_some() {
             None
         } else if let Some(region) = begun {
             let followers = sim.view.region(region).filter(|peer| peer.role == PeerRole::Follower);
@@ -91,8 +91,8 @@ fn is_needed(sim: &Simulation, store: u64) -> bool {
 impl Workload for Outage {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
         self.stall(sim);
-        match (self.run.outage.get(), sim.stage) {
-            (None, Stage::Faults) => {
+        match (self.run.outage.get(), sim.phase) {
+            (None, RunPhase::Faults) => {
                 let Some(store) = self.draw_victim(sim).filter(|store| is_dispensable(sim, *store)) else {
                     return Ok(());
                 };
@@ -101,8 +101,10 @@ impl Workload for Outage {
                 sim.stores.entry(store).and_modify(|store| store.is_kept_down = true);
                 sim.crash(BTreeSet::from([store]), 0)
             }
-            (Some(_), Stage::Faults) | (None, _) => Ok(()),
-            (Some(store), stage) if stage == Stage::Settling || sim.left.is_some() || is_needed(sim, store) => {
+            (Some(_), RunPhase::Faults) | (None, _) => Ok(()),
+            (Some(store), phase)
+                if phase == RunPhase::Settling || sim.ext.surviving.is_some() || is_needed(sim, store) =>
+            {
                 self.run.outage.set(None);
                 let Some(down) = sim.stores.get_mut(&store) else { return Ok(()) };
                 down.is_kept_down = false;

@@ -14,9 +14,9 @@ use storage::Engine;
 
 use super::super::run::Run;
 use super::Pace;
+use crate::ext::workload::Workload;
 use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
 use crate::verdict::FailureKind;
 
 type SimScan = Scan<<SimDisk as Engine>::Snapshot>;

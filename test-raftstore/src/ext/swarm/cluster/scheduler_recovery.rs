@@ -11,9 +11,9 @@ use storage::MemEngine;
 use storage::mvcc::physical;
 
 use super::{Pace, note, now_ms};
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 use crate::sim::world::SimScheduler;
 
 /// Far less than in production, because locks do not expire until the clock has caught up with the timestamps.
@@ -33,7 +33,7 @@ impl Recovery {
 
     /// Asks the next store, or after the last one starts the new scheduler.
     fn continue_command(&mut self, sim: &mut Simulation) -> Result<(), String> {
-        if sim.stage == Stage::Faults && self.pace.rng.chance(50) {
+        if sim.phase == RunPhase::Faults && self.pace.rng.chance(50) {
             return Err("the command was interrupted".to_owned());
         }
         // A store that is lost for good must not be named.
@@ -45,10 +45,10 @@ impl Recovery {
             return Ok(());
         }
         let (reports, disk) = (std::mem::take(&mut self.reports).into_values().collect(), MemEngine::new());
-        let clock_ms = physical(sim.transactions.next_timestamp(now_ms(sim), false));
+        let clock_ms = physical(sim.ext.transactions.next_timestamp(now_ms(sim), false));
         let request = combine(reports, clock_ms, TIMESTAMP_MARGIN_MS, false)?;
         recover_from(disk.clone(), request).map_err(|error| error.to_string())?;
-        sim.transactions.restart_oracle(disk.copied());
+        sim.ext.transactions.restart_oracle(disk.copied());
         sim.scheduler.start_on(disk);
         note(sim, 0, "rebuild_scheduler", "the scheduler is rebuilt from the stores".to_owned());
         sim.report_again();

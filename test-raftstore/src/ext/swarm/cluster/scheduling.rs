@@ -8,9 +8,9 @@ use storage::MemEngine;
 
 use super::super::run::Run;
 use super::now_ms;
+use crate::ext::workload::Workload;
 use crate::rng::SeededRng;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
 
 const INTERVAL_MS: u64 = 50;
 
@@ -67,7 +67,7 @@ impl Workload for Scheduling {
             }
             orders
         });
-        orders.into_iter().flatten().for_each(|(store, order)| sim.send_order(store, order));
+        orders.into_iter().flatten().for_each(|(store, order)| sim.send_operator_step(store, order));
         Ok(())
     }
 }

@@ -17,9 +17,9 @@ use raftstore::{RequestHeader, Write, WriteCommand};
 use storage::{Cf, Modify};
 
 use super::{Pace, note, now_ms};
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
@@ -186,7 +186,7 @@ impl Workload for StalledDisks {
                 self.begin(sim);
                 let length_ms = self.pace.rng.within(3_000..=12_000);
                 // The time limit for healing counts from the end of the last fault.
-                sim.options.heal_limit += 1_000 * (length_ms + RECOVERY_MS);
+                sim.settings.heal_limit += 1_000 * (length_ms + RECOVERY_MS);
                 self.phase = Phase::Mixed { until_ms: now_ms(sim) + length_ms };
             }
             Phase::Mixed { until_ms } if now_ms(sim) >= until_ms => {
@@ -194,12 +194,12 @@ impl Workload for StalledDisks {
                 self.phase = Phase::Settling;
             }
             Phase::Settling
-                if sim.stage == Stage::Settling && unhealthy_stores(sim).count() == 0 && sim.has_settled() =>
+                if sim.phase == RunPhase::Settling && unhealthy_stores(sim).count() == 0 && sim.has_settled() =>
             {
                 self.phase = if allows_trial(sim) { Phase::Trial } else { Phase::Done };
                 if self.phase == Phase::Trial {
                     self.begin(sim);
-                    sim.options.heal_limit += 1_000 * (SLOW_BOUND_MS + RECOVERY_MS);
+                    sim.settings.heal_limit += 1_000 * (SLOW_BOUND_MS + RECOVERY_MS);
                 }
             }
             Phase::Trial => {

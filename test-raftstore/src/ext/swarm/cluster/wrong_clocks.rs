@@ -17,9 +17,9 @@ use scheduler::state::health::Subject;
 
 use super::super::run::Run;
 use super::{Pace, note, now_ms};
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::finish::Stage;
+use crate::sim::finish::RunPhase;
 use crate::verdict::FailureKind;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -131,7 +131,7 @@ impl Workload for WrongClocks {
         if self.pace.is_due(sim) {
             self.check_named(sim)?;
             self.jump(sim);
-        } else if sim.stage != Stage::Faults && self.run.wrong_clock.take().is_some() {
+        } else if sim.phase != RunPhase::Faults && self.run.wrong_clock.take().is_some() {
             self.report_all(sim);
         }
         for member in self.members.keys() {

@@ -10,8 +10,8 @@ use scheduler::state::health::{HealthProblem, Kind, Subject};
 
 use super::now_ms;
 use super::outage_check::BOUND_MS;
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
 use crate::verdict::FailureKind;
 use crate::view::PeerRole::Leader;
 

@@ -15,15 +15,15 @@ use scheduler::state::health::TICK_MS;
 
 use super::cluster::now_ms;
 use super::run::Run;
+use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::partitions::Node;
+use crate::sim::world::Node;
 
 /// Adds the health model and its checks to a run.
 pub(super) fn install(sim: &mut Simulation, run: &Rc<Run>) {
-    sim.extensions.workloads.push(Box::<Reports>::default());
-    sim.extensions.workloads.push(Box::new(epilogue::Epilogue::new(sim.seed)));
-    sim.extensions.checkers.push(Box::new(outage_check::OutageCheck::new(run)));
+    sim.ext.combined.workloads.push(Box::<Reports>::default());
+    sim.ext.combined.workloads.push(Box::new(epilogue::Epilogue::new(sim.seed)));
+    sim.ext.combined.checkers.push(Box::new(outage_check::OutageCheck::new(run)));
 }
 
 /// Delivers the stores' reports and the scheduler's ticks, as their processes do.

@@ -11,8 +11,8 @@ use scheduler::state::health::{Severity, TICK_MS};
 use super::super::cluster::lacks_quorum;
 use super::super::run::Run;
 use super::now_ms;
+use crate::ext::workload::Checker;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Checker;
 use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 

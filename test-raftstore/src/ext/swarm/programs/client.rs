@@ -12,11 +12,11 @@ use storage::mvcc::timestamp;
 
 use super::super::features::Feature;
 use super::super::run::{Call, Run, Scope, span};
+use crate::ext::transactions::own_client::{Process, World};
+use crate::ext::transactions::port::Port;
+use crate::ext::transactions::workload::Workload;
 use crate::show::Show;
 use crate::sim::driver::Simulation;
-use crate::sim::transactions::own_client::{Process, World};
-use crate::sim::transactions::port::Port;
-use crate::sim::transactions::workload::Workload;
 use crate::snapshot_isolation::Read;
 
 pub(super) struct Client {
@@ -31,8 +31,8 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new(sim: &Simulation, run: &Rc<Run>, id: u64, feature: Option<Feature>, death_permille: u32) -> Self {
-        let process = sim.transactions.process(id, death_permille, sim.seed, &sim.truth);
-        let protocol = (sim.transactions.port(id, death_permille, sim.seed), sim.transactions.workload.clone());
+        let process = sim.ext.transactions.process(id, death_permille, sim.seed, &sim.true_time);
+        let protocol = (sim.ext.transactions.port(id, death_permille, sim.seed), sim.ext.transactions.workload.clone());
         Self { run: run.clone(), process, protocol, round: 0, feature }
     }
 

@@ -11,7 +11,7 @@ use client_core::{Cluster, Result};
 use super::super::history_check::FeedBatch;
 use super::super::run::span;
 use super::Client;
-use crate::sim::transactions::subscriber::Connection;
+use crate::ext::transactions::subscriber::Connection;
 
 pub(super) async fn follow(client: &mut Client) {
     client.process.pause(200_000).await;

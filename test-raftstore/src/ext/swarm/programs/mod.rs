@@ -18,10 +18,10 @@ use std::rc::Rc;
 use self::client::Client;
 use super::features::Feature;
 use super::run::Run;
+use crate::ext::transactions::tasks::Owner;
+use crate::ext::workload::Workload;
 use crate::rng::SeededRng;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::extension::Workload;
-use crate::sim::transactions::tasks::Owner;
 
 /// The programs have the client ids from 1 to below this one.
 pub(super) const CLIENTS: u64 = 28;
@@ -84,7 +84,7 @@ impl Programs {
         let (id, death_permille) = (self.last_client, *self.rng.pick(&[0, 3, 10]).unwrap_or(&0));
         let mut client = Client::new(sim, &self.run, id, feature, death_permille);
         client.report("waits for the creation of its keyspace");
-        sim.transactions.tasks.spawn(Owner::Client(id), async move {
+        sim.ext.transactions.tasks.spawn(Owner::Client(id), async move {
             client.connect(scope).await;
             program(&mut client).await;
         });
@@ -93,12 +93,12 @@ impl Programs {
 
 impl Workload for Programs {
     fn step(&mut self, sim: &mut Simulation) -> Result<(), Broken> {
-        if sim.clock.now() > sim.heal_at + sim.options.calm_time {
-            sim.transactions.close();
+        if sim.clock.now() > sim.heal_at + sim.settings.calm_time {
+            sim.ext.transactions.close();
         }
-        if !self.has_begun_acceptance && sim.transactions.desk.is_closed() && sim.transactions.are_idle() {
+        if !self.has_begun_acceptance && sim.ext.transactions.desk.is_closed() && sim.ext.transactions.are_idle() {
             self.has_begun_acceptance = true;
-            let has_lost_state = sim.left.is_some() || sim.scheduler.resets() > 0;
+            let has_lost_state = sim.ext.surviving.is_some() || sim.scheduler.resets() > 0;
             for scope in 0..=self.run.keyspaces.len() {
                 self.spawn(sim, None, scope, async move |client| acceptance::run(client, has_lost_state).await);
             }

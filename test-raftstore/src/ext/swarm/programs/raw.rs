@@ -9,8 +9,8 @@ use client_core::{Cluster, RawClient};
 
 use super::super::run::private_keys;
 use super::Client;
+use crate::ext::transactions::own_client::raw;
 use crate::show::Show;
-use crate::sim::transactions::own_client::raw;
 
 const TTL_SECONDS: u64 = 1;
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use client_core::Result;
 
 use super::Client;
-use crate::sim::transactions::own_client::program;
-use crate::sim::transactions::port::Stop;
-use crate::sim::transactions::queries::row_of;
+use crate::ext::transactions::own_client::program;
+use crate::ext::transactions::port::Stop;
+use crate::ext::transactions::queries::row_of;
 use crate::snapshot_isolation::time;
 
 /// One transaction of the project's client: optimistic or pessimistic, with two-phase, one-phase or async commit.

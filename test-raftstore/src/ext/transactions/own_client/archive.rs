@@ -27,7 +27,7 @@ const PREFIX: &str = "tworkload_s";
 const LIVE_KEYS: u64 = 4;
 
 /// Whether a transactional key belongs to this operator.
-pub(in crate::sim::transactions) fn is_archived(key: &[u8]) -> bool {
+pub(in crate::ext::transactions) fn is_archived(key: &[u8]) -> bool {
     key.starts_with(PREFIX.as_bytes())
 }
 
@@ -49,7 +49,7 @@ struct Archive {
 }
 
 /// Works until the run ends.
-pub(in crate::sim::transactions) async fn keep_archive(process: Process, port: Port) {
+pub(in crate::ext::transactions) async fn keep_archive(process: Process, port: Port) {
     let versions = BTreeMap::from([(0, Contents::new())]);
     let mut archive = Archive { process, port, live: 0..LIVE_KEYS, retired: BTreeMap::new(), versions };
     while !archive.process.desk.is_closed() {

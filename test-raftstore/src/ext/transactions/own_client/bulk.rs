@@ -22,17 +22,17 @@ use crate::show::Show;
 use crate::snapshot_isolation::Read;
 
 /// The numbers of the reader and the loader, above those of all other programs.
-pub(in crate::sim::transactions) const CLIENTS: [u64; 2] = [200, 201];
+pub(in crate::ext::transactions) const CLIENTS: [u64; 2] = [200, 201];
 /// The loader's keys follow the archive's, and like those are not in the history.
 const PREFIX: &str = "tworkload_sz";
 
 /// The keys that the loader writes.
-pub(in crate::sim::transactions) fn loaded_keys() -> impl Iterator<Item = Bytes> {
+pub(in crate::ext::transactions) fn loaded_keys() -> impl Iterator<Item = Bytes> {
     (0..10).map(|number| format!("{PREFIX}{number}").into())
 }
 
 /// Copies all transactional data again and again, until the run ends.
-pub(in crate::sim::transactions) async fn copy(mut process: Process, workload: Rc<Workload>) {
+pub(in crate::ext::transactions) async fn copy(mut process: Process, workload: Rc<Workload>) {
     while !process.desk.is_closed() {
         let Some(ts) = begin(&mut process).await.map(|txn| txn.start_ts()) else { continue };
         let copied = copy_at(&mut process, ts).await;
@@ -77,7 +77,7 @@ async fn scan(process: &Process, ts: u64, range: KeyRange) -> Result<Vec<Pair>> 
 }
 
 /// Loads puts and deletes, and reads them back, until the run ends.
-pub(in crate::sim::transactions) async fn load(mut process: Process) {
+pub(in crate::ext::transactions) async fn load(mut process: Process) {
     let (mut expected, mut round) = (BTreeMap::new(), 0);
     while !process.desk.is_closed() {
         round += 1;

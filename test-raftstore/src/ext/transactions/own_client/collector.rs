@@ -32,7 +32,7 @@ use crate::snapshot_isolation::Fate;
 const KNOWN: &str = "invariant: the scheduler of the safe points accepts a keyspace, and keeps it";
 
 /// The state of garbage collection that all tasks of a run share.
-pub(in crate::sim::transactions) struct GcWorld {
+pub(in crate::ext::transactions) struct GcWorld {
     scheduler: RefCell<scheduler::state::Cluster<MemEngine>>,
     /// The clients that read at timestamps in the history, and whether a change feed runs beside them.
     readers: RefCell<(Vec<u64>, bool)>,
@@ -55,12 +55,12 @@ impl GcWorld {
         self.scheduler.borrow_mut()
     }
 
-    pub(in crate::sim::transactions) fn safe_point(&self) -> u64 {
+    pub(in crate::ext::transactions) fn safe_point(&self) -> u64 {
         self.scheduler.borrow().gc_safe_point()
     }
 
     /// A store learns all safe points, and that all other stores know them.
-    pub(in crate::sim::transactions) fn tell(&self, store: &SafePoint) {
+    pub(in crate::ext::transactions) fn tell(&self, store: &SafePoint) {
         let scheduler = self.scheduler.borrow();
         let safe_point = |id| scheduler.gc_state_in(Some(id), GcCaller::Maintenance, 0).expect(KNOWN).gc_safe_point;
         let keyspaces = scheduler.keyspaces().map(|keyspace| (keyspace.id, safe_point(keyspace.id))).collect();
@@ -94,13 +94,13 @@ impl GcWorld {
     }
 
     /// Says whose reads the workload's service safe point protects.
-    pub(in crate::sim::transactions) fn protect(&self, clients: Vec<u64>, has_feed: bool) {
+    pub(in crate::ext::transactions) fn protect(&self, clients: Vec<u64>, has_feed: bool) {
         self.readers.replace((clients, has_feed));
     }
 }
 
 /// Collects garbage until the run ends. `service` is the name of the workload's service safe point.
-pub(in crate::sim::transactions) async fn collect_garbage(mut process: Process, mut port: Port, service: &'static str) {
+pub(in crate::ext::transactions) async fn collect_garbage(mut process: Process, mut port: Port, service: &'static str) {
     while !process.desk.is_closed() {
         process.pause(400_000).await;
         let maintenance = Maintenance::new(process.sender.clone());

@@ -29,8 +29,8 @@ mod collector;
 mod ledger;
 mod outsider;
 mod process;
-pub(in crate::sim) mod program;
-pub(in crate::sim) mod raw;
+pub(crate) mod program;
+pub(crate) mod raw;
 mod raw_store;
 mod tenants;
 mod world;
@@ -39,11 +39,11 @@ use std::rc::Rc;
 
 pub(super) use self::archive::{is_archived, keep_archive};
 pub(super) use self::collector::{GcWorld, collect_garbage};
-pub(in crate::sim) use self::process::Process;
-pub(in crate::sim) use self::raw::is_own_raw_key;
+pub(crate) use self::process::Process;
+pub(crate) use self::raw::is_own_raw_key;
 pub(super) use self::raw::{own_raw_keys, use_raw_keys};
 pub(super) use self::tenants::Tenants;
-pub(in crate::sim) use self::world::World;
+pub(crate) use self::world::World;
 use super::workload::Workload;
 
 /// Runs transactions until the run ends.

@@ -10,10 +10,10 @@ use std::time::Duration;
 use client_core::{Cluster, Error, Replica, Sender, TxnClient};
 use futures_util::future::{Either, select};
 
-use super::super::super::world::SimScheduler;
 use super::super::desk::Desk;
 use super::World;
 use crate::rng::SeededRng;
+use crate::sim::world::SimScheduler;
 
 /// Microseconds within which a doomed process dies, or a call is cancelled.
 const LAST_MOMENTS: u64 = 50_000;
@@ -22,21 +22,21 @@ const LAST_MOMENTS: u64 = 50_000;
 const PATIENCE_MS: [u64; 4] = [30, 300, 4_000, 4_000];
 
 /// See the module.
-pub(in crate::sim) struct Process {
-    pub(in crate::sim) client: u64,
-    pub(in crate::sim) rng: SeededRng,
-    pub(in crate::sim) desk: Rc<Desk>,
-    pub(in crate::sim) death_permille: u32,
-    pub(in crate::sim) sender: Sender<World>,
+pub(crate) struct Process {
+    pub(crate) client: u64,
+    pub(crate) rng: SeededRng,
+    pub(crate) desk: Rc<Desk>,
+    pub(crate) death_permille: u32,
+    pub(crate) sender: Sender<World>,
     replica: Replica,
 }
 
 /// The moment at which some work is abandoned, if there is one.
-pub(in crate::sim) struct Deadline(Option<(Arc<World>, Duration)>);
+pub(crate) struct Deadline(Option<(Arc<World>, Duration)>);
 
 impl Deadline {
     /// The result of `work`; `None` if the deadline came first and dropped it.
-    pub(in crate::sim) async fn cuts_short<T>(self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn cuts_short<T>(self, work: impl Future<Output = T>) -> Option<T> {
         let Some((world, time)) = self.0 else { return Some(work.await) };
         match select(std::pin::pin!(work), std::pin::pin!(world.sleep(time))).await {
             Either::Left((result, _)) => Some(result),
@@ -46,7 +46,7 @@ impl Deadline {
 }
 
 impl Process {
-    pub(in crate::sim) fn new(
+    pub(crate) fn new(
         client: u64,
         mut rng: SeededRng,
         (desk, scheduler, clock): (&Rc<Desk>, &Arc<SimScheduler>, &Arc<AtomicU64>),
@@ -58,7 +58,7 @@ impl Process {
     }
 
     /// Kills the process and starts it again, with an empty region cache and other settings, in the same keyspace.
-    pub(in crate::sim) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.desk.counters().died += 1;
         let world = self.sender.cluster().restart();
         let (sender, replica) = connect(world, &mut self.rng);
@@ -66,34 +66,34 @@ impl Process {
     }
 
     /// Another handle on the same running process.
-    pub(in crate::sim) fn fork(&mut self) -> Self {
+    pub(crate) fn fork(&mut self) -> Self {
         let rng = SeededRng::stream(self.rng.within(0..=u64::MAX - 1), "fork");
         Self { rng, desk: self.desk.clone(), sender: self.sender.clone(), ..*self }
     }
 
-    pub(in crate::sim) fn transactions(&self) -> TxnClient<World> {
+    pub(crate) fn transactions(&self) -> TxnClient<World> {
         TxnClient::new(self.sender.clone()).reading_from(self.replica)
     }
 
     /// When the process dies during its next piece of work.
-    pub(in crate::sim) fn draw_death(&mut self) -> Deadline {
+    pub(crate) fn draw_death(&mut self) -> Deadline {
         self.draw_deadline(5 * self.death_permille, LAST_MOMENTS)
     }
 
     /// A deadline within `micros`, with this probability.
-    pub(in crate::sim) fn draw_deadline(&mut self, permille: u32, micros: u64) -> Deadline {
+    pub(crate) fn draw_deadline(&mut self, permille: u32, micros: u64) -> Deadline {
         let time = self.rng.chance(permille).then(|| Duration::from_micros(self.rng.within(0..=micros)));
         Deadline(time.map(|time| (self.sender.cluster().clone(), time)))
     }
 
     /// Waits for up to `micros`.
-    pub(in crate::sim) async fn pause(&mut self, micros: u64) {
+    pub(crate) async fn pause(&mut self, micros: u64) {
         let time = Duration::from_micros(self.rng.within(0..=micros));
         self.sender.cluster().sleep(time).await;
     }
 
     /// Counts a call by its name and result, so that a test can see what the runs cover.
-    pub(in crate::sim) fn count<T>(&self, call: &'static str, result: &Result<T, Error>) {
+    pub(crate) fn count<T>(&self, call: &'static str, result: &Result<T, Error>) {
         let outcome = match result {
             Ok(_) => "ok",
             Err(Error::TimedOut { .. }) => "timed out",

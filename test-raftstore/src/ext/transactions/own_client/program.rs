@@ -34,7 +34,7 @@ pub(super) fn draw_mode(rng: &mut SeededRng) -> Mode {
 }
 
 /// Begins a transaction, and adds it to the history.
-pub(in crate::sim) async fn begin(process: &mut Process) -> Option<Transaction<World>> {
+pub(crate) async fn begin(process: &mut Process) -> Option<Transaction<World>> {
     let began = process.desk.history().stamp();
     let txn = process.transactions().begin(draw_mode(&mut process.rng)).await.ok()?;
     process.desk.history().begin(Record {
@@ -47,7 +47,7 @@ pub(in crate::sim) async fn begin(process: &mut Process) -> Option<Transaction<W
 }
 
 /// Commits a transaction, and notes in the history what the client was told.
-pub(in crate::sim) async fn commit(process: &Process, txn: Transaction<World>) -> Result<u64, Error> {
+pub(crate) async fn commit(process: &Process, txn: Transaction<World>) -> Result<u64, Error> {
     let start_ts = txn.start_ts();
     process.desk.history().of(start_ts).primary = txn.primary();
     let committed = txn.commit().await;
@@ -67,7 +67,7 @@ pub(in crate::sim) async fn commit(process: &Process, txn: Transaction<World>) -
 }
 
 /// One transaction, or one snapshot, over `keys`, which are sorted and contiguous in the key space of the run.
-pub(in crate::sim) async fn run(process: &mut Process, keys: &[Bytes]) {
+pub(crate) async fn run(process: &mut Process, keys: &[Bytes]) {
     if process.rng.chance(150) {
         return run_retried(process, keys).await;
     }

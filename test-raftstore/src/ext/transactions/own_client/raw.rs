@@ -18,15 +18,15 @@ use crate::show::Show;
 /// No other key of a run begins with this byte. The keys differ in the next one, so regions can split between them.
 const PREFIX: u8 = b'~';
 /// The end of every raw key of the own client.
-pub(in crate::sim) const SUFFIX: &[u8] = b" of the own client";
+pub(crate) const SUFFIX: &[u8] = b" of the own client";
 const KEYS: u8 = 5;
 
-pub(in crate::sim::transactions) fn own_raw_keys() -> impl Iterator<Item = Bytes> {
+pub(in crate::ext::transactions) fn own_raw_keys() -> impl Iterator<Item = Bytes> {
     (0..KEYS).map(|index| [&[PREFIX, b'a' + index][..], SUFFIX].concat().into())
 }
 
 /// Whether a stored raw key belongs to this program, which repeats writes and checks its own history.
-pub(in crate::sim) fn is_own_raw_key(key: &[u8]) -> bool {
+pub(crate) fn is_own_raw_key(key: &[u8]) -> bool {
     key.ends_with(SUFFIX) || decode_bytes_exact(key).is_ok_and(|in_keyspace| in_keyspace.ends_with(SUFFIX))
 }
 
@@ -45,12 +45,12 @@ struct Model {
 }
 
 /// Makes calls until the run ends.
-pub(in crate::sim::transactions) async fn use_raw_keys(process: Process) {
+pub(in crate::ext::transactions) async fn use_raw_keys(process: Process) {
     Model::run(process, own_raw_keys().collect()).await;
 }
 
 /// The same with other keys, which are sorted and have no others between them. In the end it reads them all.
-pub(in crate::sim) async fn use_and_read_back(process: Process, keys: Vec<Bytes>) {
+pub(crate) async fn use_and_read_back(process: Process, keys: Vec<Bytes>) {
     let mut model = Model::run(process, keys.clone()).await;
     let found: BTreeMap<Bytes, Bytes> = loop {
         match RawClient::new(model.process.sender.clone()).batch_get(keys.clone()).await {
@@ -222,7 +222,7 @@ impl Model {
 
     /// Where the program is alone in a keyspace, its ranges may be unbounded.
     fn draw_range(&mut self) -> (Bound<Bytes>, Bound<Bytes>) {
-        let is_alone = self.process.sender.keyspace().is_some() && !self.process.desk.has_extensions;
+        let is_alone = self.process.sender.keyspace().is_some() && !self.process.desk.is_combined;
         let rng = &mut self.process.rng;
         let bounds: [Bound<Bytes>; 2] = draw_range(rng, &self.keys).into();
         bounds.map(|bound| if is_alone && rng.chance(300) { Bound::Unbounded } else { bound }).into()

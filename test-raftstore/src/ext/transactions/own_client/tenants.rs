@@ -29,7 +29,7 @@ type Program = Pin<Box<dyn Future<Output = ()>>>;
 
 /// What the programs of a run share.
 #[derive(Default)]
-pub(in crate::sim::transactions) struct Tenants {
+pub(in crate::ext::transactions) struct Tenants {
     is_active: Cell<bool>,
     /// The keyspaces that have been created.
     ids: RefCell<BTreeMap<&'static str, u32>>,
@@ -52,7 +52,7 @@ fn keys_in_archive() -> Vec<Bytes> {
 
 impl Tenants {
     /// The programs of this seed, by client. `process` starts a client that dies with this probability.
-    pub(in crate::sim::transactions) fn programs(
+    pub(in crate::ext::transactions) fn programs(
         &self,
         seed: u64,
         process: impl Fn(u64, u32) -> Process,
@@ -96,7 +96,7 @@ impl Tenants {
     }
 
     /// Boundaries at the keys of these programs. Those of API V1 are no encodings.
-    pub(in crate::sim::transactions) fn split_keys(&self) -> Vec<Bytes> {
+    pub(in crate::ext::transactions) fn split_keys(&self) -> Vec<Bytes> {
         let layouts = self.ids().into_iter().flat_map(|id| [Layout::raw(Some(id)), Layout::transactional(Some(id))]);
         let mut keys = Vec::new();
         if self.is_active.get() {

@@ -27,14 +27,14 @@ use storage::raw::Unlimited;
 use storage::txn::{Chore, Command};
 use storage::{MemEngine, keyspace};
 
-use super::super::super::world::SimScheduler;
 use super::super::desk::{Desk, Letter, Reply, Service, Wish};
 use super::raw_store;
+use crate::sim::world::SimScheduler;
 
 const CALLER: GcCaller = GcCaller::Maintenance;
 
 /// The simulation as a client sees it. All of it stays on one thread, whatever the client's code asks for.
-pub(in crate::sim) struct World {
+pub(crate) struct World {
     client: u64,
     desk: SendWrapper<Rc<Desk>>,
     scheduler: Arc<SimScheduler>,
@@ -53,7 +53,7 @@ fn waits<T: 'static>(answer: impl Future<Output = T> + 'static) -> impl Future<O
 
 impl World {
     /// What `client` sees of it.
-    pub(in crate::sim) fn new(
+    pub(crate) fn new(
         client: u64,
         desk: &Rc<Desk>,
         scheduler: &Arc<SimScheduler>,
@@ -81,16 +81,16 @@ impl World {
     }
 
     /// The number of requests that got no response.
-    pub(in crate::sim) fn unanswered(&self) -> u64 {
+    pub(crate) fn unanswered(&self) -> u64 {
         self.unanswered.load(Ordering::Relaxed)
     }
 
     /// Whether a copy of a request is still in the network, or a store works on one.
-    pub(in crate::sim) fn has_requests_in_flight(&self) -> bool {
+    pub(crate) fn has_requests_in_flight(&self) -> bool {
         Arc::strong_count(&self.in_flight) > 1
     }
 
-    pub(in crate::sim) fn scheduler(&self) -> &SimScheduler {
+    pub(crate) fn scheduler(&self) -> &SimScheduler {
         &self.scheduler
     }
 
@@ -101,7 +101,7 @@ impl World {
     }
 
     /// Sends a letter. `None` if there is no answer.
-    pub(in crate::sim::transactions) fn post(
+    pub(in crate::ext::transactions) fn post(
         &self,
         store: u64,
         mut letter: Letter,
@@ -123,7 +123,7 @@ impl World {
     fn ask_raw(&self, store: u64, ctx: Context, request: Outgoing) -> Pending {
         let (region, request) = (ctx.region_id, Cell::new(Some((ctx, request))));
         // Without an expiry job, the clock stands still.
-        let clock = self.desk.has_extensions.then(|| self.clock.clone());
+        let clock = self.desk.is_combined.then(|| self.clock.clone());
         let serve = move |service: Service| {
             let now = clock.as_ref().map_or(1, |micros| micros.load(Ordering::Relaxed) / 1_000_000);
             let request = request.take();
@@ -222,7 +222,7 @@ impl Cluster for World {
     async fn send<C: Call>(&self, store: u64, mut call: C) -> Result<C::Answer, Unreachable> {
         let ctx = call.take_context();
         let mut request = decline_some_loads(call.into_outgoing());
-        if self.desk.has_extensions {
+        if self.desk.is_combined {
             shorten_lock_ttl(&mut request);
         }
         let answer = waits(ask!(self, store, ctx, request;
@@ -279,13 +279,13 @@ impl Cluster for World {
 
 impl World {
     /// A request to the scheduler's safe points. It takes time, and its response may be lost.
-    pub(in crate::sim) async fn at_scheduler<T>(
+    pub(crate) async fn at_scheduler<T>(
         &self,
         request: impl FnOnce(&mut scheduler::state::Cluster<MemEngine>, u64) -> scheduler::state::Result<T>,
     ) -> Result<T, Unreachable> {
         self.sleep(Duration::from_micros(self.random() % 2_000)).await;
         let now_ms = self.now().as_millis() as u64;
-        let response = match self.desk.has_extensions {
+        let response = match self.desk.is_combined {
             true => self.scheduler.call(|scheduler| request(scheduler, now_ms)).ok_or_else(lost)?,
             false => request(&mut self.desk.gc.scheduler(), now_ms),
         };
@@ -297,7 +297,7 @@ impl World {
 
 impl SafePoints for World {
     async fn gc_state(&self) -> Result<pdpb::GcState, Unreachable> {
-        if self.desk.has_extensions {
+        if self.desk.is_combined {
             return self.at_scheduler(|scheduler, now_ms| scheduler.gc_state_in(None, CALLER, now_ms)).await;
         }
         let state = self.at_scheduler(|scheduler, now_ms| Ok(scheduler.gc_state(now_ms))).await?;

@@ -1,0 +1,146 @@
+//! The workloads, faults and invariants that no graded test uses.
+//!
+//! Each extension keeps its state in a field of `Extensions`, and schedules its own events. The core reaches it through
+//! `hooks.rs`. A new feature usually needs neither: it becomes a `Workload` or a `Checker` (`workload.rs`) of
+//! [`swarm`].
+//!
+//! | Extension | What it adds | Runs in |
+//! |---|---|---|
+//! | [`admin_errors`] | stores of other clusters, copied stores, old backups | the seeds that draw them |
+//! | `feeds` | a subscriber that checks the stream of writes | half of the seeds |
+//! | `key_shapes` | raw keys with long prefixes, keyspace assignments | one seed in eight |
+//! | `merges` | region merges | `--merges` |
+//! | [`transactions`] | transactional clients, GC, flashback, change feeds | `--transactions` |
+//! | `auto_schedule` | automatic placement | `--auto-schedule` |
+//! | `partitions` | cut links to the scheduler and to clients | the two campaigns above |
+//! | `majority_loss` | the permanent loss of most stores | `--majority-loss` |
+//! | [`swarm`] | a random subset of all features | `--all` |
+//! | [`crash_points`] | a crash at every disk operation | its own test |
+
+pub mod admin_errors;
+mod auto_schedule;
+pub mod crash_points;
+mod feeds;
+mod hooks;
+mod key_shapes;
+mod majority_loss;
+mod merges;
+mod partitions;
+pub(crate) mod scheduler;
+mod settings;
+pub mod swarm;
+pub mod transactions;
+mod workload;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use proto::raft_serverpb::{RaftMessage, StoreIdent};
+
+pub use self::merges::MergeCounters;
+pub use self::settings::ExtSettings;
+use self::transactions::{TransactionEvent, Transactions};
+use crate::faults::FaultMix;
+use crate::rng::SeededRng;
+use crate::sim::driver::Broken;
+use crate::sim::event::Event;
+use crate::sim::variations::in_half_of_the_seeds;
+use crate::sim::{Settings, SimScheduler, Simulation};
+
+/// The extensions' state in a run. The core cannot access its fields.
+pub(crate) struct Extensions {
+    admin_errors: admin_errors::AdminErrors,
+    /// Decides which regions `feeds` follows.
+    following: Option<SeededRng>,
+    key_shapes: Option<key_shapes::KeyShapes>,
+    merges: merges::Merges,
+    transactions: Transactions,
+    placement: auto_schedule::Placement,
+    partitions: partitions::Partitions,
+    /// Set once most stores are lost.
+    surviving: Option<majority_loss::SurvivingEntries>,
+    combined: workload::Workloads,
+}
+
+impl Extensions {
+    /// `clock` shows the virtual time in microseconds.
+    pub(crate) fn new(
+        seed: u64,
+        settings: &Settings,
+        mix: FaultMix,
+        stores: &[u64],
+        scheduler: &Arc<SimScheduler>,
+        clock: &Arc<AtomicU64>,
+    ) -> Self {
+        Self {
+            admin_errors: admin_errors::AdminErrors::new(seed),
+            following: in_half_of_the_seeds(seed, settings, "following"),
+            key_shapes: None,
+            merges: merges::Merges::new(seed),
+            transactions: match settings.ext.combined {
+                true => Transactions::for_combined(seed, scheduler, clock),
+                false => Transactions::new(seed, settings.ext.transactions, scheduler, clock),
+            },
+            placement: auto_schedule::Placement::new(seed),
+            partitions: partitions::Partitions::new(seed, settings, mix, stores),
+            surviving: None,
+            combined: workload::Workloads::default(),
+        }
+    }
+}
+
+/// The extensions' state in one store. It survives the store's crashes.
+#[derive(Default)]
+pub(crate) struct StoreState {
+    feeds: Arc<feeds::FeedCheck>,
+    watch: Option<crash_points::Watch>,
+    /// The free space of its disk, while that is scarce.
+    free_bytes: Option<u64>,
+}
+
+/// An event that an extension has scheduled for itself.
+pub(crate) enum ExtEvent {
+    Transaction(TransactionEvent),
+    /// A process that should not be running ticks.
+    Outsider {
+        number: u64,
+    },
+    /// One of its messages reaches a store.
+    FromOutside {
+        sender: StoreIdent,
+        message: Box<RaftMessage>,
+    },
+    /// The scheduler starts from an old backup.
+    SchedulerStarts,
+    /// The administrator moves the remaining peers off an absent store.
+    Evacuate,
+    /// The administrator declares a store lost.
+    GiveUp {
+        store: u64,
+    },
+    /// The requests that test a partial partition advance.
+    Trial,
+    /// The workloads and checkers of `workload.rs` get their turn.
+    Workloads,
+}
+
+impl From<ExtEvent> for Event {
+    fn from(event: ExtEvent) -> Self {
+        Self::Ext(event)
+    }
+}
+
+impl ExtEvent {
+    pub(crate) fn handle(self, sim: &mut Simulation) -> Result<(), Broken> {
+        match self {
+            Self::Transaction(event) => sim.on_transaction(event),
+            Self::Outsider { number } => sim.on_outsider(number),
+            Self::FromOutside { sender, message } => sim.on_message_from_outside(sender, *message),
+            Self::SchedulerStarts => sim.on_scheduler_starts(),
+            Self::Evacuate => sim.on_evacuate(),
+            Self::GiveUp { store } => sim.on_give_up(store),
+            Self::Trial => sim.on_trial(),
+            Self::Workloads => sim.step_workloads(),
+        }
+    }
+}

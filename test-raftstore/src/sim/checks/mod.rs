@@ -1,0 +1,95 @@
+//! The invariants of stores and regions, one topic per file. Those of Raft itself are in the crate `raft-rules`.
+//!
+//! A failure report names an invariant by its id, such as S-EPOCH: search this directory for it. This file runs the
+//! checks that follow a write to a store's disks.
+
+pub(crate) mod acknowledgement;
+pub(crate) mod applied_state;
+pub(crate) mod boundaries;
+pub(crate) mod durability;
+pub(crate) mod event_order;
+pub(crate) mod leases;
+pub(crate) mod metadata;
+pub(crate) mod proposals;
+pub(crate) mod quorum;
+pub(crate) mod reads;
+pub(crate) mod region_history;
+pub(crate) mod regions;
+pub(crate) mod restart;
+pub(crate) mod retries;
+pub(crate) mod size;
+pub(crate) mod tombstones;
+pub(crate) mod write_order;
+
+use std::sync::Arc;
+
+use proto::raft_serverpb::PeerState;
+use raftstore::Engines;
+
+use self::metadata::check_restoring;
+use self::size::check_bound;
+use crate::sim::driver::{Broken, Simulation};
+use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::store::records::{Records, in_use, of_region};
+use crate::verdict::FailureKind;
+use crate::view::PeerKey;
+
+impl Simulation {
+    /// Looks for holes in the logs of a store.
+    pub(crate) fn check_logs_on_disk(&mut self, store: u64) -> Result<(), Broken> {
+        let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
+        let states = sim_store.region_states();
+        let hole = in_use(&states).into_iter().find_map(|region| sim_store.check_log_on_disk(region.id).err());
+        hole.map_or(Ok(()), |details| Err(Broken { kind: FailureKind::Safety, id: "WRITE-ORDER", details }))
+    }
+
+    /// Checks the records of a store's regions, unless they are those that were checked last. Returns them.
+    pub(crate) fn check_regions(&mut self, store: u64) -> Result<Records, Broken> {
+        let Some(sim_store) = self.stores.get_mut(&store) else { return Ok(Records::default()) };
+        let states = sim_store.region_states();
+        let last = sim_store.checked.replace(states.clone());
+        if last.is_some_and(|last| Arc::ptr_eq(&last, &states)) {
+            return Ok(states);
+        }
+        let broken = |id, details| Broken { kind: FailureKind::Safety, id, details };
+        check_restoring(store, &states).map_err(|details| broken("S-SNAP-RANGE", details))?;
+        // A neighbour may take over the range of an unavailable replica.
+        let mut intact = in_use(&states);
+        intact.retain(|it| of_region(&states, it.id).is_some_and(|state| state.state() != PeerState::Unavailable));
+        let checked = self.region_records.check(store, &intact);
+        checked.map_err(|(id, details)| broken(id, details))?;
+        self.region_records.check_boundaries(store, &in_use(&states)).map_err(|(id, details)| broken(id, details))?;
+        Ext::check_records(self, store, &states)?;
+        self.check_members(store, &states)?;
+        Ok(states)
+    }
+
+    /// Checks the regions of a store, and compares its data with that of others at the same applied index.
+    pub(crate) fn check_applied_state(&mut self, store: u64) -> Result<(), Broken> {
+        let states = self.check_regions(store)?;
+        let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
+        let broken = |id, details| Broken { kind: FailureKind::Safety, id, details };
+        let Engines { kv, raft } = &sim_store.engines;
+        // While a snapshot is being restored there is neither the old data nor the new.
+        let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
+        for region in whole.filter_map(|state| state.region.as_ref()) {
+            let checked = self.applied_states.check(store, region, kv);
+            let Some(applied) = checked.map_err(|details| broken("R-APPLY-SAME", details))? else { continue };
+            Ext::on_applied(sim_store, region, applied);
+            let checked = self.region_history.check(region, applied, raft, kv);
+            checked.map_err(|(id, details)| broken(id, format!("store {store}: {details}")))?;
+        }
+        Ok(())
+    }
+
+    /// S-SIZE: a region does not exceed its peer's upper bound for its size.
+    pub(crate) fn check_size(&self, key: PeerKey) -> Result<(), (&'static str, String)> {
+        // The keys of an absorbed region change without it.
+        let peer = self.view.peers.get(&key).filter(|_| !Ext::is_retired(self, key.region));
+        let Some(peer) = peer else { return Ok(()) };
+        let (Some(bound), Some(size)) = (peer.size_bound, self.applied_states.size(key.region, peer.applied)) else {
+            return Ok(());
+        };
+        check_bound(bound, size).map_err(|details| ("S-SIZE", format!("at applied index {}: {details}", peer.applied)))
+    }
+}

@@ -1,0 +1,102 @@
+//! Replay, shrinking, the trace viewer and the command line.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use test_raftstore::sim::campaign;
+use test_raftstore::sim::shrink::minimize;
+use test_raftstore::sim::{InjectedBug, Settings, Simulation};
+use test_raftstore::trace::default_folder;
+
+#[test]
+fn a_seed_is_its_own_replay() {
+    for (seed, settings) in (0..5).map(|seed| (seed, Settings::campaign())).chain([(1, Settings::transactions())]) {
+        let run = || {
+            let mut simulation =
+                Simulation::with_settings(seed, settings.clone().with(|it| it.trace_capacity = usize::MAX));
+            let report = simulation.run().unwrap_or_else(|failure| panic!("{failure}"));
+            (simulation.trace().to_json_lines(), report.digest, report.steps)
+        };
+        let (first, second) = (run(), run());
+        assert!(first.0.len() > 100_000, "seed {seed}: a trace of {} bytes", first.0.len());
+        assert!(first == second, "seed {seed}: two runs differ");
+    }
+}
+
+#[test]
+fn the_old_names_of_flags_are_accepted() {
+    let old: [&[&str]; 5] = [
+        &["--self-running"],
+        &["--most-are-lost"],
+        &["--all-mistakes"],
+        &["--lie", "forget-vote"],
+        &["--only", "wish:1"],
+    ];
+    for flags in old {
+        let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(flags).args(["--seeds", "0..0"]).output().unwrap();
+        assert!(output.status.success(), "{flags:?}: {}", String::from_utf8_lossy(&output.stderr));
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.ends_with("seeds passed: 0, 0.0 seeds/s, 0 steps/s\n"), "{flags:?}: {printed}");
+    }
+}
+
+#[test]
+fn a_failing_seed_shrinks_to_what_it_needs() {
+    let settings = Settings::three_stores("shrink").with(|it| it.injected_bug = Some(InjectedBug::ReadLocally));
+    let shrunk = (0..20).find_map(|seed| minimize(seed, &settings, 1_000)).expect("stale reads are noticed");
+    let seed = shrunk.failure.seed;
+    assert!(shrunk.needed.0.len() * 5 < shrunk.before, "{} of {} events are left", shrunk.needed, shrunk.before);
+    let failure = Simulation::with_settings(seed, shrunk.settings.clone()).run().expect_err("the smallest run fails");
+    assert_eq!((failure.id, failure.step), (shrunk.failure.id, shrunk.failure.step));
+    // Each of the events that are left is needed.
+    for event in &shrunk.needed.0 {
+        let mut fewer = shrunk.needed.clone();
+        fewer.0.remove(event);
+        let outcome = Simulation::with_settings(seed, settings.clone().with(|it| it.only = Some(fewer))).run();
+        assert!(outcome.is_ok(), "the run fails without {event}, too");
+    }
+}
+
+/// The page as a browser has it after a moment, or `None` with a message where there is no browser.
+fn browse(page: &str) -> Option<String> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/browse.sh");
+    let output = Command::new("bash").args([script, page]).stderr(Stdio::inherit()).output().expect("run bash");
+    let there_is_none = output.status.code() == Some(69);
+    assert!(there_is_none || output.status.success(), "the browser: {}", output.status);
+    (!there_is_none).then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[test]
+fn a_failed_run_leaves_a_page_that_shows_it() {
+    let buggy = Settings::three_stores("page").with(|it| it.injected_bug = Some(InjectedBug::ReadLocally));
+    let folder = tempfile::tempdir().unwrap();
+    let failure = campaign::run(0..50, 1, &buggy, folder.path(), |_, _| {}).expect_err("local reads are noticed");
+    let path = failure.trace.as_ref().expect("the page is there");
+    let written = fs::read_to_string(path).unwrap();
+    let data = written.split_once("id=data>").and_then(|(_, rest)| rest.split_once("</script>")).unwrap().0;
+    let data: serde_json::Value = serde_json::from_str(data).unwrap();
+    assert_eq!(data["verdict"]["rule"], failure.id);
+    assert!(data["events"].as_array().is_some_and(|events| events.len() > 100));
+
+    let Some(page) = browse(&path.display().to_string()) else { return };
+    let seed = format!("page, seed {}, step {}", failure.seed, failure.step);
+    for shown in [failure.id, &seed, "★ leader", "Key ranges by store"] {
+        assert!(page.contains(shown), "{shown:?} is not in\n{page}");
+    }
+}
+
+#[test]
+fn the_smallest_failing_seed_is_told_whatever_the_number_of_threads() {
+    let buggy = Settings::three_stores("threads").with(|it| it.injected_bug = Some(InjectedBug::ReadLocally));
+    let folder = default_folder().join("threads");
+    let failing = |threads| {
+        let mut clean = Vec::new();
+        let failure = campaign::run(0..50, threads, &buggy, &folder, |report, _| clean.push(report.seed));
+        let seed = failure.expect_err("local reads are noticed").seed;
+        clean.retain(|clean| *clean < seed);
+        clean.sort_unstable();
+        assert_eq!(clean, (0..seed).collect::<Vec<_>>(), "every smaller seed was run");
+        seed
+    };
+    assert_eq!(failing(1), failing(3));
+}
