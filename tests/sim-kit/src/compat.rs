@@ -1,10 +1,13 @@
-//! The invariant API of release 97be2a8, as wrappers around [`raft_rules`]. The simulator does not use it.
+//! Released API that the simulator no longer uses: mainly the invariants of 97be2a8, as wrappers of [`raft_rules`].
 
 use std::collections::BTreeMap;
 
 use raft_rules::{Entry, LogMirror, Node, Numbers, Rule, Said, Violation};
 
+use crate::clock::VirtualTime;
+use crate::faults::{Fault, FaultPlan};
 use crate::invariants::{Invariants, Seen};
+use crate::network::{LinkQuality, Network, NodeId};
 use crate::view::{ClusterView, DiskProbe, PeerKey, PeerView};
 
 /// One invariant, for all regions. New code implements [`raft_rules::Rule`].
@@ -68,6 +71,12 @@ impl SentMessage {
 }
 
 impl Invariants {
+    /// All rules, with nothing observed yet.
+    #[deprecated(note = "use `Invariants::default`")]
+    pub fn all() -> Self {
+        Self::default()
+    }
+
     /// Checks a message that a peer sends.
     ///
     /// # Errors
@@ -208,6 +217,26 @@ impl LogView {
     /// Resets [`changed_from`](Self::changed_from).
     pub fn mark_seen(&mut self) {
         self.changed_from = None;
+    }
+}
+
+impl FaultPlan {
+    /// The longest time that a crashed store of this plan stays down.
+    #[deprecated(note = "inspect `FaultPlan::faults`")]
+    pub fn longest_downtime(&self) -> u64 {
+        let downtime = |(_, fault): &(VirtualTime, Fault)| match fault {
+            Fault::Crash { down, .. } | Fault::CrashAll { down } => *down,
+            _ => 0,
+        };
+        self.faults.iter().map(downtime).max().unwrap_or(0)
+    }
+}
+
+impl Network {
+    /// Gives one directed link a quality of its own.
+    #[deprecated(note = "use `Network::set_quality` or `Network::cut`")]
+    pub fn set_link(&mut self, from: NodeId, to: NodeId, quality: LinkQuality) {
+        self.links.insert((from, to), quality);
     }
 }
 

@@ -208,15 +208,6 @@ impl FaultPlan {
         }
         plan
     }
-
-    /// The longest time that a crashed store of this plan stays down.
-    pub fn longest_downtime(&self) -> u64 {
-        let downtime = |(_, fault): &(VirtualTime, Fault)| match fault {
-            Fault::Crash { down, .. } | Fault::CrashAll { down } => *down,
-            _ => 0,
-        };
-        self.faults.iter().map(downtime).max().unwrap_or(0)
-    }
 }
 
 #[derive(Clone, Copy)]

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 pub use raft_rules::Violation;
 use raft_rules::{Entry, Look, Node, Numbers, Rules, Said, Voters};
 
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
 pub use crate::compat::{
     BoundTransfer, CommitOwnTerm, CommitQuorum, ElectionSafety, IndexOrder, Invariant, LeaderAppendOnly,
     LeaderCompleteness, LogMatching, Monotone, OneChange, OneVote, QuietTransfer, StateMachineSafety,
@@ -28,12 +30,6 @@ struct Group {
 }
 
 impl Invariants {
-    /// All rules, with nothing observed yet.
-    #[deprecated(note = "use `Invariants::default`")]
-    pub fn all() -> Self {
-        Self::default()
-    }
-
     /// Checks the peers that a step has changed.
     ///
     /// # Errors

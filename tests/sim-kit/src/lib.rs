@@ -8,7 +8,7 @@
 //! | [`network`], [`faults`] | fault injection: message loss, delay and duplication, partitions, crashes, slow disks |
 //! | [`mistakes`] | administrator errors |
 //! | [`history`], [`linearizability`] | the clients' requests and responses, checked against one register per key |
-//! | [`snapshot_isolation`] | the history of all transactions, checked for snapshot isolation |
+//! | `snapshot_isolation` | the history of all transactions, checked for snapshot isolation |
 //! | [`view`], [`invariants`] | the state of every peer, and the invariants that must hold between any two steps |
 //! | [`trace`], [`beliefs`], [`page`] | the events of a run with their causes, and the trace viewer |
 //! | [`verdict`], [`panics`] | the report of a failed run |
@@ -19,6 +19,7 @@
 
 pub mod beliefs;
 pub mod clock;
+#[cfg(not(without_compat))]
 mod compat;
 pub mod events;
 pub mod external;
@@ -32,6 +33,7 @@ pub mod page;
 pub mod panics;
 pub mod rng;
 pub mod shrink;
+#[cfg(not(core_only))]
 pub mod snapshot_isolation;
 pub mod trace;
 pub mod verdict;

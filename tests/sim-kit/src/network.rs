@@ -84,7 +84,7 @@ pub struct NetworkCounters {
 #[derive(Clone, Debug)]
 pub struct Network {
     quality: LinkQuality,
-    links: BTreeMap<(NodeId, NodeId), LinkQuality>,
+    pub(crate) links: BTreeMap<(NodeId, NodeId), LinkQuality>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     last_arrival: BTreeMap<(NodeId, NodeId), VirtualTime>,
     counters: NetworkCounters,
@@ -107,11 +107,6 @@ impl Network {
     /// Sets the quality of every link that has none of its own.
     pub fn set_quality(&mut self, quality: LinkQuality) {
         self.quality = quality;
-    }
-
-    /// Gives one directed link a quality of its own.
-    pub fn set_link(&mut self, from: NodeId, to: NodeId, quality: LinkQuality) {
-        self.links.insert((from, to), quality);
     }
 
     /// Cuts one direction.

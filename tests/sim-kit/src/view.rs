@@ -11,6 +11,8 @@ use raft_rules::{LogMirror, Transfer, Voters};
 // The names under which an earlier release had these types.
 pub use raft_rules::{Entry as EntryId, Transfer as TransferView};
 
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
 pub use crate::compat::{LogView, Promise, SentMessage};
 
 /// Where a peer is: one peer a store and region.
