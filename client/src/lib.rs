@@ -57,8 +57,9 @@
 //! |---|---|
 //! | [`CallError`] | Reads, writes, transactions, change feeds and maintenance |
 //! | [`Error`] | [`Client::connect`], [`Client::in_keyspace`], and other calls that involve only the scheduler |
+//! | [`TlsError`] | [`Security::open`], which loads certificates |
 //!
-//! The alias [`Result<T>`] defaults to the second, so a function that reads or writes returns `Result<T, CallError>`.
+//! The alias [`Result<T>`] defaults to [`Error`], so a function that reads or writes returns `Result<T, CallError>`.
 //!
 //! ## Undetermined results
 //!
@@ -90,13 +91,13 @@
 //!
 //! ```no_run
 //! # async fn example(log: slog::Logger) -> Result<(), Box<dyn std::error::Error>> {
-//! let settings = security::Settings {
+//! let settings = client::TlsSettings {
 //!     ca_path: "ca.pem".into(),
 //!     cert_path: "client.pem".into(),
 //!     key_path: "client-key.pem".into(),
 //!     ..Default::default()
 //! };
-//! let security = security::Security::open(&settings, &log)?;
+//! let security = client::Security::open(&settings, &log)?;
 //! let endpoints = client::Endpoints::new(vec!["127.0.0.1:2379".to_owned()], security);
 //! let client = client::Client::connect(endpoints, log).await?;
 //! # Ok(())
