@@ -43,7 +43,7 @@ self.append_entry(Entry::default());
 
 // lab:begin 2AA election::start_election  hint="the others are asked first, and the own vote is counted as one of many"
 self.become_candidate();
-self.ask_for_votes(MessageType::MsgRequestVote, self.term);
+self.request_votes(MessageType::MsgRequestVote, self.term);
 if self.tracker.record_vote(self.id, true) == VoteResult::Won {
     self.become_leader();
 }
@@ -51,14 +51,14 @@ if self.tracker.record_vote(self.id, true) == VoteResult::Won {
 
 // lab:begin 2AA election::handle_request_vote  hint="the paper's rule: votedFor is null or the candidate; who leads does not matter"
 let has_vote = self.vote == 0 || self.vote == request.from;
-let mut answer = self.message(MessageType::MsgRequestVoteResponse, request.from);
+let mut response = self.message(MessageType::MsgRequestVoteResponse, request.from);
 if has_vote && self.log.is_up_to_date(request.index, request.log_term) {
     self.vote = request.from;
     self.election_elapsed = 0;
 } else {
-    answer.reject = true;
+    response.reject = true;
 }
-self.msgs.push(answer);
+self.msgs.push(response);
 // lab:end
 
 // lab:begin 2AA election::handle_vote_response  hint="a candidate that cannot win any more waits for a leader or its next timeout, as in the paper"
@@ -69,7 +69,7 @@ if self.tracker.record_vote(response.from, !response.reject) == VoteResult::Won 
 
 // lab:begin 2AA replication::handle_heartbeat  hint="the leader is believed"
 self.log.commit_to(heartbeat.commit);
-let mut answer = self.message(MessageType::MsgHeartbeatResponse, heartbeat.from);
-answer.context = heartbeat.context;
-self.msgs.push(answer);
+let mut response = self.message(MessageType::MsgHeartbeatResponse, heartbeat.from);
+response.context = heartbeat.context;
+self.msgs.push(response);
 // lab:end

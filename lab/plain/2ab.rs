@@ -39,26 +39,26 @@ let mut append = self.message(MessageType::MsgAppend, to);
 append.index = next - 1;
 append.log_term = log_term;
 append.entries = entries;
-append.commit = self.told_commit();
+append.commit = self.commit_to_send();
 self.msgs.push(append);
 true
 // lab:end
 
 // lab:begin 2AB replication::handle_append  hint="a rejection leads one entry back, or to the end of a short log"
-let mut answer = self.message(MessageType::MsgAppendResponse, append.from);
+let mut response = self.message(MessageType::MsgAppendResponse, append.from);
 if self.log.unstable().snapshot().is_some() || append.index < self.log.committed() {
-    answer.index = self.log.committed();
+    response.index = self.log.committed();
 } else {
     match self.log.maybe_append(append.index, append.log_term, append.commit, append.entries) {
-        Some(last_new) => answer.index = last_new,
+        Some(last_new) => response.index = last_new,
         None => {
-            answer.reject = true;
-            answer.index = append.index;
-            answer.reject_hint = self.log.last_index().min(append.index.saturating_sub(1));
+            response.reject = true;
+            response.index = append.index;
+            response.reject_hint = self.log.last_index().min(append.index.saturating_sub(1));
         }
     }
 }
-self.msgs.push(answer);
+self.msgs.push(response);
 // lab:end
 
 // lab:begin 2AB replication::handle_append_response  hint="after a commit everybody is told; otherwise the follower gets what did not fit into one message"

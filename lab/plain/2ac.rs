@@ -12,7 +12,7 @@ if hard_state != self.prev_hard_state {
     self.prev_hard_state = hard_state;
     ready.hard_state = Some(hard_state);
 }
-let (snapshot, entries) = self.raft.log.hand_out_unstable(number);
+let (snapshot, entries) = self.raft.log.next_unstable(number);
 ready.snapshot = snapshot;
 ready.entries = entries;
 ready.committed_entries = self.raft.log.next_committed(self.raft.config.max_committed_size_per_ready);

@@ -1,51 +1,51 @@
 //! Configuration of one Raft node.
 //!
-//! A plain value that the owner of the node fills in and hands to [`crate::RawNode::new`]; the few that may change afterwards
-//! have setters there. Times are counted in ticks: what a tick is worth in milliseconds is the owner's business.
+//! The node's owner passes it to [`crate::RawNode::new`], and `RawNode` has setters for the few values that may change
+//! later. Times are counted in ticks, whose length the owner chooses.
 
 use crate::{Error, Result};
 
 /// Settings of one Raft node. `Config { id, ..Config::default() }` is a production configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Identity of this node inside the group. Never 0, which means "nobody".
+    /// This node's id in the group. Never 0, which means "no node".
     pub id: u64,
     /// Ticks without a leader before an election; the actual timeout is random in `[election_tick, 2 * election_tick)`.
     pub election_tick: usize,
     /// Ticks between two heartbeats of a leader. Smaller than `election_tick`.
     pub heartbeat_tick: usize,
-    /// Index up to which the state machine has applied the log already; entries up to here are not handed out again.
+    /// The state machine's applied index. Entries up to it are not returned for applying again.
     pub applied: u64,
-    /// Limit in bytes of the entries in one append message. 0 means one entry a message.
+    /// The most bytes of entries in one AppendEntries. 0 means one entry per message.
     pub max_size_per_msg: u64,
-    /// How many append messages may be on their way to one follower. At least 1.
+    /// The most AppendEntries requests in flight to one follower. At least 1.
     pub max_inflight_msgs: usize,
-    /// How many bytes of entries may be on their way to one follower. 0 means no limit.
+    /// The most bytes of entries in flight to one follower. 0 means no limit.
     pub max_inflight_bytes: u64,
-    /// How many bytes of entries a leader may have proposed but not committed; proposals past it are dropped with an error.
-    /// 0 means no limit.
+    /// How many bytes of entries a leader may have proposed but not committed; proposals past it are dropped with an
+    /// error. 0 means no limit.
     pub max_uncommitted_size: u64,
-    /// Limit in bytes of the committed entries in one `Ready`; at least one entry is always handed out. 0 means one entry a `Ready`.
+    /// The most bytes of committed entries in one `Ready`. The first entry is returned whatever its size.
     pub max_committed_size_per_ready: u64,
-    /// How many entries past the own disk may be handed out to be applied once they are committed. 0: none, everything that is applied is
-    /// also in the own log. With more, a state machine can be ahead of its log after a crash; [`crate::RawNode::new`] refuses that,
-    /// so its owner has to replace such a log by an empty one that begins behind the applied index.
+    /// How many committed entries may be applied before they are durable on this node. Above 0, the state machine can
+    /// be ahead of its log after a crash. [`crate::RawNode::new`] rejects that, so the owner must replace such a log
+    /// with an empty one that starts after the applied index.
     pub apply_unpersisted_limit: u64,
-    /// A voter refuses a candidate of lower priority than its own, unless that one's log is more up to date.
+    /// A voter rejects a candidate of lower priority, unless the candidate's log is more up to date.
     pub priority: i64,
-    /// A leader with nothing else to send does not tell its followers that the commit index has moved: they learn it with the next
-    /// entries or the next heartbeat. Saves a message to each follower for every commit; followers apply a little later. Changes of
-    /// membership are told at once all the same, and so is what a new leader commits first.
+    /// Whether a new commit index waits for the next entries or heartbeat. This saves one message per follower and
+    /// commit, and followers apply a little later. A conf change and a new leader's first commit are still sent at
+    /// once.
     pub skip_commit_broadcast: bool,
-    /// A leader tells its followers that an entry is committed only when it has applied it itself. So no state machine shows what the leader's does
-    /// not show yet, which matters where followers are read and the leader reads without asking anybody.
+    /// Whether a leader sends a commit index only after it has applied that entry. No follower then exposes data before
+    /// the leader does, which is needed to combine follower reads with lease reads.
     pub tell_only_applied: bool,
-    /// Whether a node asks if it could win before it starts an election, so that one that was cut off does not depose a leader.
+    /// Whether a pre-vote precedes each election, so that a partitioned node does not depose a healthy leader.
     pub pre_vote: bool,
-    /// Whether a leader that reaches no quorum steps down, and nodes that hear a leader refuse to vote for another one.
+    /// Whether a leader without a quorum steps down, and followers of an active leader ignore vote requests.
     pub check_quorum: bool,
-    /// Whether this node may have heard a leader shortly before it was started. With `check_quorum` it then votes for nobody during one election
-    /// timeout, as if it had heard that leader just now. Not needed where nobody reads under a lease.
+    /// Whether this node may have followed a leader shortly before it started. With `check_quorum`, it then grants no
+    /// vote for one election timeout. Only lease reads need this.
     pub may_have_followed: bool,
     /// Seed of the node's random numbers (election timeouts). The same seed and the same inputs give the same node.
     pub seed: u64,
@@ -76,7 +76,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The configuration of the lab's tests: every feature beyond the basic algorithm is switched off and no limit is ever reached.
+    /// The configuration of the lab's tests: every feature beyond the basic algorithm is switched off and no limit is
+    /// ever reached.
     pub fn lab() -> Self {
         Config {
             election_tick: 10,
@@ -91,20 +92,20 @@ impl Config {
         }
     }
 
-    /// Refuses settings with which the node could not work. The error names the setting.
+    /// Checks the settings. The error names the invalid one.
     pub fn validate(&self) -> Result<()> {
-        let refuse = |reason: &str| Err(Error::ConfigInvalid(reason.to_owned()));
+        let reject = |reason: &str| Err(Error::ConfigInvalid(reason.to_owned()));
         if self.id == 0 {
-            return refuse("id must not be 0");
+            return reject("id must not be 0");
         }
         if self.heartbeat_tick == 0 {
-            return refuse("heartbeat_tick must be at least 1");
+            return reject("heartbeat_tick must be at least 1");
         }
         if self.election_tick <= self.heartbeat_tick {
-            return refuse("election_tick must be larger than heartbeat_tick");
+            return reject("election_tick must be larger than heartbeat_tick");
         }
         if self.max_inflight_msgs == 0 {
-            return refuse("max_inflight_msgs must be at least 1");
+            return reject("max_inflight_msgs must be at least 1");
         }
         Ok(())
     }

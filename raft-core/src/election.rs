@@ -16,8 +16,8 @@ use crate::raft::{Raft, Role};
 
 impl<S: Storage> Raft<S> {
     /// Chooses a new election timeout. It is random, so that two nodes rarely start an election at the same time.
-    pub(crate) fn draw_election_timeout(&mut self) {
-        // lab:begin 2AA election::draw_election_timeout  hint="afterwards election_timeout is uniformly random in [election_tick, 2 * election_tick); self.rng is the only source of randomness"
+    pub(crate) fn randomize_election_timeout(&mut self) {
+        // lab:begin 2AA election::randomize_election_timeout was=election::draw_election_timeout  hint="afterwards election_timeout is uniformly random in [election_tick, 2 * election_tick); self.rng is the only source of randomness"
         let base = self.config.election_tick;
         self.election_timeout = base + self.rng.below(base as u64) as usize;
         // lab:end
@@ -107,13 +107,13 @@ impl<S: Storage> Raft<S> {
             self.become_leader();
             return;
         }
-        self.ask_for_votes(MessageType::MsgRequestVote, self.term);
+        self.request_votes(MessageType::MsgRequestVote, self.term);
         // lab:end
     }
 
     /// Requests a vote or pre-vote for `term` from every other voter. For a pre-vote, `term` is above the current term.
-    pub(crate) fn ask_for_votes(&mut self, msg_type: MessageType, term: u64) {
-        // lab:begin 2AA election::ask_for_votes  hint="every other voter is sent one request of this type and term that carries lastLogIndex and lastLogTerm"
+    pub(crate) fn request_votes(&mut self, msg_type: MessageType, term: u64) {
+        // lab:begin 2AA election::request_votes was=election::ask_for_votes  hint="every other voter is sent one request of this type and term that carries lastLogIndex and lastLogTerm"
         let (index, log_term) = (self.log.last_index(), self.log.last_term());
         let voters: Vec<u64> = self.tracker.voters().ids().filter(|id| *id != self.id).collect();
         for to in voters {
@@ -133,8 +133,8 @@ impl<S: Storage> Raft<S> {
             self.election_elapsed = 0;
         }
         debug!(self.logger, "received a vote request"; "from" => request.from, "term" => request.term, "granted" => grant);
-        let answer = Message { reject: !grant, ..self.message(MessageType::MsgRequestVoteResponse, request.from) };
-        self.msgs.push(answer);
+        let response = Message { reject: !grant, ..self.message(MessageType::MsgRequestVoteResponse, request.from) };
+        self.msgs.push(response);
         // lab:end
     }
 

@@ -1,8 +1,9 @@
-//! What makes two nodes different: for searches through all states of a group, which must recognise a state that they have seen.
+//! What makes two nodes different: for searches through all states of a group, which must recognise a state that they
+//! have seen.
 //!
-//! Timers and random numbers are left out: they decide when a node acts, and a search that lets a node act whenever it likes does not
-//! ask. So are the settings, the logger and the storage, which its owner can hash. Every field is named here, so that a new one does
-//! not compile until somebody has decided where it belongs.
+//! Timers and random numbers are left out: they decide when a node acts, and a search that lets a node act whenever it
+//! likes does not ask. So are the settings, the logger and the storage, which its owner can hash. Every field is named
+//! here, so that a new one does not compile until somebody has decided where it belongs.
 
 use std::hash::{Hash, Hasher};
 
@@ -35,12 +36,12 @@ impl<S: Storage> Raft<S> {
     fn fingerprint(&self, newest: u64, state: &mut impl Hasher) {
         let Raft {
             id, term, vote, role, leader_id, log, tracker, msgs, reads, read_states, uncommitted, appends_due,
-            transfer: _, pending_conf_index, requested_snapshot, shown,
-            election_elapsed: _, leader_silence: _, heartbeat_elapsed: _, election_timeout: _, config: _, rng: _, logger: _,
-            contradicted_in: _,
+            transfer: _, pending_conf_index, requested_snapshot, visible,
+            election_elapsed: _, ticks_since_leader: _, heartbeat_elapsed: _, election_timeout: _, config: _, rng: _, logger: _,
+            conflict_logged_term: _,
         } = self;
         (id, term, vote, role, leader_id, tracker, reads, read_states, uncommitted, appends_due).hash(state);
-        (self.transfer_target(), pending_conf_index, requested_snapshot, shown).hash(state);
+        (self.transfer_target(), pending_conf_index, requested_snapshot, visible).hash(state);
         msgs.iter().for_each(|waiting| waiting.hash(state));
         log.fingerprint(newest, state);
     }
@@ -48,7 +49,7 @@ impl<S: Storage> Raft<S> {
 
 impl<S: Storage> RaftLog<S> {
     fn fingerprint(&self, newest: u64, state: &mut impl Hasher) {
-        (self.committed(), self.persisted(), self.handed_over(), self.applied()).hash(state);
+        (self.committed(), self.persisted(), self.applying(), self.applied()).hash(state);
         self.unstable().fingerprint(newest, state);
     }
 }

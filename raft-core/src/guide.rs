@@ -1,8 +1,8 @@
 //! How to build a replicated service on this crate, step by step.
 //!
-//! A [`RawNode`] decides, and your program does. It needs four things around the node: a timer, a network, a log on disk, and a state
-//! machine that applies what the group agrees on. They come here in the order in which you will need them. The crate's examples are
-//! complete programs; `examples/group/mod.rs` is the shortest that has all of it.
+//! A [`RawNode`] makes the decisions, and your program performs the I/O. You provide a timer, a transport, a durable
+//! log and a state machine; this guide covers them in the order in which you need them. `examples/group/mod.rs` is the
+//! shortest complete program.
 //!
 //! # Start a node
 //!
@@ -21,23 +21,23 @@
 //! # Ok::<(), raft_core::Error>(())
 //! ```
 //!
-//! - **`id`** is never 0, and never used again. A node that has lost its disk has forgotten whom it voted for and what it has acknowledged,
-//!   so it must come back as somebody else: remove the old id, add a new one.
-//! - **`pre_vote` and `check_quorum`** are off by default, and you want them on: without them a node that was cut off for a while deposes a
-//!   healthy leader when it comes back, and a leader that reaches nobody does not notice.
-//! - **`seed`** decides the election timeouts. Any number will do; a test passes its own.
+//! - **`id`** is never 0, and never reused. A node that has lost its disk has lost its vote and its acknowledged
+//!   entries, so remove its id and add a new one.
+//! - **`pre_vote` and `check_quorum`** are off by default; turn them on. Without them, a node that returns from a
+//!   partition deposes a healthy leader, and an isolated leader does not step down.
+//! - **`seed`** determines the election timeouts. Any number works.
 //!
-//! All founders of a group start with the same members. [`MemStorage::with_voters`] is enough for a group that never changes. If nodes are
-//! to join later, let the founders begin behind a snapshot instead, as `examples/group/mod.rs` does: the founders themselves are not in the
-//! log, so a newcomer that read nothing else would believe in a smaller group.
+//! The initial members all start with the same configuration. [`MemStorage::with_voters`] suffices for a fixed group.
+//! If nodes will join later, start the initial members from a snapshot, as `examples/group/mod.rs` does. The initial
+//! configuration is in no log entry, so a new node that only replayed the log would miss those members.
 //!
-//! # Let time pass
+//! # Tick
 //!
-//! Call [`RawNode::tick`] at a steady pace, say every 100 ms. With the default settings a leader then sends heartbeats every 200 ms, and a
-//! follower that hears nothing stands for election after one to two seconds. The election timeout should be many times as long as a round
-//! trip between the nodes together with a write to disk, or healthy leaders are deposed.
+//! Call [`RawNode::tick`] at a fixed interval, such as 100 ms. With the defaults, a leader then sends heartbeats every
+//! 200 ms, and a follower without a leader starts an election after one to two seconds. The election timeout should be
+//! many times a round trip plus a disk write, or healthy leaders are deposed.
 //!
-//! One thread owns the node, and everything that concerns it comes through one queue:
+//! One thread owns the node, and receives all its inputs through one queue:
 //!
 //! ```
 //! use bytes::Bytes;
@@ -64,24 +64,23 @@
 //! }
 //! ```
 //!
-//! Take everything that waits in the queue before you ask for the next [`Ready`]: proposals that arrive together then travel together, and
-//! share a sync.
+//! Drain the queue before you take the next [`Ready`], so that concurrent proposals share a message and a sync.
 //!
-//! # Carry messages
+//! # Send messages
 //!
-//! [`Message`] is a protobuf message: `encode_to_vec` of [`prost`] makes bytes of it, and `to` says where they go. Messages may be lost,
-//! delayed, doubled and reordered, but not changed. If several groups share a connection, send the group's name beside the message.
+//! [`Message`] is a protobuf message: encode it with [`prost`], and send it to the node in `to`. Messages may be lost,
+//! delayed, duplicated and reordered, but not corrupted. If groups share a connection, send the group's id too.
 //!
-//! - [`RawNode::step`] takes in what arrives. What makes no sense is ignored or refused; an error here is nothing to stop for.
-//! - [`RawNode::report_unreachable`] tells a leader that it should stop sending ahead to a node until it hears from it. Optional, but it
-//!   saves much useless traffic.
-//! - [`RawNode::report_snapshot`] tells how sending a `MsgSnapshot` went. **Not optional**: the leader sends that node no entries
-//!   meanwhile. Snapshots are large, so give them a connection of their own, or heartbeats wait behind them.
+//! - [`RawNode::step`] handles a received message. An invalid one is ignored or rejected; the error is not fatal.
+//! - [`RawNode::report_unreachable`] stops a leader from pipelining to a node until it responds. This is optional, but
+//!   saves traffic.
+//! - [`RawNode::report_snapshot`] reports whether a `MsgSnapshot` was delivered. This is **required**: until then the
+//!   leader sends that node no entries. Give snapshots their own connection, or they delay heartbeats.
 //!
 //! # Propose
 //!
-//! Only the leader takes proposals; others answer [`Error::NotLeader`], which names it. A proposal gets its place in the log at once, and
-//! it is *not* committed yet:
+//! Only the leader accepts proposals. Other nodes return [`Error::NotLeader`] with the leader's id. A proposal is
+//! appended at once, but is *not* committed yet:
 //!
 //! ```
 //! # use raft_core::{Config, MemStorage, RawNode};
@@ -93,16 +92,16 @@
 //! # Ok::<(), raft_core::Error>(())
 //! ```
 //!
-//! Remember who waits under that index. When the entry there is committed, compare the term: if it is yours, the client has its answer; if
-//! it is another one, the proposal was lost and may be made again. Until then nobody knows, not even a leader that has just been deposed.
-//! So a client that repeats a request after a timeout may have it applied twice, unless the data of the entry tells the state machine how
-//! to recognise it.
+//! Record the waiting client under that index. When the entry at that index is committed, compare the terms. If they
+//! are equal, respond to the client; otherwise the proposal was lost and may be retried. Until then its outcome is
+//! unknown, even to a deposed leader. So a request that is retried after a timeout may be applied twice, unless the
+//! state machine deduplicates it.
 //!
-//! `context` is for your own program: it travels with the entry, and raft never looks at it.
+//! `context` is replicated with the entry, and is opaque to Raft.
 //!
-//! # Do what a Ready says
+//! # Handle a Ready
 //!
-//! After every batch of inputs, as long as [`RawNode::has_ready`] says so, take a [`Ready`] and do, in this order:
+//! After each batch of inputs, while [`RawNode::has_ready`] is true, take a [`Ready`] and handle it in this order:
 //!
 //! ```
 //! use raft_core::eraftpb::{Entry, Message};
@@ -122,9 +121,9 @@
 //!         if let Some(hard_state) = ready.hard_state {
 //!             node.mut_store().set_hard_state(hard_state);
 //!         }
-//!         // 3. Votes and acknowledgements: others will count on what they say.
+//!         // 3. Votes and acknowledgements: they must be durable before they are sent.
 //!         send(std::mem::take(&mut ready.persisted_messages));
-//!         // 4. Agreed on, for ever. `ready.read_states` may be answered now, too.
+//!         // 4. Apply. `ready.read_states` may be served now, too.
 //!         ready.committed_entries.iter().for_each(apply);
 //!         // 5. Done.
 //!         node.advance(ready);
@@ -133,13 +132,13 @@
 //! }
 //! ```
 //!
-//! Steps 2 and 3 must not change places. A node that grants a vote, loses power before the vote is on its disk, and grants another one
-//! makes two leaders.
+//! Never swap steps 2 and 3. A node that sends a vote and crashes before it is durable may vote again in that term,
+//! which can elect two leaders.
 //!
-//! # Let the disk take its time
+//! # Write asynchronously
 //!
-//! [`RawNode::advance`] says that everything in a Ready is done. Without it, writing and applying go on beside the node, and are reported
-//! when they are done:
+//! [`RawNode::advance`] reports a whole Ready as done. Instead, you can write and apply in the background, and report
+//! each when it completes:
 //!
 //! ```
 //! # use raft_core::{Config, MemStorage, RawNode};
@@ -152,7 +151,7 @@
 //! let second = node.ready(); // While the first is being written.
 //! assert!(second.committed_entries.is_empty());
 //!
-//! // The disk's thread writes both with one sync. Then they must be readable from the storage, and the node hears of it.
+//! // The I/O thread writes both with one sync. They must be readable from the storage before they are reported.
 //! for ready in [&first, &second] {
 //!     node.mut_store().append(&ready.entries); // And the hard state, as above.
 //! }
@@ -164,37 +163,36 @@
 //! # Ok::<(), raft_core::Error>(())
 //! ```
 //!
-//! [`RawNode::on_persisted`] takes a number, and means that Ready **and all before it**: writes are done in the order of their numbers, and
-//! `persisted_messages` leave in that order, too, also those of a Ready that has nothing to write. If a new leader replaces entries that
-//! are still on their way to the disk, the late report is believed only for what is still true. `examples/async_disk.rs` is the whole
-//! program.
+//! [`RawNode::on_persisted`] covers that Ready **and all earlier ones**. Complete writes and send `persisted_messages`
+//! in the order of the Readies' numbers, even for a Ready with nothing to write. If a new leader overwrites entries
+//! that are being written, the node ignores that part of the report. See `examples/async_disk.rs`.
 //!
 //! # Survive a crash
 //!
-//! | what | written | if it is lost |
+//! | State | Written | If it is lost |
 //! |---|---|---|
 //! | entries, term, vote | with each Ready, synced if [`Ready::must_sync`] | acknowledged entries vanish, two leaders in one term |
-//! | commit index | with each Ready, at leisure | found again |
-//! | applied index | **in one step with the data it stands for** | entries are applied twice |
+//! | commit index | with each Ready, without a sync | it is learned again |
+//! | applied index | **atomically with the applied data** | entries are applied twice |
 //! | members | with the applied index | the node counts the wrong votes |
 //!
-//! At the start [`Storage::initial_state`] returns term, vote, commit index and members, and [`Config::applied`] is the applied index. The
-//! node hands out again what is committed behind it. So it does not matter that the state machine is not synced with every entry, as long
-//! as data and index are never apart.
+//! On a restart, [`Storage::initial_state`] returns the term, vote, commit index and configuration, and
+//! [`Config::applied`] is the applied index. The node returns the committed entries after that index again. So the
+//! state machine need not sync every entry, as long as it writes the data and the index atomically.
 //!
-//! # Keep the log short
+//! # Compact the log
 //!
-//! Drop entries once they are applied here and, if you can wait for that, once every member has them ([`RawNode::status`] shows how far
-//! each one is). A few thousand kept for good measure save a snapshot whenever a node was away for a moment.
+//! Discard entries once they are applied and, if you can wait, replicated to every member; [`RawNode::status`] shows
+//! each member's progress. Keeping a few thousand more saves a snapshot after a brief outage.
 //!
-//! A leader that needs an entry which is gone asks [`Storage::snapshot`]. Making one may take long: answer
-//! [`Error::SnapshotTemporarilyUnavailable`], begin, and have it ready when you are asked again. It carries the members as of its index. On
-//! the other side it comes with [`Ready::snapshot`], and replaces log, members and data. A node whose data is damaged can ask for one by
-//! itself: [`RawNode::request_snapshot`]. See `examples/snapshots.rs`.
+//! A leader that needs a compacted entry calls [`Storage::snapshot`]. If generating one is slow, start it and return
+//! [`Error::SnapshotTemporarilyUnavailable`]; the leader retries. A snapshot carries the configuration at its index.
+//! The follower receives it in [`Ready::snapshot`], and replaces its log, configuration and data. A node with corrupted
+//! data can call [`RawNode::request_snapshot`]. See `examples/snapshots.rs`.
 //!
 //! # Change the members
 //!
-//! A change is an entry of the log, and takes effect on each node when that node applies it:
+//! A conf change is a log entry, and takes effect on each node when that node applies it:
 //!
 //! ```
 //! use raft_core::eraftpb::{ConfChange, ConfChangeType, Entry};
@@ -217,17 +215,18 @@
 //! }
 //! ```
 //!
-//! Add a node as a **learner** first, and promote it with `AddNode` when it has caught up; a voter with an empty log would count for every
-//! quorum, and contribute to none. Start the new node with an empty [`Storage`]: it hears of everything from its leader, beginning with a
-//! snapshot in which it is a member.
+//! Add a node as a **learner**, and promote it with `AddNode` once it has caught up: a voter with an empty log enlarges
+//! the quorum but cannot acknowledge new entries. Start the node with an empty [`Storage`]. The leader sends it a
+//! snapshot that lists it as a member.
 //!
-//! Several changes in one [`ConfChangeV2`] lead through a joint configuration, in which the old and the new voters must both agree; the
-//! leader leaves it by itself. That is how a node is replaced without an hour in which one more failure is too many. [`crate::membership`]
-//! explains the rules, `examples/membership.rs` shows them at work.
+//! Several changes in one [`ConfChangeV2`] use a joint configuration, which needs majorities of both the old and the
+//! new voters; the leader leaves it automatically. This replaces a node without reducing fault tolerance in between.
+//! See [`crate::membership`] and `examples/membership.rs`.
 //!
 //! # Read
 //!
-//! What a node has applied may be old: another one may lead by now. [`RawNode::read_index`] asks a quorum and costs no entry:
+//! A node's state may be stale, because another node may have become leader. [`RawNode::read_index`] confirms the
+//! leadership with a quorum, without a log entry:
 //!
 //! ```
 //! # use raft_core::{Config, MemStorage, RawNode};
@@ -238,36 +237,36 @@
 //! # node.mut_store().append(&ready.entries);
 //! # node.advance(ready);
 //! node.read_index("read 17".into())?;
-//! let ready = node.ready(); // With more members: a later one, when a quorum has answered.
+//! let ready = node.ready(); // With more members: a later one, when a quorum has responded.
 //! assert_eq!(ready.read_states[0].request_ctx, "read 17");
 //! assert_eq!(ready.read_states[0].index, 1); // Read as soon as this much is applied.
 //! # Ok::<(), raft_core::Error>(())
 //! ```
 //!
-//! Reads that were asked for in vain come back in [`Ready::dropped_reads`]. [`RawNode::forward_read`] is the same on a follower. Leases,
-//! which need no quorum, are a matter of clocks, and therefore yours.
+//! Failed reads are returned in [`Ready::dropped_reads`]. On a follower, use [`RawNode::forward_read`]. Lease reads
+//! need no quorum but depend on clocks, so they are left to your program.
 //!
-//! # Hand over
+//! # Transfer the leadership
 //!
-//! Before you stop a leader or remove it, [`RawNode::transfer_leader`]: the next one leads within a round trip instead of an election
-//! timeout. Proposals are refused meanwhile. [`Config::priority`] says who should rather lead in general.
+//! Call [`RawNode::transfer_leader`] before you stop or remove a leader. The target is then elected without waiting for
+//! an election timeout; proposals are rejected in the meantime. [`Config::priority`] sets a lasting preference.
 //!
 //! # Write a storage
 //!
-//! [`MemStorage`] is for tests and examples. What a node relies on in yours:
+//! [`MemStorage`] is for tests and examples. Your implementation must guarantee the following:
 //!
-//! - What [`RawNode::on_persisted`] has reported can be read from then on.
-//! - Entries replace what stands at their index **and everything behind it**, in memory, on disk, and when the log is read after a crash.
-//! - [`Storage::term`] still knows the term of the last entry that was dropped.
-//! - [`Error::Compacted`] and [`Error::Unavailable`] mean what they say: the leader sends a snapshot because of the first. Anything else is
-//!   [`Error::Storage`].
-//! - A committed entry that cannot be read stops the node with a panic: it cannot go on, and must not guess.
+//! - Entries are readable once they are reported to [`RawNode::on_persisted`].
+//! - An append replaces the entry at its index **and all later ones**, in memory, on disk and after a crash.
+//! - [`Storage::term`] returns the term of the last compacted entry.
+//! - [`Error::Compacted`] and [`Error::Unavailable`] are only for indices outside the log; the first makes the leader
+//!   send a snapshot. Any other failure is [`Error::Storage`].
+//! - Committed entries stay readable until they are applied. Otherwise the node panics.
 //!
 //! # Test what you have built
 //!
-//! Since nothing in here waits or rolls dice, a test can own all nodes of a group, decide which message arrives next and when a disk loses
-//! what was not synced, and repeat every step of a failure from its seed. Do the same with your own code around it, and most faults of a
-//! cluster fit into a unit test.
+//! The node is deterministic and never blocks. A test can own all nodes of a group, choose which message arrives next
+//! and when a disk loses unsynced writes, and replay a failure from its seed. If your own code is deterministic too,
+//! most cluster faults fit into a unit test.
 //!
 //! # Coming from the `raft` crate
 //!
@@ -278,12 +277,12 @@
 //! | `Ready` and `LightReady` | [`Ready`] alone: after [`RawNode::advance`] ask [`RawNode::has_ready`] again |
 //! | `on_persist_ready`, `advance_append` | [`RawNode::on_persisted`] |
 //! | `propose` returns nothing | index and term of the entry |
-//! | reads that are lost stay silent | [`Ready::dropped_reads`] |
-//! | `raft.raft_log.committed`, `raft.prs()`, public fields | `raft.committed()`, `raft.tracker()`: to look at, not to change |
+//! | lost reads are not reported | [`Ready::dropped_reads`] |
+//! | `raft.raft_log.committed`, `raft.prs()`, public fields | `raft.committed()`, `raft.tracker()`: read-only |
 //! | `StateRole` | [`Role`] |
 //! | `skip_bcast_commit` | [`Config::skip_commit_broadcast`] |
 //! | `ReadOnlyOption::LeaseBased` | not here; an owner with a lease of its own calls [`RawNode::confirm_forwarded_reads`] |
-//! | random numbers of the thread | [`Config::seed`] |
+//! | a thread-local random generator | [`Config::seed`] |
 //! | `rust-protobuf` or `prost` 0.11 | `prost` 0.14, with payloads as [`bytes::Bytes`] |
 //!
 //! Nodes of both kinds can be members of one group, so a cluster can move from one to the other node by node.

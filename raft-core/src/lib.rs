@@ -19,30 +19,6 @@
 //!
 //! The [`guide`] builds a service on this interface, step by step.
 //!
-//! # The implementation
-//!
-//! | File | Responsibility |
-//! |---|---|
-//! | `election.rs` | Election timeouts, RequestVote and vote counting (project 2AA) |
-//! | `replication.rs`, `log/` | AppendEntries, the log and the commit index (project 2AB) |
-//! | `raw_node.rs`, `ready.rs` | The work that the application must do, and its order (project 2AC) |
-//! | `snapshot.rs` | Snapshots for followers that need compacted entries (project 2C) |
-//! | `transfer.rs` | Leader transfer (project 3A) |
-//! | `membership/` | Configurations and conf changes (project 3A) |
-//! | `prevote.rs`, `check_quorum.rs` | Pre-vote against disruptive elections; check quorum against isolated leaders |
-//! | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
-//! | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
-//! | `priority.rs` | Election priorities |
-//! | `read_index.rs` | ReadIndex: linearizable reads without log entries |
-//! | `progress/` | Replication progress and flow control for each follower |
-//! | `quorum/` | Quorum calculations for elections and commits |
-//! | `raft.rs`, `step.rs`, `validate.rs` | The node's state, ticks, and message validation and dispatch |
-//! | `storage.rs` | The interface to the application's persisted log |
-//! | `config.rs` | Settings and their validation |
-//! | `status.rs`, `fingerprint.rs` | A node's status for display, and a hash of its state for tests |
-//! | `error.rs`, `invariant.rs` | Errors and invariant checks |
-//! | `rng.rs`, `util.rs` | Seeded random numbers and entry sizes |
-//!
 //! # Failures
 //!
 //! No message from the network makes a node panic: an invalid message is logged and ignored. A violated invariant
@@ -51,10 +27,35 @@
 
 #![deny(missing_docs)]
 
+// A map of the source:
+//
+// | File | Responsibility |
+// |---|---|
+// | `election.rs` | Election timeouts, RequestVote and vote counting (project 2AA) |
+// | `replication.rs`, `log/` | AppendEntries, the log and the commit index (project 2AB) |
+// | `raw_node.rs`, `ready.rs` | The work that the application must do, and its order (project 2AC) |
+// | `snapshot.rs` | Snapshots for followers that need compacted entries (project 2C) |
+// | `transfer.rs` | Leader transfer (project 3A) |
+// | `membership/` | Configurations and conf changes (project 3A) |
+// | `prevote.rs`, `check_quorum.rs` | Pre-vote against disruptive elections; check quorum against isolated leaders |
+// | `lost_majority.rs` | Recovery after the permanent loss of a majority of voters |
+// | `vote_commit.rs` | Carries the commit index in vote messages, so that a candidate learns it |
+// | `priority.rs` | Election priorities |
+// | `read_index.rs` | ReadIndex: linearizable reads without log entries |
+// | `progress/` | Replication progress and flow control for each follower |
+// | `quorum/` | Quorum calculations for elections and commits |
+// | `raft.rs`, `step.rs`, `validate.rs` | The node's state, ticks, and message validation and dispatch |
+// | `storage.rs` | The interface to the application's persisted log |
+// | `config.rs` | Settings and their validation |
+// | `status.rs`, `fingerprint.rs` | A node's status for display, and a hash of its state for tests |
+// | `error.rs`, `invariant.rs` | Errors and invariant checks |
+// | `rng.rs`, `util.rs` | Seeded random numbers and entry sizes |
+
 mod check_quorum;
 mod config;
 mod election;
 mod error;
+#[cfg(not(core_only))]
 pub mod fingerprint;
 pub mod guide;
 mod invariant;
@@ -82,10 +83,13 @@ mod util;
 mod validate;
 mod vote_commit;
 
+#[cfg(not(without_compat))]
+mod compat;
+
 pub use ::eraftpb;
+pub use ::eraftpb::term::losses_before;
 pub use config::Config;
 pub use error::{Error, Result};
-pub use lost_majority::losses_before;
 pub use membership::{decode as decode_conf_change, is_conf_change};
 pub use raft::{Raft, Role, SoftState};
 pub use raw_node::RawNode;

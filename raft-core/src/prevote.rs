@@ -1,8 +1,9 @@
 //! Pre-vote (Raft thesis, 9.6): asking whether an election could be won before starting one.
 //!
-//! A node that was cut off comes back with an election timeout behind it. Without this extension it would come back with a higher term,
-//! and depose a leader that everybody else is content with. A pre-candidate asks for votes in the *next* term without entering it, and
-//! nobody who answers changes anything. A grant carries that future term, a refusal the term of the node that refuses.
+//! A node that was cut off comes back with an election timeout behind it. Without this extension it would come back
+//! with a higher term, and depose a leader that everybody else is content with. A pre-candidate asks for votes in the
+//! *next* term without entering it, and nobody who answers changes anything. A grant carries that future term, a
+//! refusal the term of the node that refuses.
 //!
 //! Switched on by [`crate::Config::pre_vote`].
 
@@ -24,7 +25,7 @@ impl<S: Storage> Raft<S> {
             self.start_election();
             return;
         }
-        self.ask_for_votes(MessageType::MsgRequestPreVote, self.term + 1);
+        self.request_votes(MessageType::MsgRequestPreVote, self.term + 1);
     }
 
     /// Answers a pre-candidate. Nothing changes here, whatever the answer.
@@ -49,7 +50,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// True for messages whose term nobody has entered yet: questions before an election, and their granted answers.
-    pub(crate) fn is_about_future_term(msg_type: MessageType, message: &Message) -> bool {
+    pub(crate) fn carries_future_term(msg_type: MessageType, message: &Message) -> bool {
         match msg_type {
             MessageType::MsgRequestPreVote => true,
             MessageType::MsgRequestPreVoteResponse => !message.reject,

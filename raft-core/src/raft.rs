@@ -16,7 +16,7 @@ use crate::read_index::ReadQueue;
 use crate::replication::Uncommitted;
 use crate::rng::Rng;
 use crate::transfer::Transfer;
-use crate::validate::is_about_votes;
+use crate::validate::is_vote_message;
 use crate::{Config, Error, ReadState, Result, Storage};
 
 /// A node's role.
@@ -62,7 +62,7 @@ pub struct Raft<S: Storage> {
     /// Ticks since the election timer was reset.
     pub(crate) election_elapsed: usize,
     /// Ticks since the last message from another leader, of any term. See `check_quorum.rs`.
-    pub(crate) leader_silence: usize,
+    pub(crate) ticks_since_leader: usize,
     pub(crate) election_timeout: usize,
     pub(crate) heartbeat_elapsed: usize,
     /// The leadership transfer in progress.
@@ -77,13 +77,13 @@ pub struct Raft<S: Storage> {
     pub(crate) uncommitted: Uncommitted,
     /// The highest index that the state machine exposes. It is ahead of the log's applied index while the owner is
     /// reporting applied entries.
-    pub(crate) shown: u64,
+    pub(crate) visible: u64,
     /// The log has no conf change after this index.
     pub(crate) pending_conf_index: u64,
     /// The minimum index of the snapshot that this node has requested, 0 if none.
     pub(crate) requested_snapshot: u64,
     /// The last term whose leader lacked entries that are committed here. Normally 0.
-    pub(crate) contradicted_in: u64,
+    pub(crate) conflict_logged_term: u64,
     pub(crate) rng: Rng,
     pub(crate) logger: Logger,
 }
@@ -106,14 +106,14 @@ impl<S: Storage> Raft<S> {
             reads: ReadQueue::default(),
             read_states: Vec::new(),
             uncommitted: Uncommitted::new(config.max_uncommitted_size),
-            shown: config.applied,
+            visible: config.applied,
             appends_due: false,
             transfer: None,
             pending_conf_index: 0,
             requested_snapshot: 0,
-            contradicted_in: 0,
+            conflict_logged_term: 0,
             election_elapsed: 0,
-            leader_silence: if config.may_have_followed { 0 } else { usize::MAX },
+            ticks_since_leader: if config.may_have_followed { 0 } else { usize::MAX },
             heartbeat_elapsed: 0,
             election_timeout: 0,
             config: config.clone(),
@@ -121,7 +121,7 @@ impl<S: Storage> Raft<S> {
             logger: logger.new(o!("raft_id" => config.id)),
         };
         raft.log.set_apply_unpersisted_limit(config.apply_unpersisted_limit);
-        raft.draw_election_timeout();
+        raft.randomize_election_timeout();
         info!(raft.logger, "started the Raft node";
             "term" => raft.term, "commit" => raft.log.committed(), "last_index" => raft.log.last_index());
         Ok(raft)
@@ -168,9 +168,9 @@ impl<S: Storage> Raft<S> {
     }
 
     /// The commit index to put into messages. It equals the commit index unless [`Config::tell_only_applied`] is set.
-    pub(crate) fn told_commit(&self) -> u64 {
+    pub(crate) fn commit_to_send(&self) -> u64 {
         match self.config.tell_only_applied && self.is_leader() {
-            true => self.log.committed().min(self.shown),
+            true => self.log.committed().min(self.visible),
             false => self.log.committed(),
         }
     }
@@ -180,9 +180,9 @@ impl<S: Storage> Raft<S> {
         self.log.applied()
     }
 
-    /// Highest index that was handed to the state machine.
-    pub fn handed_over(&self) -> u64 {
-        self.log.handed_over()
+    /// Highest index that a Ready has returned for applying.
+    pub fn applying(&self) -> u64 {
+        self.log.applying()
     }
 
     /// Highest index that is on this node's disk.
@@ -259,7 +259,7 @@ impl<S: Storage> Raft<S> {
 
     /// Advances the logical clock by one tick. Returns true if the tick may have produced work for a Ready.
     pub fn tick(&mut self) -> bool {
-        self.leader_silence = self.leader_silence.saturating_add(1);
+        self.ticks_since_leader = self.ticks_since_leader.saturating_add(1);
         match self.role {
             Role::Leader => {
                 self.tick_transfer();
@@ -283,7 +283,7 @@ impl<S: Storage> Raft<S> {
         self.leader_id = 0;
         self.election_elapsed = 0;
         self.heartbeat_elapsed = 0;
-        self.draw_election_timeout();
+        self.randomize_election_timeout();
         self.tracker.reset(self.log.last_index() + 1);
         self.reads.drop_all();
         self.uncommitted.reset(self.log.last_index());
@@ -295,7 +295,7 @@ impl<S: Storage> Raft<S> {
 
     /// A message from this node to `to` in the current term. It is sent only when it is pushed to `msgs`.
     pub(crate) fn message(&self, msg_type: MessageType, to: u64) -> Message {
-        let priority = if is_about_votes(msg_type) { self.config.priority } else { 0 };
+        let priority = if is_vote_message(msg_type) { self.config.priority } else { 0 };
         Message { msg_type: msg_type as i32, from: self.id, to, term: self.term, priority, ..Message::default() }
     }
 
@@ -315,7 +315,7 @@ impl<S: Storage> Raft<S> {
         if std::mem::take(&mut self.appends_due) {
             self.broadcast_append();
         }
-        self.tell_commit_with_votes();
+        self.attach_commit_to_votes();
     }
 
     /// True if [`Raft::flush`] would send something.

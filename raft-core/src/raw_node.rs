@@ -11,7 +11,6 @@ use bytes::Bytes;
 use eraftpb::{ConfState, EntryType, HardState, Message, MessageType, Snapshot};
 use slog::Logger;
 
-use crate::lost_majority::losses_before;
 use crate::membership::Change;
 use crate::raft::{Raft, SoftState};
 use crate::status::Status;
@@ -165,25 +164,6 @@ impl<S: Storage> RawNode<S> {
         }
     }
 
-    /// Excludes the `lost` members from elections and commit decisions, until the node restarts. Only for a group that
-    /// has permanently lost its majority; `lost_majority.rs` lists the owner's obligations.
-    ///
-    /// `losses` may exceed this group's own count, if the owner includes those of a group that it was split from.
-    pub fn go_on_without(&mut self, lost: &[u64], losses: u64) {
-        self.raft.go_on_without(lost, losses);
-    }
-
-    /// Sets the members to exclude in the next configuration, before a conf change. Does nothing if no member was lost
-    /// before.
-    pub fn go_on_without_these(&mut self, lost: &[u64]) {
-        self.raft.go_on_without_these(lost);
-    }
-
-    /// True if the group has ever continued without a majority of its voters. The term encodes this.
-    pub fn has_lost_majority(&self) -> bool {
-        losses_before(self.raft.term()) > 0
-    }
-
     /// Changes [`Config::priority`].
     pub fn set_priority(&mut self, priority: i64) {
         self.raft.config.priority = priority;
@@ -250,7 +230,7 @@ impl<S: Storage> RawNode<S> {
             ready.hard_state = Some(hard_state);
             self.prev_hard_state = hard_state;
         }
-        (ready.snapshot, ready.entries) = raft.log.hand_out_unstable(number);
+        (ready.snapshot, ready.entries) = raft.log.next_unstable(number);
         ready.must_sync = (hard_state.term, hard_state.vote) != (old.term, old.vote)
             || !ready.entries.is_empty()
             || ready.snapshot.is_some();
@@ -268,12 +248,12 @@ impl<S: Storage> RawNode<S> {
     fn split_messages(&mut self, ready: &mut Ready) {
         let messages = std::mem::take(&mut self.raft.msgs);
         let ballot_is_durable = self.durable_ballot == (self.raft.term, self.raft.vote);
-        if ballot_is_durable && messages.iter().all(leaves_at_once) {
+        if ballot_is_durable && messages.iter().all(may_send_before_persist) {
             ready.messages = messages;
-        } else if !ballot_is_durable || !messages.iter().any(leaves_at_once) {
+        } else if !ballot_is_durable || !messages.iter().any(may_send_before_persist) {
             ready.persisted_messages = messages;
         } else {
-            (ready.messages, ready.persisted_messages) = messages.into_iter().partition(leaves_at_once);
+            (ready.messages, ready.persisted_messages) = messages.into_iter().partition(may_send_before_persist);
         }
     }
 
@@ -297,11 +277,11 @@ impl<S: Storage> RawNode<S> {
             self.advance_apply_to(index);
         }
         // lab:end
-        self.take_back(ready);
+        self.recycle(ready);
     }
 
     /// Reuses a finished Ready's message buffer, which saves a busy group one allocation per Ready.
-    fn take_back(&mut self, ready: Ready) {
+    fn recycle(&mut self, ready: Ready) {
         // An idle group must not keep the large buffer of a burst.
         const KEEP: usize = 16;
         let Ready { mut messages, mut persisted_messages, .. } = ready;
@@ -317,8 +297,8 @@ impl<S: Storage> RawNode<S> {
     /// Reports that the state machine exposes all entries up to `index`. Only [`Config::tell_only_applied`] needs this.
     /// The owner calls it before [`RawNode::apply_conf_change`] and [`RawNode::advance_apply_to`], so that a member is
     /// still notified of the commit that removes it.
-    pub fn show_applied(&mut self, index: u64) {
-        self.raft.show(index);
+    pub fn advance_visible_to(&mut self, index: u64) {
+        self.raft.advance_visible(index);
     }
 
     /// Reports that the state machine has applied all entries up to `index`.
@@ -356,7 +336,7 @@ impl<S: Storage> RawNode<S> {
 }
 
 /// True for messages that need only the term and the vote to be durable.
-fn leaves_at_once(message: &Message) -> bool {
+fn may_send_before_persist(message: &Message) -> bool {
     use MessageType::*;
     matches!(
         message.msg_type(),

@@ -1,15 +1,17 @@
 //! Linearizable reads without log entries (Raft thesis, 6.4).
 //!
-//! A leader notes its commit index, makes sure with one round of heartbeats that it still leads, and then everything up to that index must
-//! be applied before the read. Rounds are numbered; the number travels as the heartbeats' context and comes back in their answers. All
-//! reads that arrive before a Ready share a round, and a quorum of answers to a round confirms it and all earlier ones, so lost answers
-//! in between do no harm. Rounds start anew with every reset: answers of another term never reach this code.
+//! A leader notes its commit index, makes sure with one round of heartbeats that it still leads, and then everything up
+//! to that index must be applied before the read. Rounds are numbered; the number travels as the heartbeats' context
+//! and comes back in their answers. All reads that arrive before a Ready share a round, and a quorum of answers to a
+//! round confirms it and all earlier ones, so lost answers in between do no harm. Rounds start anew with every reset:
+//! answers of another term never reach this code.
 //!
 //! A change of leadership drops all waiting reads; their contexts come out with [`crate::Ready::dropped_reads`].
 //!
-//! A follower can read, too: it asks the leader for an index ([`crate::RawNode::forward_read`]) and waits until it has applied that much
-//! itself. Nobody remembers such a request on the way, so it may be lost like any message, and is to be asked again after a while.
-//! With [`crate::Config::tell_only_applied`] the answer waits until the leader has applied as much.
+//! A follower can read, too: it asks the leader for an index ([`crate::RawNode::forward_read`]) and waits until it has
+//! applied that much itself. Nobody remembers such a request on the way, so it may be lost like any message, and is to
+//! be asked again after a while. With [`crate::Config::tell_only_applied`] the answer waits until the leader has
+//! applied as much.
 
 use std::collections::VecDeque;
 
@@ -70,7 +72,8 @@ impl ReadQueue {
         self.waiting.back().is_some_and(|read| read.round > self.sent)
     }
 
-    /// The context of the next heartbeat: the latest round while reads wait, so that lost heartbeats are made good; otherwise nothing.
+    /// The context of the next heartbeat: the latest round while reads wait, so that lost heartbeats are made good;
+    /// otherwise nothing.
     pub(crate) fn current_context(&self) -> Bytes {
         if self.waiting.is_empty() || self.sent == 0 {
             return Bytes::new();
@@ -106,7 +109,7 @@ impl<S: Storage> Raft<S> {
     }
 
     fn answer_read(&mut self, read: PendingRead) {
-        if read.from != 0 && read.index > self.told_commit() {
+        if read.from != 0 && read.index > self.commit_to_send() {
             return self.reads.unapplied.push(read);
         }
         let PendingRead { index, from, request_ctx, .. } = read;
@@ -120,7 +123,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// More is applied: what has waited for that can be answered.
-    pub(crate) fn answer_applied_reads(&mut self) {
+    pub(crate) fn respond_to_applied_reads(&mut self) {
         for read in std::mem::take(&mut self.reads.unapplied) {
             self.answer_read(read);
         }
@@ -182,7 +185,7 @@ impl<S: Storage> Raft<S> {
     }
 
     /// A heartbeat was answered: the round it belongs to may be confirmed now.
-    pub(crate) fn handle_read_answer(&mut self, response: &Message) {
+    pub(crate) fn handle_read_ack(&mut self, response: &Message) {
         let Ok(round) = <[u8; 8]>::try_from(&response.context[..]).map(u64::from_be_bytes) else { return };
         if round > self.reads.sent {
             return;

@@ -138,9 +138,9 @@ impl<S: Storage> Raft<S> {
 
     /// Sends a heartbeat to one follower. `context` identifies the ReadIndex requests that wait for the response.
     pub(crate) fn send_heartbeat(&mut self, to: u64, context: Bytes) {
-        // lab:begin 2AA replication::send_heartbeat  hint="the follower is sent one heartbeat with this context and the highest commit index that exceeds neither its matchIndex nor told_commit()"
+        // lab:begin 2AA replication::send_heartbeat  hint="the follower is sent one heartbeat with this context and the highest commit index that exceeds neither its matchIndex nor commit_to_send()"
         let matched = self.tracker.get(to).map_or(0, |p| p.matched);
-        let commit = matched.min(self.told_commit());
+        let commit = matched.min(self.commit_to_send());
         let heartbeat = Message { commit, context, ..self.message(MessageType::MsgHeartbeat, to) };
         self.msgs.push(heartbeat);
         // lab:end
@@ -156,22 +156,22 @@ impl<S: Storage> Raft<S> {
     /// True if a follower should be sent the commit index even without new entries. With `skip_commit_broadcast`, this
     /// holds only for a conf change and for a new leader's first commit, which may include one.
     fn is_commit_due(&self, progress: &Progress) -> bool {
-        let (committed, urgent) = (self.told_commit(), self.pending_conf_index);
+        let (committed, urgent) = (self.commit_to_send(), self.pending_conf_index);
         progress.can_bump_commit(committed)
             && (!self.config.skip_commit_broadcast || (progress.sent_commit < urgent && urgent <= committed))
     }
 
     /// Records that the state machine exposes all entries up to `index`. With `tell_only_applied`, this releases the
     /// commit index to the followers, including those that these entries remove.
-    pub(crate) fn show(&mut self, index: u64) {
-        if index <= self.shown {
+    pub(crate) fn advance_visible(&mut self, index: u64) {
+        if index <= self.visible {
             return;
         }
-        self.shown = index;
+        self.visible = index;
         if !self.is_leader() || !self.config.tell_only_applied {
             return;
         }
-        self.answer_applied_reads();
+        self.respond_to_applied_reads();
         if self.tracker.iter().any(|(id, progress)| id != self.id && self.is_commit_due(progress)) {
             self.broadcast_append();
         }
@@ -206,8 +206,8 @@ impl<S: Storage> Raft<S> {
         }
         // lab:begin 2AB replication::send_append  hint="sends one AppendEntries that starts at the follower's nextIndex and respects flow control; from project 2C on, a follower that needs compacted entries gets a snapshot instead"
         let next = progress.next;
-        let room = progress.state != ProgressState::Replicate || !progress.inflights.is_full();
-        let entries = if room { self.log.entries(next, self.config.max_size_per_msg) } else { Ok(Vec::new()) };
+        let window_open = progress.state != ProgressState::Replicate || !progress.inflights.is_full();
+        let entries = if window_open { self.log.entries(next, self.config.max_size_per_msg) } else { Ok(Vec::new()) };
         let (log_term, entries) = match (self.log.term(next - 1), entries) {
             (Ok(log_term), Ok(entries)) => (log_term, entries),
             (Err(Error::Compacted { .. }), _) | (_, Err(Error::Compacted { .. })) => return self.send_snapshot(to),
@@ -219,7 +219,7 @@ impl<S: Storage> Raft<S> {
         if entries.is_empty() && !if_empty {
             return false;
         }
-        let commit = self.told_commit();
+        let commit = self.commit_to_send();
         let bytes = entries.iter().map(entry_size).sum();
         let last_sent = entries.last().map(|e| e.index);
         let append = Message { index: next - 1, log_term, entries, commit, ..self.message(MessageType::MsgAppend, to) };
@@ -234,7 +234,7 @@ impl<S: Storage> Raft<S> {
     /// True if the leader's entries conflict with entries that are committed here. This happens only after a disk has
     /// lost durable data, for example when it was restored from an old backup. The leader would take a response as an
     /// acknowledgement of entries that this node does not have.
-    fn is_contradicted_by(&mut self, append: &Message) -> bool {
+    fn conflicts_with_committed(&mut self, append: &Message) -> bool {
         let committed = self.log.committed();
         if append.index >= committed {
             return false;
@@ -244,8 +244,8 @@ impl<S: Storage> Raft<S> {
         let Some((index, _)) = both.find(|(index, term)| self.log.term(*index).is_ok_and(|own| own != *term)) else {
             return false;
         };
-        if self.contradicted_in != append.term {
-            self.contradicted_in = append.term;
+        if self.conflict_logged_term != append.term {
+            self.conflict_logged_term = append.term;
             error!(self.logger, "the leader lacks committed entries; keeping them and ignoring its appends";
                 "leader" => append.from, "term" => append.term, "index" => index, "committed" => committed);
         }
@@ -254,27 +254,27 @@ impl<S: Storage> Raft<S> {
 
     /// Handles an AppendEntries from the leader of the current term, unless it conflicts with committed entries.
     pub(crate) fn handle_append(&mut self, append: Message) {
-        if self.is_contradicted_by(&append) {
+        if self.conflicts_with_committed(&append) {
             return;
         }
         // lab:begin 2AB replication::handle_append  hint="every request gets one response: the last index known to match, or a rejection with a hint; from project 2C on, the log does not change while a snapshot is pending"
-        let mut answer = self.message(MessageType::MsgAppendResponse, append.from);
+        let mut response = self.message(MessageType::MsgAppendResponse, append.from);
         if self.log.unstable().snapshot().is_some() || append.index < self.log.committed() {
             // Committed entries match the leader's, and may already be compacted here.
-            answer.index = self.log.committed();
+            response.index = self.log.committed();
         } else if let Some(last_new) =
             self.log.maybe_append(append.index, append.log_term, append.commit, append.entries)
         {
-            answer.index = last_new;
+            response.index = last_new;
         } else {
             let (hint, hint_term) = self.log.find_conflict_by_term(append.index, append.log_term);
             debug!(self.logger, "append rejected"; "index" => append.index, "log_term" => append.log_term, "hint" => hint);
-            answer.index = append.index;
-            answer.reject = true;
-            answer.reject_hint = hint;
-            answer.log_term = hint_term;
+            response.index = append.index;
+            response.reject = true;
+            response.reject_hint = hint;
+            response.log_term = hint_term;
         }
-        self.msgs.push(answer);
+        self.msgs.push(response);
         // lab:end
     }
 
@@ -287,9 +287,9 @@ impl<S: Storage> Raft<S> {
             error!(self.logger, "ignored a heartbeat's commit index above the last index";
                 "commit" => heartbeat.commit, "last_index" => self.log.last_index(), "from" => heartbeat.from);
         }
-        let answer =
+        let response =
             Message { context: heartbeat.context, ..self.message(MessageType::MsgHeartbeatResponse, heartbeat.from) };
-        self.msgs.push(answer);
+        self.msgs.push(response);
         // lab:end
     }
 
@@ -313,8 +313,8 @@ impl<S: Storage> Raft<S> {
             return;
         }
         // lab:begin 2AB replication::handle_append_response  hint="afterwards the follower's progress and commitIndex reflect the acknowledgement, and replication continues; a stale or duplicate one moves nothing back"
-        let probe_answered = progress.state == ProgressState::Probe && progress.matched == response.index;
-        if !progress.maybe_update(response.index) && !probe_answered {
+        let probe_acked = progress.state == ProgressState::Probe && progress.matched == response.index;
+        if !progress.maybe_update(response.index) && !probe_acked {
             return;
         }
         match progress.state {
@@ -345,7 +345,7 @@ impl<S: Storage> Raft<S> {
 
     /// Handles a heartbeat response. This is the leader's only trigger for resending after a lost message.
     pub(crate) fn handle_heartbeat_response(&mut self, response: Message) {
-        self.handle_read_answer(&response);
+        self.handle_read_ack(&response);
         let last_index = self.log.last_index();
         let Some(progress) = self.tracker.get_mut(response.from) else { return };
         progress.recent_active = true;

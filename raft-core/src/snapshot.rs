@@ -76,8 +76,8 @@ impl<S: Storage> Raft<S> {
             self.restore(snapshot);
         }
         let index = if self.log.unstable().snapshot().is_some() { self.log.last_index() } else { self.log.committed() };
-        let answer = Message { index, ..self.message(MessageType::MsgAppendResponse, from) };
-        self.msgs.push(answer);
+        let response = Message { index, ..self.message(MessageType::MsgAppendResponse, from) };
+        self.msgs.push(response);
         // lab:end
     }
 
@@ -108,24 +108,24 @@ impl<S: Storage> Raft<S> {
 
     /// Requests a snapshot from the leader. The request is repeated until one arrives.
     pub(crate) fn request_snapshot(&mut self) -> Result<()> {
-        let refuse = |reason| Err(Error::SnapshotRequestRefused { reason });
+        let reject = |reason| Err(Error::SnapshotRequestRefused { reason });
         if self.role != Role::Follower || self.leader_id == 0 {
-            return refuse("this node is not following a leader");
+            return reject("this node is not following a leader");
         }
         if self.log.unstable().snapshot().is_some() || self.requested_snapshot > 0 {
-            return refuse("a snapshot is already pending");
+            return reject("a snapshot is already pending");
         }
         if self.log.last_term() != self.term {
             // The log's tail may conflict with the leader's, and the leader might never reach that index.
-            return refuse("the log has no entry of the current term yet");
+            return reject("the log has no entry of the current term yet");
         }
         self.requested_snapshot = self.log.last_index();
-        self.ask_for_snapshot();
+        self.send_snapshot_request();
         Ok(())
     }
 
     /// Sends the snapshot request, as a rejection of the leader's message.
-    pub(crate) fn ask_for_snapshot(&mut self) {
+    pub(crate) fn send_snapshot_request(&mut self) {
         let request = Message {
             reject: true,
             index: self.log.committed(),
@@ -158,7 +158,7 @@ impl<S: Storage> Raft<S> {
 
     /// Drops a follower's snapshot request after a heartbeat response. A follower that still wants the snapshot repeats
     /// the request at once. One that has restarted does not, and its acknowledgements may be needed to commit.
-    pub(crate) fn forget_snapshot_request(&mut self, id: u64) {
+    pub(crate) fn clear_snapshot_request(&mut self, id: u64) {
         if let Some(progress) = self.tracker.get_mut(id) {
             progress.requested_snapshot = 0;
         }
@@ -189,7 +189,7 @@ impl<S: Storage> Raft<S> {
         self.requested_snapshot = 0;
         self.log.restore(index, message.snapshot.unwrap_or_default());
         self.tracker.restore(&conf_state, index + 1);
-        let answer = Message { index, ..self.message(MessageType::MsgAppendResponse, message.from) };
-        self.msgs.push(answer);
+        let response = Message { index, ..self.message(MessageType::MsgAppendResponse, message.from) };
+        self.msgs.push(response);
     }
 }

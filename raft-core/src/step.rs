@@ -10,7 +10,7 @@ use eraftpb::{EntryType, Message, MessageType};
 use slog::{debug, error};
 
 use crate::raft::{Raft, Role};
-use crate::validate::{is_about_votes, is_from_leader, is_local, is_without_term};
+use crate::validate::{is_from_leader, is_local, is_vote_message, is_without_term};
 use crate::{Result, Storage};
 
 impl<S: Storage> Raft<S> {
@@ -42,16 +42,16 @@ impl<S: Storage> Raft<S> {
         }
         self.learn_commit_from_vote(message);
         if message.term > self.term {
-            if self.is_content_with_leader(msg_type, message) {
+            if self.is_within_leader_lease(msg_type, message) {
                 return false;
             }
-            if !Self::is_about_future_term(msg_type, message) {
+            if !Self::carries_future_term(msg_type, message) {
                 debug!(self.logger, "received a higher term";
                     "term" => message.term, "from" => message.from, "own_term" => self.term);
                 self.become_follower(message.term, 0);
             }
         } else if message.term < self.term && !is_without_term(msg_type, message) {
-            self.answer_old_term(msg_type, message);
+            self.respond_to_stale_term(msg_type, message);
             return false;
         }
         !is_from_leader(msg_type) || self.follow(message)
@@ -70,7 +70,7 @@ impl<S: Storage> Raft<S> {
         }
         self.leader_id = message.from;
         self.election_elapsed = 0;
-        self.leader_silence = 0;
+        self.ticks_since_leader = 0;
         true
     }
 
@@ -93,13 +93,13 @@ impl<S: Storage> Raft<S> {
 
     /// Sends the current term to a node with a stale term. Otherwise that node would keep acting as a leader or
     /// candidate.
-    fn answer_old_term(&mut self, msg_type: MessageType, message: &Message) {
+    fn respond_to_stale_term(&mut self, msg_type: MessageType, message: &Message) {
         match msg_type {
             _ if is_from_leader(msg_type) => {
-                let answer = self.message(MessageType::MsgAppendResponse, message.from);
-                self.msgs.push(answer);
+                let response = self.message(MessageType::MsgAppendResponse, message.from);
+                self.msgs.push(response);
             }
-            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => self.refuse_vote(msg_type, message.from),
+            MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => self.reject_vote(msg_type, message.from),
             _ => {}
         }
     }
@@ -109,13 +109,13 @@ impl<S: Storage> Raft<S> {
         use MessageType::*;
         let from = message.from;
         match (msg_type, self.role) {
-            _ if is_about_votes(msg_type) => self.dispatch_vote(msg_type, message),
-            (MsgAppend, _) if self.requested_snapshot > 0 => self.ask_for_snapshot(),
+            _ if is_vote_message(msg_type) => self.dispatch_vote(msg_type, message),
+            (MsgAppend, _) if self.requested_snapshot > 0 => self.send_snapshot_request(),
             (MsgAppend, _) => self.handle_append(message),
             (MsgHeartbeat, _) => {
                 self.handle_heartbeat(message);
                 if self.requested_snapshot > 0 {
-                    self.ask_for_snapshot();
+                    self.send_snapshot_request();
                 }
             }
             (MsgSnapshot, _) if self.requested_snapshot > 0 => self.handle_requested_snapshot(message),
@@ -131,7 +131,7 @@ impl<S: Storage> Raft<S> {
             }
             (MsgHeartbeatResponse, Role::Leader) => {
                 self.handle_heartbeat_response(message);
-                self.forget_snapshot_request(from);
+                self.clear_snapshot_request(from);
                 self.continue_transfer(from);
             }
             (MsgTransferLeader, _) => self.handle_transfer_leader(message),
@@ -147,7 +147,7 @@ impl<S: Storage> Raft<S> {
         use MessageType::*;
         match (msg_type, self.role) {
             (MsgRequestVote | MsgRequestPreVote, _) if self.outranks(&message) => {
-                self.refuse_vote(msg_type, message.from)
+                self.reject_vote(msg_type, message.from)
             }
             (MsgRequestVote, _) => self.handle_request_vote(message),
             (MsgRequestPreVote, _) => self.handle_request_pre_vote(message),

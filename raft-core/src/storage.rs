@@ -8,7 +8,7 @@ use eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use crate::util::limit_size;
 use crate::{Error, Result};
 
-/// What a node remembers over a restart besides its log.
+/// A node's persistent state, apart from its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RaftState {
     /// Term, vote and commit index.
@@ -24,12 +24,12 @@ pub struct RaftState {
 pub trait Storage {
     /// The state at start.
     fn initial_state(&self) -> Result<RaftState>;
-    /// The entries in `[low, high)`, cut off once `max_size` bytes are exceeded, but at least one.
+    /// The entries in `[low, high)`, limited to `max_size` bytes. The first entry is returned whatever its size.
     ///
     /// Errors: [`Error::Compacted`] if `low < first_index`, [`Error::Unavailable`] if `high > last_index + 1`.
     fn entries(&self, low: u64, high: u64, max_size: u64) -> Result<Vec<Entry>>;
-    /// The term of the entry at `index`, which may be in `[first_index - 1, last_index]`: the term of the last compacted entry is
-    /// still known, because the entry after it is matched against it.
+    /// The term of the entry at `index`, which may be in `[first_index - 1, last_index]`: the term of the last
+    /// compacted entry is still known, because the entry after it is matched against it.
     fn term(&self, index: u64) -> Result<u64>;
     /// Index of the first entry that is not compacted (one past the truncated index).
     fn first_index(&self) -> Result<u64>;
@@ -37,7 +37,7 @@ pub trait Storage {
     fn last_index(&self) -> Result<u64>;
     /// A snapshot of the state machine at an applied index of at least `request_index`, to be sent to node `to`.
     ///
-    /// May answer [`Error::SnapshotTemporarilyUnavailable`] while one is being made.
+    /// May return [`Error::SnapshotTemporarilyUnavailable`] while one is being generated.
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot>;
 }
 
@@ -63,7 +63,7 @@ impl MemStorage {
         MemStorage { state: RaftState { conf_state, ..RaftState::default() }, ..MemStorage::default() }
     }
 
-    /// Writes entries, replacing what stands at their indices and everything after.
+    /// Truncates the log from the index of the first of `entries`, and appends them.
     ///
     /// # Panics
     /// If the entries do not connect to the log or would overwrite compacted ones.
@@ -80,12 +80,12 @@ impl MemStorage {
         self.entries.extend_from_slice(entries);
     }
 
-    /// Remembers the hard state.
+    /// Stores the hard state.
     pub fn set_hard_state(&mut self, hard_state: HardState) {
         self.state.hard_state = hard_state;
     }
 
-    /// Remembers the members.
+    /// Stores the configuration.
     pub fn set_conf_state(&mut self, conf_state: ConfState) {
         self.state.conf_state = conf_state;
     }
@@ -114,7 +114,7 @@ impl MemStorage {
         self.truncated = (index, term);
     }
 
-    /// Makes the snapshot that [`Storage::snapshot`] will answer with.
+    /// Creates the snapshot that [`Storage::snapshot`] returns.
     pub fn create_snapshot(&mut self, index: u64, data: bytes::Bytes) -> Result<Snapshot> {
         let metadata =
             SnapshotMetadata { conf_state: Some(self.state.conf_state.clone()), index, term: self.term(index)? };

@@ -85,8 +85,8 @@ impl<S: Storage> Raft<S> {
         // lab:begin 3A transfer::continue_transfer  hint="the target is sent MsgTimeoutNow, and the result is true, if and only if it has acknowledged the whole log; the transfer stays in progress"
         let complete = self.tracker.get(id).is_some_and(|p| p.matched == self.log.last_index());
         if complete {
-            let order = self.message(MessageType::MsgTimeoutNow, id);
-            self.msgs.push(order);
+            let timeout_now = self.message(MessageType::MsgTimeoutNow, id);
+            self.msgs.push(timeout_now);
         }
         complete
         // lab:end
@@ -138,13 +138,13 @@ impl<S: Storage> Raft<S> {
     }
 
     /// Handles MsgTimeoutNow, the leader's request to start an election at once.
-    pub(crate) fn handle_timeout_now(&mut self, order: Message) {
+    pub(crate) fn handle_timeout_now(&mut self, timeout_now: Message) {
         // lab:begin 3A transfer::handle_timeout_now  hint="a follower that may campaign starts a forced election at once; any other node changes nothing and sends nothing"
         if self.role != Role::Follower || !self.may_campaign() {
-            debug!(self.logger, "ignored MsgTimeoutNow"; "from" => order.from, "role" => ?self.role);
+            debug!(self.logger, "ignored MsgTimeoutNow"; "from" => timeout_now.from, "role" => ?self.role);
             return;
         }
-        info!(self.logger, "starting an election on MsgTimeoutNow"; "from" => order.from, "term" => self.term);
+        info!(self.logger, "starting an election on MsgTimeoutNow"; "from" => timeout_now.from, "term" => self.term);
         self.start_forced_election();
         // lab:end
     }

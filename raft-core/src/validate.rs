@@ -1,8 +1,8 @@
 //! Which messages of other nodes are taken in at all.
 //!
-//! What comes over the network is not trusted: a message of an unknown type, from nobody, for somebody else, with a hole in its entries
-//! or with numbers that cannot be is turned away here, before any state is touched. Whether what remains *fits* is decided where it is
-//! used: a stranger's answer, or an index from the future, is ignored there.
+//! What comes over the network is not trusted: a message of an unknown type, from nobody, for somebody else, with a
+//! hole in its entries or with numbers that cannot be is turned away here, before any state is touched. Whether what
+//! remains *fits* is decided where it is used: a stranger's answer, or an index from the future, is ignored there.
 
 use eraftpb::{Message, MessageType};
 
@@ -12,8 +12,8 @@ use crate::raft::Raft;
 /// No honest node ever counts this far; larger numbers would overflow when they are counted up.
 const LARGEST_POSITION: u64 = u64::MAX / 2;
 
-/// Elections that a node may have missed, and more. A term from behind that is nonsense; taken over, it would soon leave no terms to elect
-/// anybody in, for the whole group and for ever.
+/// Elections that a node may have missed, and more. A term from behind that is nonsense; taken over, it would soon
+/// leave no terms to elect anybody in, for the whole group and for ever.
 const MISSED_TERMS: u64 = 1 << 32;
 
 impl<S: Storage> Raft<S> {
@@ -59,7 +59,8 @@ impl<S: Storage> Raft<S> {
     }
 }
 
-/// True for what a node orders itself to do. Most types are never anything else; a request for a transfer is one if it has no term.
+/// True for what a node orders itself to do. Most types are never anything else; a request for a transfer is one if it
+/// has no term.
 pub(crate) fn is_local(msg_type: MessageType, message: &Message) -> bool {
     use MessageType::*;
     matches!(msg_type, MsgHup | MsgBeat | MsgPropose | MsgUnreachable | MsgSnapStatus | MsgCheckQuorum)
@@ -72,7 +73,7 @@ pub(crate) fn is_from_leader(msg_type: MessageType) -> bool {
 }
 
 /// Types of an election, and of the question before it.
-pub(crate) fn is_about_votes(msg_type: MessageType) -> bool {
+pub(crate) fn is_vote_message(msg_type: MessageType) -> bool {
     use MessageType::*;
     matches!(msg_type, MsgRequestVote | MsgRequestVoteResponse | MsgRequestPreVote | MsgRequestPreVoteResponse)
 }

@@ -1,11 +1,11 @@
 //! The Raft log: the persisted entries in [`Storage`] and the unstable tail in memory, presented as one sequence.
 //!
 //! ```text
-//!   truncated <= applied <= handed over <= committed <= last      (R-ORDER)
-//!                           handed over <= persisted <= last      (unless `apply_unpersisted_limit` allows more)
+//!   truncated <= applied <= applying <= committed <= last      (R-ORDER)
+//!                           applying <= persisted <= last      (unless `apply_unpersisted_limit` allows more)
 //! ```
 //!
-//! An entry is *handed over* once a Ready has returned it for applying. Owner: [`crate::Raft`]. This module sends no
+//! `applying` is the highest index that a Ready has returned for applying. Owner: [`crate::Raft`]. This module sends no
 //! messages.
 
 mod unstable;
@@ -27,16 +27,16 @@ pub struct RaftLog<S> {
     /// The highest index that is durable on this node.
     persisted: u64,
     /// The highest index that a Ready has returned for applying.
-    handed_over: u64,
+    applying: u64,
     /// The highest index that the state machine has applied.
     applied: u64,
-    /// How far past `persisted` committed entries may be handed over.
+    /// How far past `persisted` committed entries may be applied.
     apply_unpersisted_limit: u64,
     unstable: Unstable,
     store: S,
     /// This node's id, for invariant violation messages.
     id: u64,
-    /// Whether committed entries wait in the storage instead of being handed over.
+    /// Whether committed entries wait in the storage instead of being returned in a Ready.
     is_apply_paused: bool,
 }
 
@@ -61,7 +61,7 @@ impl<S: Storage> RaftLog<S> {
             unstable,
             committed,
             persisted: last,
-            handed_over: applied,
+            applying: applied,
             applied,
             apply_unpersisted_limit: 0,
             is_apply_paused: false,
@@ -93,9 +93,9 @@ impl<S: Storage> RaftLog<S> {
         self.persisted
     }
 
-    /// Highest index that was handed to the state machine.
-    pub fn handed_over(&self) -> u64 {
-        self.handed_over
+    /// Highest index that a Ready has returned for applying.
+    pub fn applying(&self) -> u64 {
+        self.applying
     }
 
     /// Highest applied index.
@@ -163,19 +163,19 @@ impl<S: Storage> RaftLog<S> {
         }
         let split = self.unstable.offset().clamp(low, high);
         let mut entries = Vec::new();
-        let mut room = max_size;
+        let mut budget = max_size;
         if low < split {
             entries = self.store.entries(low, split, max_size)?;
             if (entries.len() as u64) < split - low {
                 return Ok(entries);
             }
-            room = room.saturating_sub(entries.iter().map(entry_size).sum());
+            budget = budget.saturating_sub(entries.iter().map(entry_size).sum());
         }
         if split < high {
-            let mut count = limit_size(self.unstable.range(split, high), room);
+            let mut count = limit_size(self.unstable.range(split, high), budget);
             if !entries.is_empty() && count == 1 {
                 // `limit_size` always admits its first entry, but only the first entry of the whole result is exempt.
-                count = usize::from(self.unstable.range(split, split + 1).all(|e| entry_size(e) <= room));
+                count = usize::from(self.unstable.range(split, split + 1).all(|e| entry_size(e) <= budget));
             }
             entries.extend(self.unstable.range(split, split + count as u64).cloned());
         }
@@ -224,7 +224,7 @@ impl<S: Storage> RaftLog<S> {
             return None;
         }
         let last_new = index + entries.len() as u64;
-        if let Some(position) = self.find_new(&entries) {
+        if let Some(position) = self.find_conflict(&entries) {
             entries.drain(..position);
             self.append(entries);
         }
@@ -235,7 +235,7 @@ impl<S: Storage> RaftLog<S> {
 
     /// The position in `entries` of the first one that this log lacks or has with another term. `None` if it has them
     /// all.
-    fn find_new(&self, entries: &[Entry]) -> Option<usize> {
+    fn find_conflict(&self, entries: &[Entry]) -> Option<usize> {
         entries.iter().position(|entry| !self.match_term(entry.index, entry.term))
     }
 
@@ -291,16 +291,16 @@ impl<S: Storage> RaftLog<S> {
 
     /// The highest index that may be applied: committed, and durable on this node or within `apply_unpersisted_limit`
     /// of that.
-    fn hand_over_limit(&self) -> u64 {
+    fn apply_limit(&self) -> u64 {
         self.committed.min(self.persisted.saturating_add(self.apply_unpersisted_limit))
     }
 
     /// True when there are entries to apply.
     pub fn has_next_committed(&self) -> bool {
-        self.unstable.snapshot().is_none() && self.handed_over < self.hand_over_limit() && !self.is_apply_paused
+        self.unstable.snapshot().is_none() && self.applying < self.apply_limit() && !self.is_apply_paused
     }
 
-    /// Returns the next entries to apply and marks them as handed over. They are limited to `max_size` bytes, but the
+    /// Returns the next entries to apply and advances `applying`. They are limited to `max_size` bytes, but the
     /// first is returned whatever its size.
     ///
     /// # Panics
@@ -309,7 +309,7 @@ impl<S: Storage> RaftLog<S> {
         if !self.has_next_committed() {
             return Vec::new();
         }
-        let (low, high) = (self.handed_over + 1, self.hand_over_limit() + 1);
+        let (low, high) = (self.applying + 1, self.apply_limit() + 1);
         let in_memory = self.unstable.offset();
         let entries = if low >= in_memory {
             let count = limit_size(self.unstable.range(low, high), max_size) as u64;
@@ -328,22 +328,22 @@ impl<S: Storage> RaftLog<S> {
                 }
             }
         };
-        self.handed_over += entries.len() as u64;
+        self.applying += entries.len() as u64;
         entries
     }
 
     /// Records that the state machine has applied all entries up to `index`.
     ///
     /// # Panics
-    /// If `index` is below the applied index or above the last one that was handed over.
+    /// If `index` is below the applied index or above the last one that a Ready has returned.
     pub fn applied_to(&mut self, index: u64) {
-        let (applied, handed_over) = (self.applied, self.handed_over);
+        let (applied, applying) = (self.applied, self.applying);
         invariant!("R-MONO", self.id, index >= applied, "applied index decreased from {applied} to {index}");
         invariant!(
             "R-ORDER",
             self.id,
-            index <= handed_over,
-            "applied index {index} is above index {handed_over}, the last one returned in a Ready"
+            index <= applying,
+            "applied index {index} is above index {applying}, the last one returned in a Ready"
         );
         self.applied = index;
     }
@@ -378,11 +378,11 @@ impl<S: Storage> RaftLog<S> {
     }
 
     /// Returns the snapshot and entries that no Ready has carried yet, and records that Ready `number` writes them.
-    pub fn hand_out_unstable(&mut self, number: u64) -> (Option<Box<Snapshot>>, Vec<Entry>) {
-        let (snapshot, entries) = self.unstable.hand_out(number);
+    pub fn next_unstable(&mut self, number: u64) -> (Option<Box<Snapshot>>, Vec<Entry>) {
+        let (snapshot, entries) = self.unstable.start_write(number);
         if let Some((index, _)) = self.unstable.snapshot_position().filter(|_| snapshot.is_some()) {
             // The state machine receives the snapshot before any later entry.
-            self.handed_over = self.handed_over.max(index);
+            self.applying = self.applying.max(index);
         }
         (snapshot, entries)
     }
@@ -392,7 +392,7 @@ impl<S: Storage> RaftLog<S> {
         let done = self.unstable.on_persisted(number);
         let before = self.persisted;
         self.persisted = self.persisted.max(done.tail).max(done.snapshot);
-        let unneeded = if self.is_apply_paused { self.committed } else { self.handed_over };
+        let unneeded = if self.is_apply_paused { self.committed } else { self.applying };
         self.unstable.forget(self.persisted.min(unneeded));
         self.persisted > before
     }

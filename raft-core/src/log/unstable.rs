@@ -1,51 +1,52 @@
-//! The tail of the log that is in memory: what is not known to be on this node's disk yet, or was not handed to the state machine yet.
+//! The log's in-memory tail: the entries that are not yet durable, or not yet returned for applying.
 //!
 //! ```text
-//!   on disk and handed over    on disk or being written       not handed out
-//!                ... offset-1 | offset ........ handed_out-1 | handed_out ..... last
+//!      durable and applying    durable or being written       in no Ready yet
+//!                ... offset-1 | offset ........ write_from-1 | write_from ..... last
 //! ```
 //!
-//! Entries stay here, and readable, until the write that carried them is reported as done and the state machine takes them: then they
-//! move on to it, so that an entry is never read back that has just been written. A new leader may overwrite entries while
-//! they are being written. The report of such a write must not be believed for the entries that were replaced, not even when an
-//! entry with the same index and term comes back later (the ABA problem), because a write in between may still put something else
-//! there. Therefore every write in flight remembers how far it is still *true*, and a truncation cuts that mark back for good.
+//! An entry stays here until it is durable and moves to the state machine, so a new entry is never read back from the
+//! storage.
+//!
+//! A new leader may overwrite entries while they are being written. That write's completion then proves nothing about
+//! those indices, even if entries with the same terms return, because a write in between may still replace them (the
+//! ABA problem). So each write in flight records its last valid index, which a truncation lowers permanently.
 
 use std::collections::VecDeque;
 
 use eraftpb::{Entry, Snapshot};
 
-/// A write that was handed out and is not reported yet.
+/// A write in flight.
 #[derive(Clone, Copy, Debug)]
 struct Write {
     /// The Ready that carries it.
     number: u64,
-    /// When it is done, everything up to here is on disk. 0 when nothing of it is true any more.
+    /// The index up to which its completion makes the log durable; 0 if a snapshot has superseded it.
     tail: u64,
     /// Index of the snapshot it carries, 0 if none.
     snapshot: u64,
 }
 
-/// What a report of finished writes has changed.
+/// The effect of completed writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Persisted {
-    /// Everything up to here is on disk now. 0 when the report proved nothing.
+    /// The log is now durable up to this index; 0 if the writes prove nothing.
     pub tail: u64,
     /// Index of a snapshot that is on disk now, 0 if none.
     pub snapshot: u64,
 }
 
-/// The tail of the log that is in memory; see the module.
+/// The log's in-memory tail, with the writes in flight.
 #[derive(Clone, Debug)]
 pub struct Unstable {
     /// Index of the first entry, or of the one that will be first.
     offset: u64,
     entries: VecDeque<Entry>,
-    /// Entries below this index are handed out. `offset <= handed_out <= offset + entries.len()`.
-    handed_out: u64,
+    /// The first index that no Ready has carried. `offset <= write_from <= offset + entries.len()`.
+    write_from: u64,
     /// Received and not yet on disk.
     snapshot: Option<Box<Snapshot>>,
-    snapshot_handed_out: bool,
+    is_writing_snapshot: bool,
     writes: VecDeque<Write>,
 }
 
@@ -55,19 +56,20 @@ impl Unstable {
         Unstable {
             offset,
             entries: VecDeque::new(),
-            handed_out: offset,
+            write_from: offset,
             snapshot: None,
-            snapshot_handed_out: false,
+            is_writing_snapshot: false,
             writes: VecDeque::new(),
         }
     }
 
-    /// Feeds `state` with everything that is here; of the numbers of writes only the distance from `newest` matters.
+    /// Hashes the whole state. Ready numbers are hashed relative to `newest`.
+    #[cfg(not(core_only))]
     pub fn fingerprint(&self, newest: u64, state: &mut impl std::hash::Hasher) {
         use std::hash::Hash;
 
-        let Unstable { offset, entries, handed_out, snapshot, snapshot_handed_out, writes } = self;
-        (offset, entries, handed_out, snapshot, snapshot_handed_out, writes.len()).hash(state);
+        let Unstable { offset, entries, write_from, snapshot, is_writing_snapshot, writes } = self;
+        (offset, entries, write_from, snapshot, is_writing_snapshot, writes.len()).hash(state);
         for Write { number, tail, snapshot } in writes {
             (newest - number, tail, snapshot).hash(state);
         }
@@ -101,7 +103,7 @@ impl Unstable {
         self.snapshot_position().filter(|(at, _)| *at == index).map(|(_, term)| term)
     }
 
-    /// The entries in `[low, high)`, which must lie here.
+    /// The entries in `[low, high)`, which must be in memory.
     pub fn range(&self, low: u64, high: u64) -> impl Iterator<Item = &Entry> {
         self.entries.range((low - self.offset) as usize..(high - self.offset) as usize)
     }
@@ -111,7 +113,7 @@ impl Unstable {
         self.entries.push_back(entry);
     }
 
-    /// Adds entries to the log, replacing what stands at their indices and everything after.
+    /// Truncates the log from the index of the first of `entries`, and appends them.
     pub fn truncate_and_append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|e| e.index) else { return };
         for write in &mut self.writes {
@@ -123,37 +125,37 @@ impl Unstable {
         } else {
             self.entries.truncate((first - self.offset) as usize);
         }
-        self.handed_out = self.handed_out.min(first);
+        self.write_from = self.write_from.min(first);
         self.entries.extend(entries);
     }
 
     /// Replaces the whole log by a snapshot.
     pub fn restore(&mut self, index: u64, snapshot: Box<Snapshot>) {
         self.offset = index + 1;
-        self.handed_out = index + 1;
+        self.write_from = index + 1;
         self.entries.clear();
         self.snapshot = Some(snapshot);
-        self.snapshot_handed_out = false;
+        self.is_writing_snapshot = false;
         for write in &mut self.writes {
             *write = Write { tail: 0, snapshot: 0, ..*write };
         }
     }
 
-    /// True when there is something to hand out.
+    /// True if there is an entry or a snapshot that no Ready has carried.
     pub fn has_next(&self) -> bool {
-        self.handed_out <= self.last_index() || (self.snapshot.is_some() && !self.snapshot_handed_out)
+        self.write_from <= self.last_index() || (self.snapshot.is_some() && !self.is_writing_snapshot)
     }
 
-    /// Hands out what was not yet, as part of Ready `number`.
-    pub fn hand_out(&mut self, number: u64) -> (Option<Box<Snapshot>>, Vec<Entry>) {
+    /// Returns the snapshot and entries that no Ready has carried, and records that Ready `number` writes them.
+    pub fn start_write(&mut self, number: u64) -> (Option<Box<Snapshot>>, Vec<Entry>) {
         if !self.has_next() {
             return (None, Vec::new());
         }
-        let snapshot = if self.snapshot_handed_out { None } else { self.snapshot.clone() };
+        let snapshot = if self.is_writing_snapshot { None } else { self.snapshot.clone() };
         let snapshot_index = snapshot.as_ref().and(self.snapshot_position()).map_or(0, |(index, _)| index);
-        let entries: Vec<Entry> = self.range(self.handed_out, self.last_index() + 1).cloned().collect();
-        self.handed_out = self.last_index() + 1;
-        self.snapshot_handed_out = self.snapshot.is_some();
+        let entries: Vec<Entry> = self.range(self.write_from, self.last_index() + 1).cloned().collect();
+        self.write_from = self.last_index() + 1;
+        self.is_writing_snapshot = self.snapshot.is_some();
         self.writes.push_back(Write { number, tail: self.last_index(), snapshot: snapshot_index });
         (snapshot, entries)
     }
@@ -162,7 +164,7 @@ impl Unstable {
     pub fn take(&mut self, count: usize) -> Vec<Entry> {
         let entries = self.entries.drain(..count).collect();
         self.offset += count as u64;
-        self.give_back_memory();
+        self.shrink();
         entries
     }
 
@@ -170,14 +172,14 @@ impl Unstable {
     pub fn forget(&mut self, index: u64) {
         let count = (index + 1).saturating_sub(self.offset);
         if count == 0 {
-            return; // Most often: the state machine has taken them.
+            return; // The common case: `take` has removed them.
         }
         self.entries.drain(..count as usize);
         self.offset += count;
-        self.give_back_memory();
+        self.shrink();
     }
 
-    /// All writes of Readies up to `number` are done.
+    /// Records that the Readies up to `number` are durable.
     pub fn on_persisted(&mut self, number: u64) -> Persisted {
         let mut persisted = Persisted::default();
         while let Some(write) = self.writes.front().copied() {
@@ -190,13 +192,13 @@ impl Unstable {
         }
         if persisted.snapshot > 0 {
             self.snapshot = None;
-            self.snapshot_handed_out = false;
+            self.is_writing_snapshot = false;
         }
         persisted
     }
 
     /// A burst must not leave every group of a store with a large empty buffer.
-    fn give_back_memory(&mut self) {
+    fn shrink(&mut self) {
         const KEEP: usize = 512;
         if self.entries.is_empty() && self.entries.capacity() > KEEP {
             self.entries.shrink_to(KEEP);

@@ -83,15 +83,15 @@ impl<S: Storage> Raft<S> {
     /// Checks that a change can be proposed now. Only one change is pending at a time, so it will be applied to the
     /// current configuration, and this check predicts whether applying it succeeds.
     fn check_conf_change(&self, change: &ConfChangeV2) -> Result<()> {
-        let refuse = |reason| Err(Error::ConfChangeRefused { reason });
+        let reject = |reason| Err(Error::ConfChangeRefused { reason });
         if self.is_conf_change_pending() {
-            return refuse("an earlier conf change may still be unapplied");
+            return reject("an earlier conf change may still be unapplied");
         }
         if self.transfer_target().is_some() {
-            return refuse("leadership is being transferred");
+            return reject("leadership is being transferred");
         }
         if self.tracker.configuration().is_joint() && Kind::of(change)? != Kind::Leave {
-            return refuse("the group is still in a joint configuration");
+            return reject("the group is still in a joint configuration");
         }
         Changer::new(self.tracker.configuration()).apply(change).map(|_| ())
     }
@@ -159,7 +159,7 @@ impl<S: Storage> Raft<S> {
     /// Records that the state machine has applied all entries up to `index`.
     pub(crate) fn on_applied(&mut self, index: u64) {
         self.log.applied_to(index);
-        self.show(index);
+        self.advance_visible(index);
         self.maybe_leave_joint();
     }
 

@@ -1,11 +1,11 @@
-//! The window of append messages that are on their way to one follower.
+//! The window of AppendEntries requests in flight to one follower.
 //!
-//! A leader in the replicate state sends without waiting for answers. The window bounds how much a slow or silent follower can
-//! pile up in the transport, by messages and by bytes. Messages are remembered by their last index, in ascending order.
+//! In the Replicate state, the leader does not wait for responses. The window limits the messages and bytes that a slow
+//! follower can accumulate in the transport. Requests are recorded by their last index, in ascending order.
 
 use std::collections::VecDeque;
 
-/// Messages on their way to one follower. Empty windows own no memory.
+/// The requests in flight to one follower. A new window allocates no memory.
 #[derive(Clone, Debug, Hash)]
 pub struct Inflights {
     max_messages: usize,
@@ -22,29 +22,29 @@ impl Inflights {
         Inflights { max_messages, max_bytes, bytes: 0, messages: VecDeque::new() }
     }
 
-    /// True when nothing more may be sent. A message that is larger than the byte limit still goes into an open window.
+    /// True if nothing more may be sent. A window that is not full accepts a message of any size.
     pub fn is_full(&self) -> bool {
         self.messages.len() >= self.max_messages || (self.max_bytes > 0 && self.bytes >= self.max_bytes)
     }
 
-    /// How many messages are on their way.
+    /// The number of messages in flight.
     pub fn len(&self) -> usize {
         self.messages.len()
     }
 
-    /// True when nothing is on its way.
+    /// True if no message is in flight.
     pub fn is_empty(&self) -> bool {
         self.messages.is_empty()
     }
 
-    /// Remembers a message whose entries end at `last_index`.
+    /// Records a message whose entries end at `last_index`.
     pub fn add(&mut self, last_index: u64, bytes: u64) {
         assert!(self.messages.back().is_none_or(|(last, _)| *last < last_index), "in-flight appends are out of order");
         self.messages.push_back((last_index, bytes));
         self.bytes += bytes;
     }
 
-    /// Forgets the messages that an acknowledgement up to `index` covers.
+    /// Frees the messages that an acknowledgement up to `index` covers.
     pub fn free_to(&mut self, index: u64) {
         while let Some((last, bytes)) = self.messages.front() {
             if *last > index {
@@ -55,7 +55,7 @@ impl Inflights {
         }
     }
 
-    /// Forgets everything.
+    /// Frees all messages.
     pub fn clear(&mut self) {
         self.messages.clear();
         self.bytes = 0;

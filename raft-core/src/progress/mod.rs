@@ -79,9 +79,9 @@ impl Progress {
 
     /// Enters Probe, with `next` just after `matched` or after the snapshot that was sent.
     pub fn become_probe(&mut self) {
-        let behind_snapshot = self.pending_snapshot + 1;
+        let after_snapshot = self.pending_snapshot + 1;
         self.reset_state(ProgressState::Probe);
-        self.next = behind_snapshot.max(self.matched + 1);
+        self.next = after_snapshot.max(self.matched + 1);
         self.sent_commit = self.sent_commit.min(self.next - 1);
     }
 

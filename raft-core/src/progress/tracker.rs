@@ -191,7 +191,7 @@ impl Tracker {
     fn agreed(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
         match self.needs_all {
             false => self.voters.vote_result(vote),
-            true => self.voters.vote_of_all(vote),
+            true => self.voters.unanimous_result(vote),
         }
     }
 }

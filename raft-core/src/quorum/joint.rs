@@ -43,8 +43,8 @@ impl Joint {
         self.incoming.committed_index(&acked).min(self.outgoing.committed_index(&acked))
     }
 
-    /// Won if everybody says yes, lost if anybody says no.
-    pub(crate) fn vote_of_all(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
+    /// Won if all voters grant, lost if any rejects.
+    pub(crate) fn unanimous_result(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
         if self.ids().any(|id| vote(id) == Some(false)) {
             VoteResult::Lost
         } else if self.ids().all(|id| vote(id) == Some(true)) {

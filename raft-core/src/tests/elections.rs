@@ -113,7 +113,7 @@ fn who_hears_its_leader_votes_for_nobody_else() {
         let answers = network.node(2).exchange(request.clone());
         assert_eq!((answers.len(), network.terms()), (0, vec![1, 1, 1]), "not even the term is taken over");
         // The leader falls silent for an election timeout, which the node has not noticed yet: its own one is longer.
-        network.node(2).raft().leader_silence = 10;
+        network.node(2).raft().ticks_since_leader = 10;
         assert_eq!(network.node(2).exchange(request).len(), 1);
     }
 }

@@ -218,7 +218,7 @@ impl Node {
             raft.log.forget_unstable();
         } else {
             raft.flush();
-            (work.snapshot, work.entries) = raft.log.hand_out_unstable(0);
+            (work.snapshot, work.entries) = raft.log.next_unstable(0);
             work.committed_entries = raft.log.next_committed(u64::MAX);
         }
         work.messages = std::mem::take(&mut raft.msgs);

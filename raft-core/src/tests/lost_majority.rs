@@ -26,7 +26,7 @@ fn a_follower_that_is_left_alone_leads_and_removes_the_lost_ones() {
     assert_eq!(network.node(1).raw.raft.role(), Role::Candidate, "nobody answers");
 
     let term = network.node(1).raw.raft.term();
-    network.node(1).raw.go_on_without(&[2, 3], 0);
+    network.node(1).raw.exclude_lost_members(&[2, 3], 0);
     network.campaign(1);
     assert_eq!(network.leaders(), [1]);
     assert!(network.node(1).raw.raft.term() > term + 1000, "the lost ones elect nobody in the same term");
@@ -54,7 +54,7 @@ fn all_that_are_left_have_to_agree() {
     network.heal();
     network.nodes.retain(|id, _| *id >= 5);
     for id in 5..=7 {
-        network.node(id).raw.go_on_without(&[1, 2, 3, 4], 0);
+        network.node(id).raw.exclude_lost_members(&[1, 2, 3, 4], 0);
     }
     network.isolate(7);
     network.campaign(5);
@@ -97,7 +97,7 @@ fn learners_vote_and_lead() {
     network.heal();
     network.nodes.retain(|id, _| [1, 4].contains(id));
     for id in [1, 4] {
-        network.node(id).raw.go_on_without(&[2, 3], 0);
+        network.node(id).raw.exclude_lost_members(&[2, 3], 0);
     }
     network.campaign(1);
     assert!(network.leaders().is_empty(), "it lacks an entry");
@@ -116,7 +116,7 @@ fn learners_vote_and_lead() {
 fn nobody_goes_on_without_everybody() {
     let mut network = what_is_left();
     network.node(1).raw.raft.become_follower(7, 0);
-    network.node(1).raw.go_on_without(&[1, 2, 3], 0);
+    network.node(1).raw.exclude_lost_members(&[1, 2, 3], 0);
     network.campaign(1);
     assert!(network.leaders().is_empty());
 }
@@ -127,7 +127,7 @@ fn a_leader_steps_down_when_one_of_them_is_silent() {
     let state = ConfState { voters: (1..=7).collect(), ..ConfState::default() };
     let mut network = nodes_with(&state, |id| Config { check_quorum: true, ..config(id) }, &[5, 6, 7]);
     for id in 5..=7 {
-        network.node(id).raw.go_on_without(&[1, 2, 3, 4], 0);
+        network.node(id).raw.exclude_lost_members(&[1, 2, 3, 4], 0);
     }
     network.campaign(5);
     network.tick(5, 50);

@@ -23,6 +23,7 @@
 #![deny(missing_docs)]
 
 pub mod campaign;
+#[cfg(not(core_only))]
 pub mod check;
 pub mod contract;
 pub mod group;

@@ -71,6 +71,7 @@ impl World {
     }
 
     /// A hash of everything that decides what can happen from here on, timers excluded, and of what the rules remember.
+    #[cfg(not(core_only))]
     pub fn fingerprint(&self) -> u64 {
         let mut digest = Digest::default();
         for member in self.group.members.values() {
@@ -85,6 +86,7 @@ impl World {
     }
 }
 
+#[cfg(not(core_only))]
 impl Member {
     fn fingerprint(&self, digest: &mut Digest) {
         if let Some(node) = self.node() {

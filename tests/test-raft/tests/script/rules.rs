@@ -1,84 +1,109 @@
-//! Rules that no schedule may break, checked after every command of every scenario.
+//! Checks Raft's safety invariants from [`raft_rules`] after every command of every scenario.
+//!
+//! One command may perform many steps, so only the invariants that need no view of each step are used.
 
 use std::collections::BTreeMap;
 
-use raft_core::Role;
-use raft_core::eraftpb::Entry;
+use raft_rules::{CommitSame, ElectionSafety, Entry, LogMatching, Look, Numbers, Rule, Voters};
+use test_raft::group::digest_of;
 
 use super::node::Node;
-use super::notation;
 
-/// What was seen so far; see the module.
+/// The history of one scenario.
 #[derive(Default)]
 pub struct Rules {
-    leaders: BTreeMap<u64, u64>,
-    committed: BTreeMap<u64, Entry>,
+    elections: ElectionSafety,
+    commits: CommitSame,
     suspended: bool,
 }
 
 impl Rules {
-    /// From here on anything may happen.
+    /// Ends all checks.
     pub fn suspend(&mut self) {
         self.suspended = true;
     }
 
-    /// Looks at all nodes that run.
+    /// Checks the whole log of every node.
     pub fn check(&mut self, nodes: &BTreeMap<u64, Node>) -> Result<(), String> {
         if self.suspended {
             return Ok(());
         }
-        for node in nodes.values() {
-            let Some(raft) = node.raw().map(|raw| &raw.raft) else { continue };
-            self.one_leader_a_term(node.id, raft.term(), raft.role())?;
-            self.committed_entries_agree(node, raft.committed())?;
-            for other in nodes.range(..node.id).map(|(_, other)| other) {
-                logs_match(node, other)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Election Safety (Raft paper, figure 3).
-    fn one_leader_a_term(&mut self, id: u64, term: u64, role: Role) -> Result<(), String> {
-        if role == Role::Leader {
-            let first = *self.leaders.entry(term).or_insert(id);
-            if first != id {
-                return Err(format!(
-                    "Election Safety is violated: n{first} and n{id} both became leader in term {term}"
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    /// State Machine Safety (Raft paper, figure 3), told of the commit index rather than of what is applied.
-    fn committed_entries_agree(&mut self, node: &Node, committed: u64) -> Result<(), String> {
-        for (index, entry) in node.log.range(..=committed) {
-            let first = self.committed.entry(*index).or_insert_with(|| entry.clone());
-            if first != entry {
-                let (first, entry) = (notation::entry(first), notation::entry(entry));
-                return Err(format!(
-                    "State Machine Safety is violated: {first} was committed, but n{} committed {entry}",
-                    node.id
-                ));
-            }
-        }
-        Ok(())
+        // Without history, because a scenario may replace a node's disk.
+        let mut logs = LogMatching::default();
+        nodes.values().try_for_each(|node| {
+            let view = View { node, nodes };
+            view.check(&mut self.elections)?;
+            view.check(&mut self.commits)?;
+            view.check(&mut logs)
+        })
     }
 }
 
-/// Log Matching (Raft paper, figure 3): where two logs have the same index and term, everything up to there is the same.
-fn logs_match(a: &Node, b: &Node) -> Result<(), String> {
-    let same_term = |index: &u64| a.log.get(index).zip(b.log.get(index)).is_some_and(|(x, y)| x.term == y.term);
-    let Some(last) = a.log.keys().rev().copied().find(same_term) else { return Ok(()) };
-    for (index, entry) in a.log.range(..=last) {
-        if b.log.get(index).is_some_and(|other| other != entry) {
-            return Err(format!(
-                "Log Matching is violated: n{} and n{} have the same term at index {last}, but different \
-                 entries at index {index}",
-                a.id, b.id
-            ));
-        }
+impl raft_rules::Node for Node {
+    fn id(&self) -> u64 {
+        self.id
     }
-    Ok(())
+
+    fn numbers(&self) -> Numbers {
+        let last = self.log.keys().next_back().copied().unwrap_or(0);
+        let log = Numbers { first: self.log.keys().next().copied().unwrap_or(1), last, ..Numbers::default() };
+        let Some(raft) = self.raw().map(|raw| &raw.raft) else { return log };
+        Numbers { term: raft.term(), leads: raft.is_leader(), commit: raft.committed().min(last), ..log }
+    }
+
+    fn entry(&self, index: u64) -> Option<Entry> {
+        let entry = self.log.get(&index)?;
+        let changes_members = raft_core::is_conf_change(entry);
+        Some(Entry { term: entry.term, digest: Some(digest_of(entry)), changes_members })
+    }
+
+    fn term(&self, index: u64) -> Option<u64> {
+        self.log.get(&index).map(|entry| entry.term)
+    }
+}
+
+/// Presents a node as if it had never been checked before.
+struct View<'a> {
+    node: &'a Node,
+    nodes: &'a BTreeMap<u64, Node>,
+}
+
+impl View<'_> {
+    fn check<R: Rule>(&self, rule: &mut R) -> Result<(), String> {
+        rule.look(self).map_err(|details| format!("{} is violated: {details}", R::ID))
+    }
+}
+
+impl Look for View<'_> {
+    type Node = Node;
+
+    fn node(&self) -> &Node {
+        self.node
+    }
+
+    fn before(&self) -> Numbers {
+        Numbers::default()
+    }
+
+    fn changed_from(&self) -> Option<u64> {
+        Some(1)
+    }
+
+    fn voters(&self) -> Voters {
+        let state = self.node.raw().map(|raw| raw.raft.tracker().conf_state()).unwrap_or_default();
+        [state.voters, state.voters_outgoing]
+    }
+
+    fn ticks(&self) -> u64 {
+        0
+    }
+
+    fn is_durable(&self, voter: u64, index: u64, term: u64) -> bool {
+        let raw = self.nodes.get(&voter).and_then(Node::raw);
+        raw.is_some_and(|raw| index <= raw.raft.persisted() && raw.raft.log_term(index) == Some(term))
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| node.raw().is_some())
+    }
 }
