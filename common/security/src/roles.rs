@@ -207,19 +207,19 @@ mod tests {
     #[test]
     fn every_rpc_has_one_role() {
         let protocols = [
-            include_str!("../../proto/tikvpb.proto"),
-            include_str!("../../proto/cdcpb.proto"),
-            include_str!("../../proto/pdpb.proto"),
-            include_str!("../../proto/meta_storagepb.proto"),
-            include_str!("../../proto/resource_manager.proto"),
-            include_str!("../../proto/operatorpb.proto"),
-            include_str!("../../proto/featurepb.proto"),
-            include_str!("../../proto/healthpb.proto"),
-            include_str!("../../proto/checkpb.proto"),
-            include_str!("../../proto/memberpb.proto"),
-            include_str!("../../proto/etcdserverpb.proto"),
-            include_str!("../../proto/v3lockpb.proto"),
-            include_str!("../../proto/v3electionpb.proto"),
+            include_str!("../../../proto/proto/tikvpb.proto"),
+            include_str!("../../../proto/proto/cdcpb.proto"),
+            include_str!("../../../proto/proto/pdpb.proto"),
+            include_str!("../../../proto/proto/meta_storagepb.proto"),
+            include_str!("../../../proto/proto/resource_manager.proto"),
+            include_str!("../../../proto/proto/operatorpb.proto"),
+            include_str!("../../../proto/proto/featurepb.proto"),
+            include_str!("../../../proto/proto/healthpb.proto"),
+            include_str!("../../../proto/proto/checkpb.proto"),
+            include_str!("../../../proto/proto/memberpb.proto"),
+            include_str!("../../../proto/proto/etcdserverpb.proto"),
+            include_str!("../../../proto/proto/v3lockpb.proto"),
+            include_str!("../../../proto/proto/v3electionpb.proto"),
         ];
         let word = |line: &str, before: &str| {
             let rest = line.trim().strip_prefix(before)?;
