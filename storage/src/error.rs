@@ -34,7 +34,7 @@ pub enum Error {
     #[error("invalid MVCC data on all replicas: {message}")]
     TxnRecord { message: String },
 
-    /// A key has more records than this thread may pass (see [`crate::mvcc::within`]). Nothing was changed.
+    /// A key has more records than this thread may pass (see [`crate::mvcc::with_scan_limit`]). Nothing was changed.
     #[error("scan limit exceeded: a key has too many MVCC records for this thread to read")]
     ManyRecords,
 
@@ -65,6 +65,7 @@ pub enum Error {
     TransactionalCf { name: String },
 
     /// The key is empty. Only a caller's own checks return this error: the commands accept the empty key.
+    #[cfg(not(without_compat))]
     #[deprecated(note = "the empty key is valid, so no command returns this error")]
     #[error("the key is empty")]
     KeyEmpty,
@@ -93,7 +94,7 @@ pub enum Error {
     #[error("wrong number of TTLs (TTLs: {ttls}, keys: {pairs}): give none, one, or one for each key")]
     TtlCount { ttls: usize, pairs: usize },
 
-    /// The request's API version or keys do not fit the keyspace of its region; see [`crate::keyspace`].
+    /// The request's API version or keys do not fit the keyspace of its region; see [`crate::ext::keyspace`].
     #[error("{message}")]
     Keyspace { message: String },
 
@@ -123,6 +124,7 @@ impl Error {
     /// outcome of a committed log entry; all others mean that this replica must not go on.
     pub fn is_deterministic(&self) -> bool {
         match self {
+            #[cfg(not(without_compat))]
             #[allow(deprecated)]
             Error::KeyEmpty => true,
             Error::UnknownCf { .. }

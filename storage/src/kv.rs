@@ -1,100 +1,41 @@
 //! The interface on which commands run. The replicated storage of `raftstore` and [`Standalone`](crate::Standalone)
-//! both implement [`Storage`], so each command is written once.
-
-use std::future::Future;
-use std::mem::ManuallyDrop;
+//! both implement [`KvStorage`], so each command is written once.
+//!
+//! Generic code names the trait [`AnyStorage`], which has the same methods. Every `KvStorage` is one.
 
 use bytes::Bytes;
-use proto::{errorpb, kvrpcpb, metapb};
+use proto::{errorpb, kvrpcpb};
 
-use crate::{
-    CasOutcome, CompareAndSwap, Error, Features, Modify, Reader, Result,
-    txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
-};
-
-/// A guard, such as a set of latches, that is kept until the outcome of a write is known.
-pub type Held = Box<dyn Send>;
+#[cfg(without_compat)]
+pub use self::KvStorage as AnyStorage;
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::storage::AnyStorage;
+use crate::{CasOutcome, CompareAndSwap, Error, Modify, Reader, Result};
 
 /// A standalone or replicated key-value storage. Clones are handles to the same storage.
 ///
-/// An implementation defines [`Storage::write_holding`], or at least [`Storage::write`]. Each defaults to the other, so
-/// a program that writes to a storage with neither fails to build.
-pub trait Storage: Clone + Send + Sync + 'static {
+/// No method has a default, so a wrapper cannot forget to forward one.
+pub trait KvStorage: Clone + Send + Sync + 'static {
     /// The snapshot type that reads see.
     type Reader: Reader + Send + Sync + 'static;
 
     /// Returns a snapshot that contains every write acknowledged before the call, with the bounds of the region that
     /// `ctx` names.
-    fn reader(&self, ctx: &kvrpcpb::Context) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
-
-    /// Like [`reader`](Self::reader), for a read-only command. `ts` is its timestamp if it is transactional. Any
-    /// replica may serve it, if `ctx` allows that.
-    fn replica_reader(
+    fn reader(
         &self,
         ctx: &kvrpcpb::Context,
-        ts: u64,
-    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
-        let _ = ts;
-        self.reader(ctx)
-    }
+        from: ReadFrom,
+    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
 
-    /// Returns a snapshot of this replica of the region, without contacting the leader and however stale. `None` if the
-    /// storage is not replicated; it then serves no such reads.
-    ///
-    /// # Errors
-    /// The region is not on this store, or does not match `ctx`.
-    fn own_reader(&self, ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<Self::Reader>>> {
-        let _ = ctx;
-        Ok(None)
-    }
-
-    /// Returns a handle for a batch of requests that have all arrived, whose readers may share one snapshot.
-    fn together(&self) -> Self {
-        self.clone()
-    }
-
-    /// Returns a handle for the flashback that started at `start_ts`. Only it can read and write the regions that were
-    /// closed for that flashback. A handle for [`proto::flashback::ANY`] can read and write all regions.
-    fn in_flashback(&self, start_ts: u64) -> Self {
-        let _ = start_ts;
-        self.clone()
-    }
-
-    /// Closes the region of `ctx` to all requests but those of the flashback with this start timestamp, or reopens it.
-    /// A storage without regions does nothing.
-    fn close_to_others(
-        &self,
-        ctx: &kvrpcpb::Context,
-        flashback: Option<u64>,
-    ) -> impl Future<Output = Result<()>> + Send {
-        let _ = (ctx, flashback);
-        async { Ok(()) }
-    }
-
-    /// Writes `modifies` atomically and durably, in order.
-    fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>) -> impl Future<Output = Result<()>> + Send {
-        self.write_holding(ctx, modifies, Box::new(()))
-    }
-
-    /// Like [`write`](Self::write), and drops `held` once the write has taken effect or never will, even if the caller
-    /// has stopped waiting. A command uses this to keep its latches until then.
-    ///
-    /// The default calls [`Storage::write`] and drops `held` after it returns. If the caller drops the future while the
-    /// write is in flight, the write may still take effect, so the default leaks `held` and the keys stay latched.
-    /// Override this method if callers cancel transactional commands.
-    fn write_holding(
+    /// Writes `modifies` atomically and durably, in order. Drops `guard` once the write has taken effect or never will,
+    /// even if the caller has stopped waiting. Raw commands need no guard.
+    fn write(
         &self,
         ctx: &kvrpcpb::Context,
         modifies: Vec<Modify>,
-        held: Held,
-    ) -> impl Future<Output = Result<()>> + Send {
-        async move {
-            let held = ManuallyDrop::new(held);
-            let result = self.write(ctx, modifies).await;
-            drop(ManuallyDrop::into_inner(held));
-            result
-        }
-    }
+        guard: Option<WriteGuard>,
+    ) -> impl Future<Output = Result<()>> + Send;
 
     /// Executes `cas` atomically: no other write comes between its read and its write.
     fn compare_and_swap(
@@ -103,29 +44,39 @@ pub trait Storage: Clone + Send + Sync + 'static {
         cas: CompareAndSwap,
     ) -> impl Future<Output = Result<CasOutcome>> + Send;
 
-    /// The pessimistic locks that region leaders keep only in memory. The default has no capacity.
-    fn in_memory_locks(&self) -> InMemoryLocks {
-        InMemoryLocks::default()
-    }
+    /// Returns a handle for a group of requests. A storage without regions returns a clone.
+    fn scoped(&self, scope: Scope) -> Self;
 
-    /// The concurrency manager (`max_ts` and in-flight async commits), shared with replica reads. The default is for a
-    /// storage without such reads.
-    fn concurrency(&self) -> Concurrency {
-        Concurrency::default()
-    }
-
-    /// The features that the cluster has enabled. The default is for a storage without a cluster.
-    fn features(&self) -> Features {
-        Features::default()
-    }
-
-    /// Reports that a read of region `region_id` on `peer` met corrupted data ([`Error::Corrupted`]). Returns the error
-    /// for the client: `error` itself, unless other replicas have the data.
-    fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
-        let _ = (region_id, peer);
-        error
-    }
+    /// Gives the extensions access to the local replicas. No lab project uses it.
+    fn replica(&self) -> impl crate::ext::Replica<Self::Reader>;
 }
+
+/// Which replica of a region may serve a read. Either way the read is linearizable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReadFrom {
+    /// Only the leader.
+    Leader,
+    /// Any replica, if the request's context allows that. For read-only commands.
+    Replica {
+        /// The timestamp of a transactional read, or 0.
+        ts: u64,
+    },
+}
+
+/// The requests for which [`KvStorage::scoped`] makes a handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scope {
+    /// Requests that have all arrived, whose readers may share one snapshot.
+    Batch,
+    /// Those of the flashback with this start timestamp, which alone can use the regions that it has closed.
+    /// `proto::flashback::ANY` can use all regions.
+    Flashback(u64),
+}
+
+/// Something, such as a command's latches, that is kept until the outcome of a write is known.
+pub type WriteGuard = Box<dyn Send>;
 
 /// A snapshot, and the key range of the region that may be read from it.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! A [`Storage`] on one node, without Raft or regions (project 1). It ignores the request context.
+//! A [`KvStorage`] on one node, without Raft or regions (project 1). It ignores the request context.
 //!
 //! Invariants: a write is durable when it returns, and no write takes effect between the read and the write of a
 //! compare-and-swap. The futures are ready at once.
@@ -7,11 +7,10 @@ use std::sync::{Arc, RwLock};
 
 use proto::kvrpcpb;
 
-use crate::{
-    CasOutcome, CompareAndSwap, Durability, Engine, Held, Modify, RegionReader, Result, Storage, WriteBatch, raw,
-};
+use crate::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use crate::{CasOutcome, CompareAndSwap, Durability, Engine, Modify, RegionReader, Result, WriteBatch, raw};
 
-/// A [`Storage`] on a single engine.
+/// A [`KvStorage`] on a single engine.
 #[derive(Clone)]
 pub struct Standalone<E: Engine> {
     engine: E,
@@ -54,18 +53,26 @@ impl<E: Engine> Standalone<E> {
     }
 }
 
-impl<E: Engine> Storage for Standalone<E> {
+impl<E: Engine> KvStorage for Standalone<E> {
     type Reader = E::Snapshot;
 
-    async fn reader(&self, _: &kvrpcpb::Context) -> Result<RegionReader<E::Snapshot>> {
+    async fn reader(&self, _: &kvrpcpb::Context, _from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
         self.snapshot_reader()
     }
 
-    async fn write_holding(&self, _: &kvrpcpb::Context, modifies: Vec<Modify>, _held: Held) -> Result<()> {
+    async fn write(&self, _: &kvrpcpb::Context, modifies: Vec<Modify>, _guard: Option<WriteGuard>) -> Result<()> {
         self.write_now(modifies)
     }
 
     async fn compare_and_swap(&self, _: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.swap_now(cas)
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl crate::ext::Replica<Self::Reader> {
+        crate::ext::Unreplicated::default()
     }
 }

@@ -17,7 +17,8 @@ use proto::kvrpcpb::{
 };
 use storage::mvcc::{Key, Lock, Write, WriteKind};
 use storage::raw::Limits;
-use storage::txn::{Command, TxnStore};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
 use storage::{Cf, Reader, Standalone};
 use txn_fixture::{Fixture, Unlimited, at_ms, keys, locked, long, mutation};
 
@@ -46,7 +47,7 @@ fn get(name: &'static str, version: u64) -> GetRequest {
 }
 
 /// A command that may be under way for a while.
-fn start<C: Command>(leaders: &Leaders, command: C) -> impl Future<Output = C::Answer> + use<C> {
+fn start<C: AnyCommand>(leaders: &Leaders, command: C) -> impl Future<Output = C::Response> + use<C> {
     let store = leaders.leader().clone();
     async move { store.run(&proto::kvrpcpb::Context::default(), command, &Unlimited).await }
 }

@@ -9,13 +9,15 @@ use proto::keyspace::{Mode, marked_version};
 use proto::kvrpcpb::*;
 use proto::metapb::{Region, RegionEpoch};
 use storage::codec::encode_bytes;
-use storage::keyspace::{self, RawKeys};
+use storage::ext::in_memory_locks::InMemoryLocks;
+use storage::ext::keyspace::{self, RawKeys};
+use storage::ext::{Replica, SharedState};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::{Checksum, Limits, RawStore, Scan, Unlimited};
-use storage::txn::in_memory_locks::InMemoryLocks;
-use storage::txn::{Command, TxnStore};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
 use storage::{
-    CasOutcome, Cf, CompareAndSwap, Cursor, Error, Held, MemEngine, Modify, Reader, RegionReader, Result, Standalone,
-    Storage,
+    CasOutcome, Cf, CompareAndSwap, Cursor, Error, MemEngine, Modify, Reader, RegionReader, Result, Standalone,
 };
 
 const ID: u32 = 7;
@@ -62,10 +64,41 @@ fn with_version(ctx: Context, version: u64) -> Context {
 #[derive(Clone)]
 struct Regions(Standalone<MemEngine>, InMemoryLocks);
 
-impl Storage for Regions {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Regions {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    fn own_reader(&self, ctx: &Context) -> Result<Option<RegionReader<Self::Reader>>> {
+    async fn reader(&self, ctx: &Context, _from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        Ok(self.replica().local_reader(ctx)?.unwrap())
+    }
+
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
+        let region = self.reader(ctx, ReadFrom::Leader).await?;
+        modifies.iter().try_for_each(|modify| region.check_key(ctx, modify.key()))?;
+        self.0.write(ctx, modifies, guard).await
+    }
+
+    async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
+        self.reader(ctx, ReadFrom::Leader).await?.check_key(ctx, &cas.key)?;
+        self.0.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self
+    }
+}
+
+type Snapshot = <MemEngine as storage::Engine>::Snapshot;
+
+impl Replica<Snapshot> for &Regions {
+    fn shared_state(&self) -> SharedState {
+        SharedState::new(self.1.clone(), Default::default(), Default::default())
+    }
+
+    fn local_reader(&self, ctx: &Context) -> Result<Option<RegionReader<Snapshot>>> {
         let Region { start_key, end_key, region_epoch, .. } = region(ctx.region_id);
         if ctx.region_epoch != region_epoch {
             let epoch_not_match = Some(errorpb::EpochNotMatch { current_regions: vec![region(TXN), region(FREE)] });
@@ -76,28 +109,13 @@ impl Storage for Regions {
         Ok(Some(RegionReader { reader, start_key, end_key, term: 1 }))
     }
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        Ok(self.own_reader(ctx)?.unwrap())
-    }
-
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
-        let region = self.reader(ctx).await?;
-        modifies.iter().try_for_each(|modify| region.check_key(ctx, modify.key()))?;
-        self.0.write_holding(ctx, modifies, held).await
-    }
-
-    async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
-        self.reader(ctx).await?.check_key(ctx, &cas.key)?;
-        self.0.compare_and_swap(ctx, cas).await
-    }
-
-    async fn close_to_others(&self, ctx: &Context, _flashback: Option<u64>) -> Result<()> {
+    async fn set_flashback(&self, ctx: &Context, _flashback: Option<u64>) -> Result<()> {
         let closed = Modify::Put { cf: Cf::Raft, key: "closed".into(), value: Bytes::new() };
-        self.0.write(ctx, vec![closed]).await
+        self.0.write(ctx, vec![closed], None).await
     }
 
-    fn in_memory_locks(&self) -> InMemoryLocks {
-        self.1.clone()
+    fn on_corruption(&self, _region_id: u64, _peer: proto::metapb::Peer, error: Error) -> Error {
+        error
     }
 }
 
@@ -126,7 +144,7 @@ impl Store {
         block_on(self.raw.scan(ctx, "", &scan)).unwrap().into_iter().map(|(key, _)| key).collect()
     }
 
-    fn run<C: Command>(&self, ctx: &Context, command: C) -> C::Answer {
+    fn run<C: AnyCommand>(&self, ctx: &Context, command: C) -> C::Response {
         block_on(keyspace::run(&self.txn, ctx, command, &Unlimited))
     }
 
@@ -251,12 +269,12 @@ fn transactional_v1_neither_sees_nor_changes_a_keyspace() {
     assert_eq!(store.run(&ctx, rollback), BatchRollbackResponse::default());
     assert_eq!(store.run(&ctx, DeleteRangeRequest::default()), DeleteRangeResponse::default());
     let close = PrepareFlashbackToVersionRequest { version: 5, start_ts: 50, ..Default::default() };
-    assert_eq!(block_on(keyspace::carry_out(&store.txn, &ctx, close.clone())), Default::default());
+    assert_eq!(block_on(keyspace::run_on_region(&store.txn, &ctx, close.clone())), Default::default());
     let flashback = FlashbackToVersionRequest { version: 5, start_ts: 50, commit_ts: 51, ..Default::default() };
-    assert_eq!(block_on(keyspace::carry_out(&store.txn, &ctx, flashback)), Default::default());
+    assert_eq!(block_on(keyspace::run_on_region(&store.txn, &ctx, flashback)), Default::default());
     assert_eq!((store.stored(), locks(&own)), (before.clone(), 2));
 
-    assert_eq!(block_on(keyspace::carry_out(&store.txn, &own, close)), Default::default());
+    assert_eq!(block_on(keyspace::run_on_region(&store.txn, &own, close)), Default::default());
     assert_ne!(store.stored(), before, "the keyspace's own flashback closes the region");
 }
 
@@ -291,7 +309,7 @@ fn v2_keys_must_be_in_the_keyspace_and_in_the_range_of_their_kind() {
     assert_aborted(store.run(&v2(LOW), prewrite(raw_key("a"), 10)).errors, "transactional keys must start with");
     assert_aborted(store.run(&v2(LOW), ScanRequest::default()).error, "no transactional data");
     let close = PrepareFlashbackToVersionRequest { version: 5, start_ts: 50, ..Default::default() };
-    assert!(block_on(keyspace::carry_out(&store.txn, &v2(LOW), close)).error.contains("no transactional data"));
+    assert!(block_on(keyspace::run_on_region(&store.txn, &v2(LOW), close)).error.contains("no transactional data"));
     assert_rejected(store.put(&v2(TXN), txn_key("a")), "raw keys must start with");
     assert_rejected(block_on(store.raw.get(&v2(TXN), "", &txn_key("a"))), "no raw data");
     assert_eq!(store.stored(), []);
@@ -305,7 +323,7 @@ fn a_stale_epoch_is_a_region_error_and_an_ordinary_region_a_final_one() {
         assert!(store.put(&ctx, raw_key("a")).unwrap_err().is_retryable());
         assert!(block_on(store.raw.get(&ctx, "", &raw_key("a"))).unwrap_err().is_retryable());
         assert!(store.run(&ctx, prewrite(txn_key("a"), 10)).region_error.is_some());
-        assert!(block_on(keyspace::carry_out(&store.txn, &ctx, GcRequest::default())).region_error.is_some());
+        assert!(block_on(keyspace::run_on_region(&store.txn, &ctx, GcRequest::default())).region_error.is_some());
     }
     let key = Bytes::copy_from_slice(&Mode::Txn.prefix(ID + 1));
     assert_rejected(store.put(&v2(FREE), key.clone()), "keyspace create");
@@ -318,7 +336,7 @@ fn a_stale_epoch_is_a_region_error_and_an_ordinary_region_a_final_one() {
 #[test]
 fn an_error_shows_a_keyspace_only_its_own_regions() {
     let (store, forged) = (Store::new(), with_version(v2(FREE), marked_version(5, ID)));
-    let error = store.txn.storage().own_reader(&forged).err().unwrap();
+    let error = store.txn.storage().replica().local_reader(&forged).err().unwrap();
     assert_eq!(keyspace::confine(&v1(FREE), error.clone()), error);
     let Error::Region(confined) = keyspace::confine(&forged, error) else { panic!("it stays a region error") };
     assert_eq!(confined.epoch_not_match.unwrap().current_regions, [region(TXN)]);

@@ -14,10 +14,13 @@ use proto::kvrpcpb::{
     BatchRollbackRequest, CommitRequest, Context, Op, PessimisticLockKeyResultType, PessimisticLockRequest,
     PessimisticLockResponse, PessimisticLockWakeUpMode, PrewriteRequest,
 };
+use storage::ext::lock_wait::{LockWaits, Sleep};
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::Limits;
-use storage::txn::lock_waits::{LockWaits, Sleep};
-use storage::txn::{Command, TxnStore};
-use storage::{CasOutcome, CompareAndSwap, Held, MemEngine, Modify, RegionReader, Result, Standalone, Storage};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
+use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Result, Standalone};
 use txn_fixture::{Unlimited, keys, long, mutation};
 use virtual_time::VirtualTime;
 
@@ -28,21 +31,29 @@ struct Slow {
     time: VirtualTime,
 }
 
-impl Storage for Slow {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Slow {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
         self.time.sleep_micros(300).await;
-        self.data.reader(ctx).await
+        self.data.reader(ctx, from).await
     }
 
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         self.time.sleep_micros(1500).await;
-        self.data.write_holding(ctx, modifies, held).await
+        self.data.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.data.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 
@@ -68,7 +79,7 @@ impl World {
         self.timestamps.get()
     }
 
-    async fn run<C: Command>(&self, command: C) -> C::Answer {
+    async fn run<C: AnyCommand>(&self, command: C) -> C::Response {
         self.store.run(&Context::default(), command, &Unlimited).await
     }
 

@@ -6,15 +6,17 @@ mod txn_fixture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use pollster::block_on;
 use proto::keyspace::marked_version;
 use proto::kvrpcpb::{Context, GetResponse, Op, PessimisticLockRequest, PrewriteRequest};
 use proto::metapb::{Region, RegionEpoch};
+use storage::ext::async_commit::Concurrency;
+use storage::ext::{Replica, SharedState, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::Limits;
-use storage::txn::concurrency::Concurrency;
-use storage::txn::{Command, Executed, Input, TxnStore};
-use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, Reader, RegionReader, Result, Standalone, Storage};
+use storage::txn::command::{AnyCommand, CommandKind, Descriptor, Input, TxnCommand};
+use storage::txn::{Executed, TxnStore};
+use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, Reader, RegionReader, Result, Standalone};
 use txn_fixture::{Unlimited, at_ms, mutation};
 
 const HOUR: u64 = 3_600_000;
@@ -23,23 +25,27 @@ const HOUR: u64 = 3_600_000;
 #[derive(Clone)]
 struct Leader(Standalone<MemEngine>, Concurrency);
 
-impl Storage for Leader {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Leader {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        self.0.reader(ctx).await
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        self.0.reader(ctx, from).await
     }
 
-    async fn write(&self, ctx: &Context, modifies: Vec<Modify>) -> Result<()> {
-        self.0.write(ctx, modifies).await
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
+        self.0.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.0.compare_and_swap(ctx, cas).await
     }
 
-    fn concurrency(&self) -> Concurrency {
-        self.1.clone()
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::from(SharedState::new(Default::default(), self.1.clone(), Default::default()))
     }
 }
 
@@ -63,7 +69,7 @@ impl Store {
         self.clock.fetch_add(at_ms(millis) + 1, Ordering::SeqCst) + at_ms(millis) + 1
     }
 
-    fn run<C: Command>(&self, command: C) -> C::Answer {
+    fn run<C: AnyCommand>(&self, command: C) -> C::Response {
         block_on(self.commands.run(&Context::default(), command, &Unlimited))
     }
 
@@ -91,20 +97,18 @@ impl Store {
 #[derive(Clone)]
 struct Query(u64);
 
-impl Command for Query {
-    type Answer = GetResponse;
-    const WRITES: bool = false;
+impl TxnCommand for Query {
+    type Response = GetResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         Context::default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        Vec::new()
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.0
+    fn describe(&self) -> Descriptor<'_> {
+        let mut descriptor = Descriptor::default();
+        descriptor.read_ts = self.0;
+        descriptor
     }
 
     fn execute<R: Reader>(self, _input: &Input<'_, R>) -> Executed<GetResponse> {
@@ -130,7 +134,7 @@ fn a_future_replica_read_hides_no_commit() {
 #[test]
 fn a_future_resolved_timestamp_hides_no_commit() {
     let store = Store::new();
-    block_on(store.commands.settle_region(0, at_ms(2 * HOUR)));
+    block_on(store.commands.wait_for_commits(0, at_ms(2 * HOUR)));
     store.assert_commits_are_visible();
 }
 

@@ -5,7 +5,7 @@ mod txn_fixture;
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;
-use storage::txn::Answer;
+use storage::txn::TxnResponse;
 use txn_fixture::{Fixture, keys, locked, long, mutation};
 
 const START: u64 = 10;

@@ -13,8 +13,9 @@ use bytes::Bytes;
 use first_look::FirstLook;
 use pollster::block_on;
 use proto::kvrpcpb::Context;
-use storage::raw::{Limits, RawStore, Room, Scan, value};
-use storage::{CasOutcome, Cf, Cursor, Engine, Error, Modify, Reader, Standalone, Storage};
+use storage::kv::{AnyStorage, ReadFrom};
+use storage::raw::{Limits, MemoryQuota, RawStore, Scan, value};
+use storage::{CasOutcome, Cf, Cursor, Engine, Error, Modify, Reader, Standalone};
 use support::over_both_engines;
 
 over_both_engines!(
@@ -57,12 +58,12 @@ fn stored(value: &str) -> Bytes {
 /// Writes through the storage layer, below the raw commands.
 fn write<E: Engine>(store: &RawStore<Standalone<E>>, cf: Cf, key: &'static str, value: Bytes) {
     let put = Modify::Put { cf, key: key.into(), value };
-    block_on(store.storage().write(&Context::default(), vec![put])).expect("the write succeeds");
+    block_on(store.storage().write(&Context::default(), vec![put], None)).expect("the write succeeds");
 }
 
 /// Reads through the storage layer, below the raw commands.
 fn read<E: Engine>(store: &RawStore<Standalone<E>>, cf: Cf, key: &str) -> Option<Bytes> {
-    let region = block_on(store.storage().reader(&Context::default())).expect("a reader");
+    let region = block_on(store.storage().reader(&Context::default(), ReadFrom::Leader)).expect("a reader");
     region.reader.get(cf, key.as_bytes()).expect("absence is not an error")
 }
 
@@ -180,7 +181,7 @@ fn iter_with_raw_delete_1(engine: &impl Engine) {
     for key in keys {
         write(&store, Cf::Raw, key, stored("v"));
     }
-    let region = block_on(store.storage().reader(&Context::default())).expect("a reader");
+    let region = block_on(store.storage().reader(&Context::default(), ReadFrom::Leader)).expect("a reader");
     let mut before = region.reader.cursor(Cf::Raw, None, None).expect("a cursor");
     delete(&store, "k3");
     let mut after = region.reader.cursor(Cf::Raw, None, None).expect("a cursor");
@@ -213,7 +214,7 @@ fn write_batch_1(engine: &impl Engine) {
     let store = raw_store(engine);
     let put = |key: &'static str, value| Modify::Put { cf: Cf::Raw, key: key.into(), value: stored(value) };
     let changes = vec![put("k1", "v1"), put("k2", "v2"), Modify::Delete { cf: Cf::Raw, key: "k1".into() }];
-    block_on(store.storage().write(&Context::default(), changes)).expect("the write succeeds");
+    block_on(store.storage().write(&Context::default(), changes, None)).expect("the write succeeds");
     assert_eq!((get(&store, "k1"), get(&store, "k2")), (None, Some("v2".into())));
 }
 
@@ -316,7 +317,7 @@ fn raw_scan_key_only_1(engine: &impl Engine) {
 /// The bytes that a response may still take.
 struct Quota(AtomicUsize);
 
-impl Room for Quota {
+impl MemoryQuota for Quota {
     fn take(&self, bytes: usize) -> storage::Result<()> {
         let taken = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes));
         taken.map(drop).map_err(|limit| Error::ValueTooLarge { len: bytes, limit })
@@ -329,7 +330,7 @@ fn raw_scan_quota_1(engine: &impl Engine) {
     put(&store, "k1", "value");
     put(&store, "k2", "value");
     let scan_with = |bytes| {
-        let store = store.with_room(Arc::new(Quota(AtomicUsize::new(bytes))));
+        let store = store.with_quota(Arc::new(Quota(AtomicUsize::new(bytes))));
         block_on(store.scan(&Context::default(), CF, &Scan { limit: 10, ..Scan::default() }))
     };
     let (fitting, exceeding) = (scan_with(14), scan_with(13));

@@ -17,7 +17,7 @@ use proto::kvrpcpb::{
 };
 use storage::Error;
 use storage::mvcc::{Lock, LockKind, Scanner, View, Write, WriteKind};
-use storage::raw::Room;
+use storage::raw::MemoryQuota;
 use txn_fixture::{Fixture, at_ms, keys, locked, long};
 
 const START: u64 = 100;
@@ -546,7 +546,7 @@ fn scan_commit_ts_4c() {
 /// A memory quota with this many bytes left.
 struct Quota(AtomicUsize);
 
-impl Room for Quota {
+impl MemoryQuota for Quota {
     fn take(&self, bytes: usize) -> storage::Result<()> {
         let left = self.0.load(Ordering::Relaxed).checked_sub(bytes);
         self.0.store(left.ok_or_else(|| Error::server_is_busy("the quota is exhausted"))?, Ordering::Relaxed);

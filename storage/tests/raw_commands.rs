@@ -11,7 +11,7 @@ use bytes::Bytes;
 use pollster::block_on;
 use proto::kvrpcpb::Context;
 use raw_fixture::Fixture;
-use storage::raw::{Checksum, Limits, Room, Scan};
+use storage::raw::{Checksum, Limits, MemoryQuota, Scan};
 use storage::{Cf, Durability, Engine, Error, WriteBatch};
 use support::over_both_engines;
 
@@ -216,7 +216,7 @@ fn scan_limits_and_reversed_ranges(engine: &impl Engine) {
 #[derive(Default)]
 struct SixBytes(AtomicUsize);
 
-impl Room for SixBytes {
+impl MemoryQuota for SixBytes {
     fn take(&self, bytes: usize) -> storage::Result<()> {
         let taken = self.0.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if taken > 6 { Err(Error::ResponseTooLarge { max: 6 }) } else { Ok(()) }
@@ -227,7 +227,7 @@ fn an_answer_without_room_is_an_error_and_never_cut_short(engine: &impl Engine) 
     let fixture = Fixture::new(engine);
     fixture.put_all(&["a", "b", "c", "d"]);
     let ctx = Context::default();
-    let raw = || fixture.raw.with_room(Arc::new(SixBytes::default()));
+    let raw = || fixture.raw.with_quota(Arc::new(SixBytes::default()));
     let refused = Err(Error::ResponseTooLarge { max: 6 });
     assert_eq!(block_on(raw().scan(&ctx, "", &forward("", "", 3))).unwrap().len(), 3);
     assert_eq!(block_on(raw().scan(&ctx, "", &forward("", "", 4))), refused);

@@ -6,10 +6,12 @@ mod txn_fixture;
 
 use bytes::Bytes;
 use proto::kvrpcpb::*;
+use storage::ext::{Replica, SharedState, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::mvcc::WriteKind;
 use storage::raw::Limits;
 use storage::txn::TxnStore;
-use storage::{CasOutcome, CompareAndSwap, Features, MemEngine, Modify, RegionReader, Result, Standalone, Storage};
+use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Result, Standalone};
 use txn_fixture::{Fixture, Unlimited, keys, locked, long, mutation};
 
 fn lock(op: Op, key: &str, start_version: u64) -> PessimisticLockRequest {
@@ -110,25 +112,29 @@ fn the_holders_of_a_key_are_bounded_in_number_and_size() {
 #[derive(Clone)]
 struct Mixed(Standalone<MemEngine>);
 
-impl Storage for Mixed {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Mixed {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        self.0.reader(ctx).await
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        self.0.reader(ctx, from).await
     }
 
-    async fn write(&self, ctx: &Context, modifies: Vec<Modify>) -> Result<()> {
-        self.0.write(ctx, modifies).await
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
+        self.0.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.0.compare_and_swap(ctx, cas).await
     }
 
-    fn features(&self) -> Features {
-        let features = Features::default();
-        features.set(proto::format::FIRST, false);
-        features
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        let state = SharedState::default();
+        state.features.set(proto::format::FIRST, false);
+        Unreplicated::from(state)
     }
 }
 

@@ -11,10 +11,10 @@ use std::task::{Context as TaskContext, Poll, Waker};
 use leaders::Leaders;
 use pollster::block_on;
 use proto::kvrpcpb::{CommitRequest, Context, GetRequest, GetResponse, Op, PrewriteRequest};
-use storage::txn::Command;
+use storage::txn::command::AnyCommand;
 use txn_fixture::{Unlimited, keys, long, mutation};
 
-fn run<C: Command>(leaders: &Leaders, ctx: &Context, command: C) -> C::Answer {
+fn run<C: AnyCommand>(leaders: &Leaders, ctx: &Context, command: C) -> C::Response {
     block_on(leaders.leader().run(ctx, command, &Unlimited))
 }
 

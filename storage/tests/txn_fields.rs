@@ -5,7 +5,7 @@ mod txn_fixture;
 
 use proto::kvrpcpb::{prewrite_request::PessimisticAction, write_conflict::Reason, *};
 use storage::mvcc::{Lock, LockKind, WriteKind};
-use storage::txn::Answer;
+use storage::txn::TxnResponse;
 use txn_fixture::{Fixture, keys, locked, long, mutation};
 
 fn rc_check_ts() -> Option<Context> {

@@ -19,10 +19,13 @@ use proto::kvrpcpb::{
     PessimisticLockRequest, PrewriteRequest, ResolveLockRequest, ScanLockRequest, ScanRequest, TxnInfo,
     prewrite_request::PessimisticAction,
 };
-use storage::mvcc::{Lock, WriteKind, within};
-use storage::raw::{Limits, Room};
-use storage::txn::{Command, TxnStore};
-use storage::{CasOutcome, CompareAndSwap, Error, Held, MemEngine, Modify, RegionReader, Result, Standalone, Storage};
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::mvcc::{Lock, WriteKind, with_scan_limit};
+use storage::raw::{Limits, MemoryQuota};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
+use storage::{CasOutcome, CompareAndSwap, Error, MemEngine, Modify, RegionReader, Result, Standalone};
 use txn_fixture::{Fixture, Unlimited, keys, long, mutation};
 
 fn get(fixture: &Fixture, key: &'static str) -> Option<Bytes> {
@@ -101,7 +104,7 @@ fn a_long_primary_key_is_not_multiplied() {
 #[derive(Default)]
 struct Counting(AtomicUsize);
 
-impl Room for Counting {
+impl MemoryQuota for Counting {
     fn take(&self, bytes: usize) -> Result<()> {
         self.0.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
@@ -120,7 +123,7 @@ fn locks_in_an_answer_take_room() {
         run(&room);
         assert!(room.0.load(Ordering::Relaxed) > names.len() * PRIMARY);
     };
-    fn run<C: Command>(fixture: &Fixture, command: C, room: &Counting) {
+    fn run<C: AnyCommand>(fixture: &Fixture, command: C, room: &Counting) {
         let _counted = block_on(fixture.store.run(&Context::default(), command, room));
     }
     taken(&|room| run(&fixture, ScanRequest { limit: 9, version: 20, ..Default::default() }, room));
@@ -172,30 +175,38 @@ fn a_key_with_many_records_holds_up_nobody_who_says_so() {
         ..Default::default()
     };
     let ctx = Context::default();
-    let ran = within(50, || block_on(fixture.store.try_run(&ctx, lock.clone(), &Unlimited)));
+    let ran = with_scan_limit(50, || block_on(fixture.store.try_run(&ctx, lock.clone(), &Unlimited)));
     assert_eq!(ran, Err(Error::ManyRecords));
     assert_eq!(fixture.lock_on("k"), None, "it can be run again");
-    assert_eq!(within(500, || fixture.run(lock)).values, [long("first")]);
+    assert_eq!(with_scan_limit(500, || fixture.run(lock)).values, [long("first")]);
 }
 
 /// A storage whose writes wait until they may.
 #[derive(Clone)]
 struct Slow(Standalone<MemEngine>, Arc<AtomicBool>);
 
-impl Storage for Slow {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Slow {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        self.0.reader(ctx).await
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        self.0.reader(ctx, from).await
     }
 
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         std::future::poll_fn(|_| if self.1.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }).await;
-        self.0.write_holding(ctx, modifies, held).await
+        self.0.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.0.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 

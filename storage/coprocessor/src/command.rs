@@ -6,9 +6,10 @@ use proto::coprocessor::{KeyRange, Request, Response};
 use proto::kvrpcpb::{Context, KeyError};
 use storage::Reader;
 use storage::mvcc::{Key, Row, Scanner, View};
-use storage::raw::Room;
+use storage::raw::MemoryQuota;
+use storage::txn::Executed;
+use storage::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use storage::txn::commands::read_key;
-use storage::txn::{Command, Executed, Input};
 
 use crate::error::{Error, Result};
 use crate::plan;
@@ -27,38 +28,32 @@ const EXPANSION: usize = 64;
 #[derive(Clone, Debug)]
 pub struct Dag(pub Request);
 
-impl Command for Dag {
-    type Answer = Response;
-    const WRITES: bool = false;
+impl TxnCommand for Dag {
+    type Response = Response;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.0.context.take().unwrap_or_default()
     }
 
-    fn as_of(&self) -> Option<u64> {
-        Some(self.0.start_ts)
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor::read(Vec::new(), self.0.start_ts)
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        Vec::new()
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.0.start_ts
-    }
-
-    fn covers(&self, key: &[u8]) -> bool {
-        self.0.ranges.iter().any(|range| range.start <= key && (range.end.is_empty() || range.end > key))
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::range_read(|Self(request), key| {
+            request.ranges.iter().any(|range| range.start <= key && (range.end.is_empty() || range.end > key))
+        })
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<Response> {
-        let answer = match self.data(input) {
+        let response = match self.data(input) {
             Ok(data) => Response { data, ..Default::default() },
             Err(Error::Locked(lock)) => Response { locked: Some(*lock), ..Default::default() },
             Err(Error::Storage(error)) => return Err(error),
             Err(error) => Response { other_error: error.to_string(), ..Default::default() },
         };
-        Ok((answer, Vec::new()))
+        Ok((response, Vec::new()))
     }
 }
 
@@ -66,7 +61,7 @@ impl Dag {
     fn data<R: Reader>(self, input: &Input<'_, R>) -> Result<Bytes> {
         let Request { tp, data, ranges, start_ts, .. } = self.0;
         let source = Rows { input, view: View::of(input.ctx, start_ts) };
-        let take = |bytes| Ok(input.room.take(bytes)?);
+        let take = |bytes| Ok(input.quota.take(bytes)?);
         take(data.len().saturating_mul(EXPANSION))?;
         match tp {
             PLAN => Ok(plan::run(&decode_plan(&data, start_ts)?, ranges, &source, take)?.encode_to_vec().into()),
@@ -89,23 +84,23 @@ impl<'r, R: Reader> Source for Rows<'r, R> {
         Self: 'a;
 
     fn pairs(&self, range: &KeyRange, reverse: bool) -> Result<Visible<'_, R>> {
-        self.input.room.check_wanted()?;
+        self.input.quota.check_wanted()?;
         let (start, end) = (Key::bound(&range.start), Key::bound(&range.end));
         let scanner = match self.input.region.clamp(&start, &end) {
             Some(range) => Some(Scanner::new(&self.input.region.reader, &self.view, range, reverse, false)?),
             None => None,
         };
-        Ok(Visible { scanner, room: self.input.room })
+        Ok(Visible { scanner, quota: self.input.quota })
     }
 
     fn get(&self, key: &Bytes) -> Result<Option<Bytes>> {
-        self.input.room.check_wanted()?;
+        self.input.quota.check_wanted()?;
         if !self.input.region.contains(Key::new(key).encoded()) {
             return Ok(None);
         }
         match read_key(&self.input.region.reader, &self.view, key) {
             Ok(found) => Ok(found.map(|(_, value)| value)),
-            Err(storage::Error::Key(refusal)) => match *refusal {
+            Err(storage::Error::Key(error)) => match *error {
                 KeyError { locked: Some(lock), .. } => Err(Error::Locked(Box::new(lock))),
                 other => Err(storage::Error::Key(Box::new(other)).into()),
             },
@@ -118,13 +113,13 @@ impl<'r, R: Reader> Source for Rows<'r, R> {
 struct Visible<'a, R: Reader + 'a> {
     /// None, if the region has no part of the range.
     scanner: Option<Scanner<'a, R>>,
-    room: &'a dyn Room,
+    quota: &'a dyn MemoryQuota,
 }
 
 impl<R: Reader> Pairs for Visible<'_, R> {
     fn next_pair(&mut self) -> Result<Option<Pair<'_>>> {
         let Some(scanner) = &mut self.scanner else { return Ok(None) };
-        self.room.check_wanted()?;
+        self.quota.check_wanted()?;
         match scanner.next_row()? {
             Some(Row { key, found: Ok((_, value)) }) => Ok(Some((key, value))),
             Some(Row { found: Err(lock), .. }) => Err(Error::Locked(lock)),

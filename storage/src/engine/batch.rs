@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use crate::{Cf, Modify};
 
-// A re-export, because `use WriteOp::*` does not compile with a type alias.
-/// The former name of [`Modify`].
-pub use crate::Modify as WriteOp;
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::WriteOp;
 
 /// Operations that become visible (and durable) together, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

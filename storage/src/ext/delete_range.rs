@@ -4,31 +4,26 @@
 use bytes::Bytes;
 use proto::kvrpcpb::{Context, DeleteRangeRequest, DeleteRangeResponse};
 
-use crate::{
-    Cf, Cursor, Modify, Reader,
-    mvcc::Key,
-    txn::{Command, Executed, Input},
-};
+use crate::mvcc::Key;
+use crate::txn::Executed;
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::{Cf, Cursor, Modify, Reader};
 
-impl Command for DeleteRangeRequest {
-    type Answer = DeleteRangeResponse;
-    const WRITES: bool = true;
+impl TxnCommand for DeleteRangeRequest {
+    type Response = DeleteRangeResponse;
+    const KIND: CommandKind = CommandKind::Write;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        Vec::new()
-    }
-
-    fn range(&self) -> Option<(Bytes, Bytes)> {
-        Some((Key::bound(&self.start_key), Key::bound(&self.end_key)))
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor { range: Some((Key::bound(&self.start_key), Key::bound(&self.end_key))), ..Descriptor::default() }
     }
 
     /// The range is cut to the region. `notify_only` is for who has removed the data in another way.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<DeleteRangeResponse> {
-        let (start, end) = self.range().unwrap_or_default();
+        let (start, end) = self.describe().range.unwrap_or_default();
         let range = input.region.clamp(&start, &end).filter(|_| !self.notify_only);
         let mut changes = Vec::new();
         for cf in [Cf::Lock, Cf::Write, Cf::Default] {

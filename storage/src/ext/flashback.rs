@@ -19,76 +19,78 @@ use proto::kvrpcpb::{
     PrepareFlashbackToVersionResponse,
 };
 
-use super::{TxnStore, chore::Chore, commands::visit_locks, decide, give_way, refusals};
-use crate::{
-    Cf, Cursor, Modify, Reader, RegionReader, Result, Storage,
-    mvcc::{Key, LockRecords, MvccTxn, Write, WriteKind, place_value, split_versioned},
-};
+use crate::ext::{RegionCommand, Replica};
+use crate::kv::{AnyStorage, ReadFrom, Scope};
+use crate::mvcc::{Key, LockRecords, MvccTxn, Write, WriteKind, place_value, split_versioned};
+use crate::txn::commands::visit_locks;
+use crate::txn::steps::Plan;
+use crate::txn::{TxnStore, decide, key_error, yield_now};
+use crate::{Cf, Cursor, Modify, Reader, RegionReader, Result};
 
 /// Keys that are looked at before others have their turn.
 const LOOK: usize = 4096;
 /// Bytes of changes that go into one write, as long as it is between two keys.
 const PORTION: usize = 256 << 10;
 
-impl Chore for PrepareFlashbackToVersionRequest {
-    type Answer = PrepareFlashbackToVersionResponse;
+impl RegionCommand for PrepareFlashbackToVersionRequest {
+    type Response = PrepareFlashbackToVersionResponse;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
+    async fn run<S: AnyStorage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
         store.check_order(ctx, [self.version, self.start_ts]).await?;
-        store.storage.close_to_others(ctx, Some(self.start_ts)).await
+        store.storage.replica().set_flashback(ctx, Some(self.start_ts)).await
     }
 }
 
-impl Chore for FlashbackToVersionRequest {
-    type Answer = FlashbackToVersionResponse;
+impl RegionCommand for FlashbackToVersionRequest {
+    type Response = FlashbackToVersionResponse;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
+    async fn run<S: AnyStorage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
         store.check_order(ctx, [self.version, self.start_ts, self.commit_ts]).await?;
-        let storage = store.storage.in_flashback(self.start_ts);
-        let bounds = storage.reader(ctx).await.map(|region| (region.start_key, region.end_key))?;
+        let storage = store.storage.scoped(Scope::Flashback(self.start_ts));
+        let bounds = storage.reader(ctx, ReadFrom::Leader).await.map(|region| (region.start_key, region.end_key))?;
         let steps: [Step<S::Reader>; 2] = [locks_to_remove, versions_to_replace];
         for look in steps {
             let mut next = Some(self.start_key.clone());
             while let Some(from) = next {
                 // Excludes lock resolution, and a duplicate of this request.
                 let latched = store.latches.take_range(bounds.clone()).await;
-                let region = storage.reader(ctx).await?;
-                store.safe_point.check(ctx, Some(self.version))?;
+                let region = storage.reader(ctx, ReadFrom::Leader).await?;
+                store.ext.safe_point.check(ctx, Some(self.version))?;
                 let portion = look(&region, &from, &self)?;
                 // The region stays closed until the flashback ends, so a nearly full disk must not stop it.
                 let ctx = Context { term: region.term, ..crate::space::classified(ctx, false) };
                 drop(region);
                 if !portion.changes.is_empty() {
                     // Who waits for a lock finds the region closed, and not his time over.
-                    let held = Box::new((latched, store.waits.release(&portion.changes)));
-                    storage.write_holding(&ctx, portion.changes, held).await?;
+                    let guard = Box::new((latched, store.ext.waits.release(&portion.changes)));
+                    storage.write(&ctx, portion.changes, Some(guard)).await?;
                 }
                 next = portion.next;
-                give_way().await;
+                yield_now().await;
             }
         }
-        storage.close_to_others(ctx, None).await
+        storage.replica().set_flashback(ctx, None).await
     }
 }
 
-impl<S: Storage> TxnStore<S> {
+impl<S: AnyStorage> TxnStore<S> {
     /// Checks that timestamps grow, that the scheduler can have given them out, and that the data is there that was seen at the first one.
     async fn check_order<const N: usize>(&self, ctx: &Context, timestamps: [u64; N]) -> Result<()> {
         if timestamps[0] == 0 || !timestamps.is_sorted_by(|earlier, later| earlier < later) {
-            return Err(refusals::abort(format!(
+            return Err(key_error::abort(format!(
                 "flashback timestamps must satisfy 0 < version < start_ts < commit_ts, got {timestamps:?}"
             )));
         }
-        self.concurrency.check(timestamps[N - 1]).await?;
-        self.safe_point.check(ctx, Some(timestamps[0]))
+        self.ext.concurrency.check(timestamps[N - 1]).await?;
+        self.ext.safe_point.check(ctx, Some(timestamps[0]))
     }
 }
 
@@ -175,7 +177,7 @@ fn replace<R: Reader>(reader: &R, key: &Key, request: &FlashbackToVersionRequest
     match txn.committed_since(key, version)? {
         Some((_, newest)) if newest.start_ts == start_ts => return Ok(Vec::new()), // the request has come twice
         Some((newest, _)) if newest >= commit_ts => {
-            return Err(refusals::abort(format!(
+            return Err(key_error::abort(format!(
                 "cannot commit the flashback at timestamp {commit_ts}: a key was written at timestamp {newest}; use a newer commit_ts"
             )));
         }
@@ -196,4 +198,10 @@ fn replace<R: Reader>(reader: &R, key: &Key, request: &FlashbackToVersionRequest
     write.overlapped_rollback = txn.write_at(key, commit_ts)?.is_some();
     txn.put_write(key, commit_ts, &write);
     Ok(txn.into_changes())
+}
+
+/// Whether a command belongs to a flashback's lock resolution, which closed regions admit: it reads no value and
+/// acquires no lock.
+pub(super) fn is_admitted(ctx: &Context, plan: &Plan) -> bool {
+    ctx.request_source == proto::flashback::LOCK_RESOLVER && plan.start_ts.is_none() && plan.range.is_none()
 }

@@ -27,10 +27,8 @@ use std::{
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
-use crate::{
-    Cf, Modify,
-    mvcc::{LockRecord, LockRecords},
-};
+use crate::mvcc::{LockRecord, LockRecords};
+use crate::{Cf, Modify};
 
 /// Bytes that the locks of a region may take: they have to fit into an entry of the log.
 const REGION_BYTES: usize = 512 << 10;
@@ -45,7 +43,7 @@ pub struct InMemoryLocks(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     /// Bytes for all regions; with 0 all locks go into the log.
-    room: usize,
+    capacity: usize,
     /// Bytes that are taken. As a rule there are no such locks, and nobody has to look further.
     taken: AtomicUsize,
     /// How many were ever kept here.
@@ -73,22 +71,22 @@ struct InMemory {
 }
 
 /// Locks as they were when somebody looked.
-pub(super) struct Seen {
+pub(crate) struct Seen {
     term: u64,
     locks: LockRecords,
 }
 
 impl Seen {
     /// Those that count together with a snapshot of this term.
-    pub(super) fn in_term(self, term: u64) -> LockRecords {
+    pub(crate) fn in_term(self, term: u64) -> LockRecords {
         if self.term == term { self.locks } else { LockRecords::new() }
     }
 }
 
 impl InMemoryLocks {
     /// Room for so many bytes of locks.
-    pub fn new(room: usize) -> Self {
-        Self(Arc::new(Shared { room, ..Shared::default() }))
+    pub fn new(capacity: usize) -> Self {
+        Self(Arc::new(Shared { capacity, ..Shared::default() }))
     }
 
     fn regions(&self) -> MutexGuard<'_, BTreeMap<u64, Led>> {
@@ -96,7 +94,7 @@ impl InMemoryLocks {
     }
 
     /// The locks on these encoded keys; without keys all of the region.
-    pub(super) fn look(&self, region_id: u64, keys: &[Bytes]) -> Seen {
+    pub(crate) fn snapshot(&self, region_id: u64, keys: &[Bytes]) -> Seen {
         let nothing = Seen { term: 0, locks: LockRecords::new() };
         if self.0.taken.load(Ordering::Acquire) == 0 {
             return nothing;
@@ -112,10 +110,10 @@ impl InMemoryLocks {
 
     /// Keeps the locks that `changes` put, all of them or none. The term in `ctx` is that of the snapshot on which they stand. False if they have
     /// to go into the log.
-    pub(super) fn keep(&self, ctx: &Context, changes: &[Modify]) -> bool {
+    pub(crate) fn keep(&self, ctx: &Context, changes: &[Modify]) -> bool {
         // Other holders depend on the record of a shared lock.
         let is_shared = |change: &Modify| matches!(change, Modify::Put { value, .. } if !LockRecord::is_plain(value));
-        if self.0.room == 0 || changes.iter().any(is_shared) {
+        if self.0.capacity == 0 || changes.iter().any(is_shared) {
             return false;
         }
         let (mut regions, version) = (self.regions(), ctx.region_epoch.unwrap_or_default().version);
@@ -123,7 +121,7 @@ impl InMemoryLocks {
         let Some(led) = regions.get_mut(&ctx.region_id).filter(|led| is_current(led)) else { return false };
         let bytes: usize = changes.iter().map(size).sum();
         let taken = self.0.taken.load(Ordering::Relaxed);
-        if led.bytes + bytes > REGION_BYTES || taken + bytes > self.0.room {
+        if led.bytes + bytes > REGION_BYTES || taken + bytes > self.0.capacity {
             return false;
         }
         for change in changes {

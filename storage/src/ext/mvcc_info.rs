@@ -7,22 +7,22 @@ use proto::kvrpcpb::{
     MvccLock, MvccValue, MvccWrite, Op,
 };
 
-use crate::{
-    Cf, Cursor, Reader, RegionReader, Result,
-    mvcc::{Key, LockRecord, Write, WriteKind, split_versioned},
-    txn::{Command, Executed, Input, commands::visit_locks},
-};
+use crate::mvcc::{Key, LockRecord, Write, WriteKind, split_versioned};
+use crate::txn::Executed;
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::commands::visit_locks;
+use crate::{Cf, Cursor, Reader, RegionReader, Result};
 
-impl Command for MvccGetByKeyRequest {
-    type Answer = MvccGetByKeyResponse;
-    const WRITES: bool = false;
+impl TxnCommand for MvccGetByKeyRequest {
+    type Response = MvccGetByKeyResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        vec![self.key.clone()]
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor { keys: vec![self.key.clone()], ..Descriptor::default() }
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<MvccGetByKeyResponse> {
@@ -31,16 +31,16 @@ impl Command for MvccGetByKeyRequest {
     }
 }
 
-impl Command for MvccGetByStartTsRequest {
-    type Answer = MvccGetByStartTsResponse;
-    const WRITES: bool = false;
+impl TxnCommand for MvccGetByStartTsRequest {
+    type Response = MvccGetByStartTsResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        Vec::new()
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor::default()
     }
 
     /// There is no index of transactions: this looks at all records of the region.
@@ -84,12 +84,12 @@ fn info<R: Reader>(input: &Input<'_, R>, key: &Key, start_ts: u64) -> Result<Mvc
     };
     let lock = stored.map(|stored| LockRecord::parse(&stored)).transpose()?.map(|record| lock_info(record, start_ts));
     let write = |ts, stored: &[u8]| {
-        input.room.take(size_of::<MvccWrite>() + stored.len())?;
+        input.quota.take(size_of::<MvccWrite>() + stored.len())?;
         Ok(write_info(ts, Write::parse(stored)?))
     };
     let writes = versions(reader, Cf::Write, key, write)?;
     let value = |start_ts, stored: &[u8]| {
-        input.room.take(stored.len())?;
+        input.quota.take(stored.len())?;
         Ok(MvccValue { start_ts, value: Bytes::copy_from_slice(stored) })
     };
     let values = versions(reader, Cf::Default, key, value)?;

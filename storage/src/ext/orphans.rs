@@ -20,11 +20,11 @@ use std::{
 
 use proto::kvrpcpb::CheckTxnStatusRequest;
 
-use super::concurrency::known;
-use crate::{
-    Cf, Cursor, Reader,
-    mvcc::{LockRecord, physical},
-};
+use crate::mvcc::{Key, LockRecord, physical};
+use crate::txn::command::{Input, real_ts};
+use crate::txn::commands::own_lock;
+use crate::txn::decide;
+use crate::{Cf, Cursor, Reader, Result};
 
 /// Milliseconds that a secondary lock of an official client lives after it was written, at most.
 const LONGEST_TTL: u64 = 20_000;
@@ -43,10 +43,20 @@ struct Missed {
     last: u64,
 }
 
+/// Makes a status check roll back its transaction, if that is abandoned.
+pub(crate) fn before_status_check<R: Reader>(request: &mut CheckTxnStatusRequest, input: &Input<'_, R>) -> Result<()> {
+    let Some(orphans) = input.orphans.filter(|_| !request.rollback_if_not_exist) else { return Ok(()) };
+    let (key, txn) = (Key::new(&request.primary_key), input.txn(request.lock_ts));
+    if own_lock(request, &txn, &key)?.is_none() && decide::outcome(&txn, &key)?.is_none() {
+        request.rollback_if_not_exist = orphans.is_abandoned(&input.region.reader, request);
+    }
+    Ok(())
+}
+
 impl Orphans {
     /// Whether the transaction of `request`, which has neither a lock nor a record at its primary key, is abandoned.
-    pub(super) fn is_abandoned(&self, reader: &impl Reader, request: &CheckTxnStatusRequest) -> bool {
-        let (now, start) = (physical(known(request.current_ts)), physical(request.lock_ts));
+    fn is_abandoned(&self, reader: &impl Reader, request: &CheckTxnStatusRequest) -> bool {
+        let (now, start) = (physical(real_ts(request.current_ts)), physical(request.lock_ts));
         if now < start {
             return false;
         }

@@ -10,55 +10,42 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
-    BufferBatchGetRequest, BufferBatchGetResponse, Context, FlushRequest, FlushResponse, KvPair, Mutation, Op,
-    PrewriteRequest,
+    AssertionLevel, BufferBatchGetRequest, BufferBatchGetResponse, Context, FlushRequest, FlushResponse, KvPair,
+    Mutation, Op, PrewriteRequest,
 };
 
-use crate::{
-    Cf, Modify, Reader, Result,
-    mvcc::{Key, Lock, LockKind, LockRecord, MvccTxn, place_value},
-    txn::{Command, Executed, Input, refusals, unsupported},
-};
+use crate::ext::Options;
+use crate::ext::stale_read::not_resolved;
+use crate::mvcc::{Key, Lock, LockKind, LockRecord, MvccTxn, place_value};
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::unsupported::{check_mutations, check_source, known_value, unsupported};
+use crate::txn::{Executed, key_error};
+use crate::{Cf, Modify, Reader, Result};
 
-impl Command for FlushRequest {
-    type Answer = FlushResponse;
-    const WRITES: bool = true;
+impl TxnCommand for FlushRequest {
+    type Response = FlushResponse;
+    const KIND: CommandKind = CommandKind::Write;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn adds_data(&self) -> bool {
-        crate::space::has_values(&self.mutations)
-    }
-
-    fn as_of(&self) -> Option<u64> {
-        Some(self.start_ts)
-    }
-
-    fn keys(&self) -> Vec<Bytes> {
-        self.mutations.iter().map(|mutation| mutation.key.clone()).collect()
-    }
-
-    fn repeated(&self) -> &[u8] {
-        &self.primary_key
-    }
-
-    fn newest_ts(&self) -> u64 {
-        self.start_ts.max(self.min_commit_ts)
-    }
-
-    /// A `CheckNotExists` mutation reads its key without locking it.
-    fn settles_ts(&self) -> u64 {
-        self.start_ts
-    }
-
-    fn feature(&self) -> Option<&'static str> {
-        Some("pipelined transactions")
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor {
+            keys: self.mutations.iter().map(|mutation| mutation.key.clone()).collect(),
+            primary: &self.primary_key,
+            start_ts: Some(self.start_ts),
+            newest_ts: self.start_ts.max(self.min_commit_ts),
+            // A `CheckNotExists` mutation reads its key without locking it.
+            read_ts: self.start_ts,
+            adds_data: crate::space::has_values(&self.mutations),
+            ext: Options { feature: Some("pipelined transactions"), ..Options::default() },
+            ..Descriptor::default()
+        }
     }
 
     fn validate(&self, ctx: &Context) -> Result<()> {
-        unsupported::check_flush(ctx, self)
+        check_flush(ctx, self)
     }
 
     /// Writes all keys or none.
@@ -114,7 +101,7 @@ fn flush_again<R: Reader>(
     match txn.generation(key)? {
         0 => {
             let (start_ts, key) = (own.start_ts, mutation.key.escape_ascii());
-            return Err(refusals::abort(format!(
+            return Err(key_error::abort(format!(
                 "transaction {start_ts} has locked \"{key}\" without Flush; a pipelined transaction must be optimistic"
             )));
         }
@@ -122,7 +109,7 @@ fn flush_again<R: Reader>(
         _ => {}
     }
     if matches!(mutation.op(), Op::Insert | Op::CheckNotExists) && exists(txn, key, &own)? {
-        return Err(refusals::already_exists(mutation.key));
+        return Err(key_error::already_exists(mutation.key));
     }
     let had_long_value = own.kind() == LockKind::Put && own.short_value.is_none();
     let (ttl, min_commit_ts) = (own.ttl.max(request.lock_ttl), own.min_commit_ts.max(request.min_commit_ts));
@@ -153,25 +140,21 @@ fn exists<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key, own: &Lock) -> Result<bool
     }
 }
 
-impl Command for BufferBatchGetRequest {
-    type Answer = BufferBatchGetResponse;
-    const WRITES: bool = false;
+impl TxnCommand for BufferBatchGetRequest {
+    type Response = BufferBatchGetResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn as_of(&self) -> Option<u64> {
-        Some(self.version)
-    }
-
-    fn keys(&self) -> Vec<Bytes> {
-        self.keys.clone()
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor { keys: self.keys.clone(), start_ts: Some(self.version), ..Descriptor::default() }
     }
 
     /// A resolved timestamp says nothing about which flushes a replica has applied, so the client has to ask the leader.
     fn validate(&self, ctx: &Context) -> Result<()> {
-        if ctx.stale_read { Err(refusals::not_resolved(ctx, self.version, 0)) } else { Ok(()) }
+        if ctx.stale_read { Err(not_resolved(ctx, self.version, 0)) } else { Ok(()) }
     }
 
     /// Returns the transaction's own writes, a delete as an empty value. Omits all other keys.
@@ -185,9 +168,23 @@ impl Command for BufferBatchGetRequest {
                 LockKind::Delete => Bytes::new(),
                 LockKind::Lock | LockKind::Pessimistic => continue,
             };
-            input.room.take(user_key.len() + value.len())?;
+            input.quota.take(user_key.len() + value.len())?;
             pairs.push(KvPair { key: user_key, value, ..Default::default() });
         }
         Ok((BufferBatchGetResponse { pairs, ..Default::default() }, Vec::new()))
+    }
+}
+
+fn check_flush(ctx: &Context, request: &FlushRequest) -> Result<()> {
+    check_source(ctx)?;
+    if request.generation == 0 {
+        return Err(key_error::abort("FlushRequest.generation must not be 0; number a transaction's flushes from 1"));
+    }
+    known_value::<AssertionLevel>("FlushRequest.assertion_level", request.assertion_level)?;
+    check_mutations(&request.mutations, &request.primary_key)?;
+    let is_optimistic = |op: &Op| matches!(op, Op::Put | Op::Insert | Op::Del | Op::Lock | Op::CheckNotExists);
+    match request.mutations.iter().map(Mutation::op).find(|op| !is_optimistic(op)) {
+        Some(op) => Err(unsupported(&format!("Mutation.op {} in a Flush", op.as_str_name()), "turn pipelining off")),
+        None => Ok(()),
     }
 }

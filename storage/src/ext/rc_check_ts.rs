@@ -5,23 +5,23 @@
 use bytes::Bytes;
 use proto::kvrpcpb::{KeyError, WriteConflict, write_conflict::Reason};
 
-use super::{Key, Lock, MvccTxn, View};
+use crate::mvcc::{Key, Lock, MvccTxn, View};
 use crate::{Error, Reader, Result};
 
 impl View {
     /// Fails with a write conflict if the key has a newer version than the view, or a lock that may become one.
-    pub(crate) fn check_key_is_current(&self, reader: &impl Reader, user_key: &[u8]) -> Result<()> {
+    pub(crate) fn before_get(&self, reader: &impl Reader, user_key: &[u8]) -> Result<()> {
         if !self.rejects_newer {
             return Ok(());
         }
         if let Some(lock) = MvccTxn::new(reader, self.ts).lock(&Key::new(user_key))? {
-            self.check_lock(user_key, &lock)?;
+            self.on_scan_lock(user_key, &lock)?;
         }
-        self.check_versions(reader, user_key)
+        self.on_scan_versions(reader, user_key)
     }
 
     /// The part of the check that concerns the key's lock.
-    pub(super) fn check_lock(&self, user_key: &[u8], lock: &Lock) -> Result<()> {
+    pub(crate) fn on_scan_lock(&self, user_key: &[u8], lock: &Lock) -> Result<()> {
         if self.rejects_newer && lock.changes_value() && !self.knows(lock.start_ts) {
             let primary = lock.primary.clone();
             let newer = WriteConflict { conflict_ts: lock.start_ts, primary, ..Default::default() };
@@ -31,7 +31,7 @@ impl View {
     }
 
     /// The part of the check that concerns the key's versions.
-    pub(super) fn check_versions(&self, reader: &impl Reader, user_key: &[u8]) -> Result<()> {
+    pub(crate) fn on_scan_versions(&self, reader: &impl Reader, user_key: &[u8]) -> Result<()> {
         if self.rejects_newer
             && let Some((conflict_commit_ts, write)) =
                 MvccTxn::new(reader, self.ts).committed_since(&Key::new(user_key), self.ts)?

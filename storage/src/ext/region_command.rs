@@ -4,13 +4,14 @@ use std::future::Future;
 
 use proto::kvrpcpb::Context;
 
-use super::{Answer, TxnStore};
-use crate::{Result, Storage};
+use crate::Result;
+use crate::kv::AnyStorage;
+use crate::txn::{TxnResponse, TxnStore};
 
 /// Such a request.
-pub trait Chore: Send + 'static {
+pub trait RegionCommand: Send + 'static {
     /// The protocol's answer to it, which says nothing but that all is done.
-    type Answer: Answer;
+    type Response: TxnResponse;
 
     /// Takes the context out of the request.
     fn take_context(&mut self) -> Context;
@@ -19,13 +20,13 @@ pub trait Chore: Send + 'static {
     ///
     /// # Errors
     /// What was done before stays done. The client sends the request once more.
-    fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> impl Future<Output = Result<()>> + Send;
+    fn run<S: AnyStorage>(self, store: &TxnStore<S>, ctx: &Context) -> impl Future<Output = Result<()>> + Send;
 }
 
-impl<S: Storage> TxnStore<S> {
+impl<S: AnyStorage> TxnStore<S> {
     /// Carries out a request whose context was taken out. Errors are in the answer.
-    pub async fn carry_out<C: Chore>(&self, ctx: &Context, chore: C) -> C::Answer {
-        let done = chore.run(self, ctx).await;
-        self.answer(ctx, done.map(|()| C::Answer::default()))
+    pub async fn run_on_region<C: RegionCommand>(&self, ctx: &Context, command: C) -> C::Response {
+        let done = command.run(self, ctx).await;
+        self.respond(ctx, done.map(|()| C::Response::default()))
     }
 }

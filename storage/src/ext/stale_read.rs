@@ -6,7 +6,7 @@
 //!
 //! - of each transaction that was committed up to there, the snapshot has the versions, or still locks;
 //! - nobody else will be. Who locks a key from now on takes the commit timestamp later, or is promised a larger one because somebody has read
-//!   ([`concurrency`](super::concurrency)). Pessimistic locks do not matter, as their keys are locked once more before anything is committed.
+//!   ([`concurrency`](crate::ext::async_commit)). Pessimistic locks do not matter, as their keys are locked once more before anything is committed.
 //!
 //! So the region is resolved up to its oldest lock, and without one up to the timestamp itself. That holds for good, whoever leads, and in every later snapshot of
 //! this store. Hence a reader first looks up to where the region is resolved, and then takes a snapshot. Locks in there are those of transactions that are
@@ -22,17 +22,22 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use proto::errorpb;
 use proto::kvrpcpb::Context;
 
-use super::{TxnStore, commands::visit_locks, refusals};
-use crate::{RegionReader, Result, Storage, mvcc::LockRecords};
+use crate::ext::Replica;
+use crate::kv::{AnyStorage, ReadFrom};
+use crate::mvcc::LockRecords;
+use crate::txn::TxnStore;
+use crate::txn::commands::visit_locks;
+use crate::{Error, RegionReader, Result};
 
 /// A region that nobody has read for so many rounds is not looked after any more.
 const ROUNDS: u32 = 60;
 
 /// The regions of a store that are read like this. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct Resolved(Arc<Mutex<BTreeMap<u64, Region>>>);
+pub(crate) struct Resolved(Arc<Mutex<BTreeMap<u64, Region>>>);
 
 #[derive(Default)]
 struct Region {
@@ -93,36 +98,36 @@ impl Resolved {
     }
 }
 
-impl<S: Storage> TxnStore<S> {
+impl<S: AnyStorage> TxnStore<S> {
     /// Up to where replicas can be read here, in all regions that are read like this; 0 if there are none.
     pub fn safe_ts(&self) -> u64 {
-        self.resolved.regions().values().map(|region| region.ts).filter(|ts| *ts > 0).min().unwrap_or(0)
+        self.ext.resolved.regions().values().map(|region| region.ts).filter(|ts| *ts > 0).min().unwrap_or(0)
     }
 
     /// Keeps these regions resolved, as a stale read of each would. Returns the timestamp up to which all of them are
     /// resolved; 0 if one is not resolved yet, or if there are none.
     pub fn track_resolved(&self, regions: &[Context]) -> u64 {
         let track = |ctx: &Context| {
-            self.resolved.want(ctx);
-            let (regions, version) = (self.resolved.regions(), ctx.region_epoch.unwrap_or_default().version);
+            self.ext.resolved.want(ctx);
+            let (regions, version) = (self.ext.resolved.regions(), ctx.region_epoch.unwrap_or_default().version);
             regions.get(&ctx.region_id).filter(|region| region.version == version).map_or(0, |region| region.ts)
         };
         regions.iter().map(track).min().unwrap_or(0)
     }
 
     /// The region as this store has it, for a reader at `ts`.
-    pub(super) fn stale_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<S::Reader>> {
+    pub(crate) fn stale_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<S::Reader>> {
         // Before the snapshot: that may lack what was resolved after it.
-        let (resolved, range) = self.resolved.look(ctx.region_id);
-        let region = self.storage.own_reader(ctx)?;
+        let (resolved, range) = self.ext.resolved.look(ctx.region_id);
+        let region = self.storage.replica().local_reader(ctx)?;
         let resolved = if region.as_ref().is_none_or(|region| covers(&range, region)) { resolved } else { 0 };
         match region {
             Some(region) if ts <= resolved => Ok(region),
             region => {
                 if region.is_some() {
-                    self.resolved.want(ctx);
+                    self.ext.resolved.want(ctx);
                 }
-                Err(refusals::not_resolved(ctx, ts, resolved))
+                Err(not_resolved(ctx, ts, resolved))
             }
         }
     }
@@ -132,14 +137,14 @@ impl<S: Storage> TxnStore<S> {
     /// # Errors
     /// There is no timestamp to be had. A region whose leader does not answer stays resolved as far as it was.
     pub async fn resolve(&self) -> Result<()> {
-        let regions = self.resolved.next_round();
+        let regions = self.ext.resolved.next_round();
         if regions.is_empty() {
             return Ok(());
         }
-        let ts = self.concurrency.new_timestamp().await?;
+        let ts = self.ext.concurrency.new_timestamp().await?;
         let looks = regions.iter().map(|ctx| async move {
             if let Ok((resolved, region)) = self.resolved_up_to(ctx, ts).await {
-                self.resolved.advance(ctx, resolved, &region);
+                self.ext.resolved.advance(ctx, resolved, &region);
             }
         });
         join_all(looks).await;
@@ -148,8 +153,8 @@ impl<S: Storage> TxnStore<S> {
 
     /// Reads a region at `ts`. Returns up to where it is resolved.
     async fn resolved_up_to(&self, ctx: &Context, ts: u64) -> Result<(u64, RegionReader<S::Reader>)> {
-        self.settle_region(ctx.region_id, ts).await;
-        let (region, mut resolved) = (self.storage.replica_reader(ctx, ts).await?, ts);
+        self.wait_for_commits(ctx.region_id, ts).await;
+        let (region, mut resolved) = (self.storage.reader(ctx, ReadFrom::Replica { ts }).await?, ts);
         visit_locks((&region, &LockRecords::new()), (b"", b""), |_, lock| {
             if lock.changes_value() {
                 resolved = resolved.min(lock.start_ts.max(lock.min_commit_ts).saturating_sub(1));
@@ -158,4 +163,14 @@ impl<S: Storage> TxnStore<S> {
         })?;
         Ok((resolved, region))
     }
+}
+
+/// This replica may still miss commits at or before `ts`. The client retries on the leader.
+pub(crate) fn not_resolved(ctx: &Context, ts: u64, safe_ts: u64) -> Error {
+    let (region_id, peer_id) = (ctx.region_id, ctx.peer.unwrap_or_default().id);
+    let message = format!(
+        "region {region_id} is not ready for a stale read at timestamp {ts}: its resolved timestamp is {safe_ts}"
+    );
+    let data_is_not_ready = Some(errorpb::DataIsNotReady { region_id, peer_id, safe_ts });
+    Error::Region(Box::new(errorpb::Error { message, data_is_not_ready, ..Default::default() }))
 }

@@ -15,23 +15,23 @@
 //!
 //! This module never writes: [`MvccTxn`] collects changes, and a command of [`crate::txn`] passes them to the storage.
 
-mod garbage;
 mod key;
 mod lock_record;
 mod long_values;
-mod patience;
-mod rc_check_ts;
 mod records;
+mod scan_limit;
 mod scanner;
 mod transaction;
 mod view;
 
-pub use garbage::{Swept, sweep};
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::mvcc::{Sight, Swept, sweep, within};
 pub use key::{Key, split_versioned};
 pub use kv_types::timestamp::{physical, timestamp};
 pub use lock_record::LockRecord;
-pub use patience::within;
 pub use records::{Lock, LockKind, LockRecords, SHORT_VALUE, Write, WriteKind};
+pub use scan_limit::with_scan_limit;
 pub use scanner::{Row, Scanner};
 pub use transaction::{MvccTxn, place_value};
-pub use view::{Sight, View};
+pub use view::{LockCheck, View};

@@ -16,7 +16,7 @@ thread_local! {
 }
 
 /// Does some work, in which this thread passes no more than `most` records.
-pub fn within<T>(most: usize, work: impl FnOnce() -> T) -> T {
+pub fn with_scan_limit<T>(most: usize, work: impl FnOnce() -> T) -> T {
     /// Puts the bound from before back, also if the work panics.
     struct Before(usize);
     impl Drop for Before {
@@ -29,7 +29,7 @@ pub fn within<T>(most: usize, work: impl FnOnce() -> T) -> T {
 }
 
 /// Counts a record.
-pub(super) fn pass_record() -> Result<()> {
+pub(super) fn count_record() -> Result<()> {
     match LEFT.get() {
         0 => Err(Error::ManyRecords),
         left => {

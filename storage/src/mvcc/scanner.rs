@@ -20,7 +20,7 @@ use super::key::{AFTER_VERSIONS, to_user_in};
 use super::long_values::LongValues;
 use super::records::StoredWrite;
 use super::transaction::value_of;
-use super::{Key, Lock, LockKind, Sight, View, WriteKind, split_versioned};
+use super::{Key, Lock, LockCheck, LockKind, View, WriteKind, split_versioned};
 use crate::{Cf, Cursor, Reader, Result};
 
 /// The number of cursor steps after which a seek is cheaper.
@@ -121,11 +121,11 @@ impl<'a, R: Reader> Scanner<'a, R> {
         while self.next_key()? {
             let lock = self.take_lock()?;
             let version = self.take_version()?;
-            let sight = lock.as_ref().map_or(Sight::Clear, |lock| self.view.look(&self.user_key, lock));
-            let found = match (sight, &lock) {
-                (Sight::Blocked, Some(lock)) => Err(Box::new(lock.info(Bytes::copy_from_slice(&self.user_key)))),
-                (Sight::Committed, Some(lock)) if lock.kind() == LockKind::Delete => continue,
-                (Sight::Committed, Some(lock)) => Ok((0, self.value_of_lock(lock)?)),
+            let check = lock.as_ref().map_or(LockCheck::Clear, |lock| self.view.check_lock(&self.user_key, lock));
+            let found = match (check, &lock) {
+                (LockCheck::Blocked, Some(lock)) => Err(Box::new(lock.info(Bytes::copy_from_slice(&self.user_key)))),
+                (LockCheck::Committed, Some(lock)) if lock.kind() == LockKind::Delete => continue,
+                (LockCheck::Committed, Some(lock)) => Ok((0, self.value_of_lock(lock)?)),
                 _ => match version {
                     Some(version) => Ok((version.commit_ts, self.value_of_version(version)?)),
                     None => continue,
@@ -192,7 +192,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             return Ok(None);
         }
         let lock = Lock::parse(self.locks.value())?;
-        self.view.check_lock(&self.user_key, &lock)?;
+        self.view.on_scan_lock(&self.user_key, &lock)?;
         if self.reverse {
             self.locks.prev();
         } else {
@@ -205,7 +205,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
     fn take_version(&mut self) -> Result<Option<Version>> {
         // A forward scan is positioned at the key's newest record.
         if self.view.rejects_newer && self.at.is_some_and(|ts| self.reverse || ts > self.view.ts) {
-            self.view.check_versions(self.reader, &self.user_key)?;
+            self.view.on_scan_versions(self.reader, &self.user_key)?;
         }
         self.keys += 1;
         if self.keys.is_multiple_of(TRIED) {

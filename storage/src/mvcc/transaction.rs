@@ -8,7 +8,8 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::lock_record::{self, LockRecord};
-use super::{Key, Lock, LockRecords, SHORT_VALUE, Write, WriteKind, patience::pass_record, split_versioned};
+use super::scan_limit::count_record;
+use super::{Key, Lock, LockRecords, SHORT_VALUE, Write, WriteKind, split_versioned};
 use crate::{Cf, Cursor, Error, Modify, Reader, Result};
 
 /// A snapshot, a transaction's `start_ts`, and the changes that a command has collected for it.
@@ -196,7 +197,7 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     fn visit_writes(&self, key: &Key, ts: u64, mut visit: impl FnMut(u64, Write) -> bool) -> Result<()> {
         let mut cursor = self.reader.versions_cursor(&key.at(ts), &key.end())?;
         while cursor.valid() {
-            pass_record()?;
+            count_record()?;
             let (_, commit_ts) = split_versioned(cursor.key())?;
             if !visit(commit_ts, Write::parse(cursor.value())?) {
                 return Ok(());

@@ -15,10 +15,10 @@ pub struct View {
     /// The reader sees what was committed up to this timestamp.
     pub ts: u64,
     /// Locks are ignored: the isolation level is read committed, or this is a stale read, for which all earlier locks
-    /// are resolved (see [`crate::txn::stale`]).
+    /// are resolved (see [`crate::ext::stale_read`]).
     ignores_locks: bool,
     /// The isolation level is `RCCheckTS`: anything newer than `ts` is a write conflict.
-    pub(super) rejects_newer: bool,
+    pub(crate) rejects_newer: bool,
     /// The `start_ts` of transactions that were rolled back, or will commit after `ts`. Their locks do not matter.
     resolved: BTreeSet<u64>,
     /// The `start_ts` of transactions that committed at or before `ts`. Their values are read from their locks.
@@ -27,7 +27,7 @@ pub struct View {
 
 /// What a lock means for a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sight {
+pub enum LockCheck {
     /// The lock does not matter: the committed versions decide.
     Clear,
     /// The lock's transaction is committed, and the lock holds the version to read.
@@ -59,31 +59,31 @@ impl View {
     }
 
     /// Whether the reader knows the outcome of this transaction.
-    pub(super) fn knows(&self, start_ts: u64) -> bool {
+    pub(crate) fn knows(&self, start_ts: u64) -> bool {
         self.resolved.contains(&start_ts) || self.committed.contains(&start_ts)
     }
 
     /// Decides what `lock` on `user_key` means for this reader.
-    pub fn look(&self, user_key: &[u8], lock: &Lock) -> Sight {
+    pub fn check_lock(&self, user_key: &[u8], lock: &Lock) -> LockCheck {
         if self.ts == u64::MAX && lock.use_async_commit {
             // With async commit, a locked primary may already be committed, so the exception for `u64::MAX` does not
             // apply.
-            return Self { ts: u64::MAX - 1, ..self.clone() }.look(user_key, lock);
+            return Self { ts: u64::MAX - 1, ..self.clone() }.check_lock(user_key, lock);
         }
         // lab:begin 4B view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear. The chapter lists the cases"
         if self.ignores_locks
             || lock.start_ts > self.ts
             || matches!(lock.kind(), LockKind::Lock | LockKind::Pessimistic)
         {
-            return Sight::Clear;
+            return LockCheck::Clear;
         }
         if self.committed.contains(&lock.start_ts) {
-            return Sight::Committed;
+            return LockCheck::Committed;
         }
         // A transaction that must commit after the reader's timestamp is invisible. A read of the latest commit may
         // also pass a locked primary, which proves that its transaction has not committed yet.
         let later = lock.min_commit_ts > self.ts || (self.ts == u64::MAX && lock.primary == user_key);
-        if later || self.resolved.contains(&lock.start_ts) { Sight::Clear } else { Sight::Blocked }
+        if later || self.resolved.contains(&lock.start_ts) { LockCheck::Clear } else { LockCheck::Blocked }
         // lab:end
     }
 }
@@ -95,20 +95,27 @@ mod tests {
     #[test]
     fn only_a_lock_that_may_become_visible_is_in_the_way() {
         let lock = Lock { start_ts: 10, primary: "p".into(), ..Default::default() };
-        let look = |view: &View, lock: &Lock| view.look(b"k", lock);
-        assert_eq!(look(&View::new(9), &lock), Sight::Clear);
-        assert_eq!(look(&View::new(10), &lock), Sight::Blocked);
+        let check_lock = |view: &View, lock: &Lock| view.check_lock(b"k", lock);
+        assert_eq!(check_lock(&View::new(9), &lock), LockCheck::Clear);
+        assert_eq!(check_lock(&View::new(10), &lock), LockCheck::Blocked);
         for kind in [LockKind::Lock, LockKind::Pessimistic] {
-            assert_eq!(look(&View::new(20), &Lock { kind: kind as i32, ..lock.clone() }), Sight::Clear);
+            assert_eq!(check_lock(&View::new(20), &Lock { kind: kind as i32, ..lock.clone() }), LockCheck::Clear);
         }
-        assert_eq!(look(&View::new(20), &Lock { min_commit_ts: 21, ..lock.clone() }), Sight::Clear);
-        assert_eq!(look(&View::new(20), &Lock { min_commit_ts: 20, ..lock.clone() }), Sight::Blocked);
+        assert_eq!(check_lock(&View::new(20), &Lock { min_commit_ts: 21, ..lock.clone() }), LockCheck::Clear);
+        assert_eq!(check_lock(&View::new(20), &Lock { min_commit_ts: 20, ..lock.clone() }), LockCheck::Blocked);
         let knows = |resolved, committed| View { resolved, committed, ..View::new(20) };
-        assert_eq!(look(&knows([10].into(), [].into()), &lock), Sight::Clear);
-        assert_eq!(look(&knows([].into(), [10].into()), &lock), Sight::Committed);
+        assert_eq!(check_lock(&knows([10].into(), [].into()), &lock), LockCheck::Clear);
+        assert_eq!(check_lock(&knows([].into(), [10].into()), &lock), LockCheck::Committed);
         let newest = View::new(u64::MAX);
-        assert_eq!((newest.look(b"p", &lock), newest.look(b"k", &lock)), (Sight::Clear, Sight::Blocked));
+        assert_eq!(
+            (newest.check_lock(b"p", &lock), newest.check_lock(b"k", &lock)),
+            (LockCheck::Clear, LockCheck::Blocked)
+        );
         let committed = Lock { use_async_commit: true, ..lock };
-        assert_eq!(newest.look(b"p", &committed), Sight::Blocked, "all its keys may be locked, and it committed");
+        assert_eq!(
+            newest.check_lock(b"p", &committed),
+            LockCheck::Blocked,
+            "all its keys may be locked, and it committed"
+        );
     }
 }

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use proto::kvrpcpb;
 
 use super::{RawStore, raw_cf, value};
-use crate::{CasOutcome, CompareAndSwap, Modify, Reader, Result, Storage};
+use crate::kv::AnyStorage;
+use crate::{CasOutcome, CompareAndSwap, Modify, Reader, Result};
 
 /// Decides `cas` on the current value in `reader`. Returns the outcome and, on success, the change to write. The caller
 /// must prevent other writes to the key between this read and that write.
@@ -19,7 +20,7 @@ pub fn compare_and_swap(reader: &impl Reader, cas: CompareAndSwap) -> Result<(Ca
     Ok((CasOutcome { succeeded, previous }, op))
 }
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// Sets `key` to `value` if its current value is `previous`, where `None` means absent. The value expires after
     /// `ttl` seconds, or never if that is 0.
     pub async fn compare_and_swap(

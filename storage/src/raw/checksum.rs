@@ -7,7 +7,8 @@ use proto::kvrpcpb;
 
 use super::limits::check_range;
 use super::{RawStore, raw_cf, value};
-use crate::{Cursor, Reader, Result, Storage};
+use crate::kv::{AnyStorage, ReadFrom};
+use crate::{Cursor, Reader, Result};
 
 /// Checksum and size of the live pairs of some ranges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,12 +33,12 @@ impl Checksum {
     }
 }
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// The checksum over the ranges `[start, end)` ("" = unbounded), each cut to the region.
     pub async fn checksum(&self, ctx: &kvrpcpb::Context, cf: &str, ranges: &[(Bytes, Bytes)]) -> Result<Checksum> {
         let cf = raw_cf(cf)?;
         ranges.iter().try_for_each(|(start, end)| check_range(start, end))?;
-        let region = self.storage.reader(ctx).await?;
+        let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
         let now = self.now();
         let mut checksum = Checksum::default();
         for (start, end) in ranges {

@@ -5,15 +5,16 @@ use proto::kvrpcpb;
 
 use super::limits::check_range;
 use super::{RawStore, raw_cf};
-use crate::{Modify, Result, Storage};
+use crate::kv::AnyStorage;
+use crate::{Modify, Result};
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// Removes `key`.
     pub async fn delete(&self, ctx: &kvrpcpb::Context, cf: &str, key: Bytes) -> Result<()> {
         // lab:begin 1 raw::delete  hint="the key is absent afterwards, whether or not it existed; an invalid column family or key is an error and changes nothing"
         let cf = raw_cf(cf)?;
         self.limits.check_key(&key)?;
-        self.storage.write(ctx, vec![Modify::Delete { cf, key }]).await
+        self.storage.write(ctx, vec![Modify::Delete { cf, key }], None).await
         // lab:end
     }
 
@@ -24,7 +25,7 @@ impl<S: Storage> RawStore<S> {
         if keys.is_empty() {
             return Ok(());
         }
-        self.storage.write(ctx, keys.into_iter().map(|key| Modify::Delete { cf, key }).collect()).await
+        self.storage.write(ctx, keys.into_iter().map(|key| Modify::Delete { cf, key }).collect(), None).await
     }
 
     /// Removes every key in `[start, end)`; an empty `end` means unbounded. Clients split the range by region, and the
@@ -35,6 +36,6 @@ impl<S: Storage> RawStore<S> {
         if !end.is_empty() && start == end {
             return Ok(());
         }
-        self.storage.write(ctx, vec![Modify::DeleteRange { cf, start, end }]).await
+        self.storage.write(ctx, vec![Modify::DeleteRange { cf, start, end }], None).await
     }
 }

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use proto::kvrpcpb;
 
 use super::{Pair, RawStore, raw_cf, value};
-use crate::{Reader, RegionReader, Result, Storage};
+use crate::kv::{AnyStorage, ReadFrom};
+use crate::{Reader, RegionReader, Result};
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// Returns the value of `key`, or `None` if it is missing or has expired.
     pub async fn get(&self, ctx: &kvrpcpb::Context, cf: &str, key: &[u8]) -> Result<Option<Bytes>> {
         // lab:begin 1 raw::get  hint="the value as the client wrote it, or None if it is missing or expired; an invalid column family or key is an error"
@@ -26,14 +27,14 @@ impl<S: Storage> RawStore<S> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let region = self.storage.replica_reader(ctx, 0).await?;
+        let region = self.storage.reader(ctx, ReadFrom::Replica { ts: 0 }).await?;
         keys.iter().try_for_each(|key| region.check_key(ctx, key))?;
         let now = self.now();
         let mut pairs = Vec::with_capacity(keys.len());
         for key in keys {
             let Some(stored) = region.reader.get(cf, key)? else { continue };
             if let Some(value) = value::live(&stored, now)? {
-                self.room.take(key.len() + value.len())?;
+                self.quota.take(key.len() + value.len())?;
                 pairs.push((key.clone(), value));
             }
         }
@@ -58,7 +59,7 @@ impl<S: Storage> RawStore<S> {
     /// the client's routing may be stale.
     async fn reader_of(&self, ctx: &kvrpcpb::Context, key: &[u8]) -> Result<RegionReader<S::Reader>> {
         self.limits.check_key(key)?;
-        let region = self.storage.replica_reader(ctx, 0).await?;
+        let region = self.storage.reader(ctx, ReadFrom::Replica { ts: 0 }).await?;
         region.check_key(ctx, key)?;
         Ok(region)
     }

@@ -1,4 +1,4 @@
-//! The raw API: a sorted map of byte strings with a TTL for each pair, over any [`Storage`].
+//! The raw API: a sorted map of byte strings with a TTL for each pair, over any [storage](crate::kv).
 //!
 //! Each family of commands has its own file. A command validates its input first, so a rejected request changes
 //! nothing. For all commands:
@@ -14,21 +14,25 @@ mod delete;
 mod get;
 mod limits;
 mod put;
+mod quota;
 mod response_limit;
-mod room;
 mod scan;
 pub mod value;
 
 use std::sync::Arc;
 
-use crate::{Cf, Error, Result, Storage};
+use crate::kv::{AnyStorage, Scope};
+use crate::{Cf, Error, Result};
 
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::raw::Room;
 pub use cas::compare_and_swap;
 pub use checksum::Checksum;
 pub use clock::WallClock;
 pub use limits::Limits;
+pub use quota::{MemoryQuota, Unlimited};
 pub use response_limit::ResponseLimit;
-pub use room::{Room, Unlimited};
 pub use scan::Scan;
 
 /// A key and its value, as commands return them.
@@ -40,23 +44,23 @@ pub struct RawStore<S> {
     storage: S,
     limits: Limits,
     clock: Arc<dyn WallClock>,
-    room: Arc<dyn Room>,
+    quota: Arc<dyn MemoryQuota>,
 }
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// Creates the commands over `storage`. `clock` decides when pairs expire.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>) -> Self {
-        Self { storage, limits, clock, room: Arc::new(room::Unlimited) }
+        Self { storage, limits, clock, quota: Arc::new(quota::Unlimited) }
     }
 
-    /// Returns a handle whose multi-pair responses charge the memory quota `room` for each pair.
-    pub fn with_room(&self, room: Arc<dyn Room>) -> Self {
-        Self { room, ..self.clone() }
+    /// Returns a handle whose multi-pair responses charge `quota` for each pair.
+    pub fn with_quota(&self, quota: Arc<dyn MemoryQuota>) -> Self {
+        Self { quota, ..self.clone() }
     }
 
-    /// Returns a handle for a batch of requests that have all arrived; see [`Storage::together`].
-    pub fn together(&self) -> Self {
-        Self { storage: self.storage.together(), ..self.clone() }
+    /// Returns a handle for a batch of requests that have all arrived; see [`Scope::Batch`].
+    pub fn for_batch(&self) -> Self {
+        Self { storage: self.storage.scoped(Scope::Batch), ..self.clone() }
     }
 
     /// The underlying storage.

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use proto::kvrpcpb;
 
 use super::{Pair, RawStore, raw_cf, value};
-use crate::{Error, Modify, Result, Storage};
+use crate::kv::AnyStorage;
+use crate::{Error, Modify, Result};
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// Sets `key` to `value`; it expires after `ttl` seconds, or never if that is 0.
     pub async fn put(&self, ctx: &kvrpcpb::Context, cf: &str, key: Bytes, value: Bytes, ttl: u64) -> Result<()> {
         // lab:begin 1 raw::put  hint="the value is stored with its expiry time; an invalid column family, or a key or value above self.limits, is an error and changes nothing"
@@ -14,7 +15,7 @@ impl<S: Storage> RawStore<S> {
         self.limits.check_key(&key)?;
         self.limits.check_value(&value)?;
         let value = value::encode(&value, value::expiry(self.now(), ttl));
-        self.storage.write(ctx, vec![Modify::Put { cf, key, value }]).await
+        self.storage.write(ctx, vec![Modify::Put { cf, key, value }], None).await
         // lab:end
     }
 
@@ -43,6 +44,6 @@ impl<S: Storage> RawStore<S> {
                 Ok(Modify::Put { cf, key: key.clone(), value: value::encode(value, expiry_of(index)?) })
             })
             .collect::<Result<Vec<_>>>()?;
-        self.storage.write(ctx, modifies).await
+        self.storage.write(ctx, modifies, None).await
     }
 }

@@ -6,7 +6,7 @@
 use crate::Result;
 
 /// The memory quota of one response.
-pub trait Room: Send + Sync + 'static {
+pub trait MemoryQuota: Send + Sync + 'static {
     /// Charges the quota for a pair of `bytes` bytes.
     ///
     /// # Errors
@@ -26,7 +26,7 @@ pub trait Room: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug)]
 pub struct Unlimited;
 
-impl Room for Unlimited {
+impl MemoryQuota for Unlimited {
     fn take(&self, _bytes: usize) -> Result<()> {
         Ok(())
     }

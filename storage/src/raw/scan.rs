@@ -2,14 +2,15 @@
 //!
 //! A range is clamped to the reader's region instead of being rejected; the service rejects only a reverse scan that
 //! starts above the region. Limits count only unexpired pairs. A response that exceeds its memory quota is an error,
-//! and is never truncated (see [`super::room`]).
+//! and is never truncated (see [`super::quota`]).
 
 use bytes::Bytes;
 use proto::kvrpcpb;
 
 use super::limits::check_range;
-use super::{Pair, RawStore, Room, raw_cf, value};
-use crate::{Cf, Cursor, Reader, RegionReader, Result, Storage};
+use super::{MemoryQuota, Pair, RawStore, raw_cf, value};
+use crate::kv::{AnyStorage, ReadFrom};
+use crate::{Cf, Cursor, Reader, RegionReader, Result};
 
 /// One range to scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +34,7 @@ impl Scan {
     }
 }
 
-impl<S: Storage> RawStore<S> {
+impl<S: AnyStorage> RawStore<S> {
     /// Returns the first `limit` unexpired pairs that are in both the range and the region, in scan order. An empty
     /// range or a limit of 0 gives no pairs, and a reversed range is an error.
     pub async fn scan(&self, ctx: &kvrpcpb::Context, cf: &str, scan: &Scan) -> Result<Vec<Pair>> {
@@ -43,8 +44,8 @@ impl<S: Storage> RawStore<S> {
         if scan.limit == 0 {
             return Ok(Vec::new());
         }
-        let region = self.storage.reader(ctx).await?;
-        scan_region(&region, cf, scan, self.now(), &*self.room)
+        let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
+        scan_region(&region, cf, scan, self.now(), &*self.quota)
         // lab:end
     }
 
@@ -55,11 +56,11 @@ impl<S: Storage> RawStore<S> {
         if scans.iter().all(|scan| scan.limit == 0) {
             return Ok(Vec::new());
         }
-        let region = self.storage.reader(ctx).await?;
+        let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
         let now = self.now();
         let mut pairs = Vec::new();
         for scan in scans {
-            pairs.append(&mut scan_region(&region, cf, scan, now, &*self.room)?);
+            pairs.append(&mut scan_region(&region, cf, scan, now, &*self.quota)?);
         }
         Ok(pairs)
     }
@@ -71,13 +72,13 @@ impl<S: Storage> RawStore<S> {
     }
 }
 
-/// Scans the part of the range that is in the region. The quota `room` is charged for each returned pair.
+/// Scans the part of the range that is in the region. The quota `quota` is charged for each returned pair.
 fn scan_region<R: Reader>(
     region: &RegionReader<R>,
     cf: Cf,
     scan: &Scan,
     now: u64,
-    room: &dyn Room,
+    quota: &dyn MemoryQuota,
 ) -> Result<Vec<Pair>> {
     // lab:begin 1 raw::scan_region  hint="the first scan.limit unexpired pairs in both the range and the region, in scan order, each charged to room; a cursor or quota error fails the whole scan"
     let mut pairs = Vec::new();
@@ -93,7 +94,7 @@ fn scan_region<R: Reader>(
         let (value, expiry) = value::decode(cursor.value())?;
         if !value::is_expired(expiry, now) {
             let value = if scan.key_only { &[] } else { value };
-            room.take(cursor.key().len() + value.len())?;
+            quota.take(cursor.key().len() + value.len())?;
             pairs.push((Bytes::copy_from_slice(cursor.key()), Bytes::copy_from_slice(value)));
         }
         if scan.reverse {

@@ -2,14 +2,12 @@
 //!
 //! Invariant: a transaction has at most one outcome on a key, and that outcome never changes.
 
-use crate::{
-    Reader, Result,
-    mvcc::{Key, Lock, LockKind, MvccTxn, Write, WriteKind},
-};
+use crate::mvcc::{Key, Lock, LockKind, MvccTxn, Write, WriteKind};
+use crate::{Reader, Result};
 
 /// The outcome of a transaction on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(crate) enum TxnOutcome {
     /// It was committed at this timestamp.
     Committed(u64),
     /// It was rolled back, earlier or by this call.
@@ -17,7 +15,7 @@ pub(super) enum Fate {
 }
 
 /// Commits the transaction's own `lock` on a key at `commit_ts`.
-pub(super) fn commit<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key, lock: Lock, commit_ts: u64) {
+pub(crate) fn commit<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key, lock: Lock, commit_ts: u64) {
     let covers_rollback = lock.rollback_ts.contains(&commit_ts);
     put_version(txn, key, lock, commit_ts);
     if covers_rollback {
@@ -41,7 +39,7 @@ fn put_version<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key, lock: Lock, commi
 
 /// Rolls the transaction back on a key, unless it has committed there. Afterwards a delayed prewrite of the transaction
 /// fails.
-pub(super) fn roll_back<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key) -> Result<Fate> {
+pub(crate) fn roll_back<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key) -> Result<TxnOutcome> {
     // lab:begin 4C decide::roll_back  hint="a recorded outcome is returned unchanged; otherwise the own lock and value are gone and a rollback record exists. Other transactions' locks stay"
     match txn.lock(key)?.filter(|lock| lock.start_ts == txn.start_ts()) {
         Some(lock) => {
@@ -51,22 +49,22 @@ pub(super) fn roll_back<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key) -> Resul
             txn.delete_lock(key);
         }
         None => {
-            if let Some(fate) = fate(txn, key)? {
-                return Ok(fate);
+            if let Some(outcome) = outcome(txn, key)? {
+                return Ok(outcome);
             }
         }
     }
     put_rollback(txn, key)?;
-    Ok(Fate::RolledBack)
+    Ok(TxnOutcome::RolledBack)
     // lab:end
 }
 
 /// Returns the transaction's outcome according to the key's write records; `None` if they have none. Does not check the
 /// lock.
-pub(super) fn fate<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key) -> Result<Option<Fate>> {
+pub(crate) fn outcome<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key) -> Result<Option<TxnOutcome>> {
     Ok(txn.own_write(key)?.map(|(commit_ts, write)| match write.kind() {
-        WriteKind::Rollback => Fate::RolledBack,
-        WriteKind::Put | WriteKind::Delete | WriteKind::Lock => Fate::Committed(commit_ts),
+        WriteKind::Rollback => TxnOutcome::RolledBack,
+        WriteKind::Put | WriteKind::Delete | WriteKind::Lock => TxnOutcome::Committed(commit_ts),
     }))
 }
 

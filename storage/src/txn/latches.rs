@@ -19,6 +19,10 @@ use std::{
 
 use bytes::Bytes;
 
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::txn::Latched;
+
 /// See the module. Clones share everything.
 #[derive(Clone, Debug, Default)]
 pub struct Latches(Arc<Mutex<Queues>>);
@@ -58,7 +62,7 @@ impl Queues {
 
 /// Keys that belong to one command until this is dropped.
 #[derive(Debug)]
-pub struct Latched {
+pub struct LatchGuard {
     latches: Latches,
     id: u64,
     keys: BTreeSet<Bytes>,
@@ -70,23 +74,23 @@ impl Latches {
     }
 
     /// Takes keys, when everybody who wanted one of them before is done.
-    pub async fn take(&self, keys: impl IntoIterator<Item = Bytes>) -> Latched {
+    pub async fn take(&self, keys: impl IntoIterator<Item = Bytes>) -> LatchGuard {
         self.wait(keys.into_iter().collect(), None).await
     }
 
     /// Takes all keys from `start` up to `end`, which is not empty unless it is unbounded.
-    pub async fn take_range(&self, range: (Bytes, Bytes)) -> Latched {
+    pub async fn take_range(&self, range: (Bytes, Bytes)) -> LatchGuard {
         self.wait(BTreeSet::new(), Some(range)).await
     }
 
-    async fn wait(&self, keys: BTreeSet<Bytes>, range: Option<Range>) -> Latched {
+    async fn wait(&self, keys: BTreeSet<Bytes>, range: Option<Range>) -> LatchGuard {
         let latched = self.enter(keys, range);
         // Dropping the future gives the places in the queues up.
         poll_fn(|context| latched.poll_first(context)).await;
         latched
     }
 
-    fn enter(&self, keys: BTreeSet<Bytes>, range: Option<Range>) -> Latched {
+    fn enter(&self, keys: BTreeSet<Bytes>, range: Option<Range>) -> LatchGuard {
         let mut queues = self.queues();
         queues.last += 1;
         let id = queues.last;
@@ -94,11 +98,11 @@ impl Latches {
         for key in &keys {
             queues.wanted.entry(key.clone()).or_default().push_back(id);
         }
-        Latched { latches: self.clone(), id, keys }
+        LatchGuard { latches: self.clone(), id, keys }
     }
 }
 
-impl Latched {
+impl LatchGuard {
     fn poll_first(&self, context: &Context<'_>) -> Poll<()> {
         let mut queues = self.latches.queues();
         if queues.is_first(self.id, &self.keys) {
@@ -110,7 +114,7 @@ impl Latched {
     }
 }
 
-impl Drop for Latched {
+impl Drop for LatchGuard {
     fn drop(&mut self) {
         let mut queues = self.latches.queues();
         queues.waiting.remove(&self.id);

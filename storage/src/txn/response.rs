@@ -14,7 +14,7 @@ use proto::{
 use crate::Error;
 
 /// An answer with places for errors.
-pub trait Answer: Default + Send + 'static {
+pub trait TxnResponse: Default + Send + 'static {
     /// The answer that says what the data has against the command.
     fn refused(error: KeyError) -> Self;
 
@@ -32,24 +32,29 @@ pub trait Answer: Default + Send + 'static {
     /// The answer for an error. Only what the data or the request itself says ends a transaction. Of anything else the client may not
     /// conclude that the command had no effect; it repeats it, and is told what has become of the transaction.
     fn failed(error: Error) -> Self {
-        let message = error.to_string();
-        let region = errorpb::Error { message: message.clone(), ..Default::default() };
-        match error {
-            Error::Key(error) => Self::refused(*error),
-            Error::Region(error) => Self::misplaced(*error),
-            Error::DiskFull { .. } => {
-                let disk_full = Some(errorpb::DiskFull { reason: message, ..Default::default() });
-                Self::misplaced(errorpb::Error { disk_full, ..region })
-            }
-            error if error.is_deterministic() => Self::refused(KeyError { abort: message, ..Default::default() }),
-            _ => Self::misplaced(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..region }),
-        }
+        classify(error).map_or_else(|error| Self::misplaced(*error), Self::refused)
     }
 }
 
-macro_rules! answers {
-    ($($answer:ident: $field:ident = $convert:expr),+ $(,)?) => {$(
-        impl Answer for $answer {
+/// Converts an error into a key error, or else into a region error.
+fn classify(error: Error) -> Result<KeyError, Box<errorpb::Error>> {
+    let message = error.to_string();
+    let region = errorpb::Error { message: message.clone(), ..Default::default() };
+    match error {
+        Error::Key(error) => Ok(*error),
+        Error::Region(error) => Err(error),
+        Error::DiskFull { .. } => {
+            let disk_full = Some(errorpb::DiskFull { reason: message, ..Default::default() });
+            Err(Box::new(errorpb::Error { disk_full, ..region }))
+        }
+        error if error.is_deterministic() => Ok(KeyError { abort: message, ..Default::default() }),
+        _ => Err(Box::new(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..region })),
+    }
+}
+
+macro_rules! responses {
+    ($($response:ident: $field:ident = $convert:expr),+ $(,)?) => {$(
+        impl TxnResponse for $response {
             fn refused(error: KeyError) -> Self {
                 Self { $field: $convert(error), ..Default::default() }
             }
@@ -65,7 +70,7 @@ macro_rules! answers {
     )+};
 }
 
-answers!(
+responses!(
     GetResponse: error = Some,
     BatchGetResponse: error = Some,
     ScanResponse: error = Some,
@@ -91,7 +96,7 @@ answers!(
 );
 
 /// To the plan of a SQL layer.
-impl Answer for proto::coprocessor::Response {
+impl TxnResponse for proto::coprocessor::Response {
     fn refused(error: KeyError) -> Self {
         Self { other_error: text(error), ..Default::default() }
     }

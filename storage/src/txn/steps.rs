@@ -1,81 +1,84 @@
-//! What comes before and after every command, whichever it is: the steps that [`super`] lists.
+//! The steps before and after every command, which [`super`] lists. They are not generic over the command, so all
+//! commands share one copy.
 //!
-//! Nothing here has the command in its type. There are some twenty of them, and each would have a copy of its own.
-
-use std::{borrow::Cow, future::poll_fn, task::Poll};
+//! Invariant: a command that writes holds its latches from before its snapshot until its write is decided.
 
 use bytes::Bytes;
-use proto::{flashback, kvrpcpb::Context};
+use proto::kvrpcpb::{Context, LockInfo};
 
-use super::{
-    Command, TxnStore,
-    commands::visit_locks,
-    concurrency::{Promise, known},
-    latches::Latched,
-    lock_waits::{Patience, Sleep, Timer, Turn, WAKE_UP_DELAY, Waiter, Written},
-    max_ts::Scope,
-    refusals,
-};
-use crate::{
-    Cf, Modify, Reader, RegionReader, Result, Storage,
-    mvcc::{Key, Lock, LockRecord, LockRecords},
-    space,
-};
+use super::command::{CommandKind, Descriptor, Input, LockFilter, real_ts};
+use super::commands::visit_locks;
+use super::latches::LatchGuard;
+use super::{LONGEST_KEY, TxnStore};
+use crate::ext::hooks::{self, PendingCommit};
+use crate::ext::{Extensions, Options, Replica};
+use crate::kv::{AnyStorage, ReadFrom};
+use crate::mvcc::{Key, LockRecord, LockRecords};
+use crate::raw::{Limits, MemoryQuota};
+use crate::{Cf, Error, Modify, Reader, RegionReader, Result};
 
-/// Locks for which a command that finds its keys itself is run in one write.
-const PORTION: usize = 256;
-/// Locks that such a command looks at before others have their turn.
-const LOOK: usize = 4096;
+/// The most keys in one batch of a command that selects its locks.
+const BATCH_KEYS: usize = 256;
+/// The locks that such a command scans before it yields.
+const BATCH_SCANNED: usize = 4096;
 
-/// What the steps have to know of a command. See [`Command`] for each.
-pub(super) struct Needs {
-    /// The encoded keys that it names.
+/// A [`Descriptor`] whose sizes are checked, and which does not borrow its command.
+pub(crate) struct Plan {
+    pub kind: CommandKind,
+    pub user_keys: Vec<Bytes>,
+    /// The same keys, encoded.
     pub keys: Vec<Bytes>,
-    pub as_of: Option<u64>,
-    /// User keys.
-    pub shared_keys: Vec<Bytes>,
-    adds_data: bool,
-    writes: bool,
-    may_be_lost: bool,
-    range: Option<(Bytes, Bytes)>,
-    newest_ts: u64,
-    settles_ts: u64,
-    least_promise: Option<u64>,
+    pub range: Option<(Bytes, Bytes)>,
+    pub start_ts: Option<u64>,
+    pub read_ts: u64,
+    pub newest_ts: u64,
+    pub adds_data: bool,
+    pub ext: Options,
 }
 
-impl Needs {
-    pub fn new<C: Command>(command: &C, keys: Vec<Bytes>) -> Self {
-        Self {
-            keys,
-            as_of: command.as_of(),
-            adds_data: command.adds_data(),
-            shared_keys: command.shared_keys(),
-            writes: C::WRITES,
-            may_be_lost: C::MAY_BE_LOST,
-            range: command.range(),
-            newest_ts: command.newest_ts().max(known(command.settles_ts())),
-            settles_ts: command.settles_ts(),
-            least_promise: command.least_promise(),
-        }
+impl Plan {
+    pub fn new(kind: CommandKind, descriptor: Descriptor<'_>, limits: &Limits) -> Result<Self> {
+        let Descriptor { keys, range, primary, secondaries, start_ts, read_ts, newest_ts, adds_data, ext } = descriptor;
+        let limit = limits.max_key_len;
+        let check = |key: &[u8], max_key_len| Limits { max_key_len, ..*limits }.check_key(key);
+        let key_limit = if kind == CommandKind::Resolve { limit.max(LONGEST_KEY) } else { limit };
+        keys.iter().map(|key| &key[..]).chain([primary]).try_for_each(|key| check(key, key_limit))?;
+        secondaries.iter().try_for_each(|key| check(key, limit.min(LONGEST_KEY)))?;
+        limits.check_value_len(keys.len() * primary.len())?;
+        let encoded = keys.iter().map(|key| Key::new(key).encoded().clone()).collect();
+        let newest_ts = newest_ts.max(real_ts(read_ts));
+        Ok(Self { kind, user_keys: keys, keys: encoded, range, start_ts, read_ts, newest_ts, adds_data, ext })
+    }
+
+    pub fn read_from(&self) -> ReadFrom {
+        if self.kind.writes() { ReadFrom::Leader } else { ReadFrom::Replica { ts: real_ts(self.read_ts) } }
     }
 }
 
-/// Whether a command reads a user's key that it does not name.
-pub(super) type Covers<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
+/// Whether a range read covers a user key.
+pub(crate) type Covers<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
-/// What a command is executed with. Others that write its keys wait until it is dropped.
-pub(super) struct Entered<R> {
-    pub region: RegionReader<R>,
-    pub locks: LockRecords,
-    pub promise: Option<Promise>,
-    latched: Option<Latched>,
+/// Receives the lock that blocks a command, and whether it is shared, while the keys are still latched.
+pub(crate) type OnLocked<'a> = &'a mut (dyn FnMut(&LockInfo, bool) + Send);
+
+/// The snapshot and the latches of one execution of a command.
+pub(super) struct Attempt<R> {
+    region: RegionReader<R>,
+    locks: LockRecords,
+    pending: Option<PendingCommit>,
+    latches: Option<LatchGuard>,
 }
 
-impl<R: Reader> Entered<R> {
-    /// Adds the stored records of a writer's keys that hold more than one [`Lock`] can, so that its changes are merged
+impl<R: Reader> Attempt<R> {
+    pub fn input<'a>(&'a self, ext: &'a Extensions, ctx: &'a Context, quota: &'a dyn MemoryQuota) -> Input<'a, R> {
+        let min_commit_ts = self.pending.as_ref().map(|pending| pending.ts);
+        Input { region: &self.region, locks: &self.locks, ctx, quota, min_commit_ts, orphans: Some(&ext.orphans) }
+    }
+
+    /// Adds the stored records of a writer's keys that hold more than one `Lock` can, so that its changes are merged
     /// into them.
-    pub fn load_whole_records(&mut self, needs: &Needs) -> Result<()> {
-        for key in needs.keys.iter().filter(|_| needs.writes) {
+    fn load_whole_records(&mut self, plan: &Plan) -> Result<()> {
+        for key in plan.keys.iter().filter(|_| plan.kind.writes()) {
             if !self.locks.contains_key(key)
                 && let Some(stored) = self.region.reader.get(Cf::Lock, key)?
                 && !LockRecord::is_plain(&stored)
@@ -88,113 +91,91 @@ impl<R: Reader> Entered<R> {
     }
 }
 
-impl<S: Storage> TxnStore<S> {
-    /// Everything that comes before a command is executed.
-    pub(super) async fn enter(&self, ctx: &Context, needs: &Needs, covers: Covers<'_>) -> Result<Entered<S::Reader>> {
-        self.settle(ctx, needs, covers).await?;
-        let latched = match &needs.range {
-            _ if !needs.writes => None,
-            Some(range) => match self.own_part(ctx, range).await? {
+impl<S: AnyStorage> TxnStore<S> {
+    /// Acquires the latches, takes a snapshot, and checks that the keys are in the region.
+    pub(super) async fn begin(&self, ctx: &Context, plan: &Plan, covers: Covers<'_>) -> Result<Attempt<S::Reader>> {
+        hooks::before_latches(&self.ext, &self.latches, ctx, plan, covers).await?;
+        let latches = match &plan.range {
+            _ if !plan.kind.writes() => None,
+            Some(range) => match self.clamp_to_region(ctx, range).await? {
                 Some(part) => Some(self.latches.take_range(part).await),
                 None => None,
             },
-            None => Some(self.latches.take(needs.keys.iter().cloned()).await),
+            None => Some(self.latches.take(plan.keys.iter().cloned()).await),
         };
-        let (region, locks) = self.look(ctx, needs).await?;
-        let promise = match needs.least_promise {
-            Some(least) => self.concurrency.promise(ctx, region.term, &needs.keys, least).await?,
-            None => None,
-        };
-        Ok(Entered { region, locks, promise, latched })
+        let (region, locks) = hooks::take_snapshot(self, ctx, plan).await?;
+        let pending = hooks::after_snapshot(&self.ext, ctx, plan, region.term).await?;
+        let mut attempt = Attempt { region, locks, pending, latches };
+        check_keys(&attempt.region, ctx, &plan.keys)?;
+        attempt.load_whole_records(plan)?;
+        Ok(attempt)
     }
 
-    /// Everything that comes after it: its changes are written, if there are any.
-    pub(super) async fn leave(
+    /// Writes a command's changes, if it has any, and releases its latches.
+    pub(super) async fn finish(
         &self,
         ctx: &Context,
-        needs: &Needs,
-        entered: Entered<S::Reader>,
+        plan: &Plan,
+        attempt: Attempt<S::Reader>,
         changes: Vec<Modify>,
     ) -> Result<()> {
-        // A request that has come again, and has nothing to do any more, is told so.
-        if !needs.writes || !changes.is_empty() {
-            self.safe_point.check(ctx, needs.as_of)?;
-        }
-        let classified = needs.writes.then(|| space::classified(ctx, needs.adds_data));
-        let ctx = classified.as_ref().unwrap_or(ctx);
+        hooks::after_execute(&self.ext, ctx, plan, &changes)?;
         if changes.is_empty() {
             return Ok(());
         }
-        let Entered { region, promise, latched, .. } = entered;
-        let (ctx, released) = (Context { term: region.term, ..ctx.clone() }, self.waits.release(&changes));
-        if needs.may_be_lost && self.in_memory_locks.keep(&ctx, &changes) {
-            return Ok(());
-        }
-        self.storage_for(&ctx, needs).write_holding(&ctx, changes, Box::new((promise, latched, released))).await
+        let Attempt { region, pending, latches, .. } = attempt;
+        let mut ctx = Context { term: region.term, ..ctx.clone() };
+        let Some(after_write) = hooks::before_write(&self.ext, &mut ctx, plan, &changes) else { return Ok(()) };
+        let guard = Box::new((pending, latches, after_write));
+        hooks::storage_for(&self.storage, &ctx, plan).write(&ctx, changes, Some(guard)).await
     }
 
-    /// A snapshot, and the locks that are in no snapshot.
-    pub(super) async fn look(&self, ctx: &Context, needs: &Needs) -> Result<(RegionReader<S::Reader>, LockRecords)> {
-        let seen = self.in_memory_locks.look(ctx.region_id, &needs.keys);
-        let region = match needs.writes {
-            true => self.storage_for(ctx, needs).reader(ctx).await?,
-            false if ctx.stale_read => self.stale_reader(ctx, needs.settles_ts)?,
-            false => self.storage_for(ctx, needs).replica_reader(ctx, known(needs.settles_ts)).await?,
-        };
-        let locks = seen.in_term(region.term);
-        Ok((region, locks))
+    /// All steps of a read-only command that is executed later. It has no changes, so none depends on its result.
+    pub(super) async fn begin_read(
+        &self,
+        ctx: &Context,
+        plan: &Plan,
+        covers: Covers<'_>,
+    ) -> Result<(RegionReader<S::Reader>, LockRecords)> {
+        hooks::before_latches(&self.ext, &self.latches, ctx, plan, covers).await?;
+        let snapshot = hooks::take_snapshot(self, ctx, plan).await?;
+        hooks::after_execute(&self.ext, ctx, plan, &[])?;
+        Ok(snapshot)
     }
 
-    /// Sees to it that no transaction will be committed any more at the timestamp at which the command reads. See [`super::concurrency`] for why
-    /// this comes before the snapshot.
-    pub(super) async fn settle(&self, ctx: &Context, needs: &Needs, covers: Covers<'_>) -> Result<()> {
-        if ctx.stale_read && !needs.writes {
-            return Ok(()); // settled before, or refused
-        }
-        self.concurrency.check(needs.newest_ts).await?;
-        let ts = needs.settles_ts;
-        if ts == 0 || ts == u64::MAX {
-            return Ok(());
-        }
-        let covers = |key: &[u8]| Key::from_encoded(key).to_user().is_ok_and(|key| covers(&key));
-        let in_the_way = self.concurrency.read(Scope::of(ctx.region_epoch), ts, ctx.region_id, &needs.keys, covers);
-        if !needs.writes && !in_the_way.is_empty() {
-            drop(self.latches.take(in_the_way).await);
-        }
-        Ok(())
-    }
-
-    /// Admits a flashback's lock resolution to closed regions: commands that read no value and acquire no lock.
-    fn storage_for(&self, ctx: &Context, needs: &Needs) -> Cow<'_, S> {
-        match ctx.request_source == flashback::LOCK_RESOLVER && needs.as_of.is_none() && needs.range.is_none() {
-            true => Cow::Owned(self.storage.in_flashback(flashback::ANY)),
-            false => Cow::Borrowed(&self.storage),
+    /// Tells the storage if `error` is corruption, and returns the error for the client.
+    pub(super) fn report_corruption(&self, ctx: &Context, error: Error) -> Error {
+        match error {
+            Error::Corrupted { .. } => {
+                self.storage.replica().on_corruption(ctx.region_id, ctx.peer.unwrap_or_default(), error)
+            }
+            other => other,
         }
     }
 
-    /// The part of a range that lies in the region. Other regions are none of the command's business.
-    async fn own_part(&self, ctx: &Context, (start, end): &(Bytes, Bytes)) -> Result<Option<(Bytes, Bytes)>> {
-        let region = self.storage.reader(ctx).await?;
+    /// The part of a range that is in the region. A command must not latch the keys of other regions.
+    async fn clamp_to_region(&self, ctx: &Context, (start, end): &(Bytes, Bytes)) -> Result<Option<(Bytes, Bytes)>> {
+        let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
         let part = region.clamp(start, end);
         Ok(part.map(|(start, end)| (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end))))
     }
 
-    /// The users' keys of the next locks of the region, from `from`, that a command means; and where to go on, if there is more.
+    /// Returns the user keys of the next batch of matching locks from `from` on, and where to continue.
     pub(super) async fn find_locks(
         &self,
         ctx: &Context,
-        needs: &Needs,
+        plan: &Plan,
         from: &[u8],
-        means: &(dyn Fn(&Lock) -> bool + Send + Sync),
+        filter: &LockFilter<'_>,
     ) -> Result<(Vec<Bytes>, Option<Bytes>)> {
-        let (region, locks) = self.look(ctx, needs).await?;
-        let (mut keys, mut looked_at, mut rest) = (Vec::new(), 0, None);
+        let (region, locks) = hooks::take_snapshot(self, ctx, plan).await?;
+        let (mut keys, mut scanned, mut rest) = (Vec::new(), 0, None);
         visit_locks((&region, &locks), (from, b""), |key, lock| {
-            if means(lock) {
+            if filter(lock) {
                 keys.push(key.to_user()?);
             }
-            looked_at += 1;
-            if looked_at == LOOK || keys.len() == PORTION {
+            scanned += 1;
+            if scanned == BATCH_SCANNED || keys.len() == BATCH_KEYS {
                 rest = Some([&key.to_user()?, &b"\0"[..]].concat().into());
             }
             Ok(rest.is_none())
@@ -204,64 +185,21 @@ impl<S: Storage> TxnStore<S> {
     }
 }
 
-/// One that waits for locks, from one attempt to the next.
-pub(super) struct Waiting<'a> {
-    patience: Patience,
-    timer: &'a dyn Timer,
-    limit: Sleep,
-    place: Option<Waiter>,
-    reports_wake_up: bool,
+/// Calls `on_locked` if a command failed because of a lock.
+pub(super) fn report_lock<R: Reader>(
+    plan: &Plan,
+    input: &Input<'_, R>,
+    error: &Error,
+    on_locked: OnLocked<'_>,
+) -> Result<()> {
+    if let Error::Key(error) = error
+        && let Some(lock) = &error.locked
+    {
+        on_locked(lock, plan.kind.writes() && input.txn(0).shared_lock(&Key::new(&lock.key))?.is_some());
+    }
+    Ok(())
 }
 
-impl<'a> Waiting<'a> {
-    pub fn new(patience: Patience, timer: &'a dyn Timer, reports_wake_up: bool) -> Self {
-        Self { patience, timer, limit: timer.sleep(patience.millis), place: None, reports_wake_up }
-    }
-
-    /// Waits for its turn in a queue. Returns whether to try again: false if its time is over.
-    ///
-    /// # Errors
-    /// Another attempt would be of no use: a conflict, or a deadlock.
-    pub async fn turn(&mut self, waiter: Waiter) -> Result<bool> {
-        if let Some(before) = self.place.take() {
-            before.make_way(&waiter);
-        }
-        match waiter.turn(self.timer, &mut self.limit).await {
-            Turn::Again if self.reports_wake_up && waiter.is_key_free() => {
-                let released = Written { start_ts: waiter.blocker, commit_ts: 0 };
-                return Err(refusals::written_meanwhile(self.patience.txn, waiter.key(), released));
-            }
-            Turn::Again => self.place = Some(waiter),
-            Turn::TimedOut => return Ok(false),
-            Turn::Conflict(written) => {
-                return Err(refusals::written_meanwhile(self.patience.txn, waiter.key(), written));
-            }
-            Turn::Deadlock(circle) => return Err(refusals::deadlock(circle)),
-        }
-        Ok(true)
-    }
-
-    /// Waits briefly outside any queue. Returns whether to try again: false if the request has timed out.
-    pub async fn pause(&mut self) -> bool {
-        self.place = None;
-        let mut delay = self.timer.sleep(WAKE_UP_DELAY);
-        poll_fn(|context| match self.limit.as_mut().poll(context) {
-            Poll::Ready(()) => Poll::Ready(false),
-            Poll::Pending => delay.as_mut().poll(context).map(|()| true),
-        })
-        .await
-    }
-}
-
-/// Ends the present turn of the task, so that others on its thread have theirs.
-pub(super) async fn give_way() {
-    let mut has_waited = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut has_waited, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+pub(super) fn check_keys<R: Reader>(region: &RegionReader<R>, ctx: &Context, keys: &[Bytes]) -> Result<()> {
+    keys.iter().try_for_each(|key| region.check_key(ctx, key))
 }

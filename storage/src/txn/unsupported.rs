@@ -3,28 +3,30 @@
 //! prost maps an unknown enum value to the default, which for `Op` is `Put`. So every enum that decides what a command
 //! writes is checked here before the command runs.
 
+use proto::kvrpcpb::prewrite_request::PessimisticAction;
 use proto::kvrpcpb::{
-    Assertion, AssertionLevel, Context, FlushRequest, Mutation, Op, PessimisticLockRequest, PessimisticLockWakeUpMode,
-    PrewriteRequest, prewrite_request::PessimisticAction,
+    Assertion, AssertionLevel, Context, Mutation, Op, PessimisticLockRequest, PessimisticLockWakeUpMode,
+    PrewriteRequest,
 };
 
-use super::{refusals, shared_locks::is_shared};
+use super::key_error;
+use crate::ext::shared_locks::is_shared;
 use crate::{Error, Result};
 
-fn unsupported(what: &str, remedy: &str) -> Error {
-    refusals::abort(format!("{what} is not supported by this server; {remedy}"))
+pub(crate) fn unsupported(what: &str, remedy: &str) -> Error {
+    key_error::abort(format!("{what} is not supported by this server; {remedy}"))
 }
 
 /// The error for a field of file-based transactions.
-pub(super) fn txn_file(field: &str) -> Error {
+pub(crate) fn txn_file(field: &str) -> Error {
     unsupported(field, "turn file-based transactions off in the client")
 }
 
-fn known_value<E: TryFrom<i32>>(field: &str, value: i32) -> Result<E> {
+pub(crate) fn known_value<E: TryFrom<i32>>(field: &str, value: i32) -> Result<E> {
     E::try_from(value).map_err(|_| unsupported(&format!("{field} {value}"), "turn off the feature that sends it"))
 }
 
-fn check_mutations(mutations: &[Mutation], primary: &[u8]) -> Result<()> {
+pub(crate) fn check_mutations(mutations: &[Mutation], primary: &[u8]) -> Result<()> {
     mutations.iter().try_for_each(|mutation| {
         known_value::<Assertion>("Mutation.assertion", mutation.assertion)?;
         let op = known_value::<Op>("Mutation.op", mutation.op)?.as_str_name();
@@ -36,28 +38,14 @@ fn check_mutations(mutations: &[Mutation], primary: &[u8]) -> Result<()> {
 }
 
 /// Locks and versions have no place for the source. Without it, change feeds could not honour `filter_loop`.
-fn check_source(ctx: &Context) -> Result<()> {
+pub(crate) fn check_source(ctx: &Context) -> Result<()> {
     match ctx.txn_source {
         0 => Ok(()),
         source => Err(unsupported(&format!("Context.txn_source {source}"), "write with txn_source 0")),
     }
 }
 
-pub(super) fn check_flush(ctx: &Context, request: &FlushRequest) -> Result<()> {
-    check_source(ctx)?;
-    if request.generation == 0 {
-        return Err(refusals::abort("FlushRequest.generation must not be 0; number a transaction's flushes from 1"));
-    }
-    known_value::<AssertionLevel>("FlushRequest.assertion_level", request.assertion_level)?;
-    check_mutations(&request.mutations, &request.primary_key)?;
-    let is_optimistic = |op: &Op| matches!(op, Op::Put | Op::Insert | Op::Del | Op::Lock | Op::CheckNotExists);
-    match request.mutations.iter().map(Mutation::op).find(|op| !is_optimistic(op)) {
-        Some(op) => Err(unsupported(&format!("Mutation.op {} in a Flush", op.as_str_name()), "turn pipelining off")),
-        None => Ok(()),
-    }
-}
-
-pub(super) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result<()> {
+pub(crate) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result<()> {
     check_source(ctx)?;
     if !request.txn_file_chunks.is_empty() {
         return Err(txn_file("PrewriteRequest.txn_file_chunks"));
@@ -69,14 +57,14 @@ pub(super) fn check_prewrite(ctx: &Context, request: &PrewriteRequest) -> Result
     // The official Rust client sends the actions of the whole transaction to every region, so there may be more.
     let (actions, mutations) = (request.pessimistic_actions.len(), request.mutations.len());
     if (1..mutations).contains(&actions) {
-        return Err(refusals::abort(format!(
+        return Err(key_error::abort(format!(
             "pessimistic_actions has length {actions} for {mutations} mutations; send one for each mutation"
         )));
     }
     check_mutations(&request.mutations, &request.primary_lock)
 }
 
-pub(super) fn check_pessimistic_lock(request: &PessimisticLockRequest) -> Result<()> {
+pub(crate) fn check_pessimistic_lock(request: &PessimisticLockRequest) -> Result<()> {
     let mode: PessimisticLockWakeUpMode = known_value("PessimisticLockRequest.wake_up_mode", request.wake_up_mode)?;
     if mode == PessimisticLockWakeUpMode::WakeUpModeForceLock && request.mutations.len() > 1 {
         return Err(unsupported("WakeUpModeForceLock for several keys", "lock one key with each request"));

@@ -2,10 +2,13 @@
 
 use pollster::block_on;
 use proto::kvrpcpb::*;
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::mvcc::WriteKind;
 use storage::raw::Limits;
-use storage::txn::{Answer, Command, TxnStore};
-use storage::{CasOutcome, Cf, CompareAndSwap, Error, Held, MemEngine, Modify, RegionReader, Result};
-use storage::{Standalone, Storage, mvcc::WriteKind, space};
+use storage::txn::command::AnyCommand;
+use storage::txn::{TxnResponse, TxnStore};
+use storage::{CasOutcome, Cf, CompareAndSwap, Error, MemEngine, Modify, RegionReader, Result, Standalone, space};
 
 use crate::txn_fixture::{Fixture, Unlimited, at_ms, keys, mutation};
 
@@ -14,22 +17,30 @@ const START: u64 = 100;
 #[derive(Clone)]
 struct NearlyFull(Standalone<MemEngine>);
 
-impl Storage for NearlyFull {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for NearlyFull {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        self.0.reader(ctx).await
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        self.0.reader(ctx, from).await
     }
 
-    async fn write_holding(&self, ctx: &Context, changes: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &Context, changes: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         if space::adds_data(ctx, &changes) {
             return Err(Error::DiskFull { message: "nearly full".to_owned() });
         }
-        self.0.write_holding(ctx, changes, held).await
+        self.0.write(ctx, changes, guard).await
     }
 
     async fn compare_and_swap(&self, _: &Context, _: CompareAndSwap) -> Result<CasOutcome> {
         unreachable!("transactions do not use it")
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 
@@ -51,7 +62,7 @@ fn lock(key: &str) -> PessimisticLockRequest {
 
 /// Whether the command succeeds and writes. The client's `disk_full_opt` makes no difference.
 #[track_caller]
-fn is_accepted<C: Command>(command: C) -> bool {
+fn is_accepted<C: AnyCommand>(command: C) -> bool {
     let outcomes = [DiskFullOpt::NotAllowedOnFull, DiskFullOpt::AllowedOnAlmostFull].map(|option| {
         let (fixture, store) = nearly_full();
         let state = || (fixture.records(), fixture.lock_on("a"));
@@ -113,7 +124,7 @@ fn range_deletion_gc_and_flashback_work() {
     assert!(is_accepted(DeleteRangeRequest::default()));
     let (ctx, (fixture, store)) = (Context::default(), nearly_full());
     let flashback = FlashbackToVersionRequest { version: 15, start_ts: 300, commit_ts: 301, ..Default::default() };
-    let response = block_on(store.carry_out(&ctx, flashback));
+    let response = block_on(store.run_on_region(&ctx, flashback));
     assert!(!response.is_misplaced(), "{response:?}");
     assert_eq!(fixture.record_at("c", 301).map(|write| write.kind), Some(WriteKind::Put as i32));
     block_on(store.sweep(&ctx, b"", 400)).unwrap();

@@ -10,12 +10,14 @@ use std::task::Poll;
 
 use pollster::block_on;
 use proto::{errorpb, kvrpcpb};
+use storage::ext::in_memory_locks::InMemoryLocks;
+use storage::ext::{Replica, SharedState};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::Limits;
-use storage::txn::in_memory_locks::InMemoryLocks;
-use storage::txn::{Command, TxnStore};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
 use storage::{
-    CasOutcome, CompareAndSwap, Durability, Engine, Error, Held, MemEngine, Modify, RegionReader, Result, Standalone,
-    Storage,
+    CasOutcome, CompareAndSwap, Durability, Engine, Error, MemEngine, Modify, RegionReader, Result, Standalone,
 };
 
 use crate::txn_fixture::Unlimited;
@@ -31,18 +33,14 @@ pub struct Region {
     locks: InMemoryLocks,
 }
 
-impl Storage for Region {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Region {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &kvrpcpb::Context) -> Result<RegionReader<Self::Reader>> {
-        Ok(RegionReader { term: self.term.load(Ordering::SeqCst), ..self.data.reader(ctx).await? })
+    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        Ok(RegionReader { term: self.term.load(Ordering::SeqCst), ..self.data.reader(ctx, from).await? })
     }
 
-    fn own_reader(&self, _ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<Self::Reader>>> {
-        Ok(Some(RegionReader::unbounded(self.data.engine().snapshot())))
-    }
-
-    async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         poll_fn(|_| if self.held.load(Ordering::SeqCst) { Poll::Pending } else { Poll::Ready(()) }).await;
         // Without a term it is good for every one.
         if ctx.term != 0 && ctx.term != self.term.load(Ordering::SeqCst) {
@@ -52,15 +50,39 @@ impl Storage for Region {
             })));
         }
         self.locks.forget(0, &self.locks.replaced_by(0, &modifies));
-        self.data.write_holding(ctx, modifies, held).await
-    }
-
-    fn in_memory_locks(&self) -> InMemoryLocks {
-        self.locks.clone()
+        self.data.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.data.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self
+    }
+}
+
+type Snapshot = <MemEngine as storage::Engine>::Snapshot;
+
+impl Replica<Snapshot> for &Region {
+    fn shared_state(&self) -> SharedState {
+        SharedState::new(self.locks.clone(), Default::default(), Default::default())
+    }
+
+    fn local_reader(&self, _ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<Snapshot>>> {
+        Ok(Some(RegionReader::unbounded(self.data.engine().snapshot())))
+    }
+
+    async fn set_flashback(&self, _ctx: &kvrpcpb::Context, _start_ts: Option<u64>) -> Result<()> {
+        Ok(())
+    }
+
+    fn on_corruption(&self, _region_id: u64, _peer: proto::metapb::Peer, error: Error) -> Error {
+        error
     }
 }
 
@@ -91,7 +113,7 @@ impl Leaders {
 
     /// What only the leader has.
     fn locks(&self) -> InMemoryLocks {
-        self.leader().storage().in_memory_locks()
+        self.leader().storage().locks.clone()
     }
 
     /// Takes a timestamp.
@@ -132,7 +154,7 @@ impl Leaders {
         &self.stores[(self.region.term.load(Ordering::SeqCst) % 2) as usize]
     }
 
-    pub fn run<C: Command>(&self, mut command: C) -> C::Answer {
+    pub fn run<C: AnyCommand>(&self, mut command: C) -> C::Response {
         let ctx = command.take_context();
         block_on(self.leader().run(&ctx, command, &Unlimited))
     }

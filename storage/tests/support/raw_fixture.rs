@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use pollster::block_on;
 use proto::kvrpcpb::Context;
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::{Limits, RawStore, Scan};
-use storage::{CasOutcome, CompareAndSwap, Engine, Held, Modify, RegionReader, Result, Standalone, Storage};
+use storage::{CasOutcome, CompareAndSwap, Engine, Modify, RegionReader, Result, Standalone};
 
 /// A standalone store that answers as if it held one region only.
 #[derive(Clone)]
@@ -17,20 +19,28 @@ pub struct OneRegion<E: Engine> {
     end_key: Bytes,
 }
 
-impl<E: Engine> Storage for OneRegion<E> {
+impl<E: Engine> KvStorage for OneRegion<E> {
     type Reader = E::Snapshot;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<E::Snapshot>> {
-        let region = self.store.reader(ctx).await?;
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
+        let region = self.store.reader(ctx, from).await?;
         Ok(RegionReader { start_key: self.start_key.clone(), end_key: self.end_key.clone(), ..region })
     }
 
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
-        self.store.write_holding(ctx, modifies, held).await
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
+        self.store.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.store.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 

@@ -9,7 +9,8 @@ use proto::kvrpcpb::{KeyError, LockInfo, Mutation, Op};
 use storage::mvcc::{Key, Lock, LockKind, MvccTxn, SHORT_VALUE, Write, WriteKind};
 use storage::raw::Limits;
 pub use storage::raw::Unlimited;
-use storage::txn::{Chore, Command, TxnStore};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
 use storage::{Cf, Cursor, Durability, Engine, MemEngine, Modify, Reader, Standalone, WriteBatch};
 
 /// A store without regions and replicas.
@@ -78,15 +79,16 @@ impl Fixture {
         self.engine.write(changes.into_iter().collect(), Durability::Sync).unwrap();
     }
 
-    pub fn run<C: Command>(&self, mut command: C) -> C::Answer {
+    pub fn run<C: AnyCommand>(&self, mut command: C) -> C::Response {
         let ctx = command.take_context();
         block_on(self.store.run(&ctx, command, &Unlimited))
     }
 
     /// The same for a request that works its way through everything.
-    pub fn carry_out<C: Chore>(&self, mut chore: C) -> C::Answer {
+    #[cfg(not(core_only))]
+    pub fn carry_out<C: storage::ext::RegionCommand>(&self, mut chore: C) -> C::Response {
         let ctx = chore.take_context();
-        block_on(self.store.carry_out(&ctx, chore))
+        block_on(self.store.run_on_region(&ctx, chore))
     }
 
     /// How many records there are in the column families default, lock and write.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
-use storage::txn::lock_waits::{Sleep, Timer};
+use storage::ext::lock_wait::{Sleep, Timer};
 
 #[derive(Default)]
 struct State {

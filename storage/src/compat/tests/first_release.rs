@@ -1,7 +1,5 @@
 //! Uses the crate as a program written for release 97be2a8 does.
 
-#![allow(deprecated)]
-
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,8 +8,9 @@ use std::task::Poll;
 use futures_util::FutureExt;
 use pollster::block_on;
 use proto::kvrpcpb::Context;
-use storage::raw::{Limits, RawStore, ResponseLimit, Scan, Unlimited};
-use storage::{
+
+use crate::raw::{Limits, RawStore, ResponseLimit, Scan, Unlimited};
+use crate::{
     CasOutcome, Cf, CompareAndSwap, Durability, Engine, Error, MemEngine, Modify, Reader, RegionReader, Result,
     Standalone, Storage, WriteBatch, WriteOp,
 };
@@ -73,7 +72,7 @@ fn the_default_write_holding_keeps_the_latches_of_a_cancelled_write() {
 
 #[test]
 fn a_batch_takes_and_returns_write_ops() {
-    use storage::engine::batch::WriteOp::Delete;
+    use crate::engine::batch::WriteOp::Delete;
 
     let mut batch = WriteBatch::from_iter([put()]);
     batch.push(WriteOp::Put { cf: Cf::Default, key: "other".into(), value: "w".into() });

@@ -1,56 +1,48 @@
 //! `CheckSecondaryLocks`: is a transaction prewritten at all of these keys? If not, it never will be: a rollback is left where its lock is
 //! missing.
 
-use bytes::Bytes;
 use proto::kvrpcpb::{CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, Context};
 
-use crate::{
-    Reader,
-    mvcc::Key,
-    txn::{
-        Command, Executed, Input,
-        decide::{self, Fate},
-    },
-};
+use crate::Reader;
+use crate::mvcc::Key;
+use crate::txn::Executed;
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::decide::{self, TxnOutcome};
 
-impl Command for CheckSecondaryLocksRequest {
-    type Answer = CheckSecondaryLocksResponse;
-    const WRITES: bool = true;
-    const RESOLVES: bool = true;
+impl TxnCommand for CheckSecondaryLocksRequest {
+    type Response = CheckSecondaryLocksResponse;
+    const KIND: CommandKind = CommandKind::Resolve;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        self.keys.clone()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.start_version
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor {
+            keys: self.keys.clone(),
+            newest_ts: self.start_version,
+            read_ts: self.start_version,
+            ..Descriptor::default()
+        }
     }
 
     /// The locks, if all are there; else none, and the commit timestamp if the transaction is committed.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CheckSecondaryLocksResponse> {
         let mut txn = input.txn(self.start_version);
-        let mut answer = CheckSecondaryLocksResponse::default();
+        let mut response = CheckSecondaryLocksResponse::default();
         for user_key in self.keys {
             let key = Key::new(&user_key);
             let lock = txn.lock(&key)?.filter(|lock| lock.start_ts == txn.start_ts() && !lock.is_pessimistic());
             if let Some(lock) = lock {
-                answer.locks.push(lock.info(user_key));
+                response.locks.push(lock.info(user_key));
                 continue;
             }
-            answer.locks.clear();
-            if let Fate::Committed(commit_ts) = decide::roll_back(&mut txn, &key)? {
-                answer.commit_ts = commit_ts;
+            response.locks.clear();
+            if let TxnOutcome::Committed(commit_ts) = decide::roll_back(&mut txn, &key)? {
+                response.commit_ts = commit_ts;
             }
             break;
         }
-        Ok((answer, txn.into_changes()))
+        Ok((response, txn.into_changes()))
     }
 }

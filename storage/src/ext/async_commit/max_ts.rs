@@ -1,4 +1,4 @@
-//! `max_ts`: the newest timestamp at which this store has served a read. See [`concurrency`](super::concurrency).
+//! `max_ts`: the newest timestamp at which this store has served a read. See [`concurrency`](crate::ext::async_commit).
 //!
 //! Owner: the mutex of `Concurrency`.
 //!
@@ -23,7 +23,7 @@ const AHEAD: u64 = 3000 << LOGICAL_BITS;
 
 /// The data that a read or a commit concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     /// Any data of the store.
     Store,
     /// The data of API V1.

@@ -49,6 +49,11 @@
 //! A rollback stands at the start timestamp of its transaction, where a promised commit could take its place. So whoever rolls back raises
 //! `max_ts`, too; promises that exist already take a note ([`Lock::rollback_ts`](crate::mvcc::Lock)).
 
+#[cfg(not(core_only))]
+mod check_secondary_locks;
+mod max_ts;
+pub(super) mod prewrite;
+
 use std::{
     collections::BTreeMap,
     future::{Future, ready},
@@ -59,17 +64,18 @@ use std::{
 use bytes::Bytes;
 use proto::{kvrpcpb::Context, metapb::Region};
 
-use super::{
-    gc::SafePoint,
-    max_ts::{MaxTs, Scope},
-    refusals,
-};
+use crate::ext::Extensions;
+use crate::ext::gc::SafePoint;
+use crate::kv::AnyStorage;
+use crate::mvcc::Key;
+use crate::txn::command::real_ts;
+use crate::txn::latches::Latches;
+use crate::txn::steps::{Covers, Plan};
+use crate::txn::{TxnStore, key_error};
 use crate::{Error, Result};
 
-/// A timestamp for [`newest_ts`](super::Command::newest_ts), of a field in which `u64::MAX` means the newest data.
-pub(super) fn known(ts: u64) -> u64 {
-    if ts == u64::MAX { 0 } else { ts }
-}
+use self::max_ts::MaxTs;
+pub(super) use self::max_ts::Scope;
 
 /// Where timestamps come from: the scheduler, in a cluster.
 pub trait Timestamps: Send + Sync + 'static {
@@ -102,9 +108,9 @@ struct State {
 }
 
 /// A promise under way. It has left the list when this is dropped.
-pub(super) struct Promise {
+pub(crate) struct PendingCommit {
     /// The transaction is committed at this timestamp or later.
-    pub(super) ts: u64,
+    pub(crate) ts: u64,
     keys: Vec<Bytes>,
     concurrency: Concurrency,
 }
@@ -115,11 +121,6 @@ impl Concurrency {
         &self.safe_point
     }
 
-    /// The same with somebody to take timestamps from.
-    pub(super) fn with_timestamps(self, timestamps: Arc<dyn Timestamps>) -> Self {
-        Self { timestamps: Some(timestamps), ..self }
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
         // Only a command's `covers` can panic under this lock, and it runs after the state has changed.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -127,14 +128,14 @@ impl Concurrency {
 
     /// Refuses a timestamp that the scheduler cannot have given out yet. Readers would make all later promises as large, and nobody would see
     /// what is committed until time has caught up.
-    pub(super) async fn check(&self, ts: u64) -> Result<()> {
+    pub(crate) async fn check(&self, ts: u64) -> Result<()> {
         let is_ahead = || !self.state().max_ts.is_plausible(ts);
         if self.timestamps.is_none() || !is_ahead() {
             return Ok(());
         }
         self.new_timestamp().await?;
         match is_ahead() {
-            true => Err(refusals::abort(format!("timestamp {ts} is from the future: take one from the scheduler"))),
+            true => Err(key_error::abort(format!("timestamp {ts} is from the future: take one from the scheduler"))),
             false => Ok(()),
         }
     }
@@ -145,7 +146,7 @@ impl Concurrency {
     }
 
     /// A timestamp behind all that were given out.
-    pub(super) async fn new_timestamp(&self) -> Result<u64> {
+    pub(crate) async fn new_timestamp(&self) -> Result<u64> {
         let Some(timestamps) = &self.timestamps else {
             return Err(Error::Engine { message: "no timestamp source is configured".to_owned() });
         };
@@ -162,7 +163,7 @@ impl Concurrency {
 
     /// The reader's step, for `keys`, or for all keys of the region that it `covers` if none are named. Returns those whose latches it has to
     /// wait for.
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         scope: Scope,
         ts: u64,
@@ -196,13 +197,13 @@ impl Concurrency {
 
     /// The step of a prewrite whose snapshot of `term` was taken, and whose keys are latched. `least` is what the transaction itself
     /// demands. `None` if nothing can be promised here.
-    pub(super) async fn promise(
+    pub(crate) async fn begin_commit(
         &self,
         ctx: &Context,
         term: u64,
         keys: &[Bytes],
         least: u64,
-    ) -> Result<Option<Promise>> {
+    ) -> Result<Option<PendingCommit>> {
         if self.timestamps.is_none() {
             return Ok(None);
         }
@@ -216,15 +217,48 @@ impl Concurrency {
         let Some(max_ts) = state.max_ts.get(Scope::of(ctx.region_epoch)) else { return Ok(None) };
         let ts = least.max(max_ts + 1);
         state.under_way.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
-        Ok(Some(Promise { ts, keys: keys.to_vec(), concurrency: self.clone() }))
+        Ok(Some(PendingCommit { ts, keys: keys.to_vec(), concurrency: self.clone() }))
     }
 }
 
-impl Drop for Promise {
+impl Drop for PendingCommit {
     fn drop(&mut self) {
         let mut state = self.concurrency.state();
         for key in &self.keys {
             state.under_way.remove(key);
         }
     }
+}
+
+impl<S: AnyStorage> TxnStore<S> {
+    /// Enables async commit and one-phase commit, for which the store needs timestamps. Without them, clients that
+    /// request either fall back to two-phase commit.
+    pub fn with_timestamps(mut self, timestamps: Arc<dyn Timestamps>) -> Self {
+        self.ext.concurrency.timestamps = Some(timestamps);
+        self
+    }
+}
+
+/// Raises `max_ts` to the command's read timestamp. A reader then waits for the pending commits that it must see.
+pub(crate) async fn before_latches(
+    ext: &Extensions,
+    latches: &Latches,
+    ctx: &Context,
+    plan: &Plan,
+    covers: Covers<'_>,
+) -> Result<()> {
+    if ctx.stale_read && !plan.kind.writes() {
+        return Ok(()); // the region is resolved up to the timestamp, or the read is rejected
+    }
+    ext.concurrency.check(plan.newest_ts).await?;
+    let ts = real_ts(plan.read_ts);
+    if ts == 0 {
+        return Ok(());
+    }
+    let covers = |key: &[u8]| Key::from_encoded(key).to_user().is_ok_and(|key| covers(&key));
+    let pending = ext.concurrency.read(Scope::of(ctx.region_epoch), ts, ctx.region_id, &plan.keys, covers);
+    if !plan.kind.writes() && !pending.is_empty() {
+        drop(latches.take(pending).await);
+    }
+    Ok(())
 }

@@ -7,40 +7,58 @@
 //! Either falls back to two phases if the client's `max_commit_ts` would be exceeded, or the store cannot promise anything. Then both
 //! timestamps in the answer are 0: the official Go client takes anything else for an error.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{Break, Continue};
 
 use proto::kvrpcpb::{PrewriteRequest, PrewriteResponse};
 
-use crate::{
-    Cf, Modify, Reader, Result,
-    mvcc::{Key, Lock, MvccTxn},
-    txn::{
-        decide::{self, Fate},
-        shared_locks,
-    },
-};
+use crate::ext::shared_locks;
+use crate::mvcc::{Key, Lock, MvccTxn};
+use crate::txn::command::Input;
+use crate::txn::commands::prewrite_all;
+use crate::txn::decide;
+use crate::{Cf, Modify, Reader, Result};
 
 /// The least commit timestamp that the transaction accepts, if the client asks for a promise. A shared lock
 /// gets none: two of its holders could be given the same commit timestamp.
-pub(super) fn least_promise(request: &PrewriteRequest) -> Option<u64> {
+pub(crate) fn requested_min_commit_ts(request: &PrewriteRequest) -> Option<u64> {
     let newest = request.start_version.max(request.for_update_ts);
     let is_wanted = request.use_async_commit || request.try_one_pc;
     (is_wanted && !request.mutations.iter().any(shared_locks::is_shared))
         .then(|| request.min_commit_ts.max(newest.saturating_add(1)))
 }
 
-/// The request as it can be granted with this promise.
-pub(super) fn grant(request: PrewriteRequest, promise: Option<u64>) -> PrewriteRequest {
-    let Some(ts) = promise else {
-        return PrewriteRequest { use_async_commit: false, try_one_pc: false, ..request };
-    };
-    // A client that asks for both takes two phases if it does not get one.
-    PrewriteRequest { use_async_commit: request.use_async_commit && !request.try_one_pc, min_commit_ts: ts, ..request }
+/// Executes a prewrite that may skip the second phase. With `None`, `request` has become an ordinary one.
+pub(crate) fn before_prewrite<R: Reader>(
+    request: &mut PrewriteRequest,
+    input: &Input<'_, R>,
+) -> Result<Option<(PrewriteResponse, Vec<Modify>)>> {
+    if let Some(min_commit_ts) = input.min_commit_ts {
+        let least = requested_min_commit_ts(request).unwrap_or_default();
+        let original = std::mem::replace(&mut request.min_commit_ts, min_commit_ts);
+        // A client that requests both falls back from one phase to two, not to async commit.
+        request.use_async_commit &= !request.try_one_pc;
+        if !(request.use_async_commit || request.try_one_pc) {
+            return Ok(None);
+        }
+        let mut txn = input.txn(request.start_version);
+        let executed = match prewrite_all(&mut txn, request, input.quota)? {
+            Break(response) => Some((response, Vec::new())),
+            Continue(locked) if locked.has_lost_locks => None,
+            Continue(locked) => finish(request, txn, &locked.before, least)?,
+        };
+        if executed.is_some() {
+            return Ok(executed);
+        }
+        request.min_commit_ts = original;
+    }
+    (request.use_async_commit, request.try_one_pc) = (false, false);
+    Ok(None)
 }
 
-/// What to answer, and to write, when `txn` has locked all keys of a granted request; `None` if the client has to commit in two phases.
-/// `before` are locks that an earlier copy of the request has left. `least` is the client's own [`least_promise`].
-pub(super) fn promise<R: Reader>(
+/// The response and the changes once `txn` has locked all keys; `None` if the client must commit in two phases.
+/// `before` are the locks of an earlier copy of the request, and `least` is its [`requested_min_commit_ts`].
+fn finish<R: Reader>(
     request: &PrewriteRequest,
     txn: MvccTxn<'_, R>,
     before: &[Lock],
@@ -96,17 +114,17 @@ fn commit_at_once<R: Reader>(mut txn: MvccTxn<'_, R>, locks: Vec<(Key, Lock)>, c
     txn.into_changes().into_iter().filter(is_needed).collect()
 }
 
-/// The answer if the transaction is committed at one of the request's keys, and so at all of them: the request has come late, or again.
-pub(super) fn committed_before<R: Reader>(
-    request: &PrewriteRequest,
-    txn: &MvccTxn<'_, R>,
-) -> Result<Option<PrewriteResponse>> {
-    for mutation in &request.mutations {
-        if let Some(Fate::Committed(ts)) = decide::fate(txn, &Key::new(&mutation.key))? {
-            let (min_commit_ts, one_pc_commit_ts) =
-                (if request.use_async_commit { ts } else { 0 }, if request.try_one_pc { ts } else { 0 });
-            return Ok(Some(PrewriteResponse { min_commit_ts, one_pc_commit_ts, ..Default::default() }));
-        }
+/// Corrects the outcome in `txns` of an async-commit transaction that has only this key, and so is committed by its
+/// lock. During GC the official Rust client takes it for rolled back, because it has no secondaries to check.
+pub(crate) fn before_resolve_key<R: Reader>(
+    input: &Input<'_, R>,
+    key: &Key,
+    user_key: &[u8],
+    txns: &mut BTreeMap<u64, u64>,
+) -> Result<()> {
+    let is_alone = |lock: &Lock| lock.use_async_commit && lock.primary == user_key && lock.secondaries.is_empty();
+    if let Some(lock) = input.txn(0).lock(key)?.filter(is_alone) {
+        txns.entry(lock.start_ts).and_modify(|commit_ts| *commit_ts = lock.min_commit_ts);
     }
-    Ok(None)
+    Ok(())
 }

@@ -10,6 +10,11 @@
 //! A sweep's write [names its safe point](marked_safe_point), so that a replica rejects older reads from the moment at
 //! which it applies the deletions, whatever the scheduler has told it.
 
+#[cfg(not(core_only))]
+mod command;
+#[cfg(not(core_only))]
+mod sweep;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -18,17 +23,14 @@ use std::{
     },
 };
 
-use bytes::Bytes;
-use proto::{
-    keyspace,
-    kvrpcpb::{Context, GcRequest, GcResponse},
-};
+use proto::keyspace;
+use proto::kvrpcpb::Context;
 
-use super::{TxnStore, chore::Chore, give_way, refusals};
-use crate::{
-    Cf, Modify, Result, Storage,
-    mvcc::{Swept, sweep},
-};
+use crate::txn::key_error;
+use crate::{Cf, Error, Modify, Result};
+
+#[cfg(not(core_only))]
+pub use self::sweep::{Swept, sweep};
 
 /// Ends the key of a sweep's marker.
 const MARKER: &[u8] = b"swept";
@@ -125,11 +127,11 @@ impl SafePoint {
 
     /// Rejects a request that may miss a version. Call it after taking the snapshot: that has whatever is removed
     /// later, and has verified the epoch in `ctx`.
-    pub(super) fn check(&self, ctx: &Context, as_of: Option<u64>) -> Result<()> {
+    pub(crate) fn check(&self, ctx: &Context, as_of: Option<u64>) -> Result<()> {
         let Some(ts) = as_of else { return Ok(()) };
         match self.told_and_suspected(ctx) {
-            (told, _) if ts < told => Err(refusals::too_old(ts, told)),
-            (_, suspected) if ts < suspected => Err(refusals::perhaps_too_old(ts)),
+            (told, _) if ts < told => Err(too_old(ts, told)),
+            (_, suspected) if ts < suspected => Err(perhaps_too_old(ts)),
             _ => Ok(()),
         }
     }
@@ -158,60 +160,17 @@ fn raise(known: &mut BTreeMap<u32, u64>, safe_points: &BTreeMap<u32, u64>) {
     }
 }
 
-/// `KvGC`. Stores remove by themselves what lies behind the safe point, as soon as they may. A client that asks for it has them do so now.
-impl Chore for GcRequest {
-    type Answer = GcResponse;
-
-    fn take_context(&mut self) -> Context {
-        self.context.take().unwrap_or_default()
-    }
-
-    async fn run<S: Storage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
-        let ((known, _), shared) = (store.safe_point.told_and_suspected(ctx), store.safe_point.shared_in(ctx));
-        if self.safe_point > known {
-            return Err(refusals::abort(format!(
-                "cannot run GC up to timestamp {}: this store's GC safe point is {known}",
-                self.safe_point
-            )));
-        }
-        let safe_point = self.safe_point.min(shared);
-        let mut next = (safe_point > 0).then(Bytes::new);
-        while let Some(from) = next {
-            next = store.sweep(ctx, &from, safe_point).await?.next;
-            give_way().await;
-        }
-        Ok(())
-    }
+/// The request's timestamp is older than the GC safe point. The message starts like that of the official Go client.
+fn too_old(as_of: u64, safe_point: u64) -> Error {
+    key_error::abort(format!(
+        "GC life time is shorter than transaction duration: timestamp {as_of} is older than the GC safe point \
+         {safe_point}"
+    ))
 }
 
-impl<S: Storage> TxnStore<S> {
-    /// The safe point that readers are held to.
-    pub fn safe_point(&self) -> &SafePoint {
-        &self.safe_point
-    }
-
-    /// Like [`check_history`](Self::check_history), by the safe point of the keyspace that the region of `ctx` is in.
-    ///
-    /// # Errors
-    /// [`Error::Key`](crate::Error::Key) with the reason.
-    pub fn check_history_in(&self, ctx: &Context, ts: u64) -> Result<()> {
-        self.safe_point.check(ctx, Some(ts))
-    }
-
-    /// Removes some of what nobody reads since `safe_point`, from the encoded key `from` on. [`Swept::next`] says where to go on.
-    ///
-    /// # Errors
-    /// Those of the storage. What was removed before stays removed.
-    pub async fn sweep(&self, ctx: &Context, from: &[u8], safe_point: u64) -> Result<Swept> {
-        let region = self.storage.reader(ctx).await?;
-        let Some(range) = region.clamp(from, b"") else { return Ok(Swept::default()) };
-        let mut swept = sweep(&region.reader, range, safe_point)?;
-        drop(region);
-        let mut changes = std::mem::take(&mut swept.changes);
-        if let Some(Modify::Delete { key, .. }) = changes.first() {
-            changes.push(marker(key, safe_point));
-            self.storage.write(ctx, changes).await?;
-        }
-        Ok(swept)
-    }
+/// The store does not know the GC safe point yet. The client retries.
+fn perhaps_too_old(as_of: u64) -> Error {
+    Error::server_is_busy(format!(
+        "this store cannot get the GC safe point from the scheduler; versions at timestamp {as_of} may have been deleted"
+    ))
 }

@@ -18,7 +18,7 @@
 
 use bytes::Bytes;
 
-use super::{Key, Write, WriteKind, split_versioned};
+use crate::mvcc::{Key, Write, WriteKind, split_versioned};
 use crate::{Cf, Cursor, Modify, Reader, Result};
 
 /// Bytes of records that one sweep looks at, as long as it is between two keys.

@@ -8,7 +8,7 @@
 //! | API V1 | runs | reads find nothing, deletes remove nothing, other writes are rejected |
 //! | API V2 | is rejected | runs |
 //!
-//! Raw commands get this from the storage adapter [`RawKeys`], transactional ones from [`run`] and [`carry_out`]. The
+//! Raw commands get this from the storage adapter [`RawKeys`], transactional ones from [`run`] and [`run_on_region`]. The
 //! store's own maintenance calls [`TxnStore`](crate::txn::TxnStore) directly, and sees all regions. The module has no
 //! state.
 //!
@@ -17,7 +17,7 @@
 
 mod raw;
 mod reader;
-mod txn;
+pub(crate) mod txn;
 
 use proto::errorpb;
 use proto::keyspace::{self, Mode};
@@ -26,9 +26,10 @@ use proto::metapb::Region;
 
 pub use raw::RawKeys;
 pub use reader::{RawCursor, RawReader};
-pub use txn::{carry_out, intercept, run};
+pub use txn::{intercept, run, run_on_region};
 
-use crate::{Error, Storage};
+use crate::Error;
+use crate::kv::{AnyStorage, ReadFrom};
 
 /// How a request relates to the region that its context names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,13 +78,13 @@ pub fn retain_regions_of(id: u32, regions: &mut Vec<Region>) {
 
 /// The error for an API V2 request without a mark. It asks the leader, because a follower may not have applied the
 /// assignment yet.
-async fn unassigned<S: Storage>(storage: &S, ctx: &Context) -> Error {
+async fn unassigned<S: AnyStorage>(storage: &S, ctx: &Context) -> Error {
     let message = format!(
         "region {} belongs to no keyspace, and API V2 works only in keyspaces; connect with the name of an existing \
          keyspace, or create one with `tinykv-ctl keyspace create NAME`",
         ctx.region_id
     );
-    storage.reader(ctx).await.err().unwrap_or(Error::Keyspace { message })
+    storage.reader(ctx, ReadFrom::Leader).await.err().unwrap_or(Error::Keyspace { message })
 }
 
 fn v1_write(id: u32) -> Error {

@@ -14,15 +14,16 @@ use proto::{errorpb, flashback, metapb};
 use super::reader::{RawReader, View};
 use super::{Access, check_prefix, check_range, unassigned, v1_raw_write};
 use crate::codec::{decode_bytes_exact, encode_bytes};
-use crate::txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks};
-use crate::{CasOutcome, CompareAndSwap, Error, Features, Held, Modify, Reader, RegionReader, Result, Storage};
+use crate::ext::{Replica, SharedState};
+use crate::kv::{AnyStorage, KvStorage, ReadFrom, Scope, WriteGuard};
+use crate::{CasOutcome, CompareAndSwap, Error, Modify, Reader, RegionReader, Result};
 
 /// A storage for a [`RawStore`](crate::raw::RawStore) that serves API V1 and V2. It must not be used for transactions,
 /// whose keys are encoded already.
 #[derive(Clone)]
 pub struct RawKeys<S>(S);
 
-impl<S: Storage> RawKeys<S> {
+impl<S: AnyStorage> RawKeys<S> {
     /// Wraps `storage`.
     pub fn new(storage: S) -> Self {
         Self(storage)
@@ -36,7 +37,7 @@ impl<S: Storage> RawKeys<S> {
     /// The storage to read from. API V1 finds nothing in a keyspace's region, even if a flashback has closed it.
     fn source(&self, ctx: &Context) -> Cow<'_, S> {
         match matches!(Access::of(ctx), Access::Hidden(_)) {
-            true => Cow::Owned(self.0.in_flashback(flashback::ANY)),
+            true => Cow::Owned(self.0.scoped(Scope::Flashback(flashback::ANY))),
             false => Cow::Borrowed(&self.0),
         }
     }
@@ -63,7 +64,7 @@ impl<S: Storage> RawKeys<S> {
 
     /// Handles the changes of an API V1 request in a region of the keyspace `id`, without writing.
     async fn write_hidden(&self, ctx: &Context, id: u32, modifies: &[Modify]) -> Result<()> {
-        let region = self.source(ctx).reader(ctx).await?;
+        let region = self.source(ctx).reader(ctx, ReadFrom::Leader).await?;
         modifies.iter().try_for_each(|modify| check_in_region(&region, ctx, modify))?;
         match modifies.iter().find(|modify| matches!(modify, Modify::Put { .. })) {
             Some(put) => Err(v1_raw_write(id, put.key())),
@@ -72,24 +73,15 @@ impl<S: Storage> RawKeys<S> {
     }
 }
 
-impl<S: Storage> Storage for RawKeys<S> {
+impl<S: AnyStorage> KvStorage for RawKeys<S> {
     type Reader = RawReader<S::Reader>;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Self::Reader>> {
-        let region = self.source(ctx).reader(ctx).await?;
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Self::Reader>> {
+        let region = self.source(ctx).reader(ctx, from).await?;
         self.adapt(ctx, region).await
     }
 
-    async fn replica_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<Self::Reader>> {
-        let region = self.source(ctx).replica_reader(ctx, ts).await?;
-        self.adapt(ctx, region).await
-    }
-
-    fn together(&self) -> Self {
-        Self(self.0.together())
-    }
-
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         // The rare cases are boxed, so that they do not enlarge the future of every write.
         let modifies = match Access::of(ctx) {
             Access::V1 => modifies,
@@ -97,7 +89,7 @@ impl<S: Storage> Storage for RawKeys<S> {
             Access::Hidden(id) => return Box::pin(self.write_hidden(ctx, id, &modifies)).await,
             Access::Unassigned => return Err(Box::pin(unassigned(&self.0, ctx)).await),
         };
-        self.0.write_holding(ctx, modifies, held).await
+        self.0.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, mut cas: CompareAndSwap) -> Result<CasOutcome> {
@@ -105,7 +97,7 @@ impl<S: Storage> Storage for RawKeys<S> {
             Access::V1 => {}
             Access::Keyspace(id) => cas.key = encode_key(id, &cas.key)?,
             Access::Hidden(id) => {
-                Box::pin(self.source(ctx).reader(ctx)).await?.check_key(ctx, &cas.key)?;
+                Box::pin(self.source(ctx).reader(ctx, ReadFrom::Leader)).await?.check_key(ctx, &cas.key)?;
                 return Err(v1_raw_write(id, &cas.key));
             }
             Access::Unassigned => return Err(Box::pin(unassigned(&self.0, ctx)).await),
@@ -113,20 +105,34 @@ impl<S: Storage> Storage for RawKeys<S> {
         self.0.compare_and_swap(ctx, cas).await
     }
 
-    fn in_memory_locks(&self) -> InMemoryLocks {
-        self.0.in_memory_locks()
+    fn scoped(&self, scope: Scope) -> Self {
+        match scope {
+            Scope::Batch => Self(self.0.scoped(scope)),
+            Scope::Flashback(_) => self.clone(),
+        }
     }
 
-    fn concurrency(&self) -> Concurrency {
-        self.0.concurrency()
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self
+    }
+}
+
+/// Raw data has neither stale reads nor flashback.
+impl<S: AnyStorage> Replica<RawReader<S::Reader>> for &RawKeys<S> {
+    fn shared_state(&self) -> SharedState {
+        self.0.replica().shared_state()
     }
 
-    fn features(&self) -> Features {
-        self.0.features()
+    fn local_reader(&self, _ctx: &Context) -> Result<Option<RegionReader<RawReader<S::Reader>>>> {
+        Ok(None)
     }
 
-    fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
-        self.0.on_damage(region_id, peer, error)
+    async fn set_flashback(&self, _ctx: &Context, _start_ts: Option<u64>) -> Result<()> {
+        Ok(())
+    }
+
+    fn on_corruption(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
+        self.0.replica().on_corruption(region_id, peer, error)
     }
 }
 

@@ -15,12 +15,15 @@
 //!
 //! Nobody is overtaken for long by this, whether clients keep their transaction after a conflict or begin a new one.
 //!
-//! Whoever takes the lock next is waited for by all who stay in the queue. If they wait for each other, the youngest gives up ([`super::wait_graph`]).
+//! Whoever takes the lock next is waited for by all who stay in the queue. If they wait for each other, the youngest gives up ([`crate::ext::lock_wait::wait_graph`]).
 //!
 //! A request waits for every holder of a shared lock. Shared requests wait while an exclusive one does, and retry together when none is left.
 //! Between two requests of a writer, its reservation holds them back (`reservations.rs`).
 //!
 //! Waiting parks no thread: a request is a future, and time comes through a [`Timer`].
+
+pub(super) mod retry;
+pub mod wait_graph;
 
 use std::{
     collections::BTreeMap,
@@ -33,17 +36,15 @@ use std::{
 use bytes::Bytes;
 use proto::{deadlock::WaitForEntry, kvrpcpb::LockInfo};
 
-use super::{
-    reservations::Reservations,
-    wait_graph::{Victim, WaitGraph},
-};
-use crate::{
-    Cf, Modify,
-    mvcc::{Key, LockRecord, Write, WriteKind, split_versioned},
-};
+pub(super) use self::retry::retry_conflict;
+use self::wait_graph::{Victim, WaitGraph};
+use crate::ext::WaitPolicy;
+use crate::ext::shared_locks::reservations::Reservations;
+use crate::mvcc::{Key, LockRecord, Write, WriteKind, split_versioned};
+use crate::{Cf, Modify};
 
 /// Milliseconds for which the key is left to the client that was told to come.
-pub(super) const WAKE_UP_DELAY: u64 = 20;
+pub(crate) const WAKE_UP_DELAY: u64 = 20;
 
 /// The longest `resource_group_tag` that a wait keeps, in bytes.
 const LONGEST_TAG: usize = 1024;
@@ -66,7 +67,7 @@ pub type OnChange = Arc<dyn Fn() + Send + Sync>;
 pub struct LockWaits {
     state: Arc<Mutex<State>>,
     on_change: Option<OnChange>,
-    pub(super) reservations: Reservations,
+    pub(crate) reservations: Reservations,
 }
 
 #[derive(Default)]
@@ -105,26 +106,15 @@ enum Call {
     Deadlock(Vec<WaitForEntry>),
 }
 
-/// For how long, and as whom, a request waits.
-#[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// The transaction.
-    pub txn: u64,
-    /// Until when it has seen what others committed. It has no use for the lock if the key was written later.
-    pub seen: u64,
-    /// Milliseconds.
-    pub millis: u64,
-}
-
 /// A version that a transaction has committed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Written {
-    pub(super) start_ts: u64,
-    pub(super) commit_ts: u64,
+pub(crate) struct Written {
+    pub(crate) start_ts: u64,
+    pub(crate) commit_ts: u64,
 }
 
 /// How a wait ends.
-pub(super) enum Turn {
+pub(crate) enum Turn {
     /// The request has to try again.
     Again,
     TimedOut,
@@ -163,9 +153,9 @@ impl LockWaits {
     }
 
     /// A request of the transaction `txn` waits for `lock`. It must hold the latch of the key.
-    pub(super) fn enter(
+    pub(crate) fn enter(
         &self,
-        Patience { txn, seen, .. }: Patience,
+        WaitPolicy { start_ts: txn, for_update_ts: seen, .. }: WaitPolicy,
         lock: &LockInfo,
         is_shared: bool,
         tag: &[u8],
@@ -192,12 +182,12 @@ impl LockWaits {
     }
 
     /// Whether a request for an exclusive lock waits for the key.
-    pub(super) fn has_exclusive_waiter(&self, key: &Key) -> bool {
+    pub(crate) fn has_exclusive_waiter(&self, key: &Key) -> bool {
         self.state().has_exclusive_waiter(key.encoded())
     }
 
     /// What has to be dropped when `changes` have taken effect. Their keys are latched: nobody enters the queues until then.
-    pub(super) fn release(&self, changes: &[Modify]) -> Release {
+    pub(crate) fn release(&self, changes: &[Modify]) -> Release {
         let (mut state, mut keys) = (self.state(), BTreeMap::new());
         let changes = if state.queues.is_empty() { &[] } else { changes };
         let (mut has_new_owners, mut commits) = (false, Vec::new());
@@ -340,7 +330,7 @@ impl Waiting {
 }
 
 /// Locks that are about to be removed. Who waits for them is called when this is dropped.
-pub(super) struct Release {
+pub(crate) struct Release {
     waits: LockWaits,
     /// With the timestamps at which they were written, or 0.
     keys: BTreeMap<Bytes, u64>,
@@ -356,12 +346,12 @@ impl Drop for Release {
 }
 
 /// A place in a queue, until this is dropped.
-pub(super) struct Waiter {
+pub(crate) struct Waiter {
     waits: LockWaits,
     key: Bytes,
     place: Place,
     /// The transaction whose lock it met.
-    pub(super) blocker: u64,
+    pub(crate) blocker: u64,
     /// If it was called and leaves, the next one is called after a while.
     calls_next: bool,
 }
@@ -369,22 +359,22 @@ pub(super) struct Waiter {
 impl Waiter {
     /// Gives its place up for a new one of the same request. If that is for the same key, the key is locked again, and there is nobody to
     /// call.
-    pub(super) fn make_way(mut self, next: &Self) {
+    pub(crate) fn make_way(mut self, next: &Self) {
         self.calls_next = self.key != next.key;
     }
 
     /// The user's key.
-    pub(super) fn key(&self) -> Bytes {
+    pub(crate) fn key(&self) -> Bytes {
         Key::from_encoded(&self.key).to_user().expect("invariant: it was encoded here")
     }
 
     /// Whether the key had no lock when the request was called.
-    pub(super) fn is_key_free(&self) -> bool {
+    pub(crate) fn is_key_free(&self) -> bool {
         self.waits.state().queues[&self.key][&self.place].owners.is_empty()
     }
 
     /// Waits to be called, until `limit`.
-    pub(super) async fn turn(&self, timer: &dyn Timer, limit: &mut Sleep) -> Turn {
+    pub(crate) async fn turn(&self, timer: &dyn Timer, limit: &mut Sleep) -> Turn {
         let mut delay = None;
         let turn = poll_fn(|context| {
             let is_called = match self.hear(context.waker()) {

@@ -9,19 +9,17 @@
 //! - A shared lock is always replicated, never kept only in memory.
 //! - A holder's commit timestamp comes from the scheduler, so two holders never write the same record.
 
+#[cfg(not(core_only))]
+pub(super) mod reservations;
+
 use bytes::Bytes;
 use prost::Message as _;
 use proto::kvrpcpb::{LockInfo, Mutation, Op};
 
-use super::{
-    Input,
-    lock_waits::{LockWaits, Written},
-    refusals,
-};
-use crate::{
-    Cf, Error, Modify, Reader, Result,
-    mvcc::{Key, Lock, LockRecord, LockRecords, MvccTxn},
-};
+use crate::mvcc::{Key, Lock, LockRecord, LockRecords, MvccTxn};
+use crate::txn::command::Input;
+use crate::txn::key_error;
+use crate::{Cf, Error, Modify, Reader, Result};
 
 /// Transactions that may hold one key. Each change rewrites the whole record.
 const MAX_HOLDERS: usize = 256;
@@ -29,13 +27,46 @@ const MAX_HOLDERS: usize = 256;
 const MAX_BYTES: usize = 64 << 10;
 
 /// Whether the mutation acquires or prewrites a shared lock.
-pub(super) fn is_shared(mutation: &Mutation) -> bool {
+pub(crate) fn is_shared(mutation: &Mutation) -> bool {
     matches!(mutation.op(), Op::SharedLock | Op::SharedPessimisticLock)
+}
+
+/// Where a pessimistic lock goes in its key's record.
+pub(crate) enum LockSlot {
+    Exclusive,
+    FirstHolder,
+    HolderOf(LockRecord),
+}
+
+impl LockSlot {
+    /// Stores `lock` there.
+    pub fn put<R: Reader>(self, txn: &mut MvccTxn<'_, R>, key: &Key, lock: Lock) {
+        match self {
+            Self::Exclusive => txn.put_lock(key, &lock),
+            Self::FirstHolder => txn.put_lock_record(key, LockRecord::shared(lock)),
+            Self::HolderOf(record) => txn.put_lock_record(key, record.with_holder(lock)),
+        }
+    }
+}
+
+/// Returns the existing lock that a pessimistic lock request must consider, and where its own lock would go.
+pub(crate) fn before_lock_key<R: Reader>(
+    txn: &MvccTxn<'_, R>,
+    key: &Key,
+    mutation: &Mutation,
+) -> Result<(Option<Lock>, LockSlot)> {
+    if let Some(record) = txn.shared_lock(key)? {
+        return Ok((admit(&record, txn.start_ts(), mutation)?, LockSlot::HolderOf(record)));
+    }
+    // An exclusive lock that the transaction already has stays exclusive.
+    let held = txn.lock(key)?;
+    let slot = if is_shared(mutation) && held.is_none() { LockSlot::FirstHolder } else { LockSlot::Exclusive };
+    Ok((held, slot))
 }
 
 /// Decides whether a lock request may proceed on a key that has the shared lock `record`. Returns the transaction's own
 /// lock, if it is a holder already.
-pub(super) fn admit(record: &LockRecord, start_ts: u64, mutation: &Mutation) -> Result<Option<Lock>> {
+fn admit(record: &LockRecord, start_ts: u64, mutation: &Mutation) -> Result<Option<Lock>> {
     let has_room = || {
         record.holders().len() < MAX_HOLDERS
             && record.holders().iter().map(Lock::encoded_len).sum::<usize>() < MAX_BYTES
@@ -48,42 +79,12 @@ pub(super) fn admit(record: &LockRecord, start_ts: u64, mutation: &Mutation) -> 
     }
 }
 
-/// Keeps new holders away from keys that a writer waits for, so that the holders drain. The free key then goes to the
-/// older transaction, so that writers do not starve shared requests either.
-pub(super) fn yield_to_writers<R: Reader>(txn: &MvccTxn<'_, R>, user_keys: &[Bytes], waits: &LockWaits) -> Result<()> {
-    for user_key in user_keys {
-        let (key, writer) = (Key::new(user_key), waits.reservations.oldest_writer(user_key));
-        if let Some(record) = txn.shared_lock(&key)? {
-            if (writer.is_some() || waits.has_exclusive_waiter(&key)) && record.holder(txn.start_ts()).is_none() {
-                return Err(blocked(&record, user_key));
-            }
-        } else if let Some(start_ts) = writer.filter(|writer| *writer < txn.start_ts())
-            && txn.lock(&key)?.is_none()
-        {
-            // There is no lock to report. A conflict makes a client retry.
-            let pending = Written { start_ts, commit_ts: 0 };
-            return Err(refusals::written_meanwhile(txn.start_ts(), user_key.clone(), pending));
-        }
-    }
-    Ok(())
-}
-
-/// Whether an attempt failed because [`yield_to_writers`] left a free key to a writer.
-pub(super) fn has_yielded(error: &Error) -> bool {
-    matches!(error, Error::Key(error) if error.conflict.as_ref().is_some_and(|it| it.conflict_commit_ts == 0))
-}
-
-/// Whether the client repeats a lock request after this error, and so still needs its reservations.
-pub(super) fn is_retried(error: &Error) -> bool {
-    !matches!(error, Error::Key(error) if error.locked.is_none() && error.conflict.is_none())
-}
-
 /// A shared prewrite needs the transaction's lock, and a holder of a shared lock can prewrite nothing else.
-pub(super) fn check_prewrite<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key, mutation: &Mutation) -> Result<()> {
+pub(crate) fn before_prewrite_key<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key, mutation: &Mutation) -> Result<()> {
     let start_ts = txn.start_ts();
     match is_shared(mutation) {
         true if txn.lock(key)?.is_none_or(|lock| lock.start_ts != start_ts) => {
-            Err(refusals::lock_lost(start_ts, mutation.key.clone()))
+            Err(key_error::lock_lost(start_ts, mutation.key.clone()))
         }
         false if txn.shared_lock(key)?.is_some_and(|record| record.holder(start_ts).is_some()) => {
             Err(upgrade(start_ts, &mutation.key))
@@ -93,7 +94,7 @@ pub(super) fn check_prewrite<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key, mutatio
 }
 
 /// Calls `resolve` for each holder of the key, as if it were the only one, and combines the changes.
-pub(super) fn resolve_each<R: Reader>(
+pub(crate) fn around_resolve_key<R: Reader>(
     input: &Input<'_, R>,
     key: &Key,
     resolve: impl Fn(&Input<'_, R>) -> Result<Vec<Modify>>,
@@ -120,11 +121,11 @@ pub(super) fn resolve_each<R: Reader>(
 fn blocked(record: &LockRecord, user_key: &Bytes) -> Error {
     let all: Vec<LockInfo> = record.holders().iter().map(|lock| lock.info(user_key.clone())).collect();
     let oldest = all[0].clone();
-    refusals::locked(LockInfo { shared_lock_infos: if all.len() > 1 { all } else { Vec::new() }, ..oldest })
+    key_error::locked(LockInfo { shared_lock_infos: if all.len() > 1 { all } else { Vec::new() }, ..oldest })
 }
 
 fn upgrade(start_ts: u64, user_key: &Bytes) -> Error {
-    refusals::abort(format!(
+    key_error::abort(format!(
         "transaction {start_ts} has a shared lock on \"{}\" and cannot upgrade it; lock the key exclusively from the start",
         user_key.escape_ascii()
     ))

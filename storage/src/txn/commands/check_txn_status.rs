@@ -15,58 +15,37 @@
 //! never may.
 //!
 //! Clients prewrite regions concurrently, so a live transaction may lock its primary last.
-//! [`orphans`](crate::txn::orphans) distinguishes it from an abandoned one.
+//! [`orphans`](crate::ext::orphans) distinguishes it from an abandoned one.
 //!
 //! A live pessimistic transaction may not have locked its primary yet, so a caller that resolves a pessimistic lock
 //! writes no rollback record. A pessimistic lock that names another primary dates from before the transaction chose
 //! this one; a caller that resolves a prewritten lock treats it as missing.
 
-use bytes::Bytes;
 use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse, Context};
 
-use crate::{
-    Reader, Result,
-    mvcc::{Key, Lock, MvccTxn},
-    txn::{
-        Command, Executed, Input, LONGEST_KEY,
-        concurrency::known,
-        decide::{self, Fate},
-        orphans::Orphans,
-        refusals,
-    },
-};
+use crate::ext::hooks;
+use crate::mvcc::{Key, Lock, MvccTxn};
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand, real_ts};
+use crate::txn::decide::{self, TxnOutcome};
+use crate::txn::{Executed, LONGEST_KEY, key_error};
+use crate::{Reader, Result};
 
-impl Command for CheckTxnStatusRequest {
-    type Answer = CheckTxnStatusResponse;
-    const WRITES: bool = true;
-    const RESOLVES: bool = true;
+impl TxnCommand for CheckTxnStatusRequest {
+    type Response = CheckTxnStatusResponse;
+    const KIND: CommandKind = CommandKind::Resolve;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        vec![self.primary_key.clone()]
+    fn describe(&self) -> Descriptor<'_> {
+        // The caller may go on to read past the transaction's locks, so its timestamp counts as a read.
+        let newest_ts = self.lock_ts.max(real_ts(self.caller_start_ts));
+        Descriptor { keys: vec![self.primary_key.clone()], newest_ts, read_ts: newest_ts, ..Descriptor::default() }
     }
 
-    fn newest_ts(&self) -> u64 {
-        self.lock_ts.max(known(self.caller_start_ts))
-    }
-
-    /// The caller may go on to read past the transaction's locks, so no later async commit may go below its timestamp.
-    fn settles_ts(&self) -> u64 {
-        self.newest_ts()
-    }
-
-    fn detect_orphan<R: Reader>(&mut self, orphans: &Orphans, input: &Input<'_, R>) -> Result<()> {
-        let (key, txn) = (Key::new(&self.primary_key), input.txn(self.lock_ts));
-        if !self.rollback_if_not_exist && own_lock(self, &txn, &key)?.is_none() && decide::fate(&txn, &key)?.is_none() {
-            self.rollback_if_not_exist = orphans.is_abandoned(&input.region.reader, self);
-        }
-        Ok(())
-    }
-
-    fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CheckTxnStatusResponse> {
+    fn execute<R: Reader>(mut self, input: &Input<'_, R>) -> Executed<CheckTxnStatusResponse> {
+        hooks::before_status_check(&mut self, input)?;
         let (key, txn) = (Key::new(&self.primary_key), input.txn(self.lock_ts));
         match own_lock(&self, &txn, &key)? {
             Some(lock) => with_lock(&self, txn, &key, resolvable(lock)),
@@ -75,7 +54,12 @@ impl Command for CheckTxnStatusRequest {
     }
 }
 
-fn own_lock<R: Reader>(request: &CheckTxnStatusRequest, txn: &MvccTxn<'_, R>, key: &Key) -> Result<Option<Lock>> {
+/// The transaction's lock on its primary `key`, if it has one.
+pub(crate) fn own_lock<R: Reader>(
+    request: &CheckTxnStatusRequest,
+    txn: &MvccTxn<'_, R>,
+    key: &Key,
+) -> Result<Option<Lock>> {
     Ok(txn.lock(key)?.filter(|lock| lock.start_ts == request.lock_ts && !is_from_before(lock, request)))
 }
 
@@ -109,7 +93,7 @@ fn with_lock<R: Reader>(
     mut lock: Lock,
 ) -> Executed<CheckTxnStatusResponse> {
     if request.verify_is_primary && lock.primary != request.primary_key {
-        return Err(refusals::primary_mismatch(lock.info(request.primary_key.clone())));
+        return Err(key_error::primary_mismatch(lock.info(request.primary_key.clone())));
     }
     if lock.use_async_commit && !request.force_sync_commit {
         // It may be committed, so its TTL does not matter. The caller checks the secondaries.
@@ -134,8 +118,8 @@ fn with_lock<R: Reader>(
     let may_pass = request.caller_start_ts == u64::MAX || (1..lock.min_commit_ts).contains(&request.caller_start_ts);
     let action = if may_pass { Action::MinCommitTsPushed } else { Action::NoAction };
     let (lock_ttl, lock_info) = (lock.ttl, Some(lock.info(request.primary_key.clone())));
-    let answer = CheckTxnStatusResponse { lock_ttl, lock_info, action: action as i32, ..Default::default() };
-    Ok((answer, txn.into_changes()))
+    let response = CheckTxnStatusResponse { lock_ttl, lock_info, action: action as i32, ..Default::default() };
+    Ok((response, txn.into_changes()))
     // lab:end
 }
 
@@ -146,15 +130,15 @@ fn without_lock<R: Reader>(
     key: &Key,
 ) -> Executed<CheckTxnStatusResponse> {
     // lab:begin 4C check_txn_status::without_lock  hint="a recorded outcome is reported; an unknown transaction is an error without rollback_if_not_exist, and with it is rolled back, unless resolving_pessimistic_lock is set"
-    match decide::fate(&txn, key)? {
-        Some(Fate::Committed(commit_version)) => {
+    match decide::outcome(&txn, key)? {
+        Some(TxnOutcome::Committed(commit_version)) => {
             return Ok((CheckTxnStatusResponse { commit_version, ..Default::default() }, Vec::new()));
         }
-        Some(Fate::RolledBack) => return Ok((ended(Action::NoAction), Vec::new())),
+        Some(TxnOutcome::RolledBack) => return Ok((ended(Action::NoAction), Vec::new())),
         None => {}
     }
     if !request.rollback_if_not_exist {
-        return Err(refusals::txn_not_found(request.lock_ts, request.primary_key.clone()));
+        return Err(key_error::txn_not_found(request.lock_ts, request.primary_key.clone()));
     }
     if request.resolving_pessimistic_lock {
         return Ok((ended(Action::LockNotExistDoNothing), Vec::new()));

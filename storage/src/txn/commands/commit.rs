@@ -8,30 +8,22 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proto::kvrpcpb::{CommitRequest, CommitResponse, Context};
 
-use crate::{
-    Reader, Result,
-    mvcc::{Key, MvccTxn},
-    txn::{
-        Command, Executed, Input,
-        decide::{self, Fate},
-        refusals, unsupported,
-    },
-};
+use crate::mvcc::{Key, MvccTxn};
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::decide::{self, TxnOutcome};
+use crate::txn::{Executed, key_error, unsupported};
+use crate::{Reader, Result};
 
-impl Command for CommitRequest {
-    type Answer = CommitResponse;
-    const WRITES: bool = true;
+impl TxnCommand for CommitRequest {
+    type Response = CommitResponse;
+    const KIND: CommandKind = CommandKind::Write;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        self.keys.clone()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        self.commit_version
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor { keys: self.keys.clone(), newest_ts: self.commit_version, ..Descriptor::default() }
     }
 
     fn validate(&self, _ctx: &Context) -> Result<()> {
@@ -41,7 +33,7 @@ impl Command for CommitRequest {
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CommitResponse> {
         let (start_ts, commit_ts) = (self.start_version, self.commit_version);
         if commit_ts <= start_ts {
-            return Err(refusals::commit_before_start(start_ts, commit_ts));
+            return Err(key_error::commit_before_start(start_ts, commit_ts));
         }
         let mut txn = input.txn(start_ts);
         for user_key in self.keys.into_iter().collect::<BTreeSet<_>>() {
@@ -57,15 +49,15 @@ fn commit_key<R: Reader>(txn: &mut MvccTxn<'_, R>, user_key: Bytes, commit_ts: u
     let key = Key::new(&user_key);
     match txn.lock(&key)?.filter(|lock| lock.start_ts == txn.start_ts()) {
         Some(lock) if lock.min_commit_ts > commit_ts => {
-            Err(refusals::commit_ts_expired(txn.start_ts(), commit_ts, user_key, lock.min_commit_ts))
+            Err(key_error::commit_ts_expired(txn.start_ts(), commit_ts, user_key, lock.min_commit_ts))
         }
         Some(lock) => {
             decide::commit(txn, &key, lock, commit_ts);
             Ok(())
         }
-        None => match decide::fate(txn, &key)? {
-            Some(Fate::Committed(_)) => Ok(()),
-            Some(Fate::RolledBack) | None => Err(refusals::lock_not_found(txn.start_ts(), user_key)),
+        None => match decide::outcome(txn, &key)? {
+            Some(TxnOutcome::Committed(_)) => Ok(()),
+            Some(TxnOutcome::RolledBack) | None => Err(key_error::lock_not_found(txn.start_ts(), user_key)),
         },
     }
     // lab:end

@@ -3,71 +3,46 @@
 use bytes::Bytes;
 use proto::kvrpcpb::{BatchGetRequest, BatchGetResponse, Context, GetRequest, GetResponse, KvPair};
 
-use crate::{
-    Error, Reader, Result,
-    mvcc::{Key, LockKind, MvccTxn, Sight, View},
-    txn::{Command, Executed, Input, concurrency::known, refusals, size_of_error},
-};
+use crate::mvcc::{Key, LockCheck, LockKind, MvccTxn, View};
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::{Executed, key_error, size_of_error};
+use crate::{Error, Reader, Result};
 
-impl Command for GetRequest {
-    type Answer = GetResponse;
-    const WRITES: bool = false;
+impl TxnCommand for GetRequest {
+    type Response = GetResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn as_of(&self) -> Option<u64> {
-        Some(self.version)
-    }
-
-    fn keys(&self) -> Vec<Bytes> {
-        vec![self.key.clone()]
-    }
-
-    fn newest_ts(&self) -> u64 {
-        known(self.version)
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.version
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor::read(vec![self.key.clone()], self.version)
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<GetResponse> {
         let found = read_key(&input.region.reader, &view(input.ctx, self.version, self.need_commit_ts), &self.key)?;
-        let answer = match found {
+        let response = match found {
             Some((commit_ts, value)) => {
-                input.room.take(value.len())?;
+                input.quota.take(value.len())?;
                 GetResponse { value, commit_ts: if self.need_commit_ts { commit_ts } else { 0 }, ..Default::default() }
             }
             None => GetResponse { not_found: true, ..Default::default() },
         };
-        Ok((answer, Vec::new()))
+        Ok((response, Vec::new()))
     }
 }
 
-impl Command for BatchGetRequest {
-    type Answer = BatchGetResponse;
-    const WRITES: bool = false;
+impl TxnCommand for BatchGetRequest {
+    type Response = BatchGetResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn as_of(&self) -> Option<u64> {
-        Some(self.version)
-    }
-
-    fn keys(&self) -> Vec<Bytes> {
-        self.keys.clone()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        known(self.version)
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.version
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor::read(self.keys.clone(), self.version)
     }
 
     /// Omits missing keys. A locked key is a pair with an error, which the client resolves for that key alone.
@@ -82,12 +57,12 @@ impl Command for BatchGetRequest {
                     KvPair { key, value, commit_ts, error: None }
                 }
                 Err(Error::Key(error)) => {
-                    input.room.take(size_of_error(&error))?;
+                    input.quota.take(size_of_error(&error))?;
                     KvPair { error: Some(error), key, ..Default::default() }
                 }
                 Err(error) => return Err(error),
             };
-            input.room.take(pair.key.len() + pair.value.len())?;
+            input.quota.take(pair.key.len() + pair.value.len())?;
             pairs.push(pair);
         }
         Ok((BatchGetResponse { pairs, ..Default::default() }, Vec::new()))
@@ -105,15 +80,15 @@ fn view(ctx: &Context, ts: u64, needs_commit_ts: bool) -> View {
 /// # Errors
 /// [`Error::Key`] with the blocking lock, or with a write conflict under `RCCheckTS`; the engine's errors.
 pub fn read_key<R: Reader>(reader: &R, view: &View, user_key: &Bytes) -> Result<Option<(u64, Bytes)>> {
-    view.check_key_is_current(reader, user_key)?;
+    view.before_get(reader, user_key)?;
     // lab:begin 4B get::read  hint="a blocking lock is an error; a committed transaction's lock gives its own value or delete; otherwise the newest version at or before view.ts"
     let (key, txn) = (Key::new(user_key), MvccTxn::new(reader, view.ts));
     if let Some(lock) = txn.lock(&key)? {
-        match view.look(user_key, &lock) {
-            Sight::Clear => {}
-            Sight::Blocked => return Err(refusals::locked(lock.info(user_key.clone()))),
-            Sight::Committed if lock.kind() == LockKind::Delete => return Ok(None),
-            Sight::Committed => {
+        match view.check_lock(user_key, &lock) {
+            LockCheck::Clear => {}
+            LockCheck::Blocked => return Err(key_error::locked(lock.info(user_key.clone()))),
+            LockCheck::Committed if lock.kind() == LockKind::Delete => return Ok(None),
+            LockCheck::Committed => {
                 return txn.value_at(&key, lock.start_ts, lock.short_value).map(|value| Some((0, value)));
             }
         }

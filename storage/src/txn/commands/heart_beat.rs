@@ -2,35 +2,33 @@
 //!
 //! A pipelined transaction also raises its `min_commit_ts`, so that readers pass its primary without pushing it.
 
-use bytes::Bytes;
 use proto::kvrpcpb::{Context, TxnHeartBeatRequest, TxnHeartBeatResponse};
 
-use crate::{
-    Reader,
-    mvcc::{Key, Lock},
-    txn::{Command, Executed, Input, refusals},
-};
+use crate::Reader;
+use crate::mvcc::{Key, Lock};
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::{Executed, key_error};
 
-impl Command for TxnHeartBeatRequest {
-    type Answer = TxnHeartBeatResponse;
-    const WRITES: bool = true;
+impl TxnCommand for TxnHeartBeatRequest {
+    type Response = TxnHeartBeatResponse;
+    const KIND: CommandKind = CommandKind::Write;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        vec![self.primary_lock.clone()]
-    }
-
-    fn newest_ts(&self) -> u64 {
-        self.start_version.max(self.min_commit_ts)
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor {
+            keys: vec![self.primary_lock.clone()],
+            newest_ts: self.start_version.max(self.min_commit_ts),
+            ..Descriptor::default()
+        }
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<TxnHeartBeatResponse> {
         let (key, mut txn) = (Key::new(&self.primary_lock), input.txn(self.start_version));
         let Some(lock) = txn.lock(&key)?.filter(|lock| lock.start_ts == txn.start_ts()) else {
-            return Err(refusals::txn_not_found(self.start_version, self.primary_lock));
+            return Err(key_error::txn_not_found(self.start_version, self.primary_lock));
         };
         let lock_ttl = lock.ttl.max(self.advise_lock_ttl);
         let is_pipelined = txn.generation(&key)? > 0;

@@ -1,32 +1,24 @@
-//! One file a command, all in the same shape: the request of the protocol is the command, and executing it is a function of a snapshot.
+//! The commands of two-phase commit. Each request of the protocol implements
+//! [`TxnCommand`](super::command::TxnCommand).
 //!
-//! | file | requests | |
+//! | file | requests | purpose |
 //! |---|---|---|
-//! | `get.rs` | `Get`, `BatchGet` | reads single keys |
-//! | `scan.rs` | `Scan` | reads a range, either way |
+//! | `get.rs` | `Get`, `BatchGet` | point reads |
+//! | `scan.rs` | `Scan` | range reads, in either direction |
 //! | `prewrite.rs` | `Prewrite` | phase one: locks and values |
-//! | `async_commit.rs` | | what a prewrite's answer may promise |
-//! | `flush.rs` | `Flush`, `BufferBatchGet` | phase one of a pipelined transaction |
-//! | `commit.rs` | `Commit` | phase two: versions |
-//! | `rollback.rs` | `BatchRollback`, `Cleanup` | ends a transaction that is not committed |
-//! | `check_txn_status.rs` | `CheckTxnStatus` | what has become of a transaction, asked at its primary key |
-//! | `check_secondary_locks.rs` | `CheckSecondaryLocks` | the same, asked at its other keys |
-//! | `heart_beat.rs` | `TxnHeartBeat` | a transaction that lives on |
-//! | `pessimistic_lock.rs` | `PessimisticLock`, `PessimisticRollback` | locks before there is anything to write |
-//! | `scan_lock.rs` | `ScanLock` | finds what transactions have left |
-//! | `resolve_lock.rs` | `ResolveLock` | removes that |
-//! | `delete_range.rs` | `DeleteRange` | removes all versions of a range, whoever may be reading them |
-//! | `mvcc_info.rs` | `MvccGetByKey`, `MvccGetByStartTs` | all that is stored for a key |
+//! | `commit.rs` | `Commit` | phase two: write records |
+//! | `rollback.rs` | `BatchRollback`, `Cleanup` | aborts a transaction |
+//! | `check_txn_status.rs` | `CheckTxnStatus` | reads or decides a transaction's outcome at its primary |
+//! | `heart_beat.rs` | `TxnHeartBeat` | extends the TTL of the primary lock |
+//! | `pessimistic_lock.rs` | `PessimisticLock`, `PessimisticRollback` | locks keys before the prewrite |
+//! | `scan_lock.rs` | `ScanLock` | lists the locks of old transactions |
+//! | `resolve_lock.rs` | `ResolveLock` | commits or rolls back remaining locks |
 
-mod async_commit;
-mod check_secondary_locks;
 mod check_txn_status;
 mod commit;
-mod delete_range;
-mod flush;
 mod get;
+#[cfg(not(core_only))]
 mod heart_beat;
-mod mvcc_info;
 mod pessimistic_lock;
 mod prewrite;
 mod resolve_lock;
@@ -34,5 +26,8 @@ mod rollback;
 mod scan;
 mod scan_lock;
 
+pub(crate) use check_txn_status::own_lock;
 pub use get::read_key;
-pub(super) use scan_lock::visit_locks;
+pub(crate) use pessimistic_lock::is_forced;
+pub(crate) use prewrite::prewrite_all;
+pub(crate) use scan_lock::visit_locks;

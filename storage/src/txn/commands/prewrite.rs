@@ -2,11 +2,12 @@
 //! yet.
 //!
 //! An optimistic transaction detects write conflicts here. A pessimistic one already holds most of its keys, and only
-//! adds the values. If it has lost a lock ([`in_memory_locks`](crate::txn::in_memory_locks)), it may continue provided
+//! adds the values. If it has lost a lock ([`in_memory_locks`](crate::ext::in_memory_locks)), it may continue provided
 //! that the key was not written since its `start_ts`. It then falls back to two-phase commit, so that a delayed copy of
 //! the request cannot commit a transaction that its client has aborted.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
@@ -15,54 +16,35 @@ use proto::kvrpcpb::{
     write_conflict::Reason,
 };
 
-use crate::{
-    Error, Reader, Result,
-    mvcc::{Key, Lock, LockKind, MvccTxn, Write, place_value},
-    raw::Room,
-    txn::{Command, Executed, Input, decide, refusals, shared_locks, size_of_error, unsupported},
-};
+use crate::ext::{Options, hooks};
+use crate::mvcc::{Key, Lock, LockKind, MvccTxn, Write, place_value};
+use crate::raw::MemoryQuota;
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::decide::{self, TxnOutcome};
+use crate::txn::{Executed, key_error, size_of_error, unsupported};
+use crate::{Error, Reader, Result};
 
-use super::async_commit;
-
-impl Command for PrewriteRequest {
-    type Answer = PrewriteResponse;
-    const WRITES: bool = true;
+impl TxnCommand for PrewriteRequest {
+    type Response = PrewriteResponse;
+    const KIND: CommandKind = CommandKind::Write;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn adds_data(&self) -> bool {
-        crate::space::has_values(&self.mutations)
-    }
-
-    fn as_of(&self) -> Option<u64> {
-        Some(self.start_version)
-    }
-
-    fn keys(&self) -> Vec<Bytes> {
-        self.mutations.iter().map(|mutation| mutation.key.clone()).collect()
-    }
-
-    fn repeated(&self) -> &[u8] {
-        &self.primary_lock
-    }
-
-    fn secondaries(&self) -> &[Bytes] {
-        &self.secondaries
-    }
-
-    fn newest_ts(&self) -> u64 {
-        self.start_version.max(self.for_update_ts).max(self.min_commit_ts)
-    }
-
-    /// A `CheckNotExists` mutation reads its key without locking it.
-    fn settles_ts(&self) -> u64 {
-        self.start_version
-    }
-
-    fn least_promise(&self) -> Option<u64> {
-        async_commit::least_promise(self)
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor {
+            keys: self.mutations.iter().map(|mutation| mutation.key.clone()).collect(),
+            primary: &self.primary_lock,
+            start_ts: Some(self.start_version),
+            newest_ts: self.start_version.max(self.for_update_ts).max(self.min_commit_ts),
+            secondaries: &self.secondaries,
+            // A `CheckNotExists` mutation reads its key without locking it.
+            read_ts: self.start_version,
+            adds_data: crate::space::has_values(&self.mutations),
+            ext: Options::of_prewrite(self),
+            ..Descriptor::default()
+        }
     }
 
     fn validate(&self, ctx: &Context) -> Result<()> {
@@ -70,49 +52,63 @@ impl Command for PrewriteRequest {
     }
 
     /// Locks all keys or none. The response lists every blocking lock, so that the client can resolve them together.
-    fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PrewriteResponse> {
+    fn execute<R: Reader>(mut self, input: &Input<'_, R>) -> Executed<PrewriteResponse> {
         if self.start_version == 0 {
-            return Err(refusals::abort("start_ts must not be 0"));
+            return Err(key_error::abort("start_ts must not be 0"));
         }
-        let (min_commit_ts, least) = (self.min_commit_ts, self.least_promise().unwrap_or_default());
-        let request = async_commit::grant(self, input.promise);
-        let mut txn = input.txn(request.start_version);
-        let Locked { errors, before, has_lost_locks } = match lock_all(&mut txn, &request, input.room) {
-            Err(Error::Key(refusal)) => {
-                let answer = async_commit::committed_before(&request, &txn)?;
-                return answer.map(|answer| (answer, Vec::new())).ok_or(Error::Key(refusal));
-            }
-            locked => locked?,
-        };
-        if !errors.is_empty() {
-            // An earlier copy of the request may have committed the transaction before others locked its keys.
-            let committed = async_commit::committed_before(&request, &txn)?;
-            let answer = committed.unwrap_or(PrewriteResponse { errors, ..Default::default() });
-            return Ok((answer, Vec::new()));
+        if let Some(executed) = hooks::before_prewrite(&mut self, input)? {
+            return Ok(executed);
         }
-        if !(request.use_async_commit || request.try_one_pc) {
-            return Ok((PrewriteResponse::default(), txn.into_changes()));
-        }
-        let promised = if has_lost_locks { None } else { async_commit::promise(&request, txn, &before, least)? };
-        match promised {
-            Some(done) => Ok(done),
-            None => PrewriteRequest { min_commit_ts, ..request }.execute(&Input { promise: None, ..*input }),
+        let mut txn = input.txn(self.start_version);
+        match prewrite_all(&mut txn, &self, input.quota)? {
+            Continue(_) => Ok((PrewriteResponse::default(), txn.into_changes())),
+            Break(response) => Ok((response, Vec::new())),
         }
     }
 }
 
 /// The result of prewriting all keys.
 #[derive(Default)]
-struct Locked {
+pub(crate) struct Locked {
     /// Blocking locks of other transactions.
     errors: Vec<KeyError>,
     /// Locks that an earlier copy of the request had already written.
-    before: Vec<Lock>,
+    pub before: Vec<Lock>,
     /// Whether a pessimistic lock was lost on a key that has not been written since.
-    has_lost_locks: bool,
+    pub has_lost_locks: bool,
 }
 
-fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room: &dyn Room) -> Result<Locked> {
+/// Prewrites every key in `txn`, or breaks with the response of a request that must write nothing.
+pub(crate) fn prewrite_all<R: Reader>(
+    txn: &mut MvccTxn<'_, R>,
+    request: &PrewriteRequest,
+    quota: &dyn MemoryQuota,
+) -> Result<ControlFlow<PrewriteResponse, Locked>> {
+    // An earlier copy of the request may have committed the transaction before others locked or wrote its keys.
+    match lock_all(txn, request, quota) {
+        Ok(locked) if locked.errors.is_empty() => Ok(Continue(locked)),
+        Ok(Locked { errors, .. }) => {
+            let committed = committed_before(request, txn)?;
+            Ok(Break(committed.unwrap_or(PrewriteResponse { errors, ..Default::default() })))
+        }
+        Err(error @ Error::Key(_)) => committed_before(request, txn)?.map(Break).ok_or(error),
+        Err(error) => Err(error),
+    }
+}
+
+/// The answer if the transaction is committed at one of the request's keys, and so at all of them: the request has come late, or again.
+fn committed_before<R: Reader>(request: &PrewriteRequest, txn: &MvccTxn<'_, R>) -> Result<Option<PrewriteResponse>> {
+    for mutation in &request.mutations {
+        if let Some(TxnOutcome::Committed(ts)) = decide::outcome(txn, &Key::new(&mutation.key))? {
+            let (min_commit_ts, one_pc_commit_ts) =
+                (if request.use_async_commit { ts } else { 0 }, if request.try_one_pc { ts } else { 0 });
+            return Ok(Some(PrewriteResponse { min_commit_ts, one_pc_commit_ts, ..Default::default() }));
+        }
+    }
+    Ok(None)
+}
+
+fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, quota: &dyn MemoryQuota) -> Result<Locked> {
     check_for_update(txn, request)?;
     let (mut locked, wants_promise) = (Locked::default(), request.use_async_commit || request.try_one_pc);
     // A failed assertion may only be the result of another key's conflict, so it is reported last.
@@ -124,10 +120,10 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room
             _ => true,
         };
         // Without a conflict check, a delayed request would lock the key for a transaction that has ended.
-        if !is_checked && decide::fate(txn, &key)?.is_some() {
-            return Err(refusals::lock_lost(txn.start_ts(), mutation.key.clone()));
+        if !is_checked && decide::outcome(txn, &key)?.is_some() {
+            return Err(key_error::lock_lost(txn.start_ts(), mutation.key.clone()));
         }
-        shared_locks::check_prewrite(txn, &key, &mutation)?;
+        hooks::before_prewrite_key(txn, &key, &mutation)?;
         if wants_promise && action == PessimisticAction::DoPessimisticCheck {
             locked.has_lost_locks |= txn.lock(&key)?.is_none();
         }
@@ -137,7 +133,7 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, room
             }
             Ok(()) => {}
             Err(Error::Key(error)) if error.locked.is_some() => {
-                room.take(size_of_error(&error))?;
+                quota.take(size_of_error(&error))?;
                 locked.errors.push(*error);
             }
             Err(Error::Key(error)) if error.assertion_failed.is_some() => _ = failed_assertion.get_or_insert(error),
@@ -177,8 +173,8 @@ fn prewrite<R: Reader>(
     let own = match txn.lock(&key)? {
         Some(lock) if lock.start_ts != txn.start_ts() => {
             return Err(match action {
-                PessimisticAction::DoPessimisticCheck => refusals::lock_lost(txn.start_ts(), mutation.key.clone()),
-                _ => refusals::locked(lock.info(mutation.key)),
+                PessimisticAction::DoPessimisticCheck => key_error::lock_lost(txn.start_ts(), mutation.key.clone()),
+                _ => key_error::locked(lock.info(mutation.key)),
             });
         }
         Some(lock) if !lock.is_pessimistic() => return Ok(()), // a retry
@@ -204,13 +200,13 @@ fn check_for_update<R: Reader>(txn: &MvccTxn<'_, R>, request: &PrewriteRequest) 
     for ForUpdateTsConstraint { index, expected_for_update_ts } in &request.for_update_ts_constraints {
         let Some(mutation) = request.mutations.get(*index as usize) else {
             let count = request.mutations.len();
-            return Err(refusals::abort(format!(
+            return Err(key_error::abort(format!(
                 "for_update_ts constraint index {index} is out of range (mutations: {count})"
             )));
         };
         let lock = txn.lock(&Key::new(&mutation.key))?.filter(|lock| lock.start_ts == txn.start_ts());
         if lock.is_some_and(|lock| lock.is_pessimistic() && lock.for_update_ts != *expected_for_update_ts) {
-            return Err(refusals::lock_lost(txn.start_ts(), mutation.key.clone()));
+            return Err(key_error::lock_lost(txn.start_ts(), mutation.key.clone()));
         }
     }
     Ok(())
@@ -225,7 +221,7 @@ fn check_lost_lock<R: Reader>(
     user_key: &Bytes,
 ) -> Result<()> {
     match check_conflict(txn, request, key, user_key) {
-        Err(Error::Key(_)) => Err(refusals::lock_lost(txn.start_ts(), user_key.clone())),
+        Err(Error::Key(_)) => Err(key_error::lock_lost(txn.start_ts(), user_key.clone())),
         checked => checked,
     }
 }
@@ -247,7 +243,7 @@ fn check_conflict<R: Reader>(
     let Some((commit_ts, write)) = txn.newest_write(key)?.filter(|newest| !is_seen(newest)) else { return Ok(()) };
     let reason = if write.start_ts == txn.start_ts() { Reason::SelfRolledBack } else { Reason::Optimistic };
     let primary = request.primary_lock.clone();
-    Err(refusals::conflict(txn.start_ts(), user_key.clone(), primary, (commit_ts, &write), reason))
+    Err(key_error::conflict(txn.start_ts(), user_key.clone(), primary, (commit_ts, &write), reason))
     // lab:end
 }
 
@@ -268,7 +264,7 @@ fn check_data<R: Reader>(
     }
     let existing = txn.version(key, u64::MAX)?;
     if must_be_new && existing.is_some() {
-        return Err(refusals::already_exists(mutation.key.clone()));
+        return Err(key_error::already_exists(mutation.key.clone()));
     }
     let holds = match asserted {
         Assertion::None => true,
@@ -277,7 +273,7 @@ fn check_data<R: Reader>(
     };
     match holds {
         true => Ok(()),
-        false => Err(refusals::assertion_failed(txn.start_ts(), mutation.key.clone(), asserted as i32, existing)),
+        false => Err(key_error::assertion_failed(txn.start_ts(), mutation.key.clone(), asserted as i32, existing)),
     }
 }
 
@@ -295,7 +291,7 @@ fn put_lock_and_value<R: Reader>(
         Op::Del => LockKind::Delete,
         Op::Lock | Op::SharedLock => LockKind::Lock,
         Op::CheckNotExists => return Ok(()),
-        other => return Err(refusals::abort(format!("cannot prewrite a {} mutation", other.as_str_name()))),
+        other => return Err(key_error::abort(format!("cannot prewrite a {} mutation", other.as_str_name()))),
     };
     let own = own.unwrap_or_default();
     // A commit timestamp that the store chooses must be above the lock's `for_update_ts`, even if the request omits it.

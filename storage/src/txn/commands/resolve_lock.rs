@@ -4,43 +4,43 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use proto::kvrpcpb::{Context, ResolveLockRequest, ResolveLockResponse};
 
-use crate::{
-    Modify, Reader, Result,
-    mvcc::{Key, Lock},
-    txn::{Command, Executed, Input, decide, refusals, shared_locks},
-};
+use crate::ext::hooks;
+use crate::mvcc::Key;
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, LockSelector, TxnCommand};
+use crate::txn::{Executed, decide, key_error};
+use crate::{Modify, Reader, Result};
 
-impl Command for ResolveLockRequest {
-    type Answer = ResolveLockResponse;
-    const WRITES: bool = true;
-    const RESOLVES: bool = true;
+impl TxnCommand for ResolveLockRequest {
+    type Response = ResolveLockResponse;
+    const KIND: CommandKind = CommandKind::Resolve;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        self.keys.clone()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        decided(self).into_iter().map(|(start_ts, commit_ts)| start_ts.max(commit_ts)).max().unwrap_or(0)
-    }
-
-    fn settles_ts(&self) -> u64 {
-        decided(self).into_keys().max().unwrap_or(0)
-    }
-
-    fn means(&self) -> Box<dyn Fn(&Lock) -> bool + Send + Sync + '_> {
+    fn describe(&self) -> Descriptor<'_> {
         let txns = decided(self);
-        Box::new(move |lock| txns.contains_key(&lock.start_ts))
+        Descriptor {
+            keys: self.keys.clone(),
+            newest_ts: txns.iter().map(|(start_ts, commit_ts)| *start_ts.max(commit_ts)).max().unwrap_or(0),
+            read_ts: txns.into_keys().max().unwrap_or(0),
+            ..Descriptor::default()
+        }
     }
 
-    fn narrowed(&self, keys: Vec<Bytes>) -> Option<Self> {
-        Some(Self { keys, ..self.clone() })
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks {
+            lock_selector: Some(LockSelector {
+                filter: |request| {
+                    let txns = decided(request);
+                    Box::new(move |lock| txns.contains_key(&lock.start_ts))
+                },
+                with_keys: |request, keys| Some(Self { keys, ..request.clone() }),
+            }),
+            ..Callbacks::default()
+        }
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ResolveLockResponse> {
@@ -48,14 +48,12 @@ impl Command for ResolveLockRequest {
         if let Some((start_ts, commit_ts)) =
             txns.iter().find(|(start_ts, commit_ts)| (1..=**start_ts).contains(*commit_ts))
         {
-            return Err(refusals::commit_before_start(*start_ts, *commit_ts));
+            return Err(key_error::commit_before_start(*start_ts, *commit_ts));
         }
         for user_key in self.keys {
             let key = Key::new(&user_key);
-            if let Some((start_ts, commit_ts)) = committed_by_its_lock(input, &key, &user_key)? {
-                txns.entry(start_ts).and_modify(|decided| *decided = commit_ts);
-            }
-            changes.append(&mut shared_locks::resolve_each(input, &key, |input| resolve(input, &txns, &key))?);
+            hooks::before_resolve_key(input, &key, &user_key, &mut txns)?;
+            changes.append(&mut hooks::around_resolve_key(input, &key, |input| resolve(input, &txns, &key))?);
         }
         Ok((ResolveLockResponse::default(), changes))
     }
@@ -67,15 +65,6 @@ fn decided(request: &ResolveLockRequest) -> BTreeMap<u64, u64> {
         [] => BTreeMap::from([(request.start_version, request.commit_version)]),
         _ => request.txn_infos.iter().map(|info| (info.txn, info.status)).collect(),
     }
-}
-
-/// Returns the `start_ts` and `commit_ts` of an async-commit transaction that has only this key, and so is committed by
-/// its lock. During garbage collection the official Rust client takes it for rolled back, because it has no secondaries
-/// to check.
-fn committed_by_its_lock<R: Reader>(input: &Input<'_, R>, key: &Key, user_key: &Bytes) -> Result<Option<(u64, u64)>> {
-    let is_alone = |lock: &Lock| lock.use_async_commit && lock.primary == user_key && lock.secondaries.is_empty();
-    let lock = input.txn(0).lock(key)?.filter(is_alone);
-    Ok(lock.map(|lock| (lock.start_ts, lock.min_commit_ts)))
 }
 
 /// Returns the changes that resolve the key's lock, if it belongs to one of `txns` (see [`decided`]).

@@ -6,42 +6,28 @@
 use bytes::Bytes;
 use proto::kvrpcpb::{Context, KeyError, KvPair, ScanRequest, ScanResponse};
 
-use crate::{
-    Reader, Result,
-    mvcc::{Key, Row, Scanner, View},
-    txn::{Command, Executed, Input, concurrency::known, size_of_error},
-};
+use crate::mvcc::{Key, Row, Scanner, View};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::{Executed, size_of_error};
+use crate::{Reader, Result};
 
 /// The most pairs for which a response allocates in advance.
 const ROWS: usize = 256;
 
-impl Command for ScanRequest {
-    type Answer = ScanResponse;
-    const WRITES: bool = false;
+impl TxnCommand for ScanRequest {
+    type Response = ScanResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn as_of(&self) -> Option<u64> {
-        Some(self.version)
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor::read(Vec::new(), self.version)
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        Vec::new()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        known(self.version)
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.version
-    }
-
-    fn covers(&self, key: &[u8]) -> bool {
-        let (lower, upper) = range(self);
-        key >= &lower[..] && (upper.is_empty() || key < &upper[..])
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::range_read(covers)
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanResponse> {
@@ -54,6 +40,11 @@ impl Command for ScanRequest {
 fn range(request: &ScanRequest) -> (&Bytes, &Bytes) {
     let (start, end) = (&request.start_key, &request.end_key);
     if request.reverse { (end, start) } else { (start, end) }
+}
+
+fn covers(request: &ScanRequest, key: &[u8]) -> bool {
+    let (lower, upper) = range(request);
+    key >= &lower[..] && (upper.is_empty() || key < &upper[..])
 }
 
 trait Pairs {
@@ -80,11 +71,11 @@ impl Pairs for ScanRequest {
                 Ok((_, value)) => KvPair { key, value: value.into_owned().into(), ..Default::default() },
                 Err(lock) => {
                     let error = KeyError { locked: Some(*lock), ..Default::default() };
-                    input.room.take(size_of_error(&error))?;
+                    input.quota.take(size_of_error(&error))?;
                     KvPair { key, error: Some(Box::new(error)), ..Default::default() }
                 }
             };
-            input.room.take(pair.key.len() + pair.value.len())?;
+            input.quota.take(pair.key.len() + pair.value.len())?;
             pairs.push(pair);
         }
         Ok(pairs)
@@ -101,7 +92,7 @@ fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: 
         let (value, error) = match found {
             Ok(_) if to_skip > 0 => {
                 to_skip -= 1;
-                input.room.check_wanted()?;
+                input.quota.check_wanted()?;
                 continue;
             }
             Ok((_, value)) => {
@@ -110,7 +101,7 @@ fn sample<R: Reader>(request: &ScanRequest, mut scanner: Scanner<'_, R>, input: 
             }
             Err(lock) => (Bytes::new(), Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() }))),
         };
-        input.room.take(key.len() + value.len() + error.as_deref().map_or(0, size_of_error))?;
+        input.quota.take(key.len() + value.len() + error.as_deref().map_or(0, size_of_error))?;
         pairs.push(KvPair { key: Bytes::copy_from_slice(key), value, error, ..Default::default() });
     }
     Ok(pairs)

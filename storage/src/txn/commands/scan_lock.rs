@@ -2,33 +2,23 @@
 
 use std::ops::Bound;
 
-use bytes::Bytes;
 use proto::kvrpcpb::{Context, LockInfo, ScanLockRequest, ScanLockResponse};
 
-use crate::{
-    Cf, Cursor, Reader, RegionReader, Result,
-    mvcc::{Key, Lock, LockRecord, LockRecords},
-    txn::{Command, Executed, Input, concurrency::known},
-};
+use crate::mvcc::{Key, Lock, LockRecord, LockRecords};
+use crate::txn::Executed;
+use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand, real_ts};
+use crate::{Cf, Cursor, Reader, RegionReader, Result};
 
-impl Command for ScanLockRequest {
-    type Answer = ScanLockResponse;
-    const WRITES: bool = false;
+impl TxnCommand for ScanLockRequest {
+    type Response = ScanLockResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.context.take().unwrap_or_default()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        Vec::new()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        known(self.max_version)
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.max_version
+    fn describe(&self) -> Descriptor<'_> {
+        Descriptor { newest_ts: real_ts(self.max_version), read_ts: self.max_version, ..Descriptor::default() }
     }
 
     /// Lists each holder of a shared lock like an exclusive lock. Clients continue after the last key, so all its
@@ -39,7 +29,7 @@ impl Command for ScanLockRequest {
         let mut locks = Vec::new();
         visit_locks((input.region, input.locks), (&self.start_key, &self.end_key), |key, lock| {
             if lock.start_ts <= self.max_version {
-                input.room.take(size_of::<LockInfo>() + key.encoded().len() + lock.primary.len())?;
+                input.quota.take(size_of::<LockInfo>() + key.encoded().len() + lock.primary.len())?;
                 locks.push(lock.info(key.to_user()?));
             }
             Ok(locks.len() < limit)
@@ -50,7 +40,7 @@ impl Command for ScanLockRequest {
 
 /// Shows the locks in a range of users' keys, with those that are only in memory, until `visit` says false. An empty end is unbounded.
 /// It shows every holder of a shared lock, and stops only between two keys.
-pub(in crate::txn) fn visit_locks<R: Reader>(
+pub(crate) fn visit_locks<R: Reader>(
     (region, in_memory): (&RegionReader<R>, &LockRecords),
     (start, end): (&[u8], &[u8]),
     mut visit: impl FnMut(&Key, &Lock) -> Result<bool>,

@@ -1,0 +1,301 @@
+//! The released form of [`KvStorage`], and the links between the two.
+
+use std::mem::ManuallyDrop;
+
+use futures_util::future::Either;
+use proto::{kvrpcpb::Context, metapb};
+
+use crate::ext::{Replica, SharedState, async_commit::Concurrency, in_memory_locks::InMemoryLocks};
+use crate::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use crate::{CasOutcome, CompareAndSwap, Error, Features, Modify, Reader, RegionReader, Result};
+
+#[deprecated(note = "use `kv::WriteGuard`")]
+pub type Held = WriteGuard;
+
+/// A [`KvStorage`], or a storage written for an earlier release. Use it in bounds; `KvStorage` documents the methods.
+pub trait AnyStorage: Clone + Send + Sync + 'static {
+    type Reader: Reader + Send + Sync + 'static;
+    fn reader(&self, ctx: &Context, from: ReadFrom) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
+    fn write(
+        &self,
+        ctx: &Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> impl Future<Output = Result<()>> + Send;
+    fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send;
+    fn scoped(&self, scope: Scope) -> Self;
+    fn replica(&self) -> impl Replica<Self::Reader>;
+}
+
+/// A standalone or replicated key-value storage. Clones are handles to the same storage.
+///
+/// An implementation defines [`Storage::write_holding`], or at least [`Storage::write`]. Each defaults to the other, so
+/// a program that writes to a storage with neither fails to build.
+#[deprecated(note = "implement `kv::KvStorage`, and write bounds with `kv::AnyStorage`")]
+pub trait Storage: Clone + Send + Sync + 'static {
+    /// The snapshot type that reads see.
+    type Reader: Reader + Send + Sync + 'static;
+
+    /// Returns a snapshot that contains every write acknowledged before the call, with the bounds of the region that
+    /// `ctx` names.
+    fn reader(&self, ctx: &Context) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
+
+    /// Like [`reader`](Self::reader), for a read-only command. `ts` is its timestamp if it is transactional. Any
+    /// replica may serve it, if `ctx` allows that.
+    fn replica_reader(
+        &self,
+        ctx: &Context,
+        ts: u64,
+    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
+        let _ = ts;
+        self.reader(ctx)
+    }
+
+    /// Returns a snapshot of this replica of the region, without contacting the leader and however stale. `None` if the
+    /// storage is not replicated; it then serves no such reads.
+    ///
+    /// # Errors
+    /// The region is not on this store, or does not match `ctx`.
+    fn own_reader(&self, ctx: &Context) -> Result<Option<RegionReader<Self::Reader>>> {
+        let _ = ctx;
+        Ok(None)
+    }
+
+    /// Returns a handle for a batch of requests that have all arrived, whose readers may share one snapshot.
+    fn together(&self) -> Self {
+        self.clone()
+    }
+
+    /// Returns a handle for the flashback that started at `start_ts`. Only it can read and write the regions that were
+    /// closed for that flashback. A handle for [`proto::flashback::ANY`] can read and write all regions.
+    fn in_flashback(&self, start_ts: u64) -> Self {
+        let _ = start_ts;
+        self.clone()
+    }
+
+    /// Closes the region of `ctx` to all requests but those of the flashback with this start timestamp, or reopens it.
+    /// A storage without regions does nothing.
+    fn close_to_others(&self, ctx: &Context, flashback: Option<u64>) -> impl Future<Output = Result<()>> + Send {
+        let _ = (ctx, flashback);
+        async { Ok(()) }
+    }
+
+    /// Writes `modifies` atomically and durably, in order.
+    fn write(&self, ctx: &Context, modifies: Vec<Modify>) -> impl Future<Output = Result<()>> + Send {
+        self.write_holding(ctx, modifies, Box::new(()))
+    }
+
+    /// Like [`write`](Self::write), and drops `held` once the write has taken effect or never will, even if the caller
+    /// has stopped waiting. A command uses this to keep its latches until then.
+    ///
+    /// The default calls [`Storage::write`] and drops `held` after it returns. If the caller drops the future while the
+    /// write is in flight, the write may still take effect, so the default leaks `held` and the keys stay latched.
+    /// Override this method if callers cancel transactional commands.
+    fn write_holding(
+        &self,
+        ctx: &Context,
+        modifies: Vec<Modify>,
+        held: Held,
+    ) -> impl Future<Output = Result<()>> + Send {
+        async move {
+            let held = ManuallyDrop::new(held);
+            let result = self.write(ctx, modifies).await;
+            drop(ManuallyDrop::into_inner(held));
+            result
+        }
+    }
+
+    /// Executes `cas` atomically: no other write comes between its read and its write.
+    fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send;
+
+    /// The pessimistic locks that region leaders keep only in memory. The default has no capacity.
+    fn in_memory_locks(&self) -> InMemoryLocks {
+        InMemoryLocks::default()
+    }
+
+    /// The concurrency manager (`max_ts` and in-flight async commits), shared with replica reads. The default is for a
+    /// storage without such reads.
+    fn concurrency(&self) -> Concurrency {
+        Concurrency::default()
+    }
+
+    /// The features that the cluster has enabled. The default is for a storage without a cluster.
+    fn features(&self) -> Features {
+        Features::default()
+    }
+
+    /// Reports that a read of region `region_id` on `peer` met corrupted data ([`Error::Corrupted`]). Returns the error
+    /// for the client: `error` itself, unless other replicas have the data.
+    fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
+        let _ = (region_id, peer);
+        error
+    }
+
+    #[doc(hidden)]
+    fn compat_reader(
+        &self,
+        ctx: &Context,
+        from: ReadFrom,
+    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
+        match from {
+            ReadFrom::Leader => Either::Left(self.reader(ctx)),
+            ReadFrom::Replica { ts } => Either::Right(self.replica_reader(ctx, ts)),
+        }
+    }
+
+    #[doc(hidden)]
+    fn compat_write(
+        &self,
+        ctx: &Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        match guard {
+            None => Either::Left(self.write(ctx, modifies)),
+            Some(held) => Either::Right(self.write_holding(ctx, modifies, held)),
+        }
+    }
+
+    #[doc(hidden)]
+    fn compat_replica(&self) -> impl Replica<Self::Reader> {
+        ReleasedReplica(self)
+    }
+}
+
+impl<S: KvStorage> Storage for S {
+    type Reader = S::Reader;
+
+    fn reader(&self, ctx: &Context) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
+        self.reader(ctx, ReadFrom::Leader)
+    }
+
+    fn replica_reader(
+        &self,
+        ctx: &Context,
+        ts: u64,
+    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
+        self.reader(ctx, ReadFrom::Replica { ts })
+    }
+
+    fn own_reader(&self, ctx: &Context) -> Result<Option<RegionReader<Self::Reader>>> {
+        self.replica().local_reader(ctx)
+    }
+
+    fn together(&self) -> Self {
+        self.scoped(Scope::Batch)
+    }
+
+    fn in_flashback(&self, start_ts: u64) -> Self {
+        self.scoped(Scope::Flashback(start_ts))
+    }
+
+    fn write(&self, ctx: &Context, modifies: Vec<Modify>) -> impl Future<Output = Result<()>> + Send {
+        self.write(ctx, modifies, None)
+    }
+
+    fn write_holding(
+        &self,
+        ctx: &Context,
+        modifies: Vec<Modify>,
+        held: Held,
+    ) -> impl Future<Output = Result<()>> + Send {
+        self.write(ctx, modifies, Some(held))
+    }
+
+    fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send {
+        KvStorage::compare_and_swap(self, ctx, cas)
+    }
+
+    fn in_memory_locks(&self) -> InMemoryLocks {
+        self.replica().shared_state().in_memory_locks
+    }
+
+    fn concurrency(&self) -> Concurrency {
+        self.replica().shared_state().concurrency
+    }
+
+    fn features(&self) -> Features {
+        self.replica().shared_state().features
+    }
+
+    fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
+        self.replica().on_corruption(region_id, peer, error)
+    }
+
+    async fn close_to_others(&self, ctx: &Context, flashback: Option<u64>) -> Result<()> {
+        self.replica().set_flashback(ctx, flashback).await
+    }
+
+    fn compat_reader(
+        &self,
+        ctx: &Context,
+        from: ReadFrom,
+    ) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
+        self.reader(ctx, from)
+    }
+
+    fn compat_write(
+        &self,
+        ctx: &Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        self.write(ctx, modifies, guard)
+    }
+
+    fn compat_replica(&self) -> impl Replica<Self::Reader> {
+        self.replica()
+    }
+}
+
+impl<S: Storage> AnyStorage for S {
+    type Reader = S::Reader;
+
+    fn reader(&self, ctx: &Context, from: ReadFrom) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send {
+        self.compat_reader(ctx, from)
+    }
+
+    fn write(
+        &self,
+        ctx: &Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        self.compat_write(ctx, modifies, guard)
+    }
+
+    fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send {
+        Storage::compare_and_swap(self, ctx, cas)
+    }
+
+    fn scoped(&self, scope: Scope) -> Self {
+        match scope {
+            Scope::Batch => self.together(),
+            Scope::Flashback(start_ts) => self.in_flashback(start_ts),
+        }
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self.compat_replica()
+    }
+}
+
+struct ReleasedReplica<'a, S>(&'a S);
+
+impl<S: Storage> Replica<S::Reader> for ReleasedReplica<'_, S> {
+    fn shared_state(&self) -> SharedState {
+        SharedState::new(self.0.in_memory_locks(), self.0.concurrency(), self.0.features())
+    }
+
+    fn local_reader(&self, ctx: &Context) -> Result<Option<RegionReader<S::Reader>>> {
+        self.0.own_reader(ctx)
+    }
+
+    fn set_flashback(&self, ctx: &Context, start_ts: Option<u64>) -> impl Future<Output = Result<()>> + Send {
+        self.0.close_to_others(ctx, start_ts)
+    }
+
+    fn on_corruption(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
+        self.0.on_damage(region_id, peer, error)
+    }
+}

@@ -1,0 +1,74 @@
+//! The features that the course does not teach. No lab project needs you to read them.
+//!
+//! | module | feature | enters through |
+//! |---|---|---|
+//! | `async_commit` | async and one-phase commit, `max_ts` | hooks; the command `CheckSecondaryLocks` |
+//! | `change_feed` | the resolved timestamp of a feed | methods of `TxnStore` |
+//! | `delete_range`, `mvcc_info` | dropping a range; inspecting a key | their commands |
+//! | `flashback` | reverting a region to a timestamp | its commands; a hook |
+//! | `gc` | safe points, removal of old versions | its command; a hook |
+//! | `in_memory_locks` | unreplicated pessimistic locks | hooks |
+//! | `keyspace` | API V2 | wrappers around the storage and around `TxnStore` |
+//! | `lock_wait` | wait queues and deadlock detection | hooks |
+//! | `orphans` | rolling back abandoned transactions | a hook |
+//! | `pipelined` | write buffers kept as locks | its commands; `LockRecord` |
+//! | `rc_check_ts` | the isolation level `RCCheckTS` | hooks |
+//! | `shared_locks` | several holders of one lock | hooks; `LockRecord` |
+//! | `stale_read` | reads without the leader | a hook |
+//!
+//! `hooks.rs` lists the calls that the core makes into them. They reach the Raft layer through [`Replica`].
+
+pub mod async_commit;
+#[cfg(not(core_only))]
+mod change_feed;
+#[cfg(not(core_only))]
+mod delete_range;
+#[cfg(not(core_only))]
+mod flashback;
+pub mod gc;
+pub(crate) mod hooks;
+pub mod in_memory_locks;
+#[cfg(not(core_only))]
+pub mod keyspace;
+#[cfg(not(core_only))]
+pub mod lock_wait;
+#[cfg(not(core_only))]
+mod mvcc_info;
+mod options;
+pub mod orphans;
+#[cfg(not(core_only))]
+mod pipelined;
+mod rc_check_ts;
+#[cfg(not(core_only))]
+mod region_command;
+mod replica;
+pub(crate) mod shared_locks;
+#[cfg(not(core_only))]
+pub mod stale_read;
+
+pub(crate) use options::{Options, WaitPolicy};
+#[cfg(not(core_only))]
+pub use region_command::RegionCommand;
+pub use replica::{Replica, SharedState, Unreplicated};
+
+/// The state of the extensions in one [`TxnStore`](crate::txn::TxnStore). Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Extensions {
+    in_memory_locks: in_memory_locks::InMemoryLocks,
+    concurrency: async_commit::Concurrency,
+    safe_point: gc::SafePoint,
+    pub orphans: orphans::Orphans,
+    #[cfg(not(core_only))]
+    waits: lock_wait::LockWaits,
+    /// Without a timer, no request waits for a lock.
+    #[cfg(not(core_only))]
+    timer: Option<std::sync::Arc<dyn lock_wait::Timer>>,
+    #[cfg(not(core_only))]
+    resolved: stale_read::Resolved,
+}
+
+impl Extensions {
+    pub fn new(SharedState { in_memory_locks, concurrency, .. }: SharedState) -> Self {
+        Self { safe_point: concurrency.safe_point().clone(), in_memory_locks, concurrency, ..Self::default() }
+    }
+}
