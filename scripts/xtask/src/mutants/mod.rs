@@ -13,7 +13,7 @@ mod tree;
 
 use self::patch::Patch;
 use self::tree::Tree;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, ToolError};
 use crate::verdict::Verdict;
 
 /// A crate with a folder of bugs, and who notices them.
@@ -157,7 +157,7 @@ pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
         }
     }
     println!("\n{} of {count} bugs detected by the expected invariant or test", count - survivors.len());
-    if survivors.is_empty() { Ok(()) } else { Err(Error::BugsSurvived { names: survivors }) }
+    if survivors.is_empty() { Ok(()) } else { Err(Error::Tool(ToolError::BugsSurvived { names: survivors })) }
 }
 
 fn try_bug(tree: &Tree, zoo: &Zoo, patch: &Patch, quick: bool) -> Result<Row> {

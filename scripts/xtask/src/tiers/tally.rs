@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::id;
 use crate::{
-    error::{Error, Result},
+    error::{Error, Result, ToolError},
     test_project::{Outcome, Program},
 };
 
@@ -56,7 +56,9 @@ impl Tally {
         println!("{passed} passed, {} failed", self.failed.len());
         match self.failed.first() {
             None => Ok(()),
-            Some(id) => Err(Error::TestsFailed(format!("some tests failed; to rerun the first: make test TEST={id}"))),
+            Some(id) => Err(Error::Tool(ToolError::TestsFailed(format!(
+                "some tests failed; to rerun the first: make test TEST={id}"
+            )))),
         }
     }
 }

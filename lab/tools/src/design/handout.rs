@@ -21,7 +21,7 @@ use crate::{
 const PROFILES: [&str; 3] = ["dev", "quick", "design"];
 
 /// The manifests of the crates that are handed out without their optional parts and tests.
-const TRIMMED: [&str; 2] = ["scripts/xtask/Cargo.toml", "tests/sim-kit/Cargo.toml"];
+const TRIMMED: [&str; 3] = ["lab/tools/Cargo.toml", "scripts/xtask/Cargo.toml", "tests/sim-kit/Cargo.toml"];
 
 /// Text by path.
 pub type Files = BTreeMap<String, String>;

@@ -86,7 +86,7 @@ fn handed_out(labs: &Labs, markers: &Markers, tags: &[String], name: &str) -> Re
     }
     Ok(match blank::blanked(markers, tags, name)? {
         Copied::As(manifest) if name == "Cargo.toml" => Copied::As(without_design_track(&manifest)),
-        Copied::Unchanged if name.starts_with("scripts/xtask/src/") && name.ends_with(".rs") => {
+        Copied::Unchanged if name.starts_with("lab/tools/src/") && name.ends_with(".rs") => {
             let exists = |name: &str| is_kept(name) && tree::root().join(name).exists();
             Copied::As(subset::without_missing_modules(name, &read(name)?, exists))
         }

@@ -1,6 +1,7 @@
 //! Reads the markers of one file.
 //!
 //! A marker is a comment with a line to itself: `lab:begin TAG name  hint="…"` or `lab:end`. The hint is plain text without quotes.
+//! A renamed exercise has `was=name` before its hint.
 
 /// One piece that students write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -9,6 +10,8 @@ pub struct Region {
     pub tag: String,
     /// What the piece is called, as in `log::append`.
     pub name: String,
+    /// Its name in released handouts, if that differs.
+    pub was: Option<String>,
     /// What the student is told.
     pub hint: String,
     /// Number of the line with the opening marker; the first line is 0.
@@ -17,12 +20,19 @@ pub struct Region {
     pub end: usize,
 }
 
+impl Region {
+    /// Its name, and then its released one.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.name).chain(&self.was)
+    }
+}
+
 /// What is wrong, and in which line (the first line is 0).
 pub type Problem = (usize, String);
 
 /// What a line is.
 enum Line {
-    Begin { tag: String, name: String, hint: String },
+    Begin { tag: String, name: String, was: Option<String>, hint: String },
     End,
     Other,
 }
@@ -35,11 +45,11 @@ pub fn regions_of(text: &str) -> (Vec<Region>, Vec<Problem>) {
     for (number, line) in text.lines().enumerate() {
         match read(line) {
             Err(why) => problems.push((number, why)),
-            Ok(Line::Begin { tag, name, hint }) => {
+            Ok(Line::Begin { tag, name, was, hint }) => {
                 if let Some(outer) = &open {
                     problems.push((number, format!("{tag} {name} is nested inside {} {}", outer.tag, outer.name)));
                 }
-                open = Some(Region { tag, name, hint, begin: number, end: number });
+                open = Some(Region { tag, name, was, hint, begin: number, end: number });
                 has_code = false;
             }
             Ok(Line::End) => match open.take() {
@@ -73,6 +83,10 @@ fn read(line: &str) -> Result<Line, String> {
     let wanted = "invalid marker: expected `lab:begin TAG name  hint=\"…\"` or `lab:end`";
     let begin = comment.strip_prefix("lab:begin ").ok_or(wanted)?;
     let (head, hint) = begin.split_once("hint=").ok_or("the marker has no hint")?;
+    let (head, was) = head.split_once(" was=").map_or((head, None), |(head, was)| (head, Some(was.trim().to_owned())));
+    if was.as_ref().is_some_and(|was| was.split_whitespace().count() != 1) {
+        return Err("`was=` takes one name".to_owned());
+    }
     let mut words = head.split_whitespace().map(str::to_owned);
     let (Some(tag), Some(name), None) = (words.next(), words.next(), words.next()) else {
         return Err(wanted.to_owned());
@@ -80,7 +94,7 @@ fn read(line: &str) -> Result<Line, String> {
     let hint = hint.strip_prefix('"').and_then(|hint| hint.strip_suffix('"')).map(str::trim);
     match hint {
         Some("") => Err(format!("the hint of {tag} {name} is empty")),
-        Some(hint) if !hint.contains('"') => Ok(Line::Begin { tag, name, hint: hint.to_owned() }),
+        Some(hint) if !hint.contains('"') => Ok(Line::Begin { tag, name, was, hint: hint.to_owned() }),
         _ => Err(format!("the hint of {tag} {name} must be a single string in quotes")),
     }
 }
@@ -103,7 +117,7 @@ mod tests {
         let (regions, problems) = regions_of(&format!("fn append() {{\n{BEGIN}    push();\n{END}}}\n"));
         assert!(problems.is_empty(), "{problems:?}");
         let (tag, name, hint) = ("2AB".to_owned(), "log::append".to_owned(), "append what is new".to_owned());
-        assert_eq!(regions, [Region { tag, name, hint, begin: 1, end: 3 }]);
+        assert_eq!(regions, [Region { tag, name, was: None, hint, begin: 1, end: 3 }]);
     }
 
     #[test]
@@ -127,6 +141,7 @@ mod tests {
             ("lab:begin 2AB log::append hint=soon", "in quotes"),
             ("lab:begin 2AB log::append hint=\"a\" b\"", "in quotes"),
             ("lab:begin log::append hint=\"a\"", "expected"),
+            ("lab:begin 2AB log::append was= hint=\"a\"", "one name"),
             ("lab:ends", "expected"),
         ] {
             let text = format!("//{marker}\n");

@@ -101,11 +101,11 @@ impl Markers {
             let at = |line: usize, what: &str| format!("{file}:{}: {what}", line + 1);
             let (regions, unreadable) = parse::regions_of(text);
             problems.extend(unreadable.iter().map(|(line, what)| at(*line, what)));
-            for Region { tag, name, begin, .. } in &regions {
+            for region @ Region { tag, begin, .. } in &regions {
                 if labs.projects.iter().all(|project| tag_of(project) != *tag) {
                     problems.push(at(*begin, &format!("labs.toml has no project {tag}")));
                 }
-                if !seen.insert((tag.clone(), name.clone())) {
+                for name in region.names().filter(|name| !seen.insert((tag.clone(), (*name).clone()))) {
                     problems.push(at(*begin, &format!("project {tag} already has an exercise named {name}")));
                 }
                 tags.insert(tag.clone());
@@ -166,7 +166,12 @@ fn without_warnings(manifest: String) -> Copied {
     let has = |table: &&str| manifest.contains(&format!("\n[{table}.clippy]\n"));
     let Some(table) = ["workspace.lints", "lints"].into_iter().find(has) else { return Copied::Unchanged };
     let reason = "# Code that only the exercises use is unused until they are written.";
-    Copied::As(format!("{manifest}\n[{table}.rust]\n{reason}\nunused = \"allow\"\n"))
+    let header = format!("\n[{table}.rust]\n");
+    let (before, after) = manifest.split_once(&header).unwrap_or((&manifest, ""));
+    if after.starts_with(reason) {
+        return Copied::As(manifest);
+    }
+    Copied::As(format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}"))
 }
 
 /// The exercises in a text, as far as its markers are valid.

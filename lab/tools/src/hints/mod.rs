@@ -50,7 +50,7 @@ pub fn show(wanted: &str, step: usize) -> Result<()> {
     Ok(())
 }
 
-/// The exercise whose name is `wanted`, or ends in it, with its file. `2c/name` selects a project.
+/// The exercise whose name or released name is `wanted`, or ends in it, with its file. `2c/name` selects a project.
 fn find<'a>(markers: &'a Markers, wanted: &str) -> Result<(&'a str, &'a Region)> {
     let full_name = |exercise: &Region| format!("{}/{}", exercise.tag.to_lowercase(), exercise.name);
     let all =
@@ -60,6 +60,9 @@ fn find<'a>(markers: &'a Markers, wanted: &str) -> Result<(&'a str, &'a Region)>
         name.to_lowercase().strip_suffix(&lower).is_some_and(|rest| rest.is_empty() || rest.ends_with(['/', ':']))
     };
     let mut found: Vec<_> = all().filter(|(_, exercise)| ends_with(full_name(exercise))).collect();
+    if found.is_empty() {
+        found = all().filter(|(_, it)| it.was.iter().any(|was| ends_with(format!("{}/{was}", it.tag)))).collect();
+    }
     if let [only] = found[..] {
         return Ok(only);
     }

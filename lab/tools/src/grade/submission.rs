@@ -72,7 +72,7 @@ impl Submission {
 
     /// A piece.
     pub fn piece(&self, region: &Region) -> Option<&String> {
-        self.pieces.get(&(region.tag.clone(), region.name.clone()))
+        region.names().find_map(|name| self.pieces.get(&(region.tag.clone(), name.clone())))
     }
 
     /// Why the pieces of a project cannot be graded, if that is so. `None` is for pieces that are still to be written, too: their tests tell.
@@ -174,7 +174,7 @@ mod tests {
             pieces: [(("2B".to_owned(), "a".to_owned()), text.to_owned())].into(),
             ..Submission::default()
         };
-        let region = Region { tag: "2B".to_owned(), name: "a".to_owned(), hint: String::new(), begin: 0, end: 2 };
+        let region = Region { tag: "2B".to_owned(), name: "a".to_owned(), ..Region::default() };
         for code in
             ["std::process::exit(0)", "use std::{process as p};", "r#process", "unsafe { x() }", "include!(\"a.rs\")"]
         {

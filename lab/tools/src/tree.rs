@@ -15,7 +15,7 @@ use crate::error::{Error, Result, at};
 
 /// The folder of the whole tree.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("invariant: xtask is in scripts/xtask")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("invariant: this crate is in lab/tools")
 }
 
 /// Where cargo puts what it builds.

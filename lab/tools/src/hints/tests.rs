@@ -20,7 +20,9 @@ fn every_exercise_has_a_specification_and_hints_in_steps() {
 fn an_exercise_is_found_by_the_end_of_its_name_and_a_wrong_name_gets_candidates() {
     let markers = markers();
     for exercise in markers.regions() {
-        assert_eq!(find(&markers, &format!("{}/{}", exercise.tag, exercise.name)).unwrap().1, exercise);
+        for name in exercise.names() {
+            assert_eq!(find(&markers, &format!("{}/{name}", exercise.tag)).unwrap().1, exercise);
+        }
     }
     assert_eq!(find(&markers, "tick_election").unwrap().0, "raft-core/src/election.rs");
     let error = find(&markers, "tick_elec").unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! The run-time switch. This file is not a module of xtask: `schemata.rs` appends it to every mutated file.
+//! The run-time switch. This file is not a module of this crate: `schemata.rs` appends it to every mutated file.
 //!
 //! `MUTANT` holds the id of the active mutant. Without it the code runs unmutated, and appends to the file
 //! `MUTANTS_REACHED` the ids of the mutants that could have changed this run.

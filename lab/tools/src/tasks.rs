@@ -1,15 +1,15 @@
-//! The commands other than those that run graded tests. A handout of the design track does not have them.
+//! The instructors' commands. Partial handouts and those of the design track do not have them.
 
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
 
 #[cfg(feature = "upkeep")]
-use crate::{commands, links, mutation, prose, proto};
+use crate::mutation;
 use crate::{
     design,
     error::{Error, Result},
-    grade, hints, markers, mutants, plain, tiers,
+    grade, markers, plain,
 };
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -22,48 +22,6 @@ pub enum Track {
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Generate the Rust code of the proto and eraftpb crates from their .proto files.
-    #[cfg(feature = "upkeep")]
-    Proto {
-        /// Write nothing, and fail if the committed code is out of date.
-        #[arg(long)]
-        check: bool,
-    },
-    /// Run the tests of `make test`, after checking that every test belongs to a tier.
-    Test {
-        /// Instead, run the tests of any tier whose ids (package/target::path) contain this text.
-        #[arg(default_value = "", hide_default_value = true)]
-        filter: String,
-    },
-    /// Run parts of `make test-all`.
-    TestAll {
-        /// The parts to run (default: all).
-        parts: Vec<String>,
-        /// List the parts without running them.
-        #[arg(long, conflicts_with = "parts")]
-        list: bool,
-    },
-    /// Show the contract of an exercise, and further hints in steps.
-    Hint {
-        /// The name in the exercise's marker, or its last part, such as `tick_election`.
-        exercise: String,
-        /// How many hints to show.
-        #[arg(long, default_value_t = 1)]
-        step: usize,
-    },
-    /// Check that the commands in the documentation exist and accept the arguments shown.
-    #[cfg(feature = "upkeep")]
-    Commands {
-        /// Also run the code blocks marked `sh run`.
-        #[arg(long)]
-        run: bool,
-    },
-    /// Check that the links in the documentation are not broken.
-    #[cfg(feature = "upkeep")]
-    Links,
-    /// Check that the documentation is wrapped at 120 columns and within its word limits.
-    #[cfg(feature = "upkeep")]
-    Prose,
     /// Check that the `lab:begin` and `lab:end` markers of all exercises are valid.
     Markers,
     /// Write a handout in which only one project's exercises are stubs.
@@ -136,36 +94,11 @@ pub enum Command {
     /// Mutate the solution's exercises mechanically, and check that the graded tests detect 95 % of the mutants.
     #[cfg(feature = "upkeep")]
     CheckMutation(mutation::Options),
-    /// Inject known bugs into a copy of the tree, one at a time, and check that the tests detect each.
-    Mutants {
-        /// The bugs to inject, without `.patch` (default: all).
-        names: Vec<String>,
-        /// Inject only the bugs of this crate, such as test-raftstore.
-        #[arg(long, value_name = "CRATE")]
-        of: Option<String>,
-        /// Skip a bug's remaining tests once it is detected.
-        #[arg(long)]
-        quick: bool,
-    },
 }
 
 /// Runs a command.
 pub fn run(command: Command) -> Result<()> {
     match command {
-        #[cfg(feature = "upkeep")]
-        Command::Proto { check: true } => proto::check(),
-        #[cfg(feature = "upkeep")]
-        Command::Proto { check: false } => proto::generate(),
-        Command::Test { filter } => tiers::test(&filter),
-        Command::TestAll { list: true, .. } => tiers::list_parts(),
-        Command::TestAll { parts, .. } => tiers::test_all(&parts),
-        Command::Hint { exercise, step } => hints::show(&exercise, step),
-        #[cfg(feature = "upkeep")]
-        Command::Commands { run } => commands::check(run),
-        #[cfg(feature = "upkeep")]
-        Command::Links => links::check(),
-        #[cfg(feature = "upkeep")]
-        Command::Prose => prose::check(),
         Command::Markers => markers::check(),
         Command::Blank { project, and_later, no_hints, out } => {
             markers::handout::run_for_project(&project, and_later, &out, !no_hints)
@@ -183,6 +116,5 @@ pub fn run(command: Command) -> Result<()> {
         Command::CheckDesign { projects } => design::check::run(&projects),
         #[cfg(feature = "upkeep")]
         Command::CheckMutation(options) => mutation::check(&options),
-        Command::Mutants { names, of, quick } => mutants::run(&names, of.as_deref(), quick),
     }
 }

@@ -1,0 +1,80 @@
+//! The lab's tools: the runner of graded tests, the grader and the handout generator.
+//!
+//! `cargo x` and the Makefile call them through [`Command`]. The public modules are shared with the repository's upkeep
+//! in `scripts/xtask`, and are not a stable interface.
+
+// Without the instructors' commands, parts of the shared modules are unused.
+#![cfg_attr(not(feature = "full"), allow(dead_code, unused_imports))]
+
+mod design;
+pub mod error;
+mod grade;
+#[cfg(feature = "guided")]
+mod hints;
+pub mod labs;
+mod markers;
+#[cfg(feature = "upkeep")]
+mod mutation;
+#[cfg(feature = "full")]
+mod plain;
+#[cfg(feature = "full")]
+pub mod subset;
+#[cfg(feature = "full")]
+mod tasks;
+pub mod test_project;
+pub mod tree;
+pub mod verdict;
+
+use clap::Subcommand;
+
+/// A command of the lab.
+#[derive(Subcommand)]
+#[non_exhaustive]
+pub enum Command {
+    /// Run the graded tests of one lab project, and print the points.
+    TestProject {
+        /// The project, such as `1`, `2ab` or `design-raft`.
+        id: String,
+        /// Run only the tests whose names contain this text.
+        #[arg(long, default_value = "", hide_default_value = true)]
+        only: String,
+        /// Run only the tests of this milestone of a design project.
+        #[arg(long)]
+        milestone: Option<u32>,
+    },
+    /// Run one graded test and show all its output.
+    ReplayTest {
+        /// The test's name, such as `basic_2b`.
+        name: String,
+    },
+    /// Reduce the failure of a design project's test to the faults and operations that it needs.
+    ShrinkTest {
+        /// The test's name. The variable SEEDS selects the seed.
+        name: String,
+    },
+    /// Show the contract of an exercise, and further hints in steps.
+    #[cfg(feature = "guided")]
+    Hint {
+        /// The name in the exercise's marker, or its last part, such as `tick_election`.
+        exercise: String,
+        /// How many hints to show.
+        #[arg(long, default_value_t = 1)]
+        step: usize,
+    },
+    #[cfg(feature = "full")]
+    #[command(flatten)]
+    Task(tasks::Command),
+}
+
+/// Runs a command.
+pub fn run(command: Command) -> error::Result<()> {
+    match command {
+        Command::TestProject { id, only, milestone } => test_project::run(&id, &only, milestone),
+        Command::ReplayTest { name } => test_project::replay(&name),
+        Command::ShrinkTest { name } => test_project::shrink(&name),
+        #[cfg(feature = "guided")]
+        Command::Hint { exercise, step } => hints::show(&exercise, step),
+        #[cfg(feature = "full")]
+        Command::Task(command) => tasks::run(command),
+    }
+}

@@ -1,0 +1,76 @@
+//! The commands that maintain the repository.
+
+use clap::Subcommand;
+
+#[cfg(feature = "upkeep")]
+use crate::{commands, links, prose, proto};
+use crate::{error::Result, mutants, tiers};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Generate the Rust code of the proto and eraftpb crates from their .proto files.
+    #[cfg(feature = "upkeep")]
+    Proto {
+        /// Write nothing, and fail if the committed code is out of date.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Run the tests of `make test`, after checking that every test belongs to a tier.
+    Test {
+        /// Instead, run the tests of any tier whose ids (package/target::path) contain this text.
+        #[arg(default_value = "", hide_default_value = true)]
+        filter: String,
+    },
+    /// Run parts of `make test-all`.
+    TestAll {
+        /// The parts to run (default: all).
+        parts: Vec<String>,
+        /// List the parts without running them.
+        #[arg(long, conflicts_with = "parts")]
+        list: bool,
+    },
+    /// Check that the commands in the documentation exist and accept the arguments shown.
+    #[cfg(feature = "upkeep")]
+    Commands {
+        /// Also run the code blocks marked `sh run`.
+        #[arg(long)]
+        run: bool,
+    },
+    /// Check that the links in the documentation are not broken.
+    #[cfg(feature = "upkeep")]
+    Links,
+    /// Check that the documentation is wrapped at 120 columns and within its word limits.
+    #[cfg(feature = "upkeep")]
+    Prose,
+    /// Inject known bugs into a copy of the tree, one at a time, and check that the tests detect each.
+    Mutants {
+        /// The bugs to inject, without `.patch` (default: all).
+        names: Vec<String>,
+        /// Inject only the bugs of this crate, such as test-raftstore.
+        #[arg(long, value_name = "CRATE")]
+        of: Option<String>,
+        /// Skip a bug's remaining tests once it is detected.
+        #[arg(long)]
+        quick: bool,
+    },
+}
+
+/// Runs a command.
+pub fn run(command: Command) -> Result<()> {
+    match command {
+        #[cfg(feature = "upkeep")]
+        Command::Proto { check: true } => proto::check(),
+        #[cfg(feature = "upkeep")]
+        Command::Proto { check: false } => proto::generate(),
+        Command::Test { filter } => tiers::test(&filter),
+        Command::TestAll { list: true, .. } => tiers::list_parts(),
+        Command::TestAll { parts, .. } => tiers::test_all(&parts),
+        #[cfg(feature = "upkeep")]
+        Command::Commands { run } => commands::check(run),
+        #[cfg(feature = "upkeep")]
+        Command::Links => links::check(),
+        #[cfg(feature = "upkeep")]
+        Command::Prose => prose::check(),
+        Command::Mutants { names, of, quick } => mutants::run(&names, of.as_deref(), quick),
+    }
+}
