@@ -45,9 +45,11 @@ pub trait KvStorage: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<CasOutcome>> + Send;
 
     /// Returns a handle for a group of requests. A storage without regions returns a clone.
+    #[cfg(not(core_only))]
     fn scoped(&self, scope: Scope) -> Self;
 
     /// Gives the extensions access to the local replicas. No lab project uses it.
+    #[cfg(not(core_only))]
     fn replica(&self) -> impl crate::ext::Replica<Self::Reader>;
 }
 
@@ -64,7 +66,7 @@ pub enum ReadFrom {
     },
 }
 
-/// The requests for which [`KvStorage::scoped`] makes a handle.
+/// The requests for which `KvStorage::scoped` makes a handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Scope {

@@ -68,10 +68,12 @@ impl<E: Engine> KvStorage for Standalone<E> {
         self.swap_now(cas)
     }
 
+    #[cfg(not(core_only))]
     fn scoped(&self, _scope: Scope) -> Self {
         self.clone()
     }
 
+    #[cfg(not(core_only))]
     fn replica(&self) -> impl crate::ext::Replica<Self::Reader> {
         crate::ext::Unreplicated::default()
     }

@@ -2,7 +2,8 @@
 //!
 //! | caller | hooks, in order |
 //! |---|---|
-//! | `TxnStore`, once | `check_request`, `before_first_attempt` |
+//! | `TxnStore::new` | `on_start` |
+//! | each request | `check_request`, `before_first_attempt`, and after its attempts `on_error` |
 //! | each attempt, up to the snapshot | `before_latches`, `take_snapshot`, `after_snapshot` |
 //! | each attempt, after it | `before_execute`, `after_execute`, `before_write`, `storage_for` |
 //! | `Prewrite` | `before_prewrite`, `before_prewrite_key` |
@@ -23,18 +24,34 @@ pub(crate) use super::async_commit::{PendingCommit, before_latches};
 pub(crate) use super::lock_wait::retry::before_first_attempt;
 pub(crate) use super::orphans::before_status_check;
 pub(crate) use super::shared_locks::{around_resolve_key, before_lock_key, before_prewrite_key};
-use super::{Extensions, Options, Replica};
+use super::{Extensions, Options};
+#[cfg(not(core_only))]
+use super::{Replica, SharedState};
 use crate::kv::{AnyStorage, ReadFrom, Scope};
 use crate::mvcc::LockRecords;
 use crate::txn::TxnStore;
 use crate::txn::command::{CommandKind, Input};
 use crate::txn::steps::Plan;
-use crate::{Modify, Reader, RegionReader, Result, space};
+use crate::{Error, Modify, Reader, RegionReader, Result, space};
+
+/// Connects the extensions of a new store to the state of its Raft peers.
+pub(crate) fn on_start<S: AnyStorage>(storage: &S) -> Extensions {
+    let ext = Extensions::default();
+    #[cfg(not(core_only))]
+    let ext = {
+        let SharedState { in_memory_locks, concurrency, .. } = storage.replica().shared_state();
+        Extensions { safe_point: concurrency.safe_point().clone(), in_memory_locks, concurrency, ..ext }
+    };
+    ext
+}
 
 /// Rejects a request whose feature the cluster has not enabled.
 pub(crate) fn check_request<S: AnyStorage>(storage: &S, options: &Options) -> Result<()> {
-    let Some(feature) = options.feature else { return Ok(()) };
-    storage.replica().shared_state().features.require_format(proto::format::SECOND, feature)
+    #[cfg(not(core_only))]
+    if let Some(feature) = options.feature {
+        storage.replica().shared_state().features.require_format(proto::format::SECOND, feature)?;
+    }
+    Ok(())
 }
 
 /// Returns a snapshot of the region, and the locks that exist only in memory.
@@ -108,4 +125,13 @@ pub(crate) fn storage_for<'a, S: AnyStorage>(storage: &'a S, ctx: &Context, plan
         return Cow::Owned(storage.scoped(Scope::Flashback(proto::flashback::ANY)));
     }
     Cow::Borrowed(storage)
+}
+
+/// Reports corruption to the storage, because other replicas may have the data. Returns the error for the client.
+pub(crate) fn on_error<S: AnyStorage>(storage: &S, ctx: &Context, error: Error) -> Error {
+    match error {
+        #[cfg(not(core_only))]
+        Error::Corrupted { .. } => storage.replica().on_corruption(ctx.region_id, ctx.peer.unwrap_or_default(), error),
+        other => other,
+    }
 }

@@ -41,6 +41,7 @@ mod pipelined;
 mod rc_check_ts;
 #[cfg(not(core_only))]
 mod region_command;
+#[cfg(not(core_only))]
 mod replica;
 pub(crate) mod shared_locks;
 #[cfg(not(core_only))]
@@ -49,6 +50,7 @@ pub mod stale_read;
 pub(crate) use options::{Options, WaitPolicy};
 #[cfg(not(core_only))]
 pub use region_command::RegionCommand;
+#[cfg(not(core_only))]
 pub use replica::{Replica, SharedState, Unreplicated};
 
 /// The state of the extensions in one [`TxnStore`](crate::txn::TxnStore). Clones share it.
@@ -65,10 +67,4 @@ pub(crate) struct Extensions {
     timer: Option<std::sync::Arc<dyn lock_wait::Timer>>,
     #[cfg(not(core_only))]
     resolved: stale_read::Resolved,
-}
-
-impl Extensions {
-    pub fn new(SharedState { in_memory_locks, concurrency, .. }: SharedState) -> Self {
-        Self { safe_point: concurrency.safe_point().clone(), in_memory_locks, concurrency, ..Self::default() }
-    }
 }

@@ -8,6 +8,7 @@
 //! - A key outside the region is a `KeyNotInRegion` error, but a scan's range is clamped to the region.
 
 mod cas;
+#[cfg(not(core_only))]
 mod checksum;
 mod clock;
 mod delete;
@@ -15,6 +16,7 @@ mod get;
 mod limits;
 mod put;
 mod quota;
+#[cfg(not(core_only))]
 mod response_limit;
 mod scan;
 pub mod value;
@@ -28,10 +30,12 @@ use crate::{Cf, Error, Result};
 #[doc(no_inline)]
 pub use crate::compat::raw::Room;
 pub use cas::compare_and_swap;
+#[cfg(not(core_only))]
 pub use checksum::Checksum;
 pub use clock::WallClock;
 pub use limits::Limits;
 pub use quota::{MemoryQuota, Unlimited};
+#[cfg(not(core_only))]
 pub use response_limit::ResponseLimit;
 pub use scan::Scan;
 
@@ -59,6 +63,7 @@ impl<S: AnyStorage> RawStore<S> {
     }
 
     /// Returns a handle for a batch of requests that have all arrived; see [`Scope::Batch`].
+    #[cfg(not(core_only))]
     pub fn for_batch(&self) -> Self {
         Self { storage: self.storage.scoped(Scope::Batch), ..self.clone() }
     }

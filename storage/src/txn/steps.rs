@@ -11,7 +11,7 @@ use super::commands::visit_locks;
 use super::latches::LatchGuard;
 use super::{LONGEST_KEY, TxnStore};
 use crate::ext::hooks::{self, PendingCommit};
-use crate::ext::{Extensions, Options, Replica};
+use crate::ext::{Extensions, Options};
 use crate::kv::{AnyStorage, ReadFrom};
 use crate::mvcc::{Key, LockRecord, LockRecords};
 use crate::raw::{Limits, MemoryQuota};
@@ -141,16 +141,6 @@ impl<S: AnyStorage> TxnStore<S> {
         let snapshot = hooks::take_snapshot(self, ctx, plan).await?;
         hooks::after_execute(&self.ext, ctx, plan, &[])?;
         Ok(snapshot)
-    }
-
-    /// Tells the storage if `error` is corruption, and returns the error for the client.
-    pub(super) fn report_corruption(&self, ctx: &Context, error: Error) -> Error {
-        match error {
-            Error::Corrupted { .. } => {
-                self.storage.replica().on_corruption(ctx.region_id, ctx.peer.unwrap_or_default(), error)
-            }
-            other => other,
-        }
     }
 
     /// The part of a range that is in the region. A command must not latch the keys of other regions.

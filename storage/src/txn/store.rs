@@ -9,7 +9,7 @@ use super::command::{AnyCommand, Input, LockSelector};
 use super::latches::Latches;
 use super::steps::{OnLocked, Plan, check_keys, report_lock};
 use super::{TxnResponse, yield_now};
-use crate::ext::{Extensions, Replica, hooks};
+use crate::ext::{Extensions, hooks};
 use crate::kv::AnyStorage;
 use crate::mvcc::LockRecords;
 use crate::raw::{Limits, MemoryQuota};
@@ -27,7 +27,7 @@ pub struct TxnStore<S> {
 impl<S: AnyStorage> TxnStore<S> {
     /// Creates the commands over `storage`. Nothing else may read or write transactional data there.
     pub fn new(storage: S, limits: Limits) -> Self {
-        let ext = Extensions::new(storage.replica().shared_state());
+        let ext = hooks::on_start(&storage);
         Self { storage, limits, latches: Latches::default(), ext }
     }
 
@@ -78,7 +78,7 @@ impl<S: AnyStorage> TxnStore<S> {
     /// Converts a command's result into its response. Corruption is reported to the storage, because other replicas may
     /// have the data.
     pub fn respond<A: TxnResponse>(&self, ctx: &Context, result: Result<A>) -> A {
-        result.unwrap_or_else(|error| A::failed(self.report_corruption(ctx, error)))
+        result.unwrap_or_else(|error| A::failed(hooks::on_error(&self.storage, ctx, error)))
     }
 
     /// Latches the keys, takes a snapshot, executes the command and writes its changes.
