@@ -1,4 +1,4 @@
-//! [`Storage`] over the replicated regions of this store.
+//! [`KvStorage`] over the replicated regions of this store.
 //!
 //! What a lease allows is read at once, on the calling thread. Any other command goes to its region's mailbox with a callback that completes a
 //! future; no thread waits. A command whose callback is dropped (the store stops, the region goes away) ends as [`storage::Error::Stopped`]: for a
@@ -8,10 +8,9 @@ use std::sync::Arc;
 
 use futures_channel::oneshot;
 use proto::{errorpb, kvrpcpb, metapb};
-use storage::{
-    CasOutcome, CompareAndSwap, Engine, Error, Held, Modify, RegionReader, Result, Storage,
-    txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
-};
+use storage::ext::{Replica, SharedState};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::{CasOutcome, CompareAndSwap, Engine, Error, Modify, RegionReader, Result};
 
 use crate::{
     AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand, flashback,
@@ -53,12 +52,17 @@ impl<E: Engine> RaftStorage<E> {
         RequestHeader { flashback: self.flashback, ..ctx.into() }
     }
 
-    /// `held` is kept until the outcome is known, whether or not the caller waits that long.
-    async fn propose(&self, ctx: &kvrpcpb::Context, write: Write, held: Held) -> Result<Option<CasOutcome>> {
+    /// `guard` is kept until the outcome is known, whether or not the caller waits that long.
+    async fn propose(
+        &self,
+        ctx: &kvrpcpb::Context,
+        write: Write,
+        guard: Option<WriteGuard>,
+    ) -> Result<Option<CasOutcome>> {
         self.router.check_space(&self.header(ctx), || write.adds_data(ctx))?;
         let (sender, answer) = oneshot::channel();
         let callback = Box::new(move |result| {
-            drop(held);
+            drop(guard);
             // A client that has gone away does not wait for its answer.
             let _gone = sender.send(result);
         });
@@ -93,35 +97,51 @@ impl<E: Engine> RaftStorage<E> {
     }
 }
 
-impl<E: Engine> Storage for RaftStorage<E> {
+impl<E: Engine> KvStorage for RaftStorage<E> {
     type Reader = E::Snapshot;
 
-    async fn reader(&self, ctx: &kvrpcpb::Context) -> Result<RegionReader<E::Snapshot>> {
-        self.read(ctx, |command| self.router.read_after_a_round(command)).await
+    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
+        let send = |command| match from {
+            ReadFrom::Replica { ts } if ctx.replica_read => self.router.read_replica(command, ts),
+            _ => self.router.read_after_a_round(command),
+        };
+        self.read(ctx, send).await
     }
 
-    async fn replica_reader(&self, ctx: &kvrpcpb::Context, ts: u64) -> Result<RegionReader<E::Snapshot>> {
-        match ctx.replica_read {
-            true => self.read(ctx, |command| self.router.read_replica(command, ts)).await,
-            false => self.reader(ctx).await,
+    async fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
+        self.propose(ctx, Write::Changes(modifies), guard).await.map(drop)
+    }
+
+    async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
+        let outcome = self.propose(ctx, Write::CompareAndSwap(cas), None).await?;
+        outcome.ok_or_else(|| Error::Engine { message: "a compare-and-swap has no outcome".into() })
+    }
+
+    fn scoped(&self, scope: Scope) -> Self {
+        match scope {
+            Scope::Batch => Self { view: Some(Arc::new(self.router.leases().view())), ..self.clone() },
+            Scope::Flashback(start_ts) => Self { flashback: start_ts, ..self.clone() },
+            _ => self.clone(),
         }
     }
 
-    fn own_reader(&self, ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<E::Snapshot>>> {
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self
+    }
+}
+
+impl<E: Engine> Replica<E::Snapshot> for &RaftStorage<E> {
+    fn shared_state(&self) -> SharedState {
+        SharedState::new(self.router.locks().clone(), self.router.concurrency().clone(), self.router.features().clone())
+    }
+
+    fn local_reader(&self, ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<E::Snapshot>>> {
         let read = self.router.leases().read_own(&ctx.into());
         let read = read.map_err(|error| Error::Engine { message: error.to_string() })?;
         read.map(|region| Some(reader_of(region))).map_err(from_raftstore)
     }
 
-    fn together(&self) -> Self {
-        Self { view: Some(Arc::new(self.router.leases().view())), ..self.clone() }
-    }
-
-    fn in_flashback(&self, start_ts: u64) -> Self {
-        Self { flashback: start_ts, ..self.clone() }
-    }
-
-    async fn close_to_others(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> Result<()> {
+    async fn set_flashback(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> Result<()> {
         if flashback.is_some() {
             // A flashback that cannot write would block reads until space returns.
             self.router.check_space(&self.header(ctx), || false)?;
@@ -135,29 +155,8 @@ impl<E: Engine> Storage for RaftStorage<E> {
         answer.await.map_err(|_| Error::Stopped)?.map(drop).map_err(from_raftstore)
     }
 
-    async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
-        self.propose(ctx, Write::Changes(modifies), held).await.map(drop)
-    }
-
-    async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
-        let outcome = self.propose(ctx, Write::CompareAndSwap(cas), Box::new(())).await?;
-        outcome.ok_or_else(|| Error::Engine { message: "a compare-and-swap has no outcome".into() })
-    }
-
-    fn in_memory_locks(&self) -> InMemoryLocks {
-        self.router.locks().clone()
-    }
-
-    fn features(&self) -> storage::Features {
-        self.router.features().clone()
-    }
-
-    fn concurrency(&self) -> Concurrency {
-        self.router.concurrency().clone()
-    }
-
     /// Other stores have the data: the peer steps back, and the client looks for the next leader.
-    fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
+    fn on_corruption(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
         let message = format!("{error}; region {region_id} is moving its leadership to another replica");
         self.router.damaged(region_id, peer.id, error.to_string());
         let not_leader = Some(errorpb::NotLeader { region_id, leader: None });

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use client::SchedulerClient;
 use raftstore::raft_storage::no_timestamp;
 use rustix::time::{ClockId, clock_gettime};
-use storage::txn::Timestamps;
-use storage::txn::lock_waits::{Sleep, Timer};
+use storage::ext::async_commit::Timestamps;
+use storage::ext::lock_wait::{Sleep, Timer};
 
 /// Unix time from the system, by which a standalone store's raw keys expire. It may jump.
 #[derive(Clone, Copy, Debug, Default)]

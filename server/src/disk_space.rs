@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::kvrpcpb;
-use proto::metapb::Peer;
 use raftstore::disk::{DiskState, LocalDisk};
 use slog::{Logger, error, info, warn};
-use storage::txn::concurrency::Concurrency;
-use storage::txn::in_memory_locks::InMemoryLocks;
-use storage::{CasOutcome, CompareAndSwap, Error, Held, Modify, RegionReader, Result, Storage};
+use storage::ext::Replica;
+use storage::kv::{AnyStorage, KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::{CasOutcome, CompareAndSwap, Modify, RegionReader, Result};
 
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
@@ -95,7 +94,7 @@ pub struct Roomy<S> {
     disk: Arc<LocalDisk>,
 }
 
-impl<S: Storage> Roomy<S> {
+impl<S: AnyStorage> Roomy<S> {
     /// `inner`, as long as there is room.
     pub fn new(inner: S, space: DiskSpace) -> Self {
         Self { inner, disk: space.disk }
@@ -108,36 +107,16 @@ impl<S: Storage> Roomy<S> {
     }
 }
 
-impl<S: Storage> Storage for Roomy<S> {
+impl<S: AnyStorage> KvStorage for Roomy<S> {
     type Reader = S::Reader;
 
-    async fn reader(&self, ctx: &kvrpcpb::Context) -> Result<RegionReader<S::Reader>> {
-        self.inner.reader(ctx).await
+    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<S::Reader>> {
+        self.inner.reader(ctx, from).await
     }
 
-    async fn replica_reader(&self, ctx: &kvrpcpb::Context, ts: u64) -> Result<RegionReader<S::Reader>> {
-        self.inner.replica_reader(ctx, ts).await
-    }
-
-    fn own_reader(&self, ctx: &kvrpcpb::Context) -> Result<Option<RegionReader<S::Reader>>> {
-        self.inner.own_reader(ctx)
-    }
-
-    fn together(&self) -> Self {
-        Self { inner: self.inner.together(), disk: self.disk.clone() }
-    }
-
-    fn in_flashback(&self, start_ts: u64) -> Self {
-        Self { inner: self.inner.in_flashback(start_ts), disk: self.disk.clone() }
-    }
-
-    async fn close_to_others(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> Result<()> {
-        self.inner.close_to_others(ctx, flashback).await
-    }
-
-    async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         self.disk.check_write(storage::space::adds_data(ctx, &modifies))?;
-        self.inner.write_holding(ctx, modifies, held).await
+        self.inner.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> Result<CasOutcome> {
@@ -145,19 +124,11 @@ impl<S: Storage> Storage for Roomy<S> {
         self.inner.compare_and_swap(ctx, cas).await
     }
 
-    fn in_memory_locks(&self) -> InMemoryLocks {
-        self.inner.in_memory_locks()
+    fn scoped(&self, scope: Scope) -> Self {
+        Self { inner: self.inner.scoped(scope), disk: self.disk.clone() }
     }
 
-    fn concurrency(&self) -> Concurrency {
-        self.inner.concurrency()
-    }
-
-    fn features(&self) -> storage::Features {
-        self.inner.features()
-    }
-
-    fn on_damage(&self, region_id: u64, peer: Peer, error: Error) -> Error {
-        self.inner.on_damage(region_id, peer, error)
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self.inner.replica()
     }
 }

@@ -10,7 +10,8 @@ use proto::{
     kvrpcpb::{Context, ExtraOp},
     metapb::{Region, RegionEpoch},
 };
-use storage::{Storage, txn::TxnStore};
+use storage::kv::AnyStorage;
+use storage::txn::TxnStore;
 
 use crate::{Address, Wanted, errors::busy};
 
@@ -67,7 +68,7 @@ impl Request {
 ///
 /// # Errors
 /// A final error if GC has passed `since`, and `server_is_busy` while the store does not know the safe point.
-pub fn check_history<S: Storage>(store: &TxnStore<S>, region: &Region, since: u64) -> Result<(), Box<Error>> {
+pub fn check_history<S: AnyStorage>(store: &TxnStore<S>, region: &Region, since: u64) -> Result<(), Box<Error>> {
     let ctx = Context { region_id: region.id, region_epoch: region.region_epoch, ..Default::default() };
     store.check_history_in(&ctx, since).map_err(|error| match error {
         storage::Error::Key(_) => final_error(error.to_string()),

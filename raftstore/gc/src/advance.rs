@@ -7,14 +7,16 @@ use std::{cell::RefCell, time::Duration};
 
 use client_core::maintenance::{Collection, KeyspaceRotation, ScopeSafePoint};
 use slog::{debug, info};
-use storage::{Engine, Storage, mvcc::physical};
+use storage::Engine;
+use storage::kv::AnyStorage;
+use storage::mvcc::physical;
 
 use crate::{Host, Rounds, ago, jobs::Jobs};
 
 /// A restart or a recovery of the scheduler puts timestamps ahead by less than this.
 const JUMP_MS: u64 = 60_000;
 
-impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
+impl<H: Host, S: AnyStorage, E: Engine> Rounds<'_, H, S, E> {
     pub(crate) async fn keep_advancing(&self) {
         let mut held_back_by = None;
         loop {

@@ -7,14 +7,16 @@ use std::cell::Cell;
 
 use raftstore::expiry::{Expirer, Sweep};
 use slog::debug;
-use storage::{Engine, Storage, mvcc::physical};
+use storage::Engine;
+use storage::kv::AnyStorage;
+use storage::mvcc::physical;
 
 use crate::{
     Event, Host, Rounds,
     jobs::{Jobs, Pace},
 };
 
-impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
+impl<H: Host, S: AnyStorage, E: Engine> Rounds<'_, H, S, E> {
     pub(crate) async fn keep_expiring(&self) {
         let expirer = Expirer::new(self.router.clone(), self.store.storage().clone(), self.settings.max_entry_bytes);
         let (pace, has_written) = (Pace::new(self.host, self.settings.rate), Cell::new(false));

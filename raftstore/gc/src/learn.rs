@@ -14,7 +14,8 @@ use proto::{
     recoverypb::{Barrier, GcState, SafePoint},
 };
 use slog::debug;
-use storage::{Engine, Storage};
+use storage::Engine;
+use storage::kv::AnyStorage;
 
 use crate::{Host, Rounds, suspect};
 
@@ -32,7 +33,7 @@ struct Learned {
     is_complete: bool,
 }
 
-impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
+impl<H: Host, S: AnyStorage, E: Engine> Rounds<'_, H, S, E> {
     /// Signals `rounds` whenever there may be more to sweep.
     pub(crate) async fn keep_learning(&self, mut rounds: Sender<()>) {
         // What was known one and two rounds ago.

@@ -26,7 +26,9 @@ use futures_util::future::{join, join5};
 use proto::pdpb::GetAllKeyspacesGcStatesResponse;
 use raftstore::{Router, peer::PeerStatus};
 use slog::Logger;
-use storage::{Engine, Storage, txn::TxnStore};
+use storage::Engine;
+use storage::kv::AnyStorage;
+use storage::txn::TxnStore;
 
 /// The clocks and the cluster. Every call must end eventually; its error is only logged. A `keyspace` of `None` means
 /// API V1 data.
@@ -122,7 +124,7 @@ impl Settings {
 }
 
 /// Runs the rounds until it is dropped. `store` must send its requests to `router`.
-pub async fn run<H: Host, S: Storage, E: Engine>(
+pub async fn run<H: Host, S: AnyStorage, E: Engine>(
     host: &H,
     store: TxnStore<S>,
     router: Router<E>,
@@ -139,7 +141,7 @@ pub async fn run<H: Host, S: Storage, E: Engine>(
 
 /// Delays the reads whose versions may have been deleted, until [`run`] has reached the scheduler. Before the next
 /// round, other stores sweep only to safe points that are already an interval old.
-pub fn suspect<S: Storage>(host: &impl Host, store: &TxnStore<S>, settings: Settings) {
+pub fn suspect<S: AnyStorage>(host: &impl Host, store: &TxnStore<S>, settings: Settings) {
     store.safe_point().suspect(ago(host.unix_ms(), settings.interval));
 }
 
@@ -156,7 +158,7 @@ struct Rounds<'a, H, S, E: Engine> {
     lead: Cell<Option<(u64, Duration)>>,
 }
 
-impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
+impl<H: Host, S: AnyStorage, E: Engine> Rounds<'_, H, S, E> {
     fn led_regions(&self) -> impl Iterator<Item = PeerStatus> {
         let leads = |status: &PeerStatus| status.leader.is_some_and(|leader| leader.id == status.peer.id);
         self.router.statuses().into_iter().filter(leads)

@@ -9,7 +9,8 @@ use futures_channel::mpsc::Receiver;
 use futures_util::StreamExt;
 use proto::kvrpcpb::Context;
 use slog::debug;
-use storage::{Engine, Result, Storage};
+use storage::kv::AnyStorage;
+use storage::{Engine, Result};
 
 use crate::{
     Event, Host, Rounds,
@@ -25,7 +26,7 @@ struct Clean {
     safe_point: Option<u64>,
 }
 
-impl<H: Host, S: Storage, E: Engine> Rounds<'_, H, S, E> {
+impl<H: Host, S: AnyStorage, E: Engine> Rounds<'_, H, S, E> {
     pub(crate) async fn keep_sweeping(&self, mut rounds: Receiver<()>) {
         let (pace, clean) = (Pace::new(self.host, self.settings.rate), RefCell::default());
         let mut jobs = Jobs::default();

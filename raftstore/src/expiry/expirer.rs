@@ -11,7 +11,10 @@ use std::{
 
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
-use storage::{Cf, Cursor, Engine, Error, Reader, RegionReader, Result, Storage, raw::value, space};
+use storage::ext::Replica;
+use storage::kv::{AnyStorage, ReadFrom};
+use storage::raw::value;
+use storage::{Cf, Cursor, Engine, Error, Reader, RegionReader, Result, space};
 
 use super::{deletion, earlier};
 use crate::{Router, records::applied_index};
@@ -76,7 +79,7 @@ struct Page {
     next: Option<Bytes>,
 }
 
-impl<E: Engine, S: Storage> Expirer<E, S> {
+impl<E: Engine, S: AnyStorage> Expirer<E, S> {
     /// `storage` must send its writes to `router`, whose limit on a write is `max_entry_bytes`.
     pub fn new(router: Router<E>, storage: S, max_entry_bytes: usize) -> Self {
         Self { router, storage, write_bytes: WRITE_BYTES.min(max_entry_bytes / 2), scanned: Arc::default() }
@@ -121,7 +124,7 @@ impl<E: Engine, S: Storage> Expirer<E, S> {
     /// # Errors
     /// Those of the storage, for example after a split or a leader change.
     pub async fn step(&mut self, mut sweep: Sweep) -> Result<Progress> {
-        let local = if sweep.found_expired { None } else { self.storage.own_reader(&sweep.ctx)? };
+        let local = if sweep.found_expired { None } else { self.storage.replica().local_reader(&sweep.ctx)? };
         let local = local.map(|region| self.scan(&region, &sweep)).transpose()?;
         let (page, expired) = match local.filter(|page| page.expired.is_empty()) {
             Some(page) => (page, 0),
@@ -146,7 +149,7 @@ impl<E: Engine, S: Storage> Expirer<E, S> {
 
     /// Reads as the leader, because the data of a replica that restores a snapshot need not match its applied index.
     async fn delete_next(&self, sweep: &Sweep) -> Result<(Page, usize)> {
-        let region = self.storage.reader(&sweep.ctx).await?;
+        let region = self.storage.reader(&sweep.ctx, ReadFrom::Leader).await?;
         let page = self.scan(&region, sweep)?;
         if page.expired.is_empty() {
             return Ok((page, 0));
@@ -155,7 +158,7 @@ impl<E: Engine, S: Storage> Expirer<E, S> {
             .map_err(|error| Error::Engine { message: error.to_string() })?;
         drop(region);
         let ctx = space::classified(&sweep.ctx, false);
-        let expired = match self.storage.write(&ctx, deletion(index, page.expired.clone())).await {
+        let expired = match self.storage.write(&ctx, deletion(index, page.expired.clone()), None).await {
             Ok(()) => page.expired.len(),
             Err(Error::Region(error)) if error.server_is_busy.is_some() => 0,
             Err(error) => return Err(error),

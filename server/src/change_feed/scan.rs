@@ -10,8 +10,9 @@ use change_feed::{Address, Beginning, Scan, Ticket, Wanted, check_history, size_
 use proto::cdcpb::event::Entries;
 use proto::cdcpb::{Error, Event, event};
 use raftstore::RegionSnapshot;
+use storage::Reader;
+use storage::kv::AnyStorage;
 use storage::txn::TxnStore;
-use storage::{Reader, Storage};
 use tokio::sync::Semaphore;
 
 use super::inbox::{Inbox, Input};
@@ -34,7 +35,7 @@ impl Task {
     pub(super) async fn run<R, S>(self, snapshot: RegionSnapshot<R>, store: TxnStore<S>)
     where
         R: Reader + Send + Sync + 'static,
-        S: Storage,
+        S: AnyStorage,
     {
         let number = self.ticket.number();
         let done = match check_history(&store, &snapshot.region, self.since) {

@@ -14,9 +14,10 @@ use proto::cdcpb::{Event, ResolvedTs};
 use proto::metapb::RegionEpoch;
 use raftstore::Router;
 use raftstore::event::Interest;
+use storage::Engine;
+use storage::kv::AnyStorage;
 use storage::mvcc::physical;
 use storage::txn::TxnStore;
-use storage::{Engine, Storage};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -54,7 +55,7 @@ pub(crate) struct Parts<E: Engine, S> {
 ///
 /// # Errors
 /// The operating system gives no thread.
-pub(crate) fn start<E: Engine, S: Storage>(
+pub(crate) fn start<E: Engine, S: AnyStorage>(
     parts: Parts<E, S>,
     stop: StopSignal,
 ) -> std::io::Result<(ChangeDataService, JoinHandle<()>)> {
@@ -72,7 +73,7 @@ pub(crate) fn start<E: Engine, S: Storage>(
 }
 
 /// Begins a round from time to time, as long as there are subscriptions.
-async fn keep_time<S: Storage>(store: TxnStore<S>, inbox: Arc<Inbox>, stop: StopSignal) {
+async fn keep_time<S: AnyStorage>(store: TxnStore<S>, inbox: Arc<Inbox>, stop: StopSignal) {
     let rounds = async {
         loop {
             tokio::time::sleep(PAUSE.max(PAUSE_FOR_EACH * inbox.subscriptions() as u32)).await;
@@ -100,7 +101,7 @@ struct Worker<E: Engine, S> {
     threads: Arc<Semaphore>,
 }
 
-impl<E: Engine, S: Storage> Worker<E, S> {
+impl<E: Engine, S: AnyStorage> Worker<E, S> {
     fn run(mut self, inputs: &Receiver<Input>) {
         while let Ok(first) = inputs.recv() {
             let mut count = 0;
@@ -163,7 +164,7 @@ impl<E: Engine, S: Storage> Worker<E, S> {
         for region_id in self.feeds.regions() {
             let (inbox, store, router) = (self.inbox.clone(), self.parts.store.clone(), self.parts.router.clone());
             self.runtime.spawn(async move {
-                store.settle_region(region_id, ts).await;
+                store.wait_for_commits(region_id, ts).await;
                 region::confirm(&router, region_id, move || inbox.put(Input::Confirmed { region_id, ts }));
             });
         }

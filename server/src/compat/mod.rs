@@ -7,6 +7,7 @@ pub(crate) mod node;
 #[cfg(feature = "rocksdb")]
 pub(crate) mod recover;
 pub(crate) mod status;
+pub(crate) mod txn;
 
 use std::path::Path;
 

@@ -14,7 +14,7 @@ use client::SchedulerClient;
 use proto::deadlock::deadlock_client::DeadlockClient;
 use proto::deadlock::{DeadlockRequest, DeadlockRequestType, WaitForEntry};
 use slog::{Logger, debug};
-use storage::txn::lock_waits::LockWaits;
+use storage::ext::lock_wait::LockWaits;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;

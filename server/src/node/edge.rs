@@ -11,7 +11,7 @@ use proto::tinykvpb::tinykv_server::TinyKvServer;
 use security::Security;
 use security::limited::Guard;
 use slog::{Logger, info, warn};
-use storage::Storage;
+use storage::kv::AnyStorage;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic_health::ServingStatus;
@@ -139,7 +139,7 @@ pub(super) struct Edge {
 
 impl Edge {
     /// Serves `service`, what else members of a cluster have, and `source`. `trigger` must be the one whose signal the service listens to.
-    pub(super) async fn start<S: Storage>(
+    pub(super) async fn start<S: AnyStorage>(
         mut ports: Ports,
         (service, of_members): (TikvService<S>, Option<MemberServices>),
         source: Arc<dyn StatusSource>,

@@ -11,8 +11,9 @@ use proto::kvrpcpb::Context;
 use proto::{format, keyspace};
 use raftstore::Router;
 use slog::{Logger, debug};
+use storage::kv::AnyStorage;
 use storage::txn::TxnStore;
-use storage::{Cf, Cursor, Engine, Reader, Storage};
+use storage::{Cf, Cursor, Engine, Reader};
 use tokio::runtime::Handle;
 
 use super::garbage::context_of;
@@ -41,7 +42,7 @@ pub(super) struct Reporter<S, E: Engine> {
     pub(super) log: Logger,
 }
 
-impl<S: Storage, E: Engine> Reporter<S, E> {
+impl<S: AnyStorage, E: Engine> Reporter<S, E> {
     /// Reports until `stop`.
     pub(super) async fn run(self, stop: StopSignal) {
         let report_forever = async {

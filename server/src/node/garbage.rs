@@ -13,8 +13,9 @@ use raftstore::Router;
 use raftstore::peer::PeerStatus;
 use raftstore::threads::give_way;
 use slog::{Logger, info};
+use storage::Engine;
+use storage::kv::AnyStorage;
 use storage::txn::TxnStore;
-use storage::{Engine, Storage};
 use store_gc::{Event, Host, Settings};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -40,7 +41,7 @@ pub(super) struct Collector<S, E: Engine> {
     pub(super) log: Logger,
 }
 
-impl<S: Storage, E: Engine> Collector<S, E> {
+impl<S: AnyStorage, E: Engine> Collector<S, E> {
     /// Works until `stop`, on a thread of its own.
     ///
     /// # Errors
@@ -68,7 +69,7 @@ impl<S: Storage, E: Engine> Collector<S, E> {
     }
 }
 
-impl<S: Storage, E: Engine> Host for Collector<S, E> {
+impl<S: AnyStorage, E: Engine> Host for Collector<S, E> {
     fn now(&self) -> Duration {
         static START: LazyLock<Instant> = LazyLock::new(Instant::now);
         START.elapsed()

@@ -1,4 +1,4 @@
-//! Sees to it that replicas of this store can be read without their leaders, where somebody does that ([`storage::txn::stale`]).
+//! Sees to it that replicas of this store can be read without their leaders, where somebody does that ([`storage::ext::stale_read`]).
 //!
 //! Owner: the thread `resolve`. It looks through all locks of a region, which can take a while, and nobody who serves clients may wait for that.
 
@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use slog::{Logger, debug};
-use storage::Storage;
+use storage::kv::AnyStorage;
 use storage::txn::TxnStore;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -24,7 +24,11 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The operating system gives no thread.
-pub(super) fn start<S: Storage>(store: TxnStore<S>, stop: StopSignal, log: Logger) -> std::io::Result<JoinHandle<()>> {
+pub(super) fn start<S: AnyStorage>(
+    store: TxnStore<S>,
+    stop: StopSignal,
+    log: Logger,
+) -> std::io::Result<JoinHandle<()>> {
     let runtime = Handle::current();
     let run = move || {
         runtime.block_on(async {

@@ -6,10 +6,10 @@
 use futures_util::FutureExt;
 use proto::{kvrpcpb, metapb};
 use raftstore::{RaftStorage, Router};
-use storage::keyspace::confine;
-use storage::txn::concurrency::Concurrency;
-use storage::txn::in_memory_locks::InMemoryLocks;
-use storage::{CasOutcome, CompareAndSwap, Engine, Held, Modify, RegionReader, Standalone, Storage};
+use storage::ext::keyspace::confine;
+use storage::ext::{Replica, SharedState, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::{CasOutcome, CompareAndSwap, Engine, Modify, RegionReader, Standalone};
 
 use crate::blocking::in_pool;
 
@@ -34,59 +34,25 @@ impl<E: Engine> NodeStorage<E> {
     }
 }
 
-impl<E: Engine> Storage for NodeStorage<E> {
+impl<E: Engine> KvStorage for NodeStorage<E> {
     type Reader = E::Snapshot;
 
-    async fn reader(&self, ctx: &kvrpcpb::Context) -> storage::Result<RegionReader<E::Snapshot>> {
+    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> storage::Result<RegionReader<E::Snapshot>> {
         match self {
-            Self::Replicated(storage) => storage.reader(ctx).await.map_err(|error| confine(ctx, error)),
-            Self::Standalone(storage) => storage.reader(ctx).await,
+            Self::Replicated(storage) => storage.reader(ctx, from).await.map_err(|error| confine(ctx, error)),
+            Self::Standalone(storage) => storage.reader(ctx, from).await,
         }
     }
 
-    async fn replica_reader(&self, ctx: &kvrpcpb::Context, ts: u64) -> storage::Result<RegionReader<E::Snapshot>> {
+    async fn write(
+        &self,
+        ctx: &kvrpcpb::Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> storage::Result<()> {
         match self {
-            Self::Replicated(storage) => storage.replica_reader(ctx, ts).await.map_err(|error| confine(ctx, error)),
-            Self::Standalone(storage) => storage.reader(ctx).await,
-        }
-    }
-
-    fn own_reader(&self, ctx: &kvrpcpb::Context) -> storage::Result<Option<RegionReader<E::Snapshot>>> {
-        match self {
-            Self::Replicated(storage) => storage.own_reader(ctx).map_err(|error| confine(ctx, error)),
-            Self::Standalone(storage) => storage.own_reader(ctx),
-        }
-    }
-
-    fn together(&self) -> Self {
-        match self {
-            Self::Replicated(storage) => Self::Replicated(storage.together()),
-            Self::Standalone(_) => self.clone(),
-        }
-    }
-
-    fn in_flashback(&self, start_ts: u64) -> Self {
-        match self {
-            Self::Replicated(storage) => Self::Replicated(storage.in_flashback(start_ts)),
-            Self::Standalone(_) => self.clone(),
-        }
-    }
-
-    async fn close_to_others(&self, ctx: &kvrpcpb::Context, flashback: Option<u64>) -> storage::Result<()> {
-        match self {
-            Self::Replicated(storage) => {
-                storage.close_to_others(ctx, flashback).await.map_err(|error| confine(ctx, error))
-            }
-            Self::Standalone(storage) => storage.close_to_others(ctx, flashback).await,
-        }
-    }
-
-    async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
-        match self {
-            Self::Replicated(storage) => {
-                storage.write_holding(ctx, modifies, held).await.map_err(|error| confine(ctx, error))
-            }
-            Self::Standalone(storage) => storage.write_holding(ctx, modifies, held).await,
+            Self::Replicated(storage) => storage.write(ctx, modifies, guard).await.map_err(|error| confine(ctx, error)),
+            Self::Standalone(storage) => storage.write(ctx, modifies, guard).await,
         }
     }
 
@@ -97,31 +63,48 @@ impl<E: Engine> Storage for NodeStorage<E> {
         }
     }
 
-    fn in_memory_locks(&self) -> InMemoryLocks {
+    fn scoped(&self, scope: Scope) -> Self {
         match self {
-            Self::Replicated(storage) => storage.in_memory_locks(),
-            Self::Standalone(storage) => storage.in_memory_locks(),
+            Self::Replicated(storage) => Self::Replicated(storage.scoped(scope)),
+            Self::Standalone(_) => self.clone(),
         }
     }
 
-    fn features(&self) -> storage::Features {
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self
+    }
+}
+
+impl<E: Engine> Replica<E::Snapshot> for &NodeStorage<E> {
+    fn shared_state(&self) -> SharedState {
         match self {
-            Self::Replicated(storage) => storage.features(),
-            Self::Standalone(storage) => storage.features(),
+            NodeStorage::Replicated(storage) => storage.replica().shared_state(),
+            NodeStorage::Standalone(storage) => storage.replica().shared_state(),
         }
     }
 
-    fn concurrency(&self) -> Concurrency {
+    fn local_reader(&self, ctx: &kvrpcpb::Context) -> storage::Result<Option<RegionReader<E::Snapshot>>> {
         match self {
-            Self::Replicated(storage) => storage.concurrency(),
-            Self::Standalone(storage) => storage.concurrency(),
+            NodeStorage::Replicated(storage) => {
+                storage.replica().local_reader(ctx).map_err(|error| confine(ctx, error))
+            }
+            NodeStorage::Standalone(storage) => storage.replica().local_reader(ctx),
         }
     }
 
-    fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: storage::Error) -> storage::Error {
+    async fn set_flashback(&self, ctx: &kvrpcpb::Context, start_ts: Option<u64>) -> storage::Result<()> {
         match self {
-            Self::Replicated(storage) => storage.on_damage(region_id, peer, error),
-            Self::Standalone(storage) => storage.on_damage(region_id, peer, error),
+            NodeStorage::Replicated(storage) => {
+                storage.replica().set_flashback(ctx, start_ts).await.map_err(|error| confine(ctx, error))
+            }
+            NodeStorage::Standalone(storage) => storage.replica().set_flashback(ctx, start_ts).await,
+        }
+    }
+
+    fn on_corruption(&self, region_id: u64, peer: metapb::Peer, error: storage::Error) -> storage::Error {
+        match self {
+            NodeStorage::Replicated(storage) => storage.replica().on_corruption(region_id, peer, error),
+            NodeStorage::Standalone(storage) => storage.replica().on_corruption(region_id, peer, error),
         }
     }
 }
@@ -146,20 +129,33 @@ impl<E: Engine> Pooled<E> {
     }
 }
 
-impl<E: Engine> Storage for Pooled<E> {
+impl<E: Engine> KvStorage for Pooled<E> {
     type Reader = E::Snapshot;
 
-    async fn reader(&self, ctx: &kvrpcpb::Context) -> storage::Result<RegionReader<E::Snapshot>> {
-        self.inner.reader(ctx).await
+    async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> storage::Result<RegionReader<E::Snapshot>> {
+        self.inner.reader(ctx, from).await
     }
 
-    async fn write_holding(&self, ctx: &kvrpcpb::Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
+    async fn write(
+        &self,
+        ctx: &kvrpcpb::Context,
+        modifies: Vec<Modify>,
+        guard: Option<WriteGuard>,
+    ) -> storage::Result<()> {
         let ctx = ctx.clone();
-        self.in_pool(|inner| async move { inner.write_holding(&ctx, modifies, held).await }).await
+        self.in_pool(|inner| async move { inner.write(&ctx, modifies, guard).await }).await
     }
 
     async fn compare_and_swap(&self, ctx: &kvrpcpb::Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
         let ctx = ctx.clone();
         self.in_pool(|inner| async move { inner.compare_and_swap(&ctx, cas).await }).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }

@@ -19,7 +19,7 @@ use http_body_util::BodyExt;
 use listener::shares::{Client, Shares};
 use prometheus::IntCounter;
 use proto::kvrpcpb::KvPair;
-use storage::raw::Room;
+use storage::raw::MemoryQuota;
 use tonic::body::Body;
 use tonic::codegen::http;
 
@@ -110,7 +110,7 @@ impl AnswerRoom {
     }
 }
 
-impl Room for AnswerRoom {
+impl MemoryQuota for AnswerRoom {
     fn take(&self, bytes: usize) -> storage::Result<()> {
         self.check_awaited()?;
         self.keys.add_returned();

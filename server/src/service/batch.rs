@@ -36,7 +36,7 @@ use super::unsupported;
 use super::wire::{AnyRequest, AnyResponse, Batch, Requests, Responses};
 use crate::metrics::Metrics;
 use crate::stop::StopSignal;
-use storage::Storage;
+use storage::kv::AnyStorage;
 
 type Running = Pin<Box<dyn Future<Output = Done> + Send>>;
 
@@ -74,7 +74,7 @@ struct Done {
 }
 
 /// The answers of one `BatchCommands` stream.
-pub struct BatchStream<S: Storage, Q: Batch = BatchCommandsRequest> {
+pub struct BatchStream<S: AnyStorage, Q: Batch = BatchCommandsRequest> {
     requests: Streaming<Q>,
     /// The client has sent everything.
     finished: bool,
@@ -97,9 +97,9 @@ pub struct BatchStream<S: Storage, Q: Batch = BatchCommandsRequest> {
 }
 
 // Nothing in it is pinned in place: what has to be is boxed.
-impl<S: Storage, Q: Batch> Unpin for BatchStream<S, Q> {}
+impl<S: AnyStorage, Q: Batch> Unpin for BatchStream<S, Q> {}
 
-impl<S: Storage, Q: Batch> BatchStream<S, Q> {
+impl<S: AnyStorage, Q: Batch> BatchStream<S, Q> {
     /// Answers the commands of `request`, at most `limit` at a time, until the client ends the stream or the server stops.
     pub fn new(
         request: tonic::Request<Streaming<Q>>,
@@ -218,13 +218,13 @@ impl<S: Storage, Q: Batch> BatchStream<S, Q> {
     }
 }
 
-impl<S: Storage, Q: Batch> Drop for BatchStream<S, Q> {
+impl<S: AnyStorage, Q: Batch> Drop for BatchStream<S, Q> {
     fn drop(&mut self) {
         self.metrics.batch_streams.dec();
     }
 }
 
-impl<S: Storage, Q: Batch> Stream for BatchStream<S, Q> {
+impl<S: AnyStorage, Q: Batch> Stream for BatchStream<S, Q> {
     type Item = Result<Q::Responses, Status>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -265,7 +265,7 @@ impl<S: Storage, Q: Batch> Stream for BatchStream<S, Q> {
 }
 
 /// Runs one command; its answer has the number of the command.
-async fn run<S: Storage>(Message { raw, txn, .. }: &Message<S>, command: Request, room: &Arc<AnswerRoom>) -> Answer {
+async fn run<S: AnyStorage>(Message { raw, txn, .. }: &Message<S>, command: Request, room: &Arc<AnswerRoom>) -> Answer {
     match command {
         Request::RawGet(request) => Answer::RawGet(raw.get(request, room).await),
         Request::RawBatchGet(request) => Answer::RawBatchGet(raw.batch_get(request, room).await),
@@ -291,11 +291,11 @@ async fn run<S: Storage>(Message { raw, txn, .. }: &Message<S>, command: Request
         Request::ScanLock(request) => Answer::ScanLock(txn.run(request, room).await),
         Request::ResolveLock(request) => Answer::ResolveLock(txn.run(request, room).await),
         Request::DeleteRange(request) => Answer::DeleteRange(txn.run(request, room).await),
-        Request::Gc(request) => Answer::Gc(txn.carry_out(request, room).await),
+        Request::Gc(request) => Answer::Gc(txn.run_on_region(request, room).await),
         Request::PrepareFlashbackToVersion(request) => {
-            Answer::PrepareFlashbackToVersion(txn.carry_out(request, room).await)
+            Answer::PrepareFlashbackToVersion(txn.run_on_region(request, room).await)
         }
-        Request::FlashbackToVersion(request) => Answer::FlashbackToVersion(txn.carry_out(request, room).await),
+        Request::FlashbackToVersion(request) => Answer::FlashbackToVersion(txn.run_on_region(request, room).await),
         Request::Coprocessor(request) => Answer::Coprocessor(txn.run(Dag(request), room).await),
         Request::Empty(request) => {
             if request.delay_time > 0 {
@@ -308,7 +308,7 @@ async fn run<S: Storage>(Message { raw, txn, .. }: &Message<S>, command: Request
 }
 
 /// Runs a command that `extpb.proto` declares.
-async fn run_added<S: Storage>(
+async fn run_added<S: AnyStorage>(
     txn: &TxnCommands<S>,
     command: Box<BatchRequestExt>,
     room: &Arc<AnswerRoom>,

@@ -3,7 +3,7 @@
 use proto::kvrpcpb::{ApiVersion, Context, IsolationLevel};
 
 /// Rejects requests of another cluster, and API versions that this server does not have. `cluster_id` is 0 in a
-/// standalone store. What a request of API V2 may reach is decided in [`storage::keyspace`].
+/// standalone store. What a request of API V2 may reach is decided in [`storage::ext::keyspace`].
 ///
 /// # Errors
 /// The text for the client.

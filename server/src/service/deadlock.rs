@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use proto::deadlock::deadlock_server::Deadlock;
 use proto::deadlock::*;
-use storage::txn::wait_graph::{Victim, WaitGraph};
+use storage::ext::lock_wait::wait_graph::{Victim, WaitGraph};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};

@@ -15,7 +15,9 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::tikv_server::TikvServer;
-use storage::{CasOutcome, CompareAndSwap, Held, MemEngine, Modify, RegionReader, Standalone, Storage};
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Standalone};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Server, server::TcpIncoming};
 
@@ -221,24 +223,32 @@ struct Counting {
     most: Arc<AtomicUsize>,
 }
 
-impl Storage for Counting {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Counting {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> storage::Result<RegionReader<Self::Reader>> {
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
         let now = self.now.fetch_add(1, Ordering::SeqCst) + 1;
         self.most.fetch_max(now, Ordering::SeqCst);
         // Whoever may run at the same time gets here before the first one leaves.
         tokio::task::yield_now().await;
         self.now.fetch_sub(1, Ordering::SeqCst);
-        self.inner.reader(ctx).await
+        self.inner.reader(ctx, from).await
     }
 
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
-        self.inner.write_holding(ctx, modifies, held).await
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
+        self.inner.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
         self.inner.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 
@@ -249,7 +259,7 @@ async fn the_commands_of_one_message_run_a_few_at_a_time_and_answers_are_sent_in
     const LARGE: usize = 300 << 10;
     let storage = Counting { inner: Standalone::new(MemEngine::new()), now: Arc::default(), most: Arc::default() };
     let put = Modify::Put { cf: storage::Cf::Raw, key: "k".into(), value: vec![0; LARGE + 8].into() };
-    storage.write(&Context::default(), vec![put]).await.unwrap();
+    storage.write(&Context::default(), vec![put], None).await.unwrap();
     let metrics = Arc::new(Metrics::new());
     let (_trigger, signal) = stop::pair();
     let raw = RawCommands::new(storage.clone(), Default::default(), Arc::new(SystemClock), 0, metrics.clone());

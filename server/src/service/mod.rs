@@ -63,9 +63,9 @@ use proto::kvrpcpb::*;
 use proto::raft_serverpb::{Done, RaftMessage, SnapshotChunk};
 use proto::tikvpb::tikv_server::Tikv;
 use proto::tikvpb::{BatchCommandsRequest, BatchRaftMessage};
-use storage::Storage;
-use storage::txn::Timestamps;
-use storage::txn::lock_waits::LockWaits;
+use storage::ext::async_commit::Timestamps;
+use storage::ext::lock_wait::LockWaits;
+use storage::kv::AnyStorage;
 use tonic::{Request, Response, Status, Streaming};
 
 #[cfg(not(without_compat))]
@@ -81,14 +81,14 @@ use raft::{RaftInbox, RaftReceiver};
 use raw::RawCommands;
 use split::RegionSplitter;
 use tinysql::TinySql;
-use txn::{LongRpc, Rpc, TxnCommands};
+use txn::{RegionRpc, Rpc, TxnCommands};
 use wire::Batch;
 
 /// Result of an RPC.
 type Answer<T> = Result<Response<T>, Status>;
 
 /// The service of one store, whose commands run on `S`.
-pub struct TikvService<S: Storage> {
+pub struct TikvService<S: AnyStorage> {
     raw: RawCommands<S>,
     txn: TxnCommands<S>,
     answers: Arc<AnswerMemory>,
@@ -103,7 +103,7 @@ pub struct TikvService<S: Storage> {
     store_id: u64,
 }
 
-impl<S: Storage> TikvService<S> {
+impl<S: AnyStorage> TikvService<S> {
     /// A service that ends its streams at `stop`; `batch_concurrency` commands of one stream run at a time. `inbox` gets what other stores send.
     pub fn new(
         raw: RawCommands<S>,
@@ -179,15 +179,15 @@ impl<S: Storage> TikvService<S> {
     }
 
     /// Answers a command of a transaction.
-    async fn kv<C: Rpc>(&self, request: Request<C>) -> Answer<C::Answer> {
+    async fn kv<C: Rpc>(&self, request: Request<C>) -> Answer<txn::ResponseOf<C>> {
         let room = self.answers.room(request.remote_addr());
         Ok(Unsent::response(self.txn.run(request.into_inner(), &room).await, room))
     }
 
     /// Answers a request that works its way through a region.
-    async fn kv_long<C: LongRpc>(&self, request: Request<C>) -> Answer<C::Answer> {
+    async fn kv_long<C: RegionRpc>(&self, request: Request<C>) -> Answer<C::Response> {
         let room = self.answers.room(request.remote_addr());
-        Ok(Response::new(self.txn.carry_out(request.into_inner(), &room).await))
+        Ok(Response::new(self.txn.run_on_region(request.into_inner(), &room).await))
     }
 }
 
@@ -196,7 +196,7 @@ fn unimplemented<T>(name: &str) -> Answer<T> {
 }
 
 #[tonic::async_trait]
-impl<S: Storage> Tikv for TikvService<S> {
+impl<S: AnyStorage> Tikv for TikvService<S> {
     type BatchCommandsStream = BatchStream<S>;
 
     async fn raw_get(&self, request: Request<RawGetRequest>) -> Answer<RawGetResponse> {

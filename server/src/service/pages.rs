@@ -6,10 +6,12 @@
 use bytes::Bytes;
 use client::bulk::{PageInfo, PageLimit, PageRequest, PageResponse};
 use proto::kvrpcpb::{Context, KeyError, KvPair, RawScanRequest, RawScanResponse, ScanRequest, ScanResponse};
+use storage::kv::AnyStorage;
 use storage::mvcc::{Key, Row, Scanner, View};
-use storage::raw::{Room, raw_cf, value};
-use storage::txn::{Command, Executed, Input};
-use storage::{Cursor, Reader, RegionReader, Storage};
+use storage::raw::{MemoryQuota, raw_cf, value};
+use storage::txn::Executed;
+use storage::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
+use storage::{Cursor, Reader, RegionReader};
 use tonic::{Request, Status};
 
 use super::answers::Unsent;
@@ -17,7 +19,7 @@ use super::txn::Rpc;
 use super::{Answer, TikvService};
 use crate::metrics;
 
-impl<S: Storage> TikvService<S> {
+impl<S: AnyStorage> TikvService<S> {
     pub(super) async fn kv_scan_page(
         &self,
         request: Request<PageRequest<ScanRequest>>,
@@ -71,7 +73,7 @@ pub(super) fn raw_page<R: Reader>(
     scan: &RawScanRequest,
     max_bytes: usize,
     now: u64,
-    room: &dyn Room,
+    room: &dyn MemoryQuota,
 ) -> storage::Result<PageResponse<RawScanResponse>> {
     let (cf, mut page) = (raw_cf(&scan.cf)?, PageResponse::<RawScanResponse>::default());
     let Some((lower, upper)) = region.clamp(&scan.start_key, &scan.end_key) else { return Ok(page) };
@@ -108,32 +110,20 @@ impl Rpc for ScanPage {
     const IS_LOAD: bool = false;
 }
 
-impl Command for ScanPage {
-    type Answer = ScanResponse;
-    const WRITES: bool = false;
+impl TxnCommand for ScanPage {
+    type Response = ScanResponse;
+    const KIND: CommandKind = CommandKind::Read;
 
     fn take_context(&mut self) -> Context {
         self.scan.take_context()
     }
 
-    fn as_of(&self) -> Option<u64> {
-        self.scan.as_of()
+    fn describe(&self) -> Descriptor<'_> {
+        self.scan.describe()
     }
 
-    fn keys(&self) -> Vec<Bytes> {
-        self.scan.keys()
-    }
-
-    fn newest_ts(&self) -> u64 {
-        self.scan.newest_ts()
-    }
-
-    fn settles_ts(&self) -> u64 {
-        self.scan.settles_ts()
-    }
-
-    fn covers(&self, key: &[u8]) -> bool {
-        self.scan.covers(key)
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::range_read(|Self { scan, .. }, key| (scan.callbacks().covers)(scan, key))
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanResponse> {
@@ -151,7 +141,7 @@ impl Command for ScanPage {
                 Err(lock) => (Bytes::new(), Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() }))),
             };
             let pair = KvPair { key: Bytes::copy_from_slice(key), value, error, ..Default::default() };
-            input.room.take(size(&pair))?;
+            input.quota.take(size(&pair))?;
             bytes += size(&pair);
             pairs.push(pair);
         }

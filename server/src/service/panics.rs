@@ -9,7 +9,7 @@ use std::panic::AssertUnwindSafe;
 use futures_util::{FutureExt, TryFutureExt};
 use proto::errorpb;
 use proto::kvrpcpb::KeyError;
-use storage::txn::Answer;
+use storage::txn::TxnResponse;
 
 use crate::metrics::Command;
 
@@ -23,7 +23,7 @@ pub(super) fn catch<F: Future>(name: Command, command: F) -> impl Future<Output 
 }
 
 /// The response of a transactional command that has panicked.
-pub(super) fn response<A: Answer>(name: Command, message: String) -> A {
+pub(super) fn response<A: TxnResponse>(name: Command, message: String) -> A {
     if !matches!(name, Command::KvPrewrite | Command::KvCommit) {
         return A::refused(KeyError { abort: message, ..Default::default() });
     }

@@ -12,7 +12,9 @@ use proto::kvrpcpb::*;
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
-use storage::{CasOutcome, CompareAndSwap, Held, MemEngine, Modify, RegionReader, Standalone, Storage};
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Standalone};
 use tonic::transport::{Channel, Server, server::TcpIncoming};
 
 use super::TikvService;
@@ -29,21 +31,29 @@ use crate::stop::StopTrigger;
 #[derive(Clone)]
 struct Faulty(Standalone<MemEngine>, Arc<AtomicBool>);
 
-impl Storage for Faulty {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Faulty {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> storage::Result<RegionReader<Self::Reader>> {
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
         assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
-        Ok(RegionReader { end_key: "m".into(), ..self.0.reader(ctx).await? })
+        Ok(RegionReader { end_key: "m".into(), ..self.0.reader(ctx, from).await? })
     }
 
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
         assert!(!self.1.swap(false, Ordering::SeqCst), "injected fault");
-        self.0.write_holding(ctx, modifies, held).await
+        self.0.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
         self.0.compare_and_swap(ctx, cas).await
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 

@@ -14,10 +14,12 @@ use client::bulk::PageResponse;
 use futures_util::FutureExt;
 use proto::errorpb;
 use proto::kvrpcpb::*;
-use storage::keyspace::{Access, RawKeys};
+use storage::ext::keyspace::{Access, RawKeys};
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{AnyStorage, ReadFrom, Scope, WriteGuard};
 use storage::mvcc::Key;
-use storage::raw::{Checksum, Limits, Pair, RawStore, ResponseLimit, Room, Scan, WallClock};
-use storage::{CasOutcome, CompareAndSwap, Held, Modify, Reader, RegionReader, Storage};
+use storage::raw::{Checksum, Limits, MemoryQuota, Pair, RawStore, ResponseLimit, Scan, WallClock};
+use storage::{CasOutcome, CompareAndSwap, Modify, Reader, RegionReader};
 
 use super::answers::AnswerRoom;
 use super::read_load::LoadSink;
@@ -45,7 +47,7 @@ pub struct RawCommands<S> {
     metrics: Arc<Metrics>,
 }
 
-impl<S: Storage> RawCommands<S> {
+impl<S: AnyStorage> RawCommands<S> {
     /// Commands over `storage`.
     pub fn new(storage: S, limits: Limits, clock: Arc<dyn WallClock>, cluster_id: u64, metrics: Arc<Metrics>) -> Self {
         let store = RawStore::new(RawKeys::new(storage), limits, clock.clone());
@@ -63,7 +65,7 @@ impl<S: Storage> RawCommands<S> {
     }
 
     /// The memory quota of one response, with the response limit applied.
-    fn limited(&self, room: &Arc<AnswerRoom>) -> Arc<dyn Room> {
+    fn limited(&self, room: &Arc<AnswerRoom>) -> Arc<dyn MemoryQuota> {
         match self.max_response_bytes {
             0 => room.clone(),
             max => Arc::new(ResponseLimit::new(max, room.clone())),
@@ -72,7 +74,7 @@ impl<S: Storage> RawCommands<S> {
 
     /// The same for commands that have all come by now: they share what can be shared.
     pub fn together(&self) -> Self {
-        Self { store: self.store.together(), ..self.clone() }
+        Self { store: self.store.for_batch(), ..self.clone() }
     }
 
     /// The transactional commands over the same storage.
@@ -105,7 +107,7 @@ impl<S: Storage> RawCommands<S> {
         let RawBatchGetRequest { context, keys, cf } = request;
         let region_id = context.as_ref().map_or(0, |ctx| ctx.region_id);
         let result = if keys.len() <= INLINE_KEYS && self.clock.is_known() {
-            let store = self.store.with_room(self.limited(room));
+            let store = self.store.with_quota(self.limited(room));
             let command = |ctx| async move { store.batch_get(&ctx, &cf, &keys).await };
             self.run(Command::RawBatchGet, context, command).await
         } else {
@@ -192,7 +194,7 @@ impl<S: Storage> RawCommands<S> {
         let max_bytes = if self.max_response_bytes == 0 { max_bytes } else { max_bytes.min(self.max_response_bytes) };
         let (context, clock, quota) = (request.context.clone(), self.clock.clone(), room.clone());
         let command = move |store: View<S>, ctx| {
-            let region = store.storage().reader(&ctx).now_or_never()?;
+            let region = store.storage().reader(&ctx, ReadFrom::Leader).now_or_never()?;
             Some(region.and_then(|region| pages::raw_page(&region, &request, max_bytes, clock.unix_seconds(), &*quota)))
         };
         self.run_on_snapshot(Command::RawScan, context, Some(room), command).await.unwrap_or_else(|failure| {
@@ -315,9 +317,11 @@ impl<S: Storage> RawCommands<S> {
         let has_decoded_bounds = !name.is_write() && matches!(Access::of(&ctx), Access::Keyspace(_));
         let result = match context::check(&ctx, self.cluster_id) {
             Ok(()) => match panics::catch(name, command(ctx)).await {
-                Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => {
-                    Err(Failure::new(self.store.storage().on_damage(region_id, peer, error), name, region_id))
-                }
+                Ok(Err(error @ storage::Error::Corrupted { .. })) if !name.is_write() => Err(Failure::new(
+                    self.store.storage().replica().on_corruption(region_id, peer, error),
+                    name,
+                    region_id,
+                )),
                 Ok(Err(storage::Error::Region(error))) if has_decoded_bounds => Err(with_encoded_bounds(error)),
                 Ok(result) => result.map_err(|error| Failure::new(error, name, region_id)),
                 Err(text) if name.is_write() => Err(Failure::Text(format!("{text}. The write may have taken effect"))),
@@ -343,12 +347,13 @@ impl<S: Storage> RawCommands<S> {
     {
         let walk = |ctx| async move {
             let turn = self.walks.turn(room.and_then(|room| room.client())).await?;
-            let RegionReader { reader, start_key, end_key, .. } = self.store.storage().replica_reader(&ctx, 0).await?;
+            let RegionReader { reader, start_key, end_key, .. } =
+                self.store.storage().reader(&ctx, ReadFrom::Replica { ts: 0 }).await?;
             let reader = TtlGuard { inner: reader, is_active: !self.clock.is_known() };
             let view = SnapshotStorage { reader: Arc::new(reader), start_key, end_key };
             let mut store = RawStore::new(view, self.store.limits().clone(), self.clock.clone());
             if let Some(room) = room {
-                store = store.with_room(self.limited(room));
+                store = store.with_quota(self.limited(room));
             }
             let walk = move || command(store, ctx).expect("invariant: a read from a snapshot never waits");
             turn.walk(walk).await?
@@ -380,7 +385,7 @@ fn answer_pairs(result: Result<Vec<Pair>, Failure>) -> (Option<errorpb::Error>, 
 }
 
 /// The raw commands on a snapshot that was taken already.
-type View<S> = RawStore<SnapshotStorage<TtlGuard<<RawKeys<S> as Storage>::Reader>>>;
+type View<S> = RawStore<SnapshotStorage<TtlGuard<<RawKeys<S> as AnyStorage>::Reader>>>;
 
 /// A storage that always reads from the same snapshot and takes no writes.
 pub struct SnapshotStorage<R> {
@@ -429,20 +434,28 @@ impl<R: Reader> Reader for SharedReader<R> {
     }
 }
 
-impl<R: Reader + Send + Sync + 'static> Storage for SnapshotStorage<R> {
+impl<R: Reader + Send + Sync + 'static> storage::kv::KvStorage for SnapshotStorage<R> {
     type Reader = SharedReader<R>;
 
-    async fn reader(&self, _ctx: &Context) -> storage::Result<RegionReader<SharedReader<R>>> {
+    async fn reader(&self, _ctx: &Context, _from: ReadFrom) -> storage::Result<RegionReader<SharedReader<R>>> {
         let reader = SharedReader(self.reader.clone());
         Ok(RegionReader { reader, start_key: self.start_key.clone(), end_key: self.end_key.clone(), term: 0 })
     }
 
-    async fn write_holding(&self, _ctx: &Context, _modifies: Vec<Modify>, _held: Held) -> storage::Result<()> {
+    async fn write(&self, _ctx: &Context, _modifies: Vec<Modify>, _guard: Option<WriteGuard>) -> storage::Result<()> {
         Err(read_only())
     }
 
     async fn compare_and_swap(&self, _ctx: &Context, _cas: CompareAndSwap) -> storage::Result<CasOutcome> {
         Err(read_only())
+    }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
     }
 }
 

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use proto::server::{Call, Reply};
 use proto::tikvpb::tikv_server::TikvServer;
-use storage::Storage;
+use storage::kv::AnyStorage;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::server::NamedService;
@@ -20,13 +20,13 @@ use super::wire::Requests;
 
 /// Serves a [`TikvService`] like the generated server, and also rejects TiKV's other commands by name.
 #[derive(Clone)]
-pub struct TikvRouter<S: Storage> {
+pub struct TikvRouter<S: AnyStorage> {
     service: Arc<TikvService<S>>,
     generated: TikvServer<TikvService<S>>,
     max_request_bytes: usize,
 }
 
-impl<S: Storage> TikvRouter<S> {
+impl<S: AnyStorage> TikvRouter<S> {
     /// Serves `service` for request messages of up to `max_request_bytes`.
     pub fn new(service: TikvService<S>, max_request_bytes: usize) -> Self {
         let service = Arc::new(service);
@@ -35,11 +35,11 @@ impl<S: Storage> TikvRouter<S> {
     }
 }
 
-impl<S: Storage> NamedService for TikvRouter<S> {
+impl<S: AnyStorage> NamedService for TikvRouter<S> {
     const NAME: &'static str = "tikvpb.Tikv";
 }
 
-impl<S: Storage> Service<http::Request<Body>> for TikvRouter<S> {
+impl<S: AnyStorage> Service<http::Request<Body>> for TikvRouter<S> {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = Reply;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proto::kvrpcpb::{self, Op, PrewriteRequest, PrewriteResponse};
 use proto::tinykvpb::tinykv_server::TinyKv;
 use proto::tinykvpb::{CheckTxnStatusRequest, CheckTxnStatusResponse};
-use storage::Storage;
+use storage::kv::AnyStorage;
 use tonic::{Request, Response, Status};
 
 use super::Answer;
@@ -21,7 +21,7 @@ pub struct TinySql<S> {
     answers: Arc<AnswerMemory>,
 }
 
-impl<S: Storage> TinySql<S> {
+impl<S: AnyStorage> TinySql<S> {
     /// The same commands under their other name.
     pub fn new(txn: TxnCommands<S>, answers: Arc<AnswerMemory>) -> Self {
         Self { txn, answers }
@@ -43,7 +43,7 @@ fn cause(error: &kvrpcpb::KeyError) -> &str {
 }
 
 #[tonic::async_trait]
-impl<S: Storage> TinyKv for TinySql<S> {
+impl<S: AnyStorage> TinyKv for TinySql<S> {
     async fn kv_prewrite(&self, request: Request<PrewriteRequest>) -> Answer<PrewriteResponse> {
         const ROLLBACK: i32 = 2;
         const LOCK: i32 = 3;

@@ -12,17 +12,30 @@ use coprocessor::Dag;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use proto::kvrpcpb::*;
-use storage::mvcc::within;
+use storage::ext::async_commit::Timestamps;
+use storage::ext::lock_wait::LockWaits;
+use storage::ext::{RegionCommand, keyspace};
+use storage::kv::AnyStorage;
+use storage::mvcc::with_scan_limit;
 use storage::raw::Limits;
-use storage::txn::lock_waits::LockWaits;
-use storage::txn::{Answer, Chore, Command, Timestamps, TxnStore};
-use storage::{Storage, keyspace};
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+use storage::txn::Command;
+#[cfg(without_compat)]
+use storage::txn::command::AnyCommand as Command;
+use storage::txn::command::AnyCommand;
+use storage::txn::{TxnResponse, TxnStore};
 
 use super::answers::{AnswerRoom, Awaited};
 use super::read_load::LoadSink;
 use super::walks::Walks;
 use super::{context, panics};
 use crate::clock::SystemClock;
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+#[allow(deprecated)]
+pub use crate::compat::txn::LongRpc;
+
 use crate::metrics::{self, Metrics};
 
 /// Commands on up to this many keys run on the calling thread.
@@ -32,7 +45,11 @@ const INLINE_RECORDS: usize = 4096;
 /// How long a walk may take, unless its client allows less.
 const LONGEST_WALK: Duration = Duration::from_secs(60);
 
+/// The response to a command.
+pub(super) type ResponseOf<C> = <C as AnyCommand>::Response;
+
 /// A command of the service.
+#[allow(deprecated)] // released code relies on the supertrait
 pub trait Rpc: Command {
     /// Its name in the metrics.
     const NAME: metrics::Command;
@@ -75,21 +92,21 @@ rpcs!(
     Dag = Coprocessor true,
 );
 
-/// A request that works its way through a region.
-pub trait LongRpc: Chore {
+/// A request that processes a whole region.
+pub trait RegionRpc: RegionCommand {
     /// Its name in the metrics.
     const NAME: metrics::Command;
 }
 
-impl LongRpc for GcRequest {
+impl RegionRpc for GcRequest {
     const NAME: metrics::Command = metrics::Command::KvGC;
 }
 
-impl LongRpc for PrepareFlashbackToVersionRequest {
+impl RegionRpc for PrepareFlashbackToVersionRequest {
     const NAME: metrics::Command = metrics::Command::KvPrepareFlashbackToVersion;
 }
 
-impl LongRpc for FlashbackToVersionRequest {
+impl RegionRpc for FlashbackToVersionRequest {
     const NAME: metrics::Command = metrics::Command::KvFlashbackToVersion;
 }
 
@@ -104,7 +121,7 @@ pub struct TxnCommands<S> {
     metrics: Arc<Metrics>,
 }
 
-impl<S: Storage> TxnCommands<S> {
+impl<S: AnyStorage> TxnCommands<S> {
     /// Commands over `storage`. There must be no others for the same one: they keep each other's writes apart.
     pub fn new(storage: S, limits: Limits, cluster_id: u64, walks: Walks, metrics: Arc<Metrics>) -> Self {
         let store = TxnStore::new(storage, limits).with_waiting(Arc::new(SystemClock), LockWaits::default());
@@ -129,25 +146,25 @@ impl<S: Storage> TxnCommands<S> {
     /// Answers one request. Errors are in the answer; `room` is what it takes.
     ///
     /// The future is boxed: some are large, and who serves all kinds of requests would move as much memory for the smallest.
-    pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, C::Answer> {
+    pub fn run<'a, C: Rpc>(&'a self, request: C, room: &'a Arc<AnswerRoom>) -> BoxFuture<'a, ResponseOf<C>> {
         let caught = panics::catch(C::NAME, self.answer(request, room));
         Box::pin(caught.unwrap_or_else(|message| panics::response(C::NAME, message)))
     }
 
     /// See [`context::check`].
-    pub(super) fn check_context(&self, ctx: &Context) -> Result<(), String> {
+    pub(crate) fn check_context(&self, ctx: &Context) -> Result<(), String> {
         context::check(ctx, self.cluster_id)
     }
 
-    async fn answer<C: Rpc>(&self, mut request: C, room: &Arc<AnswerRoom>) -> C::Answer {
+    async fn answer<C: Rpc>(&self, mut request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
         let start = Instant::now();
-        let ctx = request.take_context();
+        let ctx = AnyCommand::take_context(&mut request);
         let answer = match context::check(&ctx, self.cluster_id) {
-            Err(abort) => C::Answer::refused(KeyError { abort, ..Default::default() }),
+            Err(abort) => ResponseOf::<C>::refused(KeyError { abort, ..Default::default() }),
             Ok(()) => match keyspace::intercept(&self.store, &ctx, &request, &**room).await {
                 Some(answer) => answer,
                 None if C::WALKS => Box::pin(self.walk(&ctx, request, room.clone())).await,
-                None if request.keys().len() > INLINE_KEYS => self.run_aside(ctx, request, room.clone()).await,
+                None if request.describe().keys.len() > INLINE_KEYS => self.run_aside(ctx, request, room.clone()).await,
                 None => self.run_here(ctx, request, room).await,
             },
         };
@@ -155,44 +172,53 @@ impl<S: Storage> TxnCommands<S> {
         answer
     }
 
-    /// The same for a request that works its way through a region.
-    pub async fn carry_out<C: LongRpc>(&self, mut request: C, room: &AnswerRoom) -> C::Answer {
+    /// Like [`run`](Self::run), for a request that processes a whole region.
+    pub async fn run_on_region<C: RegionRpc>(&self, mut request: C, room: &AnswerRoom) -> C::Response {
+        let (store, ctx) = (self.store.clone(), request.take_context());
+        let checked = self.check_context(&ctx);
+        let work = Box::pin(async move { keyspace::run_on_region(&store, &ctx, request).await });
+        self.run_in_pool(C::NAME, checked, work, room).await
+    }
+
+    /// Runs the `work` of a region-wide request in the blocking pool, if its context has passed the check.
+    pub(crate) async fn run_in_pool<A: TxnResponse>(
+        &self,
+        name: metrics::Command,
+        checked: Result<(), String>,
+        work: BoxFuture<'static, A>,
+        room: &AnswerRoom,
+    ) -> A {
         let start = Instant::now();
-        let ctx = request.take_context();
-        let answer = match context::check(&ctx, self.cluster_id) {
-            Err(abort) => C::Answer::refused(KeyError { abort, ..Default::default() }),
-            Ok(()) => {
-                let store = self.store.clone();
-                let running = Box::pin(async move { keyspace::carry_out(&store, &ctx, request).await });
-                match panics::catch(C::NAME, self.walks.run(room.client(), running)).await {
-                    Ok(ran) => ran.unwrap_or_else(C::Answer::failed),
-                    Err(message) => panics::response(C::NAME, message),
-                }
-            }
+        let response = match checked {
+            Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
+            Ok(()) => match panics::catch(name, self.walks.run(room.client(), work)).await {
+                Ok(result) => result.unwrap_or_else(A::failed),
+                Err(message) => panics::response(name, message),
+            },
         };
-        self.metrics.observe(C::NAME, start, answer.is_misplaced());
-        answer
+        self.metrics.observe(name, start, response.is_misplaced());
+        response
     }
 
     /// Runs a command on the calling thread, unless others would have to wait for long.
-    async fn run_here<C: Rpc>(&self, ctx: Context, request: C, room: &Arc<AnswerRoom>) -> C::Answer {
+    async fn run_here<C: Rpc>(&self, ctx: Context, request: C, room: &Arc<AnswerRoom>) -> ResponseOf<C> {
         let ran = {
             let mut running = pin!(self.store.try_run(&ctx, request.clone(), &**room));
-            poll_fn(|cx| within(INLINE_RECORDS, || running.as_mut().poll(cx))).await
+            poll_fn(|cx| with_scan_limit(INLINE_RECORDS, || running.as_mut().poll(cx))).await
         };
         match ran {
             Err(storage::Error::ManyRecords) => self.run_aside(ctx, request, room.clone()).await,
-            ran => self.store.answer(&ctx, ran),
+            ran => self.store.respond(&ctx, ran),
         }
     }
 
-    async fn run_aside<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> C::Answer {
+    async fn run_aside<C: Rpc>(&self, ctx: Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
         let (store, client) = (self.store.clone(), room.client());
         let running = Box::pin(async move { store.run(&ctx, request, &*room).await });
-        self.walks.run(client, running).await.unwrap_or_else(C::Answer::failed)
+        self.walks.run(client, running).await.unwrap_or_else(ResponseOf::<C>::failed)
     }
 
-    async fn walk<C: Rpc>(&self, ctx: &Context, request: C, room: Arc<AnswerRoom>) -> C::Answer {
+    async fn walk<C: Rpc>(&self, ctx: &Context, request: C, room: Arc<AnswerRoom>) -> ResponseOf<C> {
         let walked = async {
             let turn = self.walks.turn(room.client()).await?;
             let prepared = self.store.prepare(ctx, request).await?;
@@ -209,7 +235,7 @@ impl<S: Storage> TxnCommands<S> {
         if C::IS_LOAD {
             room.keys.report(self.load_sink.as_ref(), ctx.region_id);
         }
-        self.store.answer(ctx, walked)
+        self.store.respond(ctx, walked)
     }
 }
 
@@ -222,9 +248,11 @@ mod tests {
     use prost::Message as _;
     use proto::coprocessor::{KeyRange, Request};
     use proto::tipb;
+    use storage::ext::{Replica, Unreplicated};
+    use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
     use storage::mvcc::{Key, Write, WriteKind};
     use storage::{
-        CasOutcome, Cf, CompareAndSwap, Durability, Engine as _, Held, MemEngine, Modify, RegionReader, Standalone,
+        CasOutcome, Cf, CompareAndSwap, Durability, Engine as _, MemEngine, Modify, RegionReader, Standalone,
         WriteBatch,
     };
 
@@ -236,23 +264,31 @@ mod tests {
     #[derive(Clone)]
     struct Slow(Standalone<MemEngine>, Arc<Mutex<mpsc::Receiver<()>>>);
 
-    impl Storage for Slow {
-        type Reader = <Standalone<MemEngine> as Storage>::Reader;
+    impl KvStorage for Slow {
+        type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-        async fn reader(&self, ctx: &Context) -> storage::Result<RegionReader<Self::Reader>> {
+        async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
             if ctx.region_id == 7 {
                 let may_go_on = self.1.lock().unwrap().recv_timeout(Duration::from_secs(60));
                 may_go_on.map_err(|_| storage::Error::Stopped)?;
             }
-            self.0.reader(ctx).await
+            KvStorage::reader(&self.0, ctx, from).await
         }
 
-        async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
-            self.0.write_holding(ctx, modifies, held).await
+        async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
+            KvStorage::write(&self.0, ctx, modifies, guard).await
         }
 
         async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
-            self.0.compare_and_swap(ctx, cas).await
+            KvStorage::compare_and_swap(&self.0, ctx, cas).await
+        }
+
+        fn scoped(&self, _scope: Scope) -> Self {
+            self.clone()
+        }
+
+        fn replica(&self) -> impl Replica<Self::Reader> {
+            Unreplicated::default()
         }
     }
 

@@ -14,7 +14,8 @@ use client_core::maintenance::SafePoints;
 use client_core::{Error, Maintenance, Result, Sender};
 use pollster::block_on;
 use proto::kvrpcpb::*;
-use storage::Storage;
+use storage::ext::Replica;
+use storage::kv::{AnyStorage, ReadFrom};
 
 use self::world::World;
 
@@ -325,7 +326,7 @@ fn a_region_that_another_tool_has_reopened_is_not_reported_as_reverted() {
     let mut failures = 0;
     at_every_step(|case, flashback| {
         let ctx = case.world.state().context("d");
-        block_on(case.world.store.storage().close_to_others(&ctx, None)).unwrap();
+        block_on(case.world.store.storage().replica().set_flashback(&ctx, None)).unwrap();
         match flashback.finish() {
             Ok(ts) => assert_eq!(case.read(&KEYS, ts), "1113"),
             Err(Error::Undetermined(_)) => {
@@ -343,7 +344,7 @@ fn a_region_that_another_tool_has_reopened_is_not_reported_as_reverted() {
 fn a_closed_region_admits_only_lock_resolution_and_hidden_reads() {
     let Case { world, .. } = Case::new();
     let ctx = world.state().context("a");
-    block_on(world.store.storage().close_to_others(&ctx, Some(7))).unwrap();
+    block_on(world.store.storage().replica().set_flashback(&ctx, Some(7))).unwrap();
     let resolver = Context { request_source: proto::flashback::LOCK_RESOLVER.into(), ..world.state().context("a") };
     let get = GetRequest { key: "a".into(), version: 6, ..Default::default() };
     assert_eq!(world.run_in(&resolver, ScanLockRequest::default()).region_error, None);
@@ -354,6 +355,9 @@ fn a_closed_region_admits_only_lock_resolution_and_hidden_reads() {
     world.state().regions[0].region_epoch.get_or_insert_default().version =
         proto::EpochVersion::new(9).with_keyspace(1).get();
     assert!(world.run("a", get).not_found);
-    let (v1, raw) = (world.state().context("a"), storage::keyspace::RawKeys::new(world.store.storage().clone()));
-    assert!(block_on(raw.reader(&v1)).is_ok() && block_on(raw.replica_reader(&v1, 0)).is_ok());
+    let (v1, raw) = (world.state().context("a"), storage::ext::keyspace::RawKeys::new(world.store.storage().clone()));
+    assert!(
+        block_on(raw.reader(&v1, ReadFrom::Leader)).is_ok()
+            && block_on(raw.reader(&v1, ReadFrom::Replica { ts: 0 })).is_ok()
+    );
 }

@@ -3,7 +3,8 @@
 use client_core::Error;
 use client_core::maintenance::SafePoints;
 use pollster::block_on;
-use storage::Storage;
+use storage::ext::Replica;
+use storage::kv::AnyStorage;
 
 use crate::{Case, Commit, KEYS, RANGE, at_every_step, commit_and_die};
 
@@ -57,7 +58,7 @@ fn a_rejected_repetition_keeps_the_version_although_no_region_was_closed() {
     }
     let (later, ctx) = (case.now(), case.world.state().context("d"));
     case.world.state().barriers.insert(format!("tinykv_flashback d..z (to 9, start {later}, commit 0, range 1)"), 9);
-    block_on(case.world.store.storage().close_to_others(&ctx, Some(later))).unwrap();
+    block_on(case.world.store.storage().replica().set_flashback(&ctx, Some(later))).unwrap();
     assert!(matches!(flashback.finish(), Err(Error::Refused(_))));
     assert!(case.holds_version());
 }
@@ -123,7 +124,7 @@ fn a_rejected_repetition_removes_a_record_that_failed_to_hold_the_version() {
     assert_eq!(case.world.state().barriers.len(), 1, "the record belongs to another range");
     for closed_by in [Some(start_ts), None] {
         let ctx = case.world.state().context("a");
-        block_on(case.world.store.storage().close_to_others(&ctx, closed_by)).unwrap();
+        block_on(case.world.store.storage().replica().set_flashback(&ctx, closed_by)).unwrap();
         assert!(matches!(case.flashback(RANGE, version).finish(), Err(Error::Refused(_))));
         assert_eq!(case.world.state().barriers.len(), usize::from(closed_by.is_some()));
     }
@@ -134,7 +135,7 @@ fn a_repetition_without_its_record_does_not_inherit_from_itself() {
     let (case, released) = (Case::new(), "tinykv_flashback a..e");
     case.world.state().barriers.insert(released.to_owned(), case.versions[0]);
     let (start_ts, ctx) = (case.now(), case.world.state().context("a"));
-    block_on(case.world.store.storage().close_to_others(&ctx, Some(start_ts))).unwrap();
+    block_on(case.world.store.storage().replica().set_flashback(&ctx, Some(start_ts))).unwrap();
     let mut flashback = case.flashback(RANGE, case.versions[0]);
     for _ in 0..500 {
         flashback.advance(1);

@@ -21,9 +21,12 @@ use proto::pdpb::{GcBarrierInfo, GcState};
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
 use proto::{errorpb, flashback};
+use storage::ext::{Replica, SharedState, keyspace};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::{Limits, Unlimited};
-use storage::txn::{Command, TxnStore};
-use storage::{CasOutcome, CompareAndSwap, Held, MemEngine, Modify, RegionReader, Standalone, Storage, keyspace};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
+use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, RegionReader, Standalone};
 
 #[derive(Default)]
 pub struct State {
@@ -108,17 +111,17 @@ impl Regions {
     }
 }
 
-impl Storage for Regions {
-    type Reader = <Standalone<MemEngine> as Storage>::Reader;
+impl KvStorage for Regions {
+    type Reader = <Standalone<MemEngine> as KvStorage>::Reader;
 
-    async fn reader(&self, ctx: &Context) -> storage::Result<RegionReader<Self::Reader>> {
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> storage::Result<RegionReader<Self::Reader>> {
         let Region { start_key, end_key, .. } = self.admit(ctx)?;
-        Ok(RegionReader { start_key, end_key, ..self.data.reader(ctx).await? })
+        Ok(RegionReader { start_key, end_key, ..self.data.reader(ctx, from).await? })
     }
 
-    async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> storage::Result<()> {
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>, guard: Option<WriteGuard>) -> storage::Result<()> {
         self.admit(ctx)?;
-        self.data.write_holding(ctx, modifies, held).await
+        self.data.write(ctx, modifies, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> storage::Result<CasOutcome> {
@@ -126,16 +129,37 @@ impl Storage for Regions {
         self.data.compare_and_swap(ctx, cas).await
     }
 
-    fn in_flashback(&self, flashback: u64) -> Self {
-        Self { flashback, ..self.clone() }
+    fn scoped(&self, scope: Scope) -> Self {
+        match scope {
+            Scope::Flashback(flashback) => Self { flashback, ..self.clone() },
+            _ => self.clone(),
+        }
     }
 
-    async fn close_to_others(&self, ctx: &Context, flashback: Option<u64>) -> storage::Result<()> {
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        self
+    }
+}
+
+impl<R> Replica<R> for &Regions {
+    fn shared_state(&self) -> SharedState {
+        SharedState::default()
+    }
+
+    fn local_reader(&self, _ctx: &Context) -> storage::Result<Option<RegionReader<R>>> {
+        Ok(None)
+    }
+
+    async fn set_flashback(&self, ctx: &Context, flashback: Option<u64>) -> storage::Result<()> {
         let mut state = self.state.lock().unwrap();
         let region = state.region(ctx)?;
         region.region_epoch.get_or_insert_default().version += 1;
         (region.is_in_flashback, region.flashback_start_ts) = (flashback.is_some(), flashback.unwrap_or_default());
         Ok(())
+    }
+
+    fn on_corruption(&self, _region_id: u64, _peer: proto::metapb::Peer, error: storage::Error) -> storage::Error {
+        error
     }
 }
 
@@ -158,12 +182,12 @@ impl World {
     }
 
     /// Runs a command in the region of `key`.
-    pub fn run<C: Command>(&self, key: &str, command: C) -> C::Answer {
+    pub fn run<C: AnyCommand>(&self, key: &str, command: C) -> C::Response {
         let ctx = self.state().context(key);
         self.run_in(&ctx, command)
     }
 
-    pub fn run_in<C: Command>(&self, ctx: &Context, command: C) -> C::Answer {
+    pub fn run_in<C: AnyCommand>(&self, ctx: &Context, command: C) -> C::Response {
         block_on(keyspace::run(&self.store, ctx, command, &Unlimited))
     }
 
@@ -177,10 +201,10 @@ impl World {
             Request::ResolveLock(resolve) => Response::ResolveLock(self.run_in(ctx, resolve)),
             Request::PessimisticRollback(undo) => Response::PessimisticRollback(self.run_in(ctx, undo)),
             Request::PrepareFlashbackToVersion(prepare) => {
-                Response::PrepareFlashbackToVersion(block_on(self.store.carry_out(ctx, prepare)))
+                Response::PrepareFlashbackToVersion(block_on(self.store.run_on_region(ctx, prepare)))
             }
             Request::FlashbackToVersion(revert) => {
-                Response::FlashbackToVersion(block_on(self.store.carry_out(ctx, revert)))
+                Response::FlashbackToVersion(block_on(self.store.run_on_region(ctx, revert)))
             }
             other => panic!("contract of the test: no case sends {other:?}"),
         }
