@@ -8,7 +8,7 @@ if let Some(known) = known {
         return Err(stale(region, known));
     }
     if !known.overlaps(region) {
-        return Err(Error::Moved { region_id: region.id(), known: known.standing(), reported: region.standing() });
+        return Err(Error::Moved { region_id: region.id(), known: known.epoch_and_term(), reported: region.epoch_and_term() });
     }
 }
 let mut displaced = Vec::new();
@@ -36,12 +36,12 @@ Ok(Admission { displaced, meta_changed })
 let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| store.health == Health::Up).collect();
 stores.sort_by(|one, other| other.weight.cmp(&one.weight));
 for store in stores {
-    if store.leaving >= view.schedule.replicas_at_a_time || !view.has_surplus(store) {
+    if store.outgoing >= view.schedule.replicas_at_a_time || !view.has_surplus(store) {
         continue;
     }
-    for duty in Duty::ALL {
-        for region in view.candidates(store.id, duty) {
-            if let Some(to) = better_place(view, region, store) {
+    for state in ReplicaState::ALL {
+        for region in view.candidates(store.id, state) {
+            if let Some(to) = select_target(view, region, store) {
                 return Some(decision(region, store, to));
             }
         }

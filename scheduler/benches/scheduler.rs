@@ -146,7 +146,7 @@ fn report(cluster: &mut Cluster<RocksEngine>, regions: u64, mebibytes: u64) -> R
         let begin = Instant::now();
         for report in reports {
             let answer = cluster.region_heartbeat(RegionHeartbeatRequest::decode(report)?)?;
-            std::hint::black_box(cluster.add_order(answer, 0));
+            std::hint::black_box(cluster.dispatch(answer, 0));
         }
         taken += begin.elapsed();
     }
@@ -180,7 +180,7 @@ fn looks(cluster: &mut Cluster<RocksEngine>, stores: u64, now_ms: &mut u64) -> R
         for _ in 0..stores {
             *now_ms += 100;
             let begin = Instant::now();
-            decisions += cluster.look_around(*now_ms)?.len();
+            decisions += cluster.schedule_round(*now_ms)?.len();
             times.push(begin.elapsed());
         }
     }

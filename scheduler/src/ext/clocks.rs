@@ -12,8 +12,8 @@ use proto::healthpb::{CompareClocksRequest, CompareClocksResponse};
 use proto::pdpb::Member;
 use storage::Engine;
 
-use super::cluster::Cluster;
 use super::health::{HealthProblem, Kind, Severity, Subject};
+use crate::state::Cluster;
 
 /// Clocks that differ by no more than this agree.
 const TOLERANCE_MS: u64 = 2_000;
@@ -144,7 +144,7 @@ impl<E: Engine> Cluster<E> {
         leader: LeaderClocks,
         schedulers: &BTreeMap<u64, Member>,
     ) -> CompareClocksResponse {
-        let (vote, stores) = (&mut self.clocks, &self.stores);
+        let (vote, stores) = (&mut self.ext.clocks, &self.stores);
         let scheduler = |id| schedulers.get(&id).map(|member| Voter::Scheduler { id, name: member.name.clone() });
         let store = |id| stores.get_live(id).ok().map(|_| Voter::Store(id));
         let is_within = |then_ms, limit_ms| leader.monotonic_ms.checked_sub(then_ms).is_some_and(|age| age <= limit_ms);
@@ -175,12 +175,12 @@ impl<E: Engine> Cluster<E> {
 
     /// The state of the vote.
     pub fn clock_vote(&self) -> &ClockVote {
-        &self.clocks
+        &self.ext.clocks
     }
 
     /// The members whose wall clocks are wrong.
     pub fn clock_problems(&self) -> Vec<HealthProblem> {
-        let (vote, result) = (&self.clocks, self.clocks.count());
+        let (vote, result) = (&self.ext.clocks, self.ext.clocks.count());
         let (time_ms, reference) = if result.agreeing > result.members / 2 {
             (result.time_ms, "most members' clocks, and is outvoted")
         } else if vote.is_within_round(vote.reopened_ms) {

@@ -1,4 +1,4 @@
-//! Why something moves, or does not, in words. The words come from the very functions that decide.
+//! Explains placement, for `tinykv-ctl scheduler why`. It calls the functions that decide, and changes nothing.
 
 use std::fmt::Write as _;
 
@@ -6,25 +6,23 @@ use proto::metapb::Leadership;
 use proto::pdpb::OperatorStatus;
 use storage::Engine;
 
-use super::super::cluster::Cluster;
-use super::super::error::{Error, Result, counted, stores_text};
-use super::super::operators::{Author, Operator, Step};
-use super::super::region::RegionInfo;
-use super::repair::{Obstacle, Verdict, check, state};
-use super::view::{Health, Store, View, weight};
-use super::{balance_leaders, balance_load, balance_regions};
+use crate::state::error::{counted, stores_text};
+use crate::state::placement::repair::{Obstacle, Verdict, check, state};
+use crate::state::placement::view::{Health, Store, View, weight};
+use crate::state::placement::{balance_leaders, balance_load, balance_regions};
+use crate::state::{Author, Cluster, Error, Operator, RegionInfo, Result, Step};
 
 impl<E: Engine> Cluster<E> {
-    /// What is done about a region, and why nothing else.
+    /// Describes a region's running or planned operator, or why it has none.
     ///
     /// # Errors
     /// [`Error::UnknownRegion`].
-    pub fn why_region(&self, region_id: u64, now_ms: u64) -> Result<String> {
+    pub fn explain_region(&self, region_id: u64, now_ms: u64) -> Result<String> {
         let region = self.regions.get(region_id).ok_or(Error::UnknownRegion { region_id })?;
         if let Some(operator) = self.operator(region_id).filter(|operator| operator.status == OperatorStatus::Running) {
-            return Ok(format!("region {region_id}: {}", under_way(operator, region, now_ms)));
+            return Ok(format!("region {region_id}: {}", explain_operator(operator, region, now_ms)));
         }
-        if let Some(merge) = self.merges.of(region_id) {
+        if let Some(merge) = self.ext.merges.of(region_id) {
             let (source_id, target_id, detail) = (merge.source_id, merge.target_id, &merge.detail);
             return Ok(format!("region {region_id}: region {source_id} is merging into region {target_id}: {detail}"));
         }
@@ -34,14 +32,14 @@ impl<E: Engine> Cluster<E> {
         let view = self.view();
         let off = |is_on: bool, name: &str| if is_on { String::new() } else { switched_off(name) };
         let text = match check(&view, region) {
-            Verdict::Order(kind, why) => {
+            Verdict::Repair(kind, why) => {
                 format!("planned: {kind}, because {why}{}", off(self.schedule.repair, "repair"))
             }
             Verdict::Wait(obstacle) => explain(&view, region, obstacle),
-            Verdict::Fine => {
+            Verdict::Healthy => {
                 let mut text = format!("it has its {} and needs no repair", counted(view.replicas, "replica"));
                 let stores = region.meta.peers.iter().map(|peer| peer.store_id);
-                let silent = stores.filter(|id| matches!(view.health(*id), Health::Silent));
+                let silent = stores.filter(|id| matches!(view.health(*id), Health::Disconnected));
                 let silent: Vec<String> = silent.map(|id| format!("store {id} is disconnected")).collect();
                 if !silent.is_empty() {
                     text = format!(
@@ -55,10 +53,10 @@ impl<E: Engine> Cluster<E> {
                              them within a minute";
                     return Ok(format!("region {region_id}: {text}{failure}"));
                 }
-                text += &place_of(&view, region, &off(self.schedule.balance_regions, "balance-regions"));
-                text += &leader_of(&view, region, &off(self.schedule.balance_leaders, "balance-leaders"));
-                text += &self.why_unmerged(&view, region, now_ms)?;
-                if self.scatter.has(region_id) {
+                text += &explain_replicas(&view, region, &off(self.schedule.balance_regions, "balance-regions"));
+                text += &explain_leader(&view, region, &off(self.schedule.balance_leaders, "balance-leaders"));
+                text += &self.explain_unmerged(&view, region, now_ms)?;
+                if self.ext.scatter.has(region_id) {
                     let state = if self.is_scattering(region_id) { "is in progress" } else { "has finished" };
                     let _ = write!(
                         text,
@@ -71,20 +69,20 @@ impl<E: Engine> Cluster<E> {
         Ok(format!("region {region_id}: {text}{failure}"))
     }
 
-    /// How a store is, what comes to it and leaves it, and what it waits for.
+    /// Describes a store's state, its replica moves, and what blocks them.
     ///
     /// # Errors
     /// [`Error::UnknownStore`].
-    pub fn why_store(&self, store_id: u64) -> Result<String> {
+    pub fn explain_store(&self, store_id: u64) -> Result<String> {
         let info = self.stores.get(store_id)?;
         let view = self.view();
         let Some(store) = view.store(store_id) else { return Err(Error::UnknownStore { store_id }) };
         let load = self.regions.load_of(store_id);
         let mut text = format!("store {store_id} {}", state(store.health));
-        let (silent, limit) = (info.silent_ms() / 1000, info.patience_ms(self.max_down_ms()) / 1000);
+        let (silent, limit) = (info.silent_ms() / 1000, info.down_timeout_ms(self.max_down_ms()) / 1000);
         let rebuilt = if self.schedule.repair { String::new() } else { switched_off("repair") };
         let _ = match store.health {
-            Health::Silent => write!(
+            Health::Disconnected => write!(
                 text,
                 " (no heartbeat for {silent} s): its replicas are rebuilt elsewhere after {limit} s without a \
                  heartbeat{rebuilt}"
@@ -92,22 +90,22 @@ impl<E: Engine> Cluster<E> {
             Health::Down => {
                 write!(text, " (no heartbeat for {silent} s): its replicas are rebuilt on other stores{rebuilt}")
             }
-            Health::Leaving => {
+            Health::Offline => {
                 write!(text, ": its replicas move to other stores, then it becomes a tombstone{rebuilt}")
             }
-            Health::Gone => write!(text, ", and cannot rejoin"),
+            Health::Tombstone => write!(text, ", and cannot rejoin"),
             Health::Up => Ok(()),
         };
         let _ = write!(text, "; it holds {} ({} MiB)", counted(load.region_count, "replica"), load.region_size);
         let _ = write!(text, " and leads {}", counted(load.leader_count, "region"));
-        let _ = write!(text, "; replica moves in progress: {} incoming, {} outgoing", store.coming, store.leaving);
+        let _ = write!(text, "; replica moves in progress: {} incoming, {} outgoing", store.incoming, store.outgoing);
         if store.leadership != Leadership::Balanced {
-            let cure = match store.is_full {
+            let remedy = match store.is_full {
                 true => "free up disk space".to_owned(),
-                false if store.is_slow => "repair the disk".to_owned(),
+                false if store.avoids_leaders => "repair the disk".to_owned(),
                 false => format!("tinykv-ctl store leaders {store_id} balanced"),
             };
-            let _ = write!(text, "; it {} (to change that: {cure})", store.leads());
+            let _ = write!(text, "; it {} (to change that: {remedy})", leadership_text(store));
         }
         if let Some(waiting) = (!view.may_hold(store_id)).then(|| self.first_stuck(&view, store_id)).flatten() {
             let _ = write!(text, ". {waiting}");
@@ -126,11 +124,15 @@ impl<E: Engine> Cluster<E> {
     }
 }
 
+fn leadership_text(store: &Store<'_>) -> &'static str {
+    if store.avoids_leaders { "has a slow or hung disk and gets no leaders" } else { store.leadership_text() }
+}
+
 fn switched_off(name: &str) -> String {
     format!("; but {name} is off: tinykv-ctl scheduler set {name} on")
 }
 
-fn under_way(operator: &Operator, region: &RegionInfo, now_ms: u64) -> String {
+fn explain_operator(operator: &Operator, region: &RegionInfo, now_ms: u64) -> String {
     let seconds = operator.duration_ms(now_ms) / 1000;
     let because = if operator.why.is_empty() { String::new() } else { format!(", because {}", operator.why) };
     let next = match operator.next_step(region) {
@@ -165,7 +167,7 @@ fn explain(view: &View<'_>, region: &RegionInfo, obstacle: Obstacle) -> String {
             "store {store_id} has reached its limit of {} (max-concurrent-replica-moves)",
             counted(view.schedule.replicas_at_a_time, "incoming replica")
         ),
-        Obstacle::NoPlace => {
+        Obstacle::NoTarget => {
             let reasons = view.stores().filter_map(|store| Some((store.id, view.obstacle(region, store)?)));
             let reasons: Vec<String> = reasons.map(|(id, reason)| format!("store {id} {reason}")).collect();
             format!("it needs another replica, and no store can take it: {}. Add a store", reasons.join(", "))
@@ -184,10 +186,10 @@ fn missing_stores(view: &View<'_>, region: &RegionInfo) -> String {
 }
 
 /// Why its data stays where it is.
-fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
+fn explain_replicas(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
     let here = region.meta.peers.iter().filter_map(|peer| view.store(peer.store_id));
     let Some(fullest) = here.max_by_key(|store| store.weight) else { return String::new() };
-    if let Some(to) = balance_regions::better_place(view, region, fullest) {
+    if let Some(to) = balance_regions::select_target(view, region, fullest) {
         return match view.has_surplus(fullest) {
             true if view.awaits_lighter_store(region, fullest, to) => {
                 format!(". Its replicas stay: store {} waits until a lighter store can take one", fullest.id)
@@ -202,11 +204,11 @@ fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
         };
     }
     let leaving = Some(fullest.id);
-    let Some(to) = view.place_for(region, leaving) else {
+    let Some(to) = view.best_target(region, leaving) else {
         return ". Its replicas stay: no other store can take one".to_owned();
     };
-    if view.nearness(region, to, leaving) > view.nearness(region, fullest, leaving) {
-        let shared = view.shared_place(region, to).unwrap_or_default();
+    if view.proximity(region, to, leaving) > view.proximity(region, fullest, leaving) {
+        let shared = view.shared_domain(region, to).unwrap_or_default();
         return format!(
             ". Its replicas stay: store {} could take one, but two replicas would then share {shared}",
             to.id
@@ -221,11 +223,11 @@ fn place_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
 }
 
 /// Why its leader stays.
-fn leader_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
+fn explain_leader(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
     let leader = region.leader.and_then(|leader| view.store(leader.store_id));
     if let Some(store) = leader.filter(|_| view.is_hot(region)) {
         let traffic = region.traffic;
-        return match balance_load::calmer_leader(view, region, store) {
+        return match balance_load::cooler_leader(view, region, store) {
             Some(to) => {
                 format!(". It is hot ({traffic} keys/s): store {} has less load and should lead it", to.id)
             }
@@ -233,7 +235,7 @@ fn leader_of(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
         };
     }
     if let Some(store) = leader.filter(|store| store.leadership != Leadership::Balanced) {
-        return format!(". Its leader is on store {}, which {}", store.id, store.leads());
+        return format!(". Its leader is on store {}, which {}", store.id, leadership_text(store));
     }
     match leader.map(|store| (store, balance_leaders::better_leader(view, region, store))) {
         None => ". No leader has sent a heartbeat for it yet".to_owned(),

@@ -4,9 +4,8 @@
 
 use storage::Engine;
 
-use super::cluster::Cluster;
-use super::error::{Error, Result};
-use super::records::EXTERNAL_TS;
+use crate::state::records::EXTERNAL_TS;
+use crate::state::{Cluster, Error, Result};
 
 impl<E: Engine> Cluster<E> {
     /// The external timestamp, or 0 if none has been set.

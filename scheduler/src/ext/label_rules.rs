@@ -12,10 +12,9 @@ use proto::pdpb::KeyRange;
 use storage::codec::is_encoded;
 use storage::{Durability, Engine, WriteBatch};
 
-use super::cluster::{Cluster, MAX_SPLIT_COUNT};
-use super::error::{Error, Result};
-use super::limits::MAX_BOUND_BYTES;
-use super::records::{LABEL_RULES, put_message};
+use crate::state::limits::{MAX_BOUND_BYTES, MAX_SPLIT_COUNT};
+use crate::state::records::{LABEL_RULES, put_message};
+use crate::state::{Cluster, Error, Result};
 
 /// All rules are one record, which is read after every store heartbeat.
 const MAX_BYTES: usize = 64 << 10;
@@ -47,7 +46,7 @@ struct LabelRules {
 }
 
 impl LabelRule {
-    pub(super) fn bounds(&self) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn bounds(&self) -> impl Iterator<Item = &Bytes> {
         self.ranges.iter().flat_map(|range| [&range.start_key, &range.end_key]).filter(|bound| !bound.is_empty())
     }
 

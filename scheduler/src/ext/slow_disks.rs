@@ -8,17 +8,21 @@ use proto::healthpb::{DiskCondition, StoreHealth};
 use storage::Engine;
 
 use super::health::{HealthProblem, Kind, Severity, Subject};
-use super::{Cluster, StoreInfo};
+use crate::state::{Cluster, StoreInfo};
 
 impl<E: Engine> Cluster<E> {
     /// The condition of a store's disk; healthy if it is unknown.
-    pub(super) fn disk_condition(&self, store_id: u64) -> DiskCondition {
+    pub(crate) fn disk_condition(&self, store_id: u64) -> DiskCondition {
         self.store_health(store_id).map_or(DiskCondition::Healthy, StoreHealth::disk)
     }
 
     /// Whether a store's disk is slow or hung.
-    pub(super) fn has_slow_disk(&self, store_id: u64) -> bool {
+    pub(crate) fn has_slow_disk(&self, store_id: u64) -> bool {
         self.disk_condition(store_id) != DiskCondition::Healthy
+    }
+
+    pub(crate) fn has_hung_disk(&self, store_id: u64) -> bool {
+        self.disk_condition(store_id) == DiskCondition::Hung
     }
 
     pub(super) fn slow_disk_problems(&self) -> Vec<HealthProblem> {

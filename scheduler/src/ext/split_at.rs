@@ -1,4 +1,4 @@
-//! Regions are to begin at certain keys, because a client wants to write there from several places at once (`SplitRegions`).
+//! `SplitRegions`: splits at a client's keys, typically before a parallel bulk load.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,11 +7,8 @@ use proto::keyspace;
 use storage::codec::is_encoded;
 use storage::{Engine, boundary};
 
-use super::cluster::{Cluster, MAX_SPLIT_COUNT};
-use super::error::{Error, Result};
-use super::limits::MAX_BOUND_BYTES;
-use super::operators::{Author, OperatorKind};
-use super::placement::Decision;
+use crate::state::limits::{MAX_BOUND_BYTES, MAX_SPLIT_COUNT};
+use crate::state::{Author, Cluster, Decision, Error, OperatorKind, Result};
 
 /// How far splits at some keys have come.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -51,7 +48,7 @@ impl<E: Engine> Cluster<E> {
         splits.map(|(region_id, _)| region_id).filter(|region_id| regions.contains(region_id)).collect()
     }
 
-    /// Has regions split at these keys, unless something is under way for them. To be called again until all of them are done.
+    /// Starts splits at these keys, except in regions with a running operator. Repeat the call until all are done.
     ///
     /// # Errors
     /// Keys that are too long or too many.

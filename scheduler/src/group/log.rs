@@ -22,7 +22,7 @@ use raft_core::{Error, RaftState, Storage, entry_size};
 use storage::{Cf, Cursor, Durability, Engine, WriteBatch};
 
 use super::change;
-use super::settings::{KEPT_ENTRIES, MOST_BYTES};
+use super::settings::{KEPT_ENTRIES, MAX_LOG_BYTES};
 use crate::state::records::{CLUSTER_ID, MEMBERS, key_of, put_message};
 use crate::state::{self, Cluster, Options};
 
@@ -188,7 +188,7 @@ impl<E: Engine> Log<E> {
         let (from, applied) = (update.next.truncated.index, update.next.applied);
         let index = match () {
             () if applied >= from + 2 * KEPT_ENTRIES => applied - KEPT_ENTRIES,
-            () if update.next.bytes > MOST_BYTES => from + (applied - from) / 2,
+            () if update.next.bytes > MAX_LOG_BYTES => from + (applied - from) / 2,
             () => return,
         };
         // An entry of the update itself is too new to go.

@@ -188,7 +188,7 @@ impl<E: Engine> Member<E> {
         self.is_state_current
     }
 
-    /// Records that this leader has checked the state against the stores ([`crate::state::Cluster::check_heard`]).
+    /// Records that this leader has checked the state against the stores ([`crate::state::Cluster::check_stores_reported`]).
     pub fn mark_state_current(&mut self) {
         self.is_state_current = true;
     }

@@ -4,14 +4,14 @@
 //! state::Cluster ─► Replicated (an engine) ─► Member::propose ─► the log of a majority ─► every member's engine
 //! ```
 //!
-//! - All changes of the state are entries of one kind, a batch of writes (`change.rs`). The state machine itself knows nothing of the group: it
-//!   writes to an engine, [`Replicated`], and a write returns when a majority has it.
-//! - Only the member that leads has the state machine in memory. It loads it when it has applied everything that is in its log, and drops it
-//!   with its leadership, or when it cannot tell what has become of a write. The time in between is a *session*, and has a number.
-//! - Ids and timestamps are reserved through the log, in windows; a session continues behind the window of the one before. So none is given out
-//!   twice, whoever believes to lead.
-//! - Timestamps must also grow. So a leader hands them out as long as it has a *lease*: it asks a majority with every tick whether it still
-//!   leads, and the answer is good for a time in which none of them votes for anybody else.
+//! - Every change is a log entry with a write batch (`change.rs`). The state machine does not know of the group: it
+//!   writes to the engine [`Replicated`], and a write returns once it is committed.
+//! - Only the leader has the state machine in memory. It loads it after applying its whole log, and drops it when it
+//!   loses the leadership or the outcome of a write is unknown. That period is a numbered *session*.
+//! - Ids and timestamps are reserved through the log, in windows. A session starts after the previous window, so none
+//!   is issued twice, even by a deposed leader.
+//! - Timestamps must also increase, so a leader issues them only under a *lease*. It renews the lease with a quorum on
+//!   every tick, for a time in which that quorum elects no other leader.
 //!
 //! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`).
 //!

@@ -15,7 +15,7 @@ use super::error::{Error, Result};
 use super::schedule_config::ScheduleConfig;
 use crate::state::{MAX_REPLICAS, check_schedule};
 
-/// The settings of a scheduler.
+/// The basic keys of [`Settings`]. This struct cannot grow; new keys are fields of `Settings`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "settings::File", rename_all = "kebab-case")]
 pub struct Config {
@@ -120,11 +120,6 @@ pub struct Flags {
 }
 
 impl Config {
-    /// The settings that these flags, and the file they name, lead to.
-    pub fn load(flags: &Flags) -> Result<Self> {
-        Settings::load(flags).map(|settings| settings.config)
-    }
-
     #[cfg(test)]
     fn parse(text: &str) -> std::result::Result<Self, toml::de::Error> {
         toml::from_str(text)
@@ -193,11 +188,6 @@ impl Config {
         slog::Level::from_str(&self.log.level)
             .map_err(|()| Error::Config(format!("log level {:?} is not one of {levels}", self.log.level)))
     }
-
-    /// The settings as a file that [`Config::load`] reads.
-    pub fn to_toml(&self) -> Result<String> {
-        toml::to_string(self).map_err(|error| Error::Config(error.to_string()))
-    }
 }
 
 fn host_and_port(address: &str) -> Option<(&str, u16)> {
@@ -212,7 +202,7 @@ mod tests {
     #[test]
     fn printed_settings_can_be_read_again() {
         let config = Config { max_replicas: 5, ..Config::default() };
-        assert_eq!(Config::parse(&config.to_toml().unwrap()).unwrap(), config);
+        assert_eq!(Config::parse(&Settings::from(config.clone()).to_toml().unwrap()).unwrap(), config);
     }
 
     #[test]
@@ -227,7 +217,7 @@ mod tests {
     fn the_earlier_names_of_the_concurrency_limits_still_work() {
         let old = Config::parse("[schedule]\nreplicas-at-a-time = 3\nleaders-at-a-time = 5").unwrap();
         assert_eq!((old.schedule.replicas_at_a_time, old.schedule.leaders_at_a_time), (3, 5));
-        let printed = old.to_toml().unwrap();
+        let printed = Settings::from(old.clone()).to_toml().unwrap();
         assert!(printed.contains("max-concurrent-replica-moves = 3"), "{printed}");
         assert!(printed.contains("max-concurrent-leader-transfers = 5"), "{printed}");
         assert_eq!(Config::parse(&printed).unwrap(), old);
@@ -239,7 +229,7 @@ mod tests {
         let file = folder.path().join("scheduler.toml");
         std::fs::write(&file, "addr = \"127.0.0.1:1000\"\nmax-replicas = 5\n").unwrap();
         let flags = Flags { config: Some(file), addr: Some("127.0.0.1:2000".into()), ..Flags::default() };
-        let config = Config::load(&flags).unwrap();
+        let config = Settings::load(&flags).unwrap().config;
         assert_eq!((config.addr.as_str(), config.max_replicas), ("127.0.0.1:2000", 5));
     }
 

@@ -1,27 +1,21 @@
-//! The process around the state machine: the gRPC service, configuration, logging, the data folder.
+//! The process around the state machine: gRPC and HTTP, configuration, logging and the data directory.
 //!
-//! Threads: tokio's, and one that rings the group's clock. The state machine stands behind one mutex, the timestamp oracle behind another, and the
-//! member of the group behind a third, always taken in this order and never held across an await. The first two are held until a change is in the log
-//! of a majority.
+//! Threads: tokio's, and one that ticks the Raft group. The state machine, the timestamp oracle and the group member
+//! have a mutex each. They are locked in this order, and never held across an await. The first two are held until a
+//! change is committed.
 
 // Only the shell may use clocks, sleeps and randomly ordered maps: the simulator replays the rest of the crate.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod clock;
-mod cluster_health;
-mod cluster_time;
 pub mod config;
 #[cfg(feature = "rocksdb")]
 pub mod data_dir;
 mod error;
-mod etcd;
-mod features;
+pub(crate) mod ext;
 mod forwarding;
-mod gc;
-mod guard;
 mod health;
 mod http;
-mod keyspaces;
 pub mod logging;
 mod members;
 mod node;
@@ -31,24 +25,22 @@ mod placement;
 #[cfg(feature = "rocksdb")]
 pub mod process;
 mod query_region;
-mod redaction;
 mod replica;
 mod reply;
-mod requests;
-mod resource_groups;
-#[cfg(feature = "rocksdb")]
-mod restore;
 mod schedule_config;
 mod server;
-mod split_and_scatter;
-mod split_regions;
 mod streams;
-mod tinysql;
 mod transport;
 
 pub use error::{Error, Result};
-pub use node::Identity;
 #[cfg(feature = "rocksdb")]
-pub use restore::{restore, restore_from};
+pub use ext::recovery::restore_from;
+pub use node::Identity;
 pub use schedule_config::ScheduleConfig;
 pub use server::{ServeOptions, bind, serve};
+
+#[cfg(not(without_compat))]
+#[cfg(feature = "rocksdb")]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::shell::restore;

@@ -14,8 +14,8 @@ use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use super::clock::Clock;
-use super::cluster_time::ClusterTime;
-use super::etcd::EtcdState;
+use super::ext::clocks::ClusterTime;
+use super::ext::etcd::EtcdState;
 use super::http::{Counters, History};
 use super::replica::{Replica, blocking};
 use super::reply::Reply;
@@ -27,7 +27,7 @@ use crate::state::{self, Error, FAR_AHEAD_MS, Options, Result};
 const ELECTION: Duration = Duration::from_millis(5 * ELECTION_TICKS as u64 * TICK_MS / 2);
 
 /// After its start a scheduler waits for the stores so long, if it has to: they find it again within a second.
-const HEARING_MS: u64 = 10_000;
+const REPORT_WAIT_MS: u64 = 10_000;
 
 /// How this scheduler presents itself to clients.
 #[derive(Debug, Clone)]
@@ -196,19 +196,19 @@ impl<E: Engine> Node<E> {
     ///
     /// # Errors
     /// [`Error::StoresNotHeard`] if they have not; those of [`with_cluster`](Self::with_cluster).
-    pub(crate) fn hear_stores(&self) -> Result<()> {
-        if self.time.uptime_ms() < HEARING_MS {
-            self.with_cluster(|cluster| cluster.check_heard())?;
+    pub(crate) fn check_store_reports(&self) -> Result<()> {
+        if self.time.uptime_ms() < REPORT_WAIT_MS {
+            self.with_cluster(|cluster| cluster.check_stores_reported())?;
         }
         if self.session_awaiting_clocks()?.is_some() {
-            self.with_cluster(|cluster| self.hear_clocks(cluster))?;
+            self.with_cluster(|cluster| self.check_clock_reports(cluster))?;
         }
         Ok(())
     }
 
     /// After a store's heartbeat: once enough stores have reported, later leaders need not wait for them again.
-    pub(crate) fn note_stores_heard(&self, cluster: &Cluster<E>) {
-        if cluster.check_heard().is_ok() {
+    pub(crate) fn on_store_report(&self, cluster: &Cluster<E>) {
+        if cluster.check_stores_reported().is_ok() {
             self.replica.with_member(Member::mark_state_current);
         }
     }
@@ -233,7 +233,7 @@ impl<E: Engine> Node<E> {
 
     /// A safe point never goes back, and transactions that began before it are ended. One from the future would end all of them, for ever.
     pub(crate) fn check_safe_point(&self, cluster: &mut Cluster<E>, safe_point: u64) -> Result<()> {
-        self.hear_clocks(cluster)?;
+        self.check_clock_reports(cluster)?;
         let now = self.timestamp(1)?;
         let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
         match safe_point > newest {

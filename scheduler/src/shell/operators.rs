@@ -12,7 +12,8 @@ use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use super::node::Node;
-use crate::state::{Error, Merge, Operator, OperatorKind};
+use crate::ext::merge::Merge;
+use crate::state::{Error, Operator, OperatorKind};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -24,11 +25,11 @@ impl<E: Engine> Operators for OperatorService<E> {
     async fn add_operator(&self, request: Request<AddOperatorRequest>) -> Answer<AddOperatorResponse> {
         let request = request.into_inner();
         let now_ms = self.0.now_ms();
-        let kind = OperatorKind::ordered(request.kind(), request.store_id, request.to_store_id);
+        let kind = OperatorKind::from_wire(request.kind(), request.store_id, request.to_store_id);
         self.0.answer(request.header.as_ref(), |cluster| {
             let operator = cluster.add_operator(request.region_id, kind, now_ms)?;
             info!(self.0.logger, "operator started"; "region" => request.region_id, "operator" => %operator.kind);
-            self.0.pass_order_on(cluster, request.region_id, now_ms);
+            self.0.push_step(cluster, request.region_id, now_ms);
             Ok(AddOperatorResponse { description: operator.kind.to_string(), ..Default::default() })
         })
     }
@@ -38,12 +39,12 @@ impl<E: Engine> Operators for OperatorService<E> {
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             let regions = match accept_loss {
-                true => cluster.give_up_store(store_id, now_ms)?,
+                true => cluster.declare_store_lost(store_id, now_ms)?,
                 false => cluster.remove_store(store_id, force, now_ms)?,
             } as u64;
             let what = if regions > 0 && !force { "store removal started" } else { "store removed" };
             info!(self.0.logger, "{}", what; "store" => store_id, "replicas" => regions);
-            self.0.look_around(cluster, now_ms);
+            self.0.schedule_round(cluster, now_ms);
             Ok(RemoveStoreResponse { regions, ..Default::default() })
         })
     }
@@ -51,7 +52,7 @@ impl<E: Engine> Operators for OperatorService<E> {
     async fn keep_store(&self, request: Request<KeepStoreRequest>) -> Answer<KeepStoreResponse> {
         let KeepStoreRequest { header, store_id } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
-            cluster.keep_store(store_id)?;
+            cluster.cancel_store_removal(store_id)?;
             info!(self.0.logger, "store removal cancelled"; "store" => store_id);
             Ok(KeepStoreResponse::default())
         })
@@ -67,7 +68,7 @@ impl<E: Engine> Operators for OperatorService<E> {
             let labels: Vec<String> = store.labels.iter().map(|it| format!("{}={}", it.key, it.value)).collect();
             info!(self.0.logger, "store changed"; "store" => store_id, "labels" => labels.join(","),
                 "leadership" => store.leadership().as_str_name());
-            self.0.look_around(cluster, now_ms);
+            self.0.schedule_round(cluster, now_ms);
             Ok(ChangeStoreResponse { store: Some(store), ..Default::default() })
         })
     }
@@ -132,7 +133,7 @@ impl<E: Engine> Operators for OperatorService<E> {
             let merge = cluster.merges().find(|merge| merge.source_id == source_id);
             let description = merge.map(Merge::description).unwrap_or_default();
             info!(self.0.logger, "operator started"; "region" => source_id, "operator" => &description);
-            self.0.pass_order_on(cluster, source_id, now_ms);
+            self.0.push_step(cluster, source_id, now_ms);
             Ok(AddOperatorResponse { description, ..Default::default() })
         })
     }
@@ -169,8 +170,8 @@ impl<E: Engine> Operators for OperatorService<E> {
         let now_ms = self.0.now_ms();
         self.0.answer(header.as_ref(), |cluster| {
             let text = match store_id {
-                0 => cluster.why_region(region_id, now_ms)?,
-                store_id => cluster.why_store(store_id)?,
+                0 => cluster.explain_region(region_id, now_ms)?,
+                store_id => cluster.explain_store(store_id)?,
             };
             Ok(ExplainResponse { text, ..Default::default() })
         })

@@ -11,14 +11,15 @@ use slog::{error, info, warn};
 use storage::Engine;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::ext::gc::redaction::redacted;
+use super::ext::scatter::split_and_scatter;
+use super::ext::split_at::split_regions_in_time;
 use super::http::Load;
 use super::node::{Cluster, Node};
 use super::query_region;
-use super::redaction::redacted;
-use super::split_and_scatter::split_and_scatter;
-use super::split_regions::split_regions_in_time;
 use super::streams::{self, Answers};
-use crate::state::{Author, Error, RegionInfo, RegionTree, Replacement};
+use crate::ext::corruption::Replacement;
+use crate::state::{Author, Error, RegionInfo, RegionTree};
 
 /// What official clients are told to find: the version of TiKV whose protocol this is.
 pub(crate) const CLUSTER_VERSION: &str = "7.5.0";
@@ -59,7 +60,7 @@ impl<E: Engine> Pd for PdService<E> {
 
     async fn get_min_ts(&self, request: Request<GetMinTsRequest>) -> Answer<GetMinTsResponse> {
         self.0.answer(request.get_ref().header.as_ref(), |cluster| {
-            self.0.hear_clocks(cluster)?;
+            self.0.check_clock_reports(cluster)?;
             Ok(GetMinTsResponse { timestamp: Some(self.0.timestamp(1)?), ..Default::default() })
         })
     }
@@ -79,7 +80,7 @@ impl<E: Engine> Pd for PdService<E> {
     ) -> Answer<SetExternalTimestampResponse> {
         let SetExternalTimestampRequest { header, timestamp } = request.into_inner();
         self.0.answer(header.as_ref(), |cluster| {
-            self.0.hear_clocks(cluster)?;
+            self.0.check_clock_reports(cluster)?;
             let now = self.0.timestamp(1)?;
             let newest = storage::mvcc::timestamp(now.physical as u64, now.logical as u64);
             cluster.set_external_timestamp(timestamp, newest)?;
@@ -154,14 +155,14 @@ impl<E: Engine> Pd for PdService<E> {
             self.0.note_timestamp(stats.newest_timestamp)?;
             let load = Load::of(&stats, now_ms);
             let state = cluster.store_heartbeat(stats, now_ms)?;
-            self.0.note_stores_heard(cluster);
+            self.0.on_store_report(cluster);
             self.0.counters.store_heartbeats.inc();
             self.0.history.note(store_id, load);
-            self.replace_damaged(cluster, store_id, now_ms);
-            for order in cluster.new_orders(store_id, now_ms) {
+            self.replace_corrupted(cluster, store_id, now_ms);
+            for order in cluster.dispatch_changed(store_id, now_ms) {
                 self.0.heartbeat_streams.push(store_id, order);
             }
-            self.0.look_around(cluster, now_ms);
+            self.0.schedule_round(cluster, now_ms);
             self.split_at_label_bounds(cluster, now_ms);
             let cluster_version = CLUSTER_VERSION.to_owned();
             Ok(StoreHeartbeatResponse { cluster_version, state: state as i32, ..Default::default() })
@@ -343,7 +344,7 @@ impl<E: Engine> Pd for PdService<E> {
             if failed_regions_id == [region_id] {
                 return Err(Error::UnknownRegion { region_id });
             }
-            self.0.look_around(cluster, now_ms);
+            self.0.schedule_round(cluster, now_ms);
             let known = regions.len() - failed_regions_id.len();
             let finished_percentage = (100 * known / regions.len()) as u64;
             Ok(ScatterRegionResponse { finished_percentage, failed_regions_id, ..Default::default() })
@@ -383,8 +384,8 @@ impl<E: Engine> Pd for PdService<E> {
 
 impl<E: Engine> PdService<E> {
     /// Sees to the damaged replicas of a store that has just reported. What cannot be done now is tried again with the next report.
-    fn replace_damaged(&self, cluster: &mut Cluster<E>, store_id: u64, now_ms: u64) {
-        let replacements = match cluster.replace_damaged(store_id, now_ms) {
+    fn replace_corrupted(&self, cluster: &mut Cluster<E>, store_id: u64, now_ms: u64) {
+        let replacements = match cluster.replace_corrupted(store_id, now_ms) {
             Ok(replacements) => replacements,
             Err(error) => {
                 return warn!(self.0.logger, "cannot replace corrupted replicas yet";
@@ -399,14 +400,14 @@ impl<E: Engine> PdService<E> {
             };
             warn!(self.0.logger, "replacing a corrupted replica";
                 "region" => region_id, "store" => store_id, "operator" => %kind);
-            self.0.pass_order_on(cluster, region_id, now_ms);
+            self.0.push_step(cluster, region_id, now_ms);
         }
     }
 
     /// Orders the splits that region label rules need. It runs after placement, so that a repair goes first.
     fn split_at_label_bounds(&self, cluster: &mut Cluster<E>, now_ms: u64) {
         match cluster.split_at_label_bounds(now_ms) {
-            Ok(regions) => regions.into_iter().for_each(|id| self.0.pass_order_on(cluster, id, now_ms)),
+            Ok(regions) => regions.into_iter().for_each(|id| self.0.push_step(cluster, id, now_ms)),
             Err(error) => warn!(self.0.logger, "cannot split at the bounds of region label rules"; "error" => %error),
         }
     }

@@ -17,18 +17,15 @@ use super::server::serve_with;
 use super::{Error, Identity, Result, ServeOptions, bind};
 use crate::state::{LocationLabels, Options};
 
-/// Serves with these settings until SIGTERM or SIGINT, and stops in order.
-///
-/// # Errors
-/// A busy port, a data folder that cannot be used, whatever ends the service.
-pub fn run(config: Config) -> Result<()> {
-    run_with(config.into())
-}
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::shell::run;
 
-/// Like [`run`], with the settings that [`Config`] lacks. SIGHUP reopens the log file.
+/// Serves until SIGTERM or SIGINT, and then shuts down gracefully. SIGHUP reopens the log file.
 ///
 /// # Errors
-/// Those of [`run`].
+/// A busy port, an unusable data directory, or the failure that ended the service.
 pub fn run_with(settings: Settings) -> Result<()> {
     let Settings { config, log_format, location_labels } = settings;
     logging::block_sighup();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::Endpoints;
-use listener::{FileBudget, Http2, Listener, Protocol};
+use listener::{Bounded, FileBudget, Http2, Listener, Protocol};
 use proto::etcdserverpb::auth_server::AuthServer;
 use proto::etcdserverpb::cluster_server::ClusterServer;
 use proto::etcdserverpb::kv_server::KvServer;
@@ -40,24 +40,23 @@ use tonic_health::pb::health_server::HealthServer;
 
 use self::gate::{Gate, Started};
 use super::clock::Clock;
-use super::cluster_health::{self, HealthService};
-use super::cluster_time::{self, ClockService};
 use super::error::{Error, Result};
-use super::etcd::{self, EtcdService, Links, ToLeader};
-use super::features::FeatureService;
+use super::ext::clocks::{self, ClockService};
+use super::ext::etcd::{self, EtcdService, Links, ToLeader};
+use super::ext::features::FeatureService;
+use super::ext::health::{self, HealthService};
+use super::ext::keyspaces::KeyspaceService;
+use super::ext::keyspaces::guard::SchedulerGuard;
+use super::ext::resource_groups::ResourceGroups;
+use super::ext::tinysql::TinySql;
 use super::forwarding::is_forwarded;
-use super::guard::SchedulerGuard;
 use super::health::SchedulerHealth;
 use super::http::pages;
-use super::keyspaces::KeyspaceService;
 use super::members::{self, MemberService};
 use super::node::{Identity, Node};
 use super::operators::OperatorService;
 use super::pd::PdService;
 use super::replica::{CORRUPTION_REMEDY, Replica, Ticker};
-use super::requests::Bounded;
-use super::resource_groups::ResourceGroups;
-use super::tinysql::TinySql;
 use super::transport::Transport;
 use crate::group::{self, Member};
 use crate::state::{self, LocationLabels, Options};
@@ -79,6 +78,8 @@ const HTTP2: Http2 = Http2 {
     // Browsers and scripts look at the pages.
     takes_http1: true,
 };
+/// The memory quota of all requests that are being received.
+const REQUEST_QUOTA_BYTES: usize = 64 << 20;
 /// Another scheduler gets this long to take the leadership over.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
@@ -135,7 +136,7 @@ pub(super) async fn serve_with<E: Engine>(
     let mut signal = stopped.clone();
     let listener = Listener::new(listener, Protocol::GRPC_OR_HTTP, FileBudget::of_process().connections(), &logger);
     let (opener, gate) = Gate::closed();
-    let (calls, guard) = (Bounded::new(gate.clone()), Arc::new(gate.clone()));
+    let (calls, guard) = (Bounded::new(gate.clone(), REQUEST_QUOTA_BYTES), Arc::new(gate.clone()));
     let serving = options.security.serve_guarded(HTTP2, calls, Some(guard), Some(gate.pages()), listener, async move {
         let _closed = signal.wait_for(|stopped| *stopped).await;
     });
@@ -150,8 +151,8 @@ pub(super) async fn serve_with<E: Engine>(
     opener.send_replace(Some(Arc::new(services(&node, &options, stopped))));
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
 
-    tokio::spawn(cluster_health::tick(node.clone()));
-    tokio::spawn(cluster_time::keep_comparing(node.clone(), options.security.clone()));
+    tokio::spawn(health::tick(node.clone()));
+    tokio::spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
     tokio::spawn(etcd::end_leases(node.clone()));
     let shutdown = async {
         shutdown.await;

@@ -98,7 +98,7 @@ pub(crate) fn on_tso<E: Engine>(
     _: &mpsc::Sender<Result<TsoResponse, Status>>,
 ) -> Result<TsoResponse, Status> {
     node.check_cluster(request.header.as_ref())?;
-    match node.hear_stores().and_then(|()| node.timestamp(request.count)) {
+    match node.check_store_reports().and_then(|()| node.timestamp(request.count)) {
         Ok(timestamp) => {
             Ok(TsoResponse { header: node.header(None), count: request.count, timestamp: Some(timestamp) })
         }
@@ -124,7 +124,7 @@ pub(crate) fn on_region_heartbeat<E: Engine>(
     let now_ms = node.now_ms();
     let result = node.with_cluster(|cluster| {
         let answer = cluster.region_heartbeat(request)?;
-        Ok(node.next_order(cluster, answer, now_ms))
+        Ok(node.dispatch_and_schedule(cluster, answer, now_ms))
     });
     match result {
         Ok(answer) => Ok(RegionHeartbeatResponse { header: node.header(None), ..answer }),

@@ -1,4 +1,4 @@
-//! The first regions of a cluster: exactly one store gets to bring them.
+//! Bootstrap: exactly one store creates the cluster's first regions.
 
 use proto::metapb::{Region, Store};
 use storage::{Cf, Durability, Engine, WriteBatch};
@@ -10,21 +10,21 @@ use super::region::RegionInfo;
 use super::region_tree::{Admission, check_cover};
 
 impl<E: Engine> Cluster<E> {
-    /// Are there regions?
+    /// Whether the cluster has its first regions.
     pub fn is_bootstrapped(&self) -> bool {
         self.bootstrapped
     }
 
-    /// For calls that need regions.
+    /// Fails unless the cluster is bootstrapped.
     pub fn require_bootstrapped(&self) -> Result<()> {
         if self.bootstrapped { Ok(()) } else { Err(Error::NotBootstrapped) }
     }
 
-    /// Takes the first regions, brought by `store`. They must cover the key space without overlap, and all their peers must be on
-    /// registered stores (the one that brings them included). Durable when it returns; the first call wins, for good.
+    /// Registers `store` and the first regions, durably. They must cover the key space without overlap, and have peers
+    /// only on registered stores. Only the first valid call succeeds.
     ///
     /// # Errors
-    /// [`Error::AlreadyBootstrapped`] for everyone but the first; otherwise what is wrong with the regions, and nothing is changed.
+    /// [`Error::AlreadyBootstrapped`], or what is wrong with the regions. Nothing changes then.
     pub fn bootstrap(&mut self, store: &Store, regions: Vec<Region>) -> Result<()> {
         if self.bootstrapped {
             return Err(Error::AlreadyBootstrapped);
@@ -32,7 +32,7 @@ impl<E: Engine> Cluster<E> {
         let store = self.stores.admit(store)?;
         let regions: Vec<RegionInfo> = regions.into_iter().map(RegionInfo::without_leader).collect();
         self.check_first_regions(&store, &regions)?;
-        self.note_ids(regions.iter().flat_map(RegionInfo::ids).chain([store.id]))?;
+        self.observe_ids(regions.iter().flat_map(RegionInfo::ids).chain([store.id]))?;
 
         let mut batch = WriteBatch::new();
         put_message(&mut batch, key_of(STORES, store.id), &store);

@@ -1,8 +1,8 @@
-//! How long stores have been silent, on disk. The next scheduler goes on counting: a store that is down stays down, and the replicas of another one are rebuilt
-//! when its time is up, however often the schedulers change.
+//! Persists how long stores have been disconnected, so that a change of the scheduler leader does not delay the
+//! rebuilding of their replicas.
 //!
-//! Only silent stores have a record, and it changes every half a minute. While all stores report there is nothing to write. Not synced: whoever finds an older
-//! record waits a little longer.
+//! Only a disconnected store has a record, which changes every 30 seconds. Writes are not synced: an outdated record
+//! only means a longer wait.
 
 use std::collections::BTreeMap;
 
@@ -14,23 +14,23 @@ use super::records::{Records, SILENCES, key_of, put_message};
 
 /// The record of a store.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-struct Silence {
+struct Downtime {
     #[prost(uint64, tag = "1")]
     store_id: u64,
     #[prost(uint64, tag = "2")]
     milliseconds: u64,
 }
 
-/// The silence of each store that was silent, in milliseconds.
+/// The downtime of each disconnected store, in milliseconds.
 pub(super) fn load<E: Engine>(records: &Records<E>) -> Result<BTreeMap<u64, u64>> {
-    let silences = records.load_all::<Silence>(SILENCES)?;
-    Ok(silences.into_iter().map(|silence| (silence.store_id, silence.milliseconds)).collect())
+    let downtimes = records.load_all::<Downtime>(SILENCES)?;
+    Ok(downtimes.into_iter().map(|downtime| (downtime.store_id, downtime.milliseconds)).collect())
 }
 
 impl<E: Engine> Cluster<E> {
-    /// Writes what has changed, now that a store was heard.
-    pub(super) fn keep_silences(&mut self) -> Result<()> {
-        let changed = self.stores.take_silences(self.max_down_ms());
+    /// Writes the downtimes that have changed.
+    pub(super) fn persist_downtimes(&mut self) -> Result<()> {
+        let changed = self.stores.take_changed_downtimes(self.max_down_ms());
         if changed.is_empty() {
             return Ok(());
         }
@@ -39,7 +39,7 @@ impl<E: Engine> Cluster<E> {
             let key = key_of(SILENCES, store_id);
             match milliseconds {
                 0 => batch.delete(Cf::Default, key),
-                _ => put_message(&mut batch, key, &Silence { store_id, milliseconds }),
+                _ => put_message(&mut batch, key, &Downtime { store_id, milliseconds }),
             }
         }
         self.records.commit(batch, Durability::Buffered)

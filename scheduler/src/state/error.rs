@@ -1,17 +1,17 @@
-//! What the scheduler refuses, and what can fail below it.
+//! The errors of the state machine.
 
 use proto::{metapb, pdpb::ErrorType};
 
 /// The result of a call.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why the scheduler refused a call. The messages go to clients as they are.
+/// Why a call failed. Clients receive these messages unchanged.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// There are no regions yet.
     #[error("the cluster is not bootstrapped")]
     NotBootstrapped,
-    /// Another store was faster.
+    /// Another store has bootstrapped the cluster.
     #[error("the cluster is already bootstrapped")]
     AlreadyBootstrapped,
     /// The words are part of the protocol: official clients look for "invalid store ID" and "not found".
@@ -32,23 +32,23 @@ pub enum Error {
          30 s after it stopped. If its data is lost, remove it first: tinykv-ctl store remove {holder} --force"
     )]
     DuplicateAddress {
-        /// The store that asks.
+        /// The store that is registering.
         store_id: u64,
         /// The address that both claim.
         address: String,
         /// The store that has it.
         holder: u64,
     },
-    /// A report about a region that is older than what is known.
+    /// A heartbeat is older than the map.
     #[error("region {region_id} is stale: reported at {reported}, region {known_id} is known at {known}")]
     StaleRegion {
         /// The region that was reported.
         region_id: u64,
         /// Its epoch (and term) in the report.
         reported: String,
-        /// The region that is known in its place; the same id or one that overlaps.
+        /// The newer region in the map: the same one, or one that overlaps.
         known_id: u64,
-        /// What is known of it.
+        /// That region's epoch and term.
         known: String,
     },
     /// Two regions claim the same keys at the same version; one of them is wrong.
@@ -61,7 +61,7 @@ pub enum Error {
         /// Their version.
         version: u64,
     },
-    /// Two regions go by one id; one of them got it from a scheduler that had forgotten the other.
+    /// Two regions have the same id, because a scheduler allocated it twice.
     #[error(
         "region {region_id} is reported at {reported} with a range that does not overlap its range at {known}: two \
          regions have the same id; was the scheduler's data directory restored from an old backup?"
@@ -69,12 +69,12 @@ pub enum Error {
     Moved {
         /// The id.
         region_id: u64,
-        /// What is known.
+        /// The epoch and term in the map.
         known: String,
-        /// What was reported.
+        /// The epoch and term in the heartbeat.
         reported: String,
     },
-    /// Another process is registered as this store, and was heard of a moment ago.
+    /// Another process has recently sent a heartbeat as this store.
     #[error(
         "store {store_id} already runs at {address}: two processes cannot run as the same store. If this data \
          directory is a copy, start with an empty one to join as a new store; if the store has moved here, stop the \
@@ -86,7 +86,7 @@ pub enum Error {
         /// Where it runs.
         address: String,
     },
-    /// Regions have peers on a store that somebody wants removed, and these can go nowhere.
+    /// A store cannot be removed, because too few stores would remain for its replicas.
     #[error(
         "store {store_id} holds {}, and removing it would leave {} for {} per region: add a store first. If the data \
          of store {store_id} is lost, remove it with --force",
@@ -104,7 +104,7 @@ pub enum Error {
         /// How many replicas a region has.
         replicas: usize,
     },
-    /// New ids and timestamps could be old ones: the disk may have been set back, and the stores that know better have not reported since the start.
+    /// The state may be an old backup, and too few stores have reported the ids and timestamps that they know.
     #[error(
         "cannot allocate ids or timestamps yet: since it started, the scheduler has had no heartbeat from {}, which \
          may know of later ones than its own disk does. Start each store, or remove it if it is lost: tinykv-ctl \
@@ -121,7 +121,7 @@ pub enum Error {
         /// The region that was named.
         region_id: u64,
     },
-    /// Nothing is done with the region, and nothing was lately.
+    /// The region has no running or recent operator.
     #[error("no operator for region {region_id}")]
     NoOperator {
         /// The region that was named.
@@ -133,7 +133,7 @@ pub enum Error {
         /// Where the gap is.
         reason: String,
     },
-    /// The request makes no sense by itself.
+    /// The request is invalid.
     #[error("invalid request: {reason}")]
     InvalidRequest {
         /// What is wrong with it.
@@ -147,22 +147,23 @@ pub enum Error {
         /// What the clock says.
         now_ms: u64,
     },
-    /// The data folder holds something else.
+    /// The data directory does not hold this scheduler's state.
     #[error("{reason}")]
     ForeignData {
         /// What was found, and what to do.
         reason: String,
     },
     /// A request of etcd's protocol was refused.
+    #[cfg(not(core_only))]
     #[error(transparent)]
-    Etcd(#[from] super::etcd::Refusal),
+    Etcd(#[from] crate::ext::etcd::Refusal),
     /// The disk failed; nothing was acknowledged.
     #[error(transparent)]
     Storage(#[from] storage::Error),
 }
 
 impl Error {
-    /// May the same request succeed later?
+    /// Whether the same request may succeed later.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::NotBootstrapped
@@ -174,7 +175,7 @@ impl Error {
         }
     }
 
-    /// Can this be no accident of the network? Regions that contradict each other are a matter for people.
+    /// Whether regions contradict each other in a way that no delay explains. An administrator must investigate.
     pub fn is_alarming(&self) -> bool {
         matches!(self, Self::Overlap { .. } | Self::Moved { .. })
     }
@@ -197,8 +198,9 @@ impl Error {
             | Self::Overlap { .. }
             | Self::ClockOutOfRange { .. }
             | Self::ForeignData { .. }
-            | Self::Etcd(_)
             | Self::Storage(_) => ErrorType::Unknown,
+            #[cfg(not(core_only))]
+            Self::Etcd(_) => ErrorType::Unknown,
         }
     }
 

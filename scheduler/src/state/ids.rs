@@ -1,10 +1,9 @@
 //! The id allocator: stores, regions and peers draw from one sequence that never repeats.
 //!
-//! Invariant: every id handed out is below the window end on disk. A restart continues at that end, so at most a window of ids is
-//! lost and none is used twice.
+//! Invariant: every allocated id is within the window that is reserved on disk. A restart continues after that window,
+//! so no id is used twice.
 //!
-//! The disk may be older than the cluster: somebody has put a copy of it back. So every id that a report names counts as handed out, and
-//! after a start none is handed out before the stores have told theirs (see [`super::hearing`]).
+//! Every id in a heartbeat counts as allocated too; [`super::id_safety`] explains why.
 
 use storage::Engine;
 
@@ -13,14 +12,14 @@ use super::records::{ID_WINDOW, Records};
 
 /// Ids reserved ahead with one write.
 const WINDOW: u64 = 1000;
-/// More ids than one request may take.
+/// The most ids per request.
 pub const MAX_IDS_PER_REQUEST: u32 = 100_000;
 
-/// Ids that are left out behind the largest that is known, when the disk does not know them all: a store that was not heard may know some more.
-pub(super) const ID_MARGIN: u64 = 100_000;
+/// The ids skipped after the largest known one if the state is outdated. A disconnected store may know more.
+pub(crate) const ID_MARGIN: u64 = 100_000;
 
-/// How far above all known ids one that is reported may be. Nonsense must not use all ids up.
-const FARTHEST: u64 = 1 << 40;
+/// The most by which a reported id may exceed all known ones, so that a bad report cannot exhaust the ids.
+const MAX_JUMP: u64 = 1 << 40;
 
 /// Hands out ids from 1 on.
 pub(crate) struct IdAllocator {
@@ -36,17 +35,17 @@ impl IdAllocator {
         Ok(Self { last: reserved, reserved })
     }
 
-    /// Does the disk know that this id may have been handed out?
+    /// Whether the id is within the window on disk.
     pub(crate) fn is_reserved(&self, id: u64) -> bool {
         id <= self.reserved
     }
 
-    /// Somebody has this id: only larger ones are handed out from now on.
+    /// Records that an id is in use, so that only larger ones are allocated.
     pub(crate) fn note<E: Engine>(&mut self, records: &Records<E>, id: u64) -> Result<()> {
         if id <= self.last {
             return Ok(());
         }
-        if id - self.last > FARTHEST {
+        if id - self.last > MAX_JUMP {
             return Err(Error::invalid(format!(
                 "id {id} is implausibly large: the largest allocated id is {}",
                 self.last

@@ -1,12 +1,14 @@
-//! Forms and sizes of what others tell the scheduler. All of it is kept in memory and on disk, and handed to every client, so nothing is
-//! taken in that could not be meant.
+//! Limits on what stores and clients send. The scheduler keeps that data in memory and on disk, and serves it to every
+//! client.
 
 use proto::metapb::Store;
 
 use super::error::{Error, Result};
 
-/// Longest bound of a region. The longest keys that a store can be set to take have 64 KiB, and get longer when they are encoded.
+/// The longest region boundary. A store's keys have at most 64 KiB, and grow when they are encoded.
 pub(crate) const MAX_BOUND_BYTES: usize = 80 << 10;
+/// Most regions that one split may create.
+pub(crate) const MAX_SPLIT_COUNT: u32 = 1024;
 /// Most peers of a region.
 pub(crate) const MAX_PEERS: usize = 64;
 /// Most replicas of a region that can be asked for.
@@ -23,7 +25,7 @@ const MAX_PATH_BYTES: usize = 4096;
 const MAX_WORD_BYTES: usize = 256;
 const MAX_LABELS: usize = 64;
 
-/// Refuses a registration that no store would send.
+/// Validates a store's registration.
 pub(crate) fn check_store(store: &Store) -> Result<()> {
     check_address("address", &store.address)?;
     for (what, address) in [("status address", &store.status_address), ("peer address", &store.peer_address)] {

@@ -11,21 +11,21 @@
 //! | `external_ts` | u64, once a client has set it |
 //! | `merge_pause` | u64, when the pause of merges ends, in milliseconds |
 //! | `merge_settings` | `operatorpb.MergeSettings`, only once an administrator has changed them |
-//! | `label_rules` | all region label rules; kept by [`super::label_rules`] |
+//! | `label_rules` | all region label rules; kept by `ext::label_rules` |
 //! | `store/` + id | `metapb.Store` |
 //! | `region/` + id | `metapb.Region` |
-//! | `silence/` + store id | how long a store has been silent; kept by [`super::silence`] |
+//! | `downtime/` + store id | how long a store has been silent; kept by [`super::downtime`] |
 //! | `operator/` + region id | `operatorpb.OperatorRecord`, while the operator runs |
-//! | `service/` + service id | [`super::ServiceSafePoint`] |
+//! | `service/` + service id | a `ServiceSafePoint` of `ext::gc` |
 //! | `format`, `exact_splits` | u64, the cluster format and a `featurepb.ExactSplits`; absent until they change |
 //! | `report/` + store id | `featurepb.StoreReport` |
-//! | `keyspace/` + id | a keyspace, or an id that a creation has used; kept by [`super::keyspaces`] |
-//! | `gc/requested` | u64, a GC safe point that an application has set; this and the next three are kept by [`super::gc`] |
+//! | `keyspace/` + id | a keyspace, or an id that a creation has used; kept by `ext::keyspaces` |
+//! | `gc/requested` | u64, a GC safe point that an application has set; this and the next three are kept by `ext::gc` |
 //! | `gc/keyspace/` + id | a keyspace's safe points |
 //! | `gc/barrier/` + keyspace id + name | a keyspace's GC barrier |
 //! | `gc/global/` + name | a global GC barrier |
-//! | `member/` + id | `pdpb.Member`, a scheduler; kept by [`crate::group`] |
-//! | `etcd/version/` + revision and place in it | a version of a key of [`super::etcd`] |
+//! | `member/` + id | `pdpb.Member`, a scheduler; kept by `group` |
+//! | `etcd/version/` + revision and place in it | a version of a key of `ext::etcd` |
 //! | `etcd/lease/` + id | a lease of it |
 //! | `etcd/compacted` | u64, the revision up to which it is compacted |
 //!
@@ -103,7 +103,7 @@ impl<E: Engine> Records<E> {
         Ok(self.engine.get(Cf::Default, key)?.is_some())
     }
 
-    /// Is there nothing at all?
+    /// Whether there is no record.
     pub(crate) fn is_empty(&self) -> Result<bool> {
         let mut cursor = self.engine.cursor(Cf::Default, None, None)?;
         cursor.seek_to_first();
@@ -137,7 +137,7 @@ impl<E: Engine> Records<E> {
     }
 }
 
-/// What comes behind all keys with a prefix. The prefixes end in '/', and '0' comes right after it.
+/// The exclusive upper bound of the keys with a prefix. The prefixes end in '/', which '0' follows.
 fn end_of(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {

@@ -11,7 +11,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::error::{Error, Result, epoch_text};
-use super::region::{Duty, RegionInfo};
+use super::region::{RegionInfo, ReplicaState};
 use super::store_index::{StoreIndex, StoreLoad};
 
 /// The changes that accepting a heartbeat causes, as computed by [`RegionTree::admit`].
@@ -89,14 +89,14 @@ impl RegionTree {
         self.by_store.stores()
     }
 
-    /// The regions whose peer on this store has this duty, by id, starting at `first` and wrapping around.
-    pub fn on_store(&self, store_id: u64, duty: Duty, first: u64) -> impl Iterator<Item = &RegionInfo> {
-        self.by_store.regions(store_id, duty, first).filter_map(|id| self.get(id))
+    /// The regions whose replica on this store is in this state, by id, starting at `first` and wrapping around.
+    pub fn with_replica(&self, store_id: u64, state: ReplicaState, first: u64) -> impl Iterator<Item = &RegionInfo> {
+        self.by_store.regions(store_id, state, first).filter_map(|id| self.get(id))
     }
 
     /// All regions with a peer on this store.
     pub fn all_on_store(&self, store_id: u64) -> impl Iterator<Item = &RegionInfo> {
-        Duty::ALL.into_iter().flat_map(move |duty| self.on_store(store_id, duty, 0))
+        ReplicaState::ALL.into_iter().flat_map(move |state| self.with_replica(store_id, state, 0))
     }
 
     /// The regions with an id from `first` on, by id.
@@ -122,8 +122,8 @@ impl RegionTree {
             if !known.overlaps(region) {
                 return Err(Error::Moved {
                     region_id: region.id(),
-                    known: known.standing(),
-                    reported: region.standing(),
+                    known: known.epoch_and_term(),
+                    reported: region.epoch_and_term(),
                 });
             }
             if known.meta == region.meta {
@@ -163,7 +163,7 @@ impl RegionTree {
         if let Some(known) = self.remove(region.id()) {
             region.keep_size_of(&known);
         }
-        let region = Box::new(region.with_own_memory());
+        let region = Box::new(region.compacted());
         self.by_store.add(&region);
         self.by_start.insert(region.meta.start_key.clone(), region.id());
         self.regions.insert(region.id(), region);
@@ -171,7 +171,7 @@ impl RegionTree {
 
     /// Clears the leader of every region that this store leads.
     pub fn end_leaderships(&mut self, store_id: u64) {
-        let led: Vec<u64> = self.on_store(store_id, Duty::Leads, 0).map(RegionInfo::id).collect();
+        let led: Vec<u64> = self.with_replica(store_id, ReplicaState::Leader, 0).map(RegionInfo::id).collect();
         for id in led {
             if let Some(region) = self.regions.get_mut(&id) {
                 self.by_store.remove(region);
@@ -198,9 +198,9 @@ impl RegionTree {
 fn stale(region: &RegionInfo, known: &RegionInfo) -> Error {
     Error::StaleRegion {
         region_id: region.id(),
-        reported: region.standing(),
+        reported: region.epoch_and_term(),
         known_id: known.id(),
-        known: known.standing(),
+        known: known.epoch_and_term(),
     }
 }
 

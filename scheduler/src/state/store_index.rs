@@ -1,12 +1,10 @@
-//! Which regions each store has a peer of, by what that peer does, so that nobody has to go through all regions to find those of a store.
-//!
-//! Kept by [`RegionTree`](super::RegionTree) with every region that comes, changes or goes.
+//! An index of the regions by store and replica state. [`RegionTree`](super::RegionTree) updates it with every change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::region::{Duty, RegionInfo};
+use super::region::{RegionInfo, ReplicaState};
 
-/// What a store carries, counted over the region tree.
+/// A store's totals over the region map.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreLoad {
     /// Regions with a peer on the store.
@@ -21,37 +19,37 @@ pub struct StoreLoad {
     pub unmeasured_count: usize,
     /// Sum of the sizes of the regions led, in mebibytes.
     pub leader_size: u64,
-    /// Keys read and written a second in the regions led.
+    /// Keys read and written per second in the regions that it leads.
     pub traffic: u64,
 }
 
 impl StoreLoad {
-    /// What all that costs the store: mebibytes. No region is free, so an empty one counts as one, and so does one that was not measured.
+    /// The store's weight in MiB. An empty or unmeasured region counts as 1.
     pub fn weight(&self) -> u64 {
         self.region_size + self.unmeasured_count as u64
     }
 }
 
-/// The regions of one store whose peers there have the same duty.
+/// The regions whose replicas on one store are in the same state.
 #[derive(Debug, Default)]
 struct Group {
     regions: BTreeSet<u64>,
     /// Sum of their sizes, in mebibytes.
     size: u64,
     unmeasured: usize,
-    /// Keys read and written a second in all of them.
+    /// Their keys read and written per second.
     traffic: u64,
 }
 
-/// See the module's documentation.
+/// The regions by store and replica state.
 #[derive(Debug, Default)]
-pub(super) struct StoreIndex(BTreeMap<(u64, Duty), Group>);
+pub(super) struct StoreIndex(BTreeMap<(u64, ReplicaState), Group>);
 
 impl StoreIndex {
-    /// Takes a region in, which is not there.
+    /// Adds a region that is not indexed yet.
     pub(super) fn add(&mut self, region: &RegionInfo) {
         for peer in &region.meta.peers {
-            let group = self.0.entry((peer.store_id, region.duty_of(peer))).or_default();
+            let group = self.0.entry((peer.store_id, region.replica_state(peer))).or_default();
             group.regions.insert(region.id());
             group.size += u64::from(region.approximate_size);
             group.unmeasured += usize::from(region.approximate_size == 0);
@@ -59,10 +57,10 @@ impl StoreIndex {
         }
     }
 
-    /// Takes it out again; it must not have changed since.
+    /// Removes a region, which must be as it was added.
     pub(super) fn remove(&mut self, region: &RegionInfo) {
         for peer in &region.meta.peers {
-            let place = (peer.store_id, region.duty_of(peer));
+            let place = (peer.store_id, region.replica_state(peer));
             let Some(group) = self.0.get_mut(&place) else { continue };
             group.regions.remove(&region.id());
             group.size -= u64::from(region.approximate_size);
@@ -74,9 +72,9 @@ impl StoreIndex {
         }
     }
 
-    /// The regions of a store in which its peer has this duty: those with an id from `first` on, then the others.
-    pub(super) fn regions(&self, store_id: u64, duty: Duty, first: u64) -> impl Iterator<Item = u64> {
-        let group = self.0.get(&(store_id, duty));
+    /// The regions whose replica on a store is in this state, by id, starting at `first` and wrapping around.
+    pub(super) fn regions(&self, store_id: u64, state: ReplicaState, first: u64) -> impl Iterator<Item = u64> {
+        let group = self.0.get(&(store_id, state));
         group
             .into_iter()
             .flat_map(move |group| group.regions.range(first..).chain(group.regions.range(..first)))
@@ -90,8 +88,9 @@ impl StoreIndex {
 
     pub(super) fn load_of(&self, store_id: u64) -> StoreLoad {
         let counts = |group: &Group| (group.regions.len(), group.size, group.unmeasured);
-        let group = |duty| self.0.get(&(store_id, duty)).map_or((0, 0, 0), counts);
-        let (lagging, following, leading) = (group(Duty::Lags), group(Duty::Follows), group(Duty::Leads));
+        let group = |state| self.0.get(&(store_id, state)).map_or((0, 0, 0), counts);
+        let (lagging, following, leading) =
+            (group(ReplicaState::Pending), group(ReplicaState::Follower), group(ReplicaState::Leader));
         StoreLoad {
             region_count: lagging.0 + following.0 + leading.0,
             leader_count: leading.0,
@@ -99,7 +98,7 @@ impl StoreIndex {
             region_size: lagging.1 + following.1 + leading.1,
             unmeasured_count: lagging.2 + following.2 + leading.2,
             leader_size: leading.1,
-            traffic: self.0.get(&(store_id, Duty::Leads)).map_or(0, |group| group.traffic),
+            traffic: self.0.get(&(store_id, ReplicaState::Leader)).map_or(0, |group| group.traffic),
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The registry of stores: who is in the cluster, at which address, and how they are.
+//! The store registry: each store's address, state and liveness.
 //!
-//! Invariants: of two stores that are not tombstones and have one address, one has moved and does not run yet at its new place; a tombstone never
-//! changes again; one process at a time is a store.
+//! Invariants: two live stores share an address only if one has moved and not yet restarted; a tombstone never changes;
+//! at most one process runs as a store.
 //!
-//! A data folder can be copied, and then two processes say that they are the same store. Each start draws a number, its incarnation, and
-//! registers with it. A start at the address of the one before is a restart, because two processes cannot have one address. One at another
-//! address may be a copy: it has to wait until the registered process has been silent for a while, and is refused as long as it is not.
+//! A copied data directory lets two processes claim one store. So each start registers with a random *incarnation*. A
+//! new incarnation at the same address is a restart. At another address it may be a copy, and is rejected until the
+//! registered process has stopped sending heartbeats.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +15,16 @@ use proto::pdpb::StoreStats;
 use super::error::{Error, Result};
 use super::limits::check_store;
 
-/// Damaged regions that are remembered of a store's report. It repeats those that are still damaged then.
-const MAX_DAMAGED: usize = 1024;
-/// A store that has not been heard of for this long does not run any more, unless it reports rarely.
-pub(super) const SILENCE_MS: u64 = 30_000;
-/// So many reports have to be missing before anything is made of a store's silence.
-const PAUSES: u64 = 3;
-/// No store reports more rarely, whatever it says.
-const LONGEST_PAUSE_MS: u64 = 60 * 60 * 1000;
+/// The most corrupted regions kept from one heartbeat. Later heartbeats repeat the others.
+const MAX_CORRUPTED: usize = 1024;
+/// The shortest time without a heartbeat after which a store is disconnected.
+pub(super) const DISCONNECT_MS: u64 = 30_000;
+/// How many heartbeats a store must miss to be disconnected or down.
+const MISSED_HEARTBEATS: u64 = 3;
+/// The cap on the heartbeat interval that a store declares.
+const MAX_HEARTBEAT_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
-/// A store, as registered and as last heard of.
+/// A store's registration and last heartbeat.
 #[derive(Debug, Clone, PartialEq)]
 pub struct StoreInfo {
     /// What is on disk.
@@ -33,16 +33,16 @@ pub struct StoreInfo {
     pub stats: Option<StoreStats>,
     /// When the last heartbeat came, in milliseconds since 1970.
     pub last_heartbeat_ms: Option<u64>,
-    /// Its process has said that it stops.
+    /// It has announced a graceful shutdown.
     has_stopped: bool,
     /// Another store has been started at its address.
     has_moved: bool,
-    /// Milliseconds without a word from it, while others were heard; see [`StoreRegistry::pass_time`].
+    /// Its downtime; see [`StoreRegistry::advance_downtimes`].
     silent_ms: u64,
-    /// That, as far as it is on disk; see [`super::silence`].
-    kept_silence_ms: u64,
-    /// It has not taken a leadership that it was to have, and has not reported since.
-    is_doubted: bool,
+    /// The downtime on disk; see [`super::downtime`].
+    persisted_downtime_ms: u64,
+    /// A leader transfer to it has timed out, and it has sent no heartbeat since.
+    missed_transfer: bool,
 }
 
 impl StoreInfo {
@@ -55,87 +55,85 @@ impl StoreInfo {
             has_stopped: false,
             has_moved: false,
             silent_ms: 0,
-            kept_silence_ms: 0,
-            is_doubted: false,
+            persisted_downtime_ms: 0,
+            missed_transfer: false,
         }
     }
 
-    /// Removed for good?
+    /// Whether it was removed permanently.
     pub fn is_tombstone(&self) -> bool {
         self.meta.state() == StoreState::Tombstone
     }
 
-    /// The regions whose replica there is damaged, according to the last heartbeat.
-    pub fn damaged_regions(&self) -> &[u64] {
+    /// The regions whose replica on this store is corrupted, according to the last heartbeat.
+    pub fn corrupted_regions(&self) -> &[u64] {
         self.stats.as_ref().map(|stats| &stats.damaged_regions_id[..]).unwrap_or_default()
     }
 
-    /// What lies between two of its reports, as it has said.
-    fn pause_ms(&self) -> u64 {
-        self.meta.report_every_ms.min(LONGEST_PAUSE_MS)
+    fn heartbeat_interval_ms(&self) -> u64 {
+        self.meta.report_every_ms.min(MAX_HEARTBEAT_INTERVAL_MS)
     }
 
-    /// How long it may be silent while it runs.
-    pub(crate) fn longest_silence_ms(&self) -> u64 {
-        SILENCE_MS.max(PAUSES * self.pause_ms())
+    /// The time without a heartbeat after which it is disconnected.
+    pub(crate) fn disconnect_timeout_ms(&self) -> u64 {
+        DISCONNECT_MS.max(MISSED_HEARTBEATS * self.heartbeat_interval_ms())
     }
 
-    fn was_heard_within(&self, limit_ms: u64, now_ms: u64) -> bool {
+    fn has_heartbeat_within(&self, limit_ms: u64, now_ms: u64) -> bool {
         // The clock may have been set back since.
         !self.has_stopped && self.last_heartbeat_ms.is_some_and(|last| now_ms.abs_diff(last) < limit_ms)
     }
 
-    /// Has it been heard of a moment ago?
-    pub(crate) fn is_heard(&self, now_ms: u64) -> bool {
-        self.was_heard_within(SILENCE_MS, now_ms)
+    pub(crate) fn has_recent_heartbeat(&self, now_ms: u64) -> bool {
+        self.has_heartbeat_within(DISCONNECT_MS, now_ms)
     }
 
-    /// Is it still to be expected to report?
+    /// Whether its next heartbeat can still be expected.
     pub(crate) fn may_run(&self, now_ms: u64) -> bool {
-        self.was_heard_within(self.longest_silence_ms(), now_ms)
+        self.has_heartbeat_within(self.disconnect_timeout_ms(), now_ms)
     }
 
-    /// How long nothing was heard of it while others were, in milliseconds.
+    /// How long it has sent no heartbeat while other stores did, in milliseconds.
     pub fn silent_ms(&self) -> u64 {
         self.silent_ms
     }
 
-    /// Has it been silent for longer than usual, or said that it stops?
-    pub(crate) fn is_silent(&self) -> bool {
-        self.has_stopped || self.silent_ms >= self.longest_silence_ms()
+    /// Whether its heartbeats are overdue, or it has shut down.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.has_stopped || self.silent_ms >= self.disconnect_timeout_ms()
     }
 
-    /// Can it be trusted to take a leadership?
+    /// Whether it is a suitable target for a leader transfer.
     pub(crate) fn may_lead(&self) -> bool {
-        !self.is_silent() && !self.is_doubted
+        !self.is_disconnected() && !self.missed_transfer
     }
 
-    /// How long it may be silent before it is taken for lost. One that reports rarely gets more time.
-    pub(crate) fn patience_ms(&self, max_down_ms: u64) -> u64 {
-        max_down_ms.max(PAUSES * self.pause_ms())
+    /// The downtime after which it is down. A long heartbeat interval extends it.
+    pub(crate) fn down_timeout_ms(&self, max_down_ms: u64) -> u64 {
+        max_down_ms.max(MISSED_HEARTBEATS * self.heartbeat_interval_ms())
     }
 
-    /// Has it been silent for so long that it will not come back?
+    /// Whether it has been disconnected for so long that its replicas are rebuilt.
     pub(crate) fn is_down(&self, max_down_ms: u64) -> bool {
-        self.silent_ms >= self.patience_ms(max_down_ms)
+        self.silent_ms >= self.down_timeout_ms(max_down_ms)
     }
 
-    /// What the next scheduler has to know of its silence. It grows in steps, and no more once the store is down, so it is seldom written.
-    fn silence_to_keep(&self, max_down_ms: u64) -> u64 {
+    /// The downtime to persist. It is rounded, and stops growing once the store is down, to save writes.
+    fn downtime_to_persist(&self, max_down_ms: u64) -> u64 {
         match self {
             _ if self.is_tombstone() => 0,
-            _ if self.is_down(max_down_ms) => self.patience_ms(max_down_ms),
-            _ if self.is_silent() => self.silent_ms - self.silent_ms % SILENCE_MS,
+            _ if self.is_down(max_down_ms) => self.down_timeout_ms(max_down_ms),
+            _ if self.is_disconnected() => self.silent_ms - self.silent_ms % DISCONNECT_MS,
             _ => 0,
         }
     }
 
-    /// Are these two starts of the store? Who tells no incarnation is taken for the one that is known.
-    fn is_other_start(&self, incarnation: u64) -> bool {
+    /// Whether `incarnation` belongs to another process. 0 means unknown, and matches any.
+    fn is_other_incarnation(&self, incarnation: u64) -> bool {
         incarnation != 0 && self.meta.incarnation != 0 && incarnation != self.meta.incarnation
     }
 
-    /// Has this process registered before? One that runs does so again and again, to tell how far it has come.
+    /// Whether this registration repeats that of the same process, which registers again to report its progress.
     pub fn is_start_of(&self, store: &Store) -> bool {
         (self.meta.start_timestamp, &self.meta.address) == (store.start_timestamp, &store.address)
     }
@@ -157,18 +155,18 @@ impl StoreInfo {
 #[derive(Debug, Default)]
 pub struct StoreRegistry {
     stores: BTreeMap<u64, StoreInfo>,
-    /// When this registry was first used: stores that are on disk get the same time to be heard of as others to be silent.
+    /// When the registry was first used. Stores loaded from disk get a grace period from then on.
     since_ms: Option<u64>,
-    /// When time was last counted.
+    /// When the downtimes were last advanced.
     counted_ms: Option<u64>,
 }
 
 impl StoreRegistry {
-    /// Those on disk, with the silence of those that were silent.
-    pub(crate) fn load(stores: Vec<Store>, silences: &BTreeMap<u64, u64>) -> Self {
+    /// Builds the registry from the persisted stores and downtimes.
+    pub(crate) fn load(stores: Vec<Store>, downtimes: &BTreeMap<u64, u64>) -> Self {
         let info = |meta: Store| {
-            let silent_ms = silences.get(&meta.id).copied().unwrap_or_default();
-            (meta.id, StoreInfo { silent_ms, kept_silence_ms: silent_ms, ..StoreInfo::new(meta) })
+            let silent_ms = downtimes.get(&meta.id).copied().unwrap_or_default();
+            (meta.id, StoreInfo { silent_ms, persisted_downtime_ms: silent_ms, ..StoreInfo::new(meta) })
         };
         Self { stores: stores.into_iter().map(info).collect(), since_ms: None, counted_ms: None }
     }
@@ -189,40 +187,43 @@ impl StoreRegistry {
         self.stores.values()
     }
 
-    /// May a process register as this store, or does another one run as it?
+    /// Checks that no other process runs as this store.
     pub(crate) fn admit_start(&mut self, store: &Store, now_ms: u64) -> Result<()> {
-        let has_just_begun = self.has_just_begun(now_ms);
+        let is_in_grace_period = self.is_in_grace_period(now_ms);
         let Some(known) = self.stores.get(&store.id) else { return Ok(()) };
         let may_report_yet = |store: &StoreInfo| !store.has_stopped && store.last_heartbeat_ms.is_none();
-        let may_run = |store: &StoreInfo| store.is_heard(now_ms) || (has_just_begun && may_report_yet(store));
-        let is_elsewhere = known.is_other_start(store.incarnation) && known.meta.address != store.address;
+        let may_run =
+            |store: &StoreInfo| store.has_recent_heartbeat(now_ms) || (is_in_grace_period && may_report_yet(store));
+        let is_elsewhere = known.is_other_incarnation(store.incarnation) && known.meta.address != store.address;
         if is_elsewhere && may_run(known) {
             return Err(known.runs());
         }
-        // Disks or ports were exchanged, say. Each store would wait for the other one to leave.
+        // Two stores may have swapped addresses. Without this, each would wait for the other to move.
         for other in self.stores.values_mut().filter(|other| other.meta.id != store.id) {
             other.has_moved |= other.meta.address == store.address && !may_run(other);
         }
         Ok(())
     }
 
-    /// May a store run although it is silent, because this scheduler has just begun? It may know that the store has stopped, and not that it has started
-    /// again, or not know it at all.
-    pub(crate) fn may_run_unheard(&mut self, store_id: u64, now_ms: u64) -> bool {
-        self.has_just_begun(now_ms) && self.stores.get(&store_id).is_none_or(|store| store.last_heartbeat_ms.is_none())
+    /// Whether a store may be running although this scheduler, which has just started, has no heartbeat from it.
+    pub(crate) fn may_report_yet(&mut self, store_id: u64, now_ms: u64) -> bool {
+        self.is_in_grace_period(now_ms)
+            && self.stores.get(&store_id).is_none_or(|store| store.last_heartbeat_ms.is_none())
     }
 
-    /// Have stores not had the time to report since this scheduler was asked first? However rarely they do, they report when they find a scheduler.
-    fn has_just_begun(&mut self, now_ms: u64) -> bool {
-        now_ms.abs_diff(*self.since_ms.get_or_insert(now_ms)) < SILENCE_MS
+    /// Whether stores may still be connecting. A store reports as soon as it finds a scheduler, whatever its interval.
+    fn is_in_grace_period(&mut self, now_ms: u64) -> bool {
+        now_ms.abs_diff(*self.since_ms.get_or_insert(now_ms)) < DISCONNECT_MS
     }
 
-    /// Counts the silence of all stores up to now. To be called when one of them is heard, before its own silence ends: stores may report all together, and
-    /// the time before that is not one of silence afterwards. No more is counted at a time than two of the longest usual pauses, or a quarter of the silence
-    /// that ends a store. So a clock that jumps, or a scheduler that was cut off from everybody, makes no store a dead one.
-    pub(crate) fn pass_time(&mut self, now_ms: u64, max_down_ms: u64) {
-        let pause_ms = self.stores.values().map(StoreInfo::pause_ms).max().unwrap_or_default().min(max_down_ms);
-        let longest_ms = (2 * pause_ms).max(max_down_ms / 4);
+    /// Adds the elapsed time to every store's downtime. Call it on each heartbeat, before the sender's is reset.
+    ///
+    /// One call adds at most two heartbeat intervals or a quarter of `max_down_ms`, whichever is more. So neither a
+    /// clock jump nor an isolated scheduler makes a store look down.
+    pub(crate) fn advance_downtimes(&mut self, now_ms: u64, max_down_ms: u64) {
+        let heartbeat_interval_ms =
+            self.stores.values().map(StoreInfo::heartbeat_interval_ms).max().unwrap_or_default().min(max_down_ms);
+        let longest_ms = (2 * heartbeat_interval_ms).max(max_down_ms / 4);
         let passed = now_ms.saturating_sub(self.counted_ms.unwrap_or(now_ms)).min(longest_ms);
         self.counted_ms = Some(now_ms);
         for store in self.stores.values_mut() {
@@ -238,41 +239,41 @@ impl StoreRegistry {
         }
     }
 
-    /// What of the stores' silence has to be written now, by store; 0 = nothing is to be left of it. Next time it counts as written.
-    pub(crate) fn take_silences(&mut self, max_down_ms: u64) -> Vec<(u64, u64)> {
+    /// Returns the downtimes that must be written, by store, and marks them as written. 0 deletes the record.
+    pub(crate) fn take_changed_downtimes(&mut self, max_down_ms: u64) -> Vec<(u64, u64)> {
         let mut changed = Vec::new();
         for (store_id, store) in &mut self.stores {
-            let silent_ms = store.silence_to_keep(max_down_ms);
-            if std::mem::replace(&mut store.kept_silence_ms, silent_ms) != silent_ms {
+            let silent_ms = store.downtime_to_persist(max_down_ms);
+            if std::mem::replace(&mut store.persisted_downtime_ms, silent_ms) != silent_ms {
                 changed.push((*store_id, silent_ms));
             }
         }
         changed
     }
 
-    /// A store does not take a leadership. Until there is a sign of life it gets none.
-    pub(crate) fn doubt(&mut self, store_id: u64) {
+    /// Excludes a store from leader transfers until its next heartbeat.
+    pub(crate) fn mark_missed_transfer(&mut self, store_id: u64) {
         if let Some(store) = self.stores.get_mut(&store_id) {
-            store.is_doubted = true;
+            store.missed_transfer = true;
         }
     }
 
-    /// A store has told something about a region that it leads.
-    pub(crate) fn trust(&mut self, store_id: u64) {
+    /// Records a region heartbeat from this store, which proves that it can lead.
+    pub(crate) fn clear_missed_transfer(&mut self, store_id: u64) {
         if let Some(store) = self.stores.get_mut(&store_id) {
-            store.is_doubted = false;
+            store.missed_transfer = false;
         }
     }
 
-    /// A store has registered just now.
-    pub(crate) fn heard(&mut self, store_id: u64, now_ms: u64) {
+    /// Records that a store has just started.
+    pub(crate) fn on_start(&mut self, store_id: u64, now_ms: u64) {
         if let Some(store) = self.stores.get_mut(&store_id) {
-            (store.silent_ms, store.is_doubted) = (0, false);
+            (store.silent_ms, store.missed_transfer) = (0, false);
             (store.last_heartbeat_ms, store.has_stopped, store.has_moved) = (Some(now_ms), false, false);
         }
     }
 
-    /// May this registration be made? Returns the record to keep: the state is the scheduler's to change, not the store's.
+    /// Validates a registration, and returns the record to keep. A store cannot change its own state.
     pub(crate) fn admit(&self, store: &Store) -> Result<Store> {
         let store_id = store.id;
         if store_id == 0 {
@@ -290,7 +291,7 @@ impl StoreRegistry {
             return Err(Error::DuplicateAddress { store_id, address: store.address.clone(), holder: other.meta.id });
         }
         let mut admitted = store.clone();
-        // What people have set here stays, unless the store says something else.
+        // Labels that an administrator has set stay, unless the store overrides them.
         for label in known.iter().flat_map(|known| &known.meta.labels) {
             if store.labels.iter().all(|own| own.key != label.key) {
                 admitted.labels.push(label.clone());
@@ -313,22 +314,22 @@ impl StoreRegistry {
 
     pub(crate) fn on_heartbeat(&mut self, stats: StoreStats, now_ms: u64) -> Result<()> {
         let known = self.get_live(stats.store_id)?;
-        if known.is_other_start(stats.incarnation) {
+        if known.is_other_incarnation(stats.incarnation) {
             return Err(known.runs());
         }
         if let Some(store) = self.stores.get_mut(&stats.store_id) {
-            // One that says that it stops may come back at another address at once.
+            // After a graceful shutdown, the store may restart at another address at once.
             (store.last_heartbeat_ms, store.has_stopped) = (Some(now_ms), stats.is_stopping);
-            (store.silent_ms, store.is_doubted) = (0, false);
+            (store.silent_ms, store.missed_transfer) = (0, false);
             store.stats = Some(without_lists(stats));
         }
         Ok(())
     }
 }
 
-/// Stores of other makes send long lists, which nobody reads here.
+/// Drops the long lists that TiKV's stores send, and that nothing here reads.
 fn without_lists(mut stats: StoreStats) -> StoreStats {
-    stats.damaged_regions_id.truncate(MAX_DAMAGED);
+    stats.damaged_regions_id.truncate(MAX_CORRUPTED);
     StoreStats {
         cpu_usages: Vec::new(),
         read_io_rates: Vec::new(),

@@ -1,17 +1,19 @@
 //! The timestamp oracle: strictly increasing timestamps of milliseconds since 1970 and a logical counter.
 //!
-//! Invariants: a timestamp is larger than every one handed out before, over all streams, restarts and jumps of the clock; its
-//! physical part is below the window end on disk; its logical part is below 2^18.
+//! Invariants: a timestamp is larger than every one handed out before, over all streams, restarts and jumps of the
+//! clock; its physical part is below the window end on disk; its logical part is below 2^18.
 //!
-//! The window is saved [`WINDOW_MS`] ahead, so there is one write every three seconds and none for a single request. After a restart
-//! the physical part starts at the saved end: nothing at or above it was ever handed out. A clock that went back therefore costs
-//! nothing but a physical part that is ahead of the clock for a while. (Percolator §3.2 reserves ranges the same way.)
+//! The window is saved [`WINDOW_MS`] ahead, so there is one write every three seconds and none for a single request.
+//! After a restart the physical part starts at the saved end: nothing at or above it was ever handed out. A clock that
+//! went back therefore costs nothing but a physical part that is ahead of the clock for a while. (Percolator §3.2
+//! reserves ranges the same way.)
 //!
-//! If it is ahead by more than a window, because the clock was wrong once, it moves on with the clock. If it stood still, no lock of a dead client would
-//! expire. Within [`FAR_AHEAD_MS`] it moves at nine tenths of the clock's speed, so that the clock catches up.
+//! If it is ahead by more than a window, because the clock was wrong once, it moves on with the clock. If it stood
+//! still, no lock of a dead client would expire. Within [`FAR_AHEAD_MS`] it moves at nine tenths of the clock's speed,
+//! so that the clock catches up.
 //!
-//! The disk may be an old copy, and the clock behind what was given out since. Therefore stores take a timestamp with each of their reports, remember it, and
-//! tell it with the next one.
+//! The state may be an old backup, and the clock earlier than timestamps issued since. So each store takes a timestamp
+//! with every heartbeat, and reports it in the next.
 
 use proto::pdpb::Timestamp;
 use storage::Engine;
@@ -22,13 +24,14 @@ use super::records::{Records, TSO_WINDOW};
 
 /// How far ahead the window is saved, in milliseconds.
 pub const WINDOW_MS: u64 = 3000;
-/// The physical part slows down for a clock that is no further behind than this. It moves on by no more for one timestamp.
+/// The physical part slows down for a clock that is no further behind than this. It moves on by no more for one
+/// timestamp.
 pub const FAR_AHEAD_MS: u64 = 60_000;
-/// What the disk does not know of was followed by others, until the next report of a store: these milliseconds are left out behind it.
-/// The clock catches up within ten times as long.
-const LEFT_OUT_MS: u64 = FAR_AHEAD_MS / 2;
-/// A timestamp further ahead of the clock is nonsense, and must not use up those to come.
-const FARTHEST_MS: u64 = 24 * 60 * 60 * 1000;
+/// The time skipped after a reported timestamp that the disk did not cover, because later ones may have been issued
+/// too. The clock catches up within ten times as long.
+const SKIP_MS: u64 = FAR_AHEAD_MS / 2;
+/// A reported timestamp that is further ahead of the clock is rejected.
+const MAX_LEAD_MS: u64 = 24 * 60 * 60 * 1000;
 /// The logical part has 18 bits.
 pub const MAX_LOGICAL: u64 = (1 << 18) - 1;
 /// The physical part has 46.
@@ -47,15 +50,15 @@ pub struct TimestampOracle<E> {
 }
 
 impl<E: Engine> TimestampOracle<E> {
-    /// Continues behind everything handed out before.
+    /// Continues after all timestamps that were issued before.
     pub fn load(engine: E) -> Result<Self> {
         let records = Records::new(engine);
         let saved_until = records.load_u64(TSO_WINDOW)?.unwrap_or(0);
         Ok(Self { records, physical: saved_until, logical: 0, clock_ms: u64::MAX, saved_until })
     }
 
-    /// The largest of `count` new timestamps that share their physical part: the caller owns `logical - count + 1 ..= logical`.
-    /// `now_ms` is the wall clock in milliseconds since 1970; it may jump.
+    /// The largest of `count` new timestamps that share their physical part: the caller owns `logical - count + 1 ..=
+    /// logical`. `now_ms` is the wall clock in milliseconds since 1970; it may jump.
     ///
     /// # Errors
     /// A count of 0 or above 2^18 - 1; a clock beyond 46 bits; a disk that fails. A failed call hands out nothing.
@@ -96,7 +99,8 @@ impl<E: Engine> TimestampOracle<E> {
         Ok(Timestamp { physical: physical as i64, logical: logical as i64, suffix_bits: 0 })
     }
 
-    /// A store has taken this timestamp. If it is not behind what can have been given out, the disk is an old copy, and timestamps go on behind that one.
+    /// Records a timestamp that a store has seen. If it exceeds all issued ones, the state is an old backup, and the
+    /// oracle skips past it.
     ///
     /// # Errors
     /// One from the far future; a disk that fails.
@@ -106,14 +110,14 @@ impl<E: Engine> TimestampOracle<E> {
             return Ok(());
         }
         let taken_ms = physical(taken);
-        if taken_ms > now_ms.saturating_add(FARTHEST_MS) {
+        if taken_ms > now_ms.saturating_add(MAX_LEAD_MS) {
             return Err(Error::invalid(format!(
                 "the timestamp {taken} is more than a day ahead of the clock, and later than every allocated \
                  timestamp. If the clock is correct and the scheduler's data directory is an old backup, rebuild it: \
                  tinykv-ctl scheduler recover"
             )));
         }
-        let next_ms = taken_ms + LEFT_OUT_MS;
+        let next_ms = taken_ms + SKIP_MS;
         self.records.commit_u64(TSO_WINDOW, next_ms)?;
         (self.physical, self.logical, self.saved_until) = (next_ms, 0, next_ms);
         Ok(())

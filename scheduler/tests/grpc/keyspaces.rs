@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use proto::EpochVersion;
+use proto::extpb::CheckPolicyExt;
 use proto::featurepb::StoreReport;
-use proto::keyspace::{self, ASSIGN_POLICY};
+use proto::keyspace;
 use proto::keyspacepb::keyspace_client::KeyspaceClient;
 use proto::keyspacepb::*;
 use proto::metapb::Region;
@@ -44,8 +46,8 @@ pub async fn with_stores() -> (TestScheduler, KeyspaceClient<Channel>) {
             let covered = keyspace::covered_by(&rest);
             let version = &mut rest.region_epoch.as_mut().unwrap().version;
             *version += order.keys.len() as u64;
-            if order.policy == ASSIGN_POLICY {
-                *version = keyspace::marked_version(*version + 1, covered.unwrap().1);
+            if order.policy == CheckPolicyExt::Assign as i32 {
+                *version = EpochVersion::new(*version + 1).with_keyspace(covered.unwrap().1).get();
             }
             let mut parts = Vec::new();
             for (id, key) in (regions.len() as u64 + 2..).zip(order.keys) {

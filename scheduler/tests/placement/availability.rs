@@ -3,7 +3,7 @@
 use proto::featurepb::StoreReport;
 use proto::healthpb::{DiskCondition, StoreHealth};
 use proto::pdpb::Member;
-use scheduler::state::health::{Kind, Observations, Severity, Subject};
+use scheduler::ext::health::{Kind, Observations, Severity, Subject};
 
 use crate::obedient::Park;
 
@@ -47,7 +47,7 @@ fn a_region_that_no_store_confirms_is_named_despite_its_heartbeats() {
     park.region_reports(2);
     run(&mut park, 3, &serving(&[1, 3]));
     assert_eq!(named_regions(&park), [(Kind::RegionNoLeader, vec![2])]);
-    assert_eq!(park.cluster.condition(1).problems.len(), 1, "also beyond the inspected regions");
+    assert_eq!(park.cluster.problems_within(1).len(), 1, "also beyond the inspected regions");
     park.cluster.report_health(serving(&[1, 2, 3])).unwrap();
     assert_eq!(park.cluster.problems(), []);
 }

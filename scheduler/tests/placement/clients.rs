@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use proto::pdpb::OperatorStatus;
-use scheduler::state::{Author, OperatorKind, SplitProgress};
+use scheduler::ext::split_at::SplitProgress;
+use scheduler::state::{Author, OperatorKind};
 
 use crate::obedient::Park;
 
@@ -60,7 +61,7 @@ fn regions_are_split_where_clients_want_them_to_begin() {
     assert_eq!(progress, SplitProgress { done: vec![2], begun: vec![2, 3] });
     let operator = park.cluster.operator(2).unwrap();
     assert_eq!((operator.kind, operator.author), (OperatorKind::Split, Author::People));
-    let (_, order) = park.cluster.order_now(2, park.now_ms).unwrap();
+    let (_, order) = park.cluster.dispatch_now(2, park.now_ms).unwrap();
     assert_eq!(order.split_region.unwrap().keys, ["0000012", "0000015"].map(Bytes::from));
     assert!(park.cluster.split_at(&keys, park.now_ms).unwrap().begun.is_empty(), "it is under way");
 
@@ -69,7 +70,7 @@ fn regions_are_split_where_clients_want_them_to_begin() {
     region.region_epoch.as_mut().unwrap().version += 2;
     region.start_key = keys[1].clone();
     let answer = park.cluster.region_heartbeat(parts).unwrap();
-    assert!(park.cluster.add_order(answer, park.now_ms).split_region.is_none());
+    assert!(park.cluster.dispatch(answer, park.now_ms).split_region.is_none());
     assert_eq!(park.cluster.operator(2).unwrap().status, OperatorStatus::Success);
     assert!(park.cluster.split_at(&vec![Bytes::new(); 2_000], 0).is_err());
 }

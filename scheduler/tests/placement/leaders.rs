@@ -3,7 +3,7 @@
 use proto::healthpb::{DiskCondition, StoreHealth};
 use proto::metapb::Leadership;
 use proto::pdpb::TimeInterval;
-use scheduler::state::health::{Kind, Subject};
+use scheduler::ext::health::{Kind, Subject};
 use scheduler::state::{Decision, OperatorKind};
 
 use crate::obedient::Park;
@@ -20,7 +20,7 @@ fn a_store_leads_nothing_or_everything_if_people_want_that() {
     park.cluster.change_store(2, &[], Some(Leadership::Evicted)).unwrap();
     park.settle();
     assert_eq!(led(&park)[1], 0);
-    assert!(park.cluster.why_store(2).unwrap().contains("is set to lead no regions"));
+    assert!(park.cluster.explain_store(2).unwrap().contains("is set to lead no regions"));
     // Nothing comes back to it, whatever balance thinks.
     park.wait(300);
     assert_eq!(led(&park)[1], 0);
@@ -41,7 +41,7 @@ fn a_store_whose_disk_is_full_leads_nothing_while_others_have_room() {
     park.full.insert(2);
     park.settle();
     assert_eq!(led(&park)[1], 0);
-    assert!(park.cluster.why_store(2).unwrap().contains("has a full disk"));
+    assert!(park.cluster.explain_store(2).unwrap().contains("has a full disk"));
     park.full.extend([1, 3]);
     // They report one after the other.
     park.wait(60);
@@ -112,7 +112,7 @@ fn hot_regions_are_led_from_different_stores() {
     park.wait(500);
     assert_eq!(park.decisions.len(), decisions, "nothing goes back and forth");
     let hot = park.regions.keys().zip(&keys).find(|(_, keys)| **keys == 5_000).unwrap().0;
-    let why = park.cluster.why_region(*hot, park.now_ms).unwrap();
+    let why = park.cluster.explain_region(*hot, park.now_ms).unwrap();
     assert!(why.contains("hot (5000 keys/s)"), "{why}");
 }
 
@@ -126,7 +126,7 @@ fn a_region_that_is_too_much_for_one_store_is_split() {
         traffic(&mut park, &[50_000, 10, 10]);
         park.regions.get_mut(&1).unwrap().approximate_keys = keys_there;
         (1..=3).for_each(|id| drop(park.cluster.region_heartbeat(park.regions[&id].clone())));
-        let decisions = park.cluster.look_around(park.now_ms).unwrap();
+        let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
         (park, decisions)
     };
     let (mut park, decisions) = busy(1_000_000, 2_000);
@@ -134,10 +134,10 @@ fn a_region_that_is_too_much_for_one_store_is_split() {
         panic!("{decisions:?}");
     };
     assert!(why.contains("50000 keys/s"), "{why}");
-    let (_, order) = park.cluster.order_now(1, park.now_ms).unwrap();
+    let (_, order) = park.cluster.dispatch_now(1, park.now_ms).unwrap();
     assert!(order.split_region.unwrap().keys.is_empty(), "in the middle");
     // It cannot be split; then it does not keep others waiting for long.
-    assert!(park.cluster.order_now(1, park.now_ms + 30_000).unwrap().1.split_region.is_none());
+    assert!(park.cluster.dispatch_now(1, park.now_ms + 30_000).unwrap().1.split_region.is_none());
 
     assert_eq!(busy(3, 2_000).1, [], "it is those keys that are hot");
     assert_eq!(busy(1_000_000, 0).1, [], "nothing counts as hot");

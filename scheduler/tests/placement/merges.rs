@@ -1,12 +1,18 @@
 //! Merges: which neighbours the scheduler joins, which it keeps apart, and how it follows the stores.
 
 use bytes::Bytes;
+use proto::Extended;
 use proto::featurepb::{SplitLimits, StoreReport};
 use proto::metapb::{Region, RegionEpoch, StoreLabel};
 use proto::operatorpb::MergeSettings;
 use proto::pdpb::{KeyRange, OperatorStatus, StoreStats, TimeInterval};
+use proto::recoverypb::RestoreRequest;
 use proto::{format, merge};
-use scheduler::state::{DEFAULT_MERGE_SETTINGS, Error, LabelRule, NewKeyspace, OperatorKind, Recovered, recover};
+use scheduler::ext::keyspaces::NewKeyspace;
+use scheduler::ext::label_rules::LabelRule;
+use scheduler::ext::merge::DEFAULT_MERGE_SETTINGS;
+use scheduler::ext::recovery::recover_from;
+use scheduler::state::{Error, OperatorKind};
 use storage::MemEngine;
 use storage::codec::encode_bytes;
 
@@ -44,12 +50,12 @@ fn meta(park: &mut Park, id: u64) -> &mut Region {
 }
 
 fn order(park: &mut Park, source_id: u64) -> Option<Region> {
-    park.cluster.order_now(source_id, park.now_ms)?.1.merge?.target
+    park.cluster.dispatch_now(source_id, park.now_ms)?.1.merge?.target
 }
 
 /// One look, whose merge orders the stores carry out. As after a real merge, the target does not know its size at first.
 fn look(park: &mut Park) {
-    for source_id in park.cluster.look_for_merges(park.now_ms).unwrap() {
+    for source_id in park.cluster.schedule_merges(park.now_ms).unwrap() {
         let Some(target) = order(park, source_id) else { continue };
         let source = park.regions.remove(&source_id).unwrap();
         assert_eq!(*meta(park, target.id), target);
@@ -150,7 +156,7 @@ fn each_reason_keeps_two_neighbours_apart() {
         apply(&mut park);
         assert_eq!(run(&mut park, 2 * INTERVAL), if reason.is_empty() { 1 } else { 2 }, "{reason}");
         if !["", "off"].contains(&reason) {
-            let why = park.cluster.why_region(1, park.now_ms).unwrap();
+            let why = park.cluster.explain_region(1, park.now_ms).unwrap();
             assert!(why.contains(reason), "{reason}: {why}");
         }
     }
@@ -245,7 +251,7 @@ fn a_rollback_a_timeout_and_an_operator_each_end_a_merge() {
         assert_eq!(newest(&park).0, expected);
     }
     assert!(newest(&park).1.contains("rolled"));
-    let why = park.cluster.why_region(1, park.now_ms).unwrap();
+    let why = park.cluster.explain_region(1, park.now_ms).unwrap();
     assert!(why.contains("Its last merge into region 2 failed: the stores rolled"), "{why}");
 
     park.cluster.request_merge(1, 2, park.now_ms).unwrap();
@@ -277,7 +283,7 @@ fn a_merge_is_the_latest_operator_until_another_one_starts() {
 fn why_region_says_that_merges_are_off() {
     let mut park = aligned(2);
     park.cluster.put_merge_settings(MergeSettings { enabled: false, ..SETTINGS }).unwrap();
-    let text = park.cluster.why_region(1, park.now_ms).unwrap();
+    let text = park.cluster.explain_region(1, park.now_ms).unwrap();
     assert!(text.contains("scheduler set merge on"), "{text}");
 }
 
@@ -299,8 +305,8 @@ fn recovery_prefers_the_merged_region_to_a_lagging_stores_source() {
     let (mut source, target) = (region(1, ("", "m"), &[1, 2, 3]), region(2, ("m", ""), &[1, 2, 3]));
     source.region_epoch.as_mut().unwrap().version += 1;
     let joined = merge::joined(&source, &target);
-    let found = Recovered { cluster_id: 7, regions: vec![source, target, joined.clone()], ..Default::default() };
-    assert_eq!(recover(MemEngine::new(), found, false).unwrap(), [joined]);
+    let found = RestoreRequest { cluster_id: 7, regions: vec![source, target, joined.clone()], ..Default::default() };
+    assert_eq!(recover_from(MemEngine::new(), Extended { base: found, extra: Default::default() }).unwrap(), [joined]);
 }
 
 #[test]
@@ -346,7 +352,7 @@ fn a_survivor_that_missed_a_rollback_is_accepted_with_a_higher_version() {
     for store_id in [2, 3] {
         let stats = StoreStats { store_id, is_stopping: true, ..Default::default() };
         park.cluster.store_heartbeat(stats, park.now_ms).unwrap();
-        park.cluster.give_up_store(store_id, park.now_ms).unwrap();
+        park.cluster.declare_store_lost(store_id, park.now_ms).unwrap();
     }
     park.cluster.region_heartbeat(at(2, 2, 7)).unwrap_err();
     park.cluster.region_heartbeat(at(2, 5, 7)).unwrap();

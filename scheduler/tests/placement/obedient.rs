@@ -150,7 +150,7 @@ impl Park {
 
     /// The scheduler looks at what it has been told.
     pub fn look(&mut self) {
-        let decided = self.cluster.look_around(self.now_ms).unwrap();
+        let decided = self.cluster.schedule_round(self.now_ms).unwrap();
         self.decisions.extend(decided);
     }
 
@@ -161,8 +161,8 @@ impl Park {
         let is_removed = |peer: &Peer| self.cluster.stores().get(peer.store_id).is_ok_and(|store| store.is_tombstone());
         let all = || peers.iter().filter(|peer| peer.role() == PeerRole::Voter);
         // If most are lost for good, the others go on without them, and learners vote, too.
-        let is_given_up = 2 * all().filter(|peer| is_removed(peer)).count() >= all().count();
-        let votes = |peer: &&Peer| if is_given_up { !is_removed(peer) } else { peer.role() == PeerRole::Voter };
+        let has_lost_majority = 2 * all().filter(|peer| is_removed(peer)).count() >= all().count();
+        let votes = |peer: &&Peer| if has_lost_majority { !is_removed(peer) } else { peer.role() == PeerRole::Voter };
         let voters = || peers.iter().filter(votes);
         let running = || voters().filter(|peer| self.alive.contains(&peer.store_id));
         if 2 * running().count() <= voters().count() {
@@ -174,7 +174,7 @@ impl Park {
             region.term += 1;
         }
         let answer = self.cluster.region_heartbeat(region.clone()).unwrap();
-        let answer = self.cluster.add_order(answer, self.now_ms);
+        let answer = self.cluster.dispatch(answer, self.now_ms);
         // Who runs has caught up by the next time.
         region.pending_peers.retain(|peer| !self.alive.contains(&peer.store_id));
         let before = self.healthy(&self.regions[&id]);

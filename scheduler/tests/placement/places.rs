@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use proto::metapb::{Store, StoreLabel};
+use scheduler::ext::health::{Kind, Severity};
 use scheduler::state::OperatorKind;
-use scheduler::state::health::{Kind, Severity};
 
 use crate::obedient::{Park, store};
 
@@ -34,7 +34,7 @@ fn every_region_gets_into_all_zones_and_stays_there() {
     let loads: Vec<usize> = park.loads().values().map(|load| load.0).collect();
     assert!(loads[..3].iter().all(|load| (9..=11).contains(load)), "a zone shares its replicas: {loads:?}");
     assert!(loads[3..].iter().all(|load| (14..=16).contains(load)), "{loads:?}");
-    let why = park.cluster.why_region(1, park.now_ms).unwrap();
+    let why = park.cluster.explain_region(1, park.now_ms).unwrap();
     assert!(why.contains("has its 3 replicas"), "{why}");
 
     // A zone is gone for good: two replicas have to share one.
@@ -58,7 +58,7 @@ fn balance_moves_nothing_to_where_another_replica_is_near() {
     park.settle();
     assert_eq!(park.loads()[&3].0, 20, "it is the only one in its zone");
     assert!(park.decisions.iter().all(|decision| !matches!(decision.kind, OperatorKind::MovePeer { from: 3, .. })));
-    let why = park.cluster.why_region(1, park.now_ms).unwrap();
+    let why = park.cluster.explain_region(1, park.now_ms).unwrap();
     assert!(why.contains("share zone a"), "{why}");
     let park = park.with(|schedule| schedule.spread_replicas = false);
     let mut park = park;
@@ -76,7 +76,7 @@ fn balance_leaves_regions_alone_that_are_to_be_spread() {
         region.pending_peers = region.region.as_ref().unwrap().peers[2..].to_vec();
         park.cluster.region_heartbeat(region).unwrap();
     }
-    let decisions = park.cluster.look_around(park.now_ms).unwrap();
+    let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     assert!(decisions.iter().all(|decision| !matches!(decision.kind, OperatorKind::MovePeer { .. })), "{decisions:?}");
 }
 

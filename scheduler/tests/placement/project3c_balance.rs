@@ -9,7 +9,7 @@ use crate::obedient::Park;
 
 /// What is decided for the sake of balance now.
 fn decide(park: &mut Park) -> Option<OperatorKind> {
-    let decisions = park.cluster.look_around(park.now_ms).unwrap();
+    let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     assert!(decisions.len() <= 1, "one replica at a time: {decisions:?}");
     decisions.first().map(|Decision { kind, .. }| *kind)
 }
@@ -100,7 +100,7 @@ fn replace_pending_region_3c() {
     let mut third = park.regions[&3].clone();
     third.pending_peers = third.region.as_ref().unwrap().peers[1..2].to_vec();
     park.cluster.region_heartbeat(third).unwrap();
-    let decisions = park.cluster.look_around(park.now_ms).unwrap();
+    let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     assert_eq!((decisions[0].region_id, decisions[0].kind), (3, OperatorKind::MovePeer { from: 1, to: 4 }));
 }
 
@@ -140,7 +140,7 @@ fn balance_beside_repair_3c() {
         heartbeat.pending_peers = heartbeat.region.as_ref().unwrap().peers[2..].to_vec();
         park.cluster.region_heartbeat(heartbeat).unwrap();
     }
-    let decisions = park.cluster.look_around(park.now_ms).unwrap();
+    let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     let moves: Vec<_> = decisions.iter().filter(|it| matches!(it.kind, OperatorKind::MovePeer { .. })).collect();
     assert!(moves.is_empty(), "balancing must skip a region that repair is about to spread, but decided {moves:?}");
 }

@@ -45,7 +45,7 @@ fn a_dead_store_is_replaced_after_its_time_and_not_before() {
 fn the_next_scheduler_goes_on_counting_a_silence() {
     let mut park = park();
     park.settle();
-    let state = |park: &Park| park.cluster.condition(0).stores[&3];
+    let state = |park: &Park| park.cluster.store_states()[&3];
     park.alive.remove(&3);
     park.wait(DOWN / 2);
     park.succeed();
@@ -100,8 +100,8 @@ fn a_store_may_stay_after_all() {
     park.settle();
     park.cluster.remove_store(2, false, park.now_ms).unwrap();
     park.wait(2);
-    park.cluster.keep_store(2).unwrap();
-    assert!(park.cluster.keep_store(2).is_err(), "it was not to leave");
+    park.cluster.cancel_store_removal(2).unwrap();
+    assert!(park.cluster.cancel_store_removal(2).is_err(), "it was not to leave");
     park.settle();
     park.check_complete();
     assert!(park.cluster.regions().load_of(2).region_count >= 6, "{:?}", park.loads());
@@ -181,15 +181,15 @@ fn the_store_of_a_new_replica_dies_and_another_one_takes_it() {
 fn nobody_waits_for_long_for_a_dead_store_to_lead() {
     // Store 1 leads everything; the store that is to have its share dies at that moment.
     let mut park = Park::new(2, 2, &vec![vec![1, 2]; 4]).with(|schedule| schedule.balance_leaders = true);
-    let decided = park.cluster.look_around(park.now_ms).unwrap();
+    let decided = park.cluster.schedule_round(park.now_ms).unwrap();
     assert!(decided.iter().all(|decision| decision.kind == OperatorKind::TransferLeader { store_id: 2 }));
     let region = decided[0].region_id;
     let orders = |park: &mut Park, after: u64| {
-        park.cluster.order_now(region, park.now_ms + after).and_then(|(_, order)| order.transfer_leader)
+        park.cluster.dispatch_now(region, park.now_ms + after).and_then(|(_, order)| order.transfer_leader)
     };
     assert!(orders(&mut park, 0).is_some() && orders(&mut park, 1_900).is_some());
     assert!(orders(&mut park, 2_000).is_none() && orders(&mut park, 2_100).is_none());
-    assert_eq!(park.cluster.look_around(park.now_ms + 2_200).unwrap(), [], "it is doubted until it reports");
+    assert_eq!(park.cluster.schedule_round(park.now_ms + 2_200).unwrap(), [], "it is doubted until it reports");
     park.settle();
     assert_eq!(park.cluster.regions().load_of(2).leader_count, 2);
 }
@@ -200,7 +200,7 @@ fn a_store_that_leads_another_region_is_doubted_no_longer() {
     let demote = OperatorKind::AddPeer { store_id: 1, learner: true };
     park.cluster.add_operator(1, demote, park.now_ms).unwrap();
     let is_to_hand_over = |park: &mut Park, after: u64| {
-        park.cluster.order_now(1, park.now_ms + after).is_some_and(|(_, order)| order.transfer_leader.is_some())
+        park.cluster.dispatch_now(1, park.now_ms + after).is_some_and(|(_, order)| order.transfer_leader.is_some())
     };
     assert!(is_to_hand_over(&mut park, 0));
     assert!(!is_to_hand_over(&mut park, 2_000), "it was to lead for too long");
@@ -224,18 +224,18 @@ fn what_is_left_of_a_region_goes_on_when_most_of_it_was_given_up() {
     let mut park = Park::new(3, 5, &vec![vec![1, 2, 3]; 4]);
     [2, 3].iter().for_each(|store| _ = park.alive.remove(store));
     park.wait(40);
-    let problems = park.cluster.condition(usize::MAX).problems;
+    let problems = park.cluster.problems();
     assert!(problems[0].remedy.contains("--accept-loss"), "{problems:?}");
     let refused = park.cluster.remove_store(2, true, park.now_ms).unwrap_err().to_string();
     assert!(refused.contains("--accept-loss"), "{refused}");
-    assert!(park.cluster.give_up_store(1, park.now_ms).is_err(), "it runs");
+    assert!(park.cluster.declare_store_lost(1, park.now_ms).is_err(), "it runs");
     for lost in [2, 3] {
-        assert_eq!(park.cluster.give_up_store(lost, park.now_ms).unwrap(), 4);
+        assert_eq!(park.cluster.declare_store_lost(lost, park.now_ms).unwrap(), 4);
     }
     let mut park = park.on();
     park.settle();
     park.check_complete();
-    assert_eq!(park.cluster.condition(usize::MAX).problems, []);
+    assert_eq!(park.cluster.problems(), []);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn the_learner_that_is_left_becomes_a_voter_before_the_last_one_is_removed() {
     assert_eq!(park.stores_of(1), [1, 2, 3, 4]);
     park.alive.retain(|store| *store > 3);
     park.wait(40);
-    (1..=3).for_each(|lost| _ = park.cluster.give_up_store(lost, park.now_ms).unwrap());
+    (1..=3).for_each(|lost| _ = park.cluster.declare_store_lost(lost, park.now_ms).unwrap());
     let mut park = park.on();
     park.settle();
     park.check_complete();
@@ -265,12 +265,12 @@ fn regions_with_too_few_good_replicas_are_a_problem_for_people() {
         ..Default::default()
     };
     park.cluster.store_heartbeat(report(1, &[1]), park.now_ms).unwrap();
-    let problems = park.cluster.condition(usize::MAX).problems;
-    assert!(problems.iter().all(|problem| problem.heals), "{problems:?}");
+    let problems = park.cluster.problems();
+    assert!(problems.iter().all(|problem| problem.heals()), "{problems:?}");
     park.cluster.store_heartbeat(report(2, &[1]), park.now_ms).unwrap();
-    let problems = park.cluster.condition(usize::MAX).problems;
+    let problems = park.cluster.problems();
     assert!(
-        problems[0].what.contains("1 region (1) with most replicas corrupted") && !problems[0].heals,
+        problems[0].cause.contains("1 region (1) with most replicas corrupted") && !problems[0].heals(),
         "{problems:?}"
     );
 }
@@ -348,7 +348,7 @@ fn regions_without_a_quorum_get_no_repair_slot() {
     park.wait(DOWN + 120);
     assert!(is_repaired(&park, 4) && is_repaired(&park, 5), "{:?}", park.decisions);
     assert!(park.decisions.iter().all(|decision| decision.region_id > 3), "{:?}", park.decisions);
-    let why = park.cluster.why_region(1, park.now_ms).unwrap();
+    let why = park.cluster.explain_region(1, park.now_ms).unwrap();
     assert!(why.contains("no quorum, so it cannot be repaired: store "), "{why}");
 }
 

@@ -25,7 +25,7 @@ fn a_scheduler_that_has_just_taken_over_moves_nothing_before_it_knows_the_sizes(
         park.region_reports(region_id);
         park.look();
         assert!(park.decisions.is_empty(), "after {region_id} reports: {:?}", park.decisions);
-        let why = park.cluster.why_region(1, park.now_ms).unwrap();
+        let why = park.cluster.explain_region(1, park.now_ms).unwrap();
         assert_eq!(why.contains("sizes of many regions are not known"), region_id < 22, "{why}");
     }
 }
@@ -49,7 +49,7 @@ fn a_store_gives_away_no_more_than_it_has_too_much() {
         region.pending_peers = region.region.as_ref().unwrap().peers[2..].to_vec();
         park.cluster.region_heartbeat(region).unwrap();
     }
-    let decisions = park.cluster.look_around(park.now_ms).unwrap();
+    let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     let moves: Vec<OperatorKind> = decisions.iter().map(|decision| decision.kind).collect();
     assert!(moves.iter().all(|kind| matches!(kind, OperatorKind::MovePeer { from: 3, .. })), "{moves:?}");
     assert_eq!(moves.len(), 3, "four are left, which is its share: {moves:?}");
@@ -66,7 +66,7 @@ fn what_can_go_to_the_emptiest_store_is_moved() {
         region.pending_peers = region.region.as_ref().unwrap().peers[2..].to_vec();
         park.cluster.region_heartbeat(region).unwrap();
     }
-    let decisions = park.cluster.look_around(park.now_ms).unwrap();
+    let decisions = park.cluster.schedule_round(park.now_ms).unwrap();
     let moves: Vec<(u64, OperatorKind)> =
         decisions.iter().map(|decision| (decision.region_id, decision.kind)).collect();
     assert_eq!(moves, [(3, OperatorKind::MovePeer { from: 3, to: 4 })]);

@@ -1,51 +1,50 @@
-//! Damaged replicas: stores report regions whose data they cannot read any more, and each such replica is replaced from the good ones.
+//! Replaces the replicas that stores report as corrupted.
 //!
-//! - On another store, if one has room: the new peer is there before the old one goes.
-//! - Otherwise on the same store. There the old peer has to go first, so the region gets along with fewer voters for a while. That is done only
-//!   if most of those that are left are healthy; until then the damaged replica keeps its vote.
+//! - If another store has space, the replica moves there, and the new peer is added first.
+//! - Otherwise it is replaced on the same store. The old peer must then be removed first, which needs a healthy
+//!   majority of the other voters. Until there is one, the corrupted replica keeps its vote.
 //!
-//! The store repeats its report, so nothing has to be remembered here. Operators that people have ordered come first,
-//! unless they depend on the corrupted replica.
+//! Owner: [`Cluster`]. Stores repeat their reports, so there is no state. An administrator's operator has priority,
+//! unless it depends on the corrupted replica.
 
 use proto::eraftpb::ConfChangeType;
 use proto::metapb::{Peer, PeerRole};
 use storage::Engine;
 
-use super::cluster::Cluster;
-use super::error::Result;
-use super::operators::{Author, Operator, OperatorKind, Step, lags};
-use super::placement::Decision;
-use super::region::RegionInfo;
+use crate::state::operators::lags;
+use crate::state::{Author, Cluster, Decision, Operator, OperatorKind, RegionInfo, Result, Step};
 
 /// For this long after a replacement has begun, a store's report may still refer to the old peer.
 const STALE_REPORT_MS: u64 = 30_000;
 
-/// What is done about a damaged replica.
+/// The decision about a corrupted replica.
 #[derive(Debug, PartialEq)]
 pub struct Replacement {
     /// The region.
     pub region_id: u64,
-    /// What was ordered; `None` if too few of the other replicas are healthy.
+    /// The started operator; `None` if too few of the other replicas are healthy.
     pub ordered: Option<OperatorKind>,
 }
 
 impl<E: Engine> Cluster<E> {
-    /// Has the damaged replicas of a store replaced, according to its last report, unless something is under way for their regions.
+    /// Starts to replace the corrupted replicas in a store's last heartbeat, except in regions with a running operator.
     ///
     /// # Errors
     /// Those of [`Cluster::add_operator`].
-    pub fn replace_damaged(&mut self, store_id: u64, now_ms: u64) -> Result<Vec<Replacement>> {
-        let damaged = self.stores.get(store_id)?.damaged_regions().to_vec();
+    pub fn replace_corrupted(&mut self, store_id: u64, now_ms: u64) -> Result<Vec<Replacement>> {
+        let corrupted = self.stores.get(store_id)?.corrupted_regions().to_vec();
         let mut replacements = Vec::new();
-        for region_id in damaged {
+        for region_id in corrupted {
             let Some(region) = self.regions.get(region_id) else { continue };
             let Some(old) = region.meta.peers.iter().find(|peer| peer.store_id == store_id) else { continue };
             if self.operators.is_running(region_id) && !self.is_failed_replacement(region, old, now_ms) {
                 continue;
             }
-            let ordered = match self.view().place_for(region, Some(store_id)) {
+            let ordered = match self.view().best_target(region, Some(store_id)) {
                 Some(to) => Some(OperatorKind::MovePeer { from: store_id, to: to.id }),
-                None => self.can_do_without(region, old, now_ms).then_some(OperatorKind::ReplacePeer { store_id }),
+                None => self
+                    .has_healthy_quorum_without(region, old, now_ms)
+                    .then_some(OperatorKind::ReplacePeer { store_id }),
             };
             if let Some(kind) = ordered {
                 let why = format!("its replica on store {store_id} is corrupted");
@@ -68,16 +67,20 @@ impl<E: Engine> Cluster<E> {
         peer.role() == PeerRole::Learner && lags(region, peer) && self.operator(region.id()).is_some_and(is_awaited)
     }
 
-    /// An operator's next step, unless that relies on a corrupted or lost replica. Such a replica may never vote or
-    /// catch up again, and a running operator would delay its replacement.
-    pub(super) fn step_beside_corruption(&self, operator: &Operator, region: &RegionInfo) -> Step {
+    /// Forbids a step that relies on a corrupted or lost replica. Such a replica may never vote or catch up again, and
+    /// a running operator would delay its replacement.
+    pub(crate) fn check_step_for_corruption(
+        &self,
+        operator: &Operator,
+        region: &RegionInfo,
+        step: &Step,
+    ) -> std::result::Result<(), &'static str> {
         let is_corrupted = |peer: &Peer| {
-            self.stores.get(peer.store_id).is_ok_and(|store| store.damaged_regions().contains(&region.id()))
+            self.stores.get(peer.store_id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()))
         };
-        let step = operator.next_step(region);
         // After a majority loss, a corrupted replica may be all that is left.
         if !region.has_majority(|store_id| !self.is_removed(store_id)) {
-            return step;
+            return Ok(());
         }
         let is_healthy = |peer: &Peer| !is_corrupted(peer) && !self.is_removed(peer.store_id);
         let needed_store = match operator.kind {
@@ -91,36 +94,42 @@ impl<E: Engine> Cluster<E> {
             | OperatorKind::ReplacePeer { .. }
             | OperatorKind::Split => None,
         };
-        if step != Step::Done
+        if *step != Step::Done
             && region.meta.peers.iter().any(|it| Some(it.store_id) == needed_store && is_corrupted(it))
         {
-            return Step::Impossible("the replica on the target store is corrupted; retry after it has been replaced");
+            return Err("the replica on the target store is corrupted; retry after it has been replaced");
         }
         // A step with two changes adds a healthy voter for the one that it demotes.
-        if let Step::Change(changes) = &step
+        if let Step::Change(changes) = step
             && let [change] = &changes[..]
             && change.change_type() != ConfChangeType::AddNode
             && let Some(leaving) = change.peer.filter(|peer| peer.role() == PeerRole::Voter && is_healthy(peer))
         {
             let staying = || region.voters().filter(|peer| peer.id != leaving.id);
             if 2 * staying().filter(|peer| is_corrupted(peer)).count() >= staying().count().max(1) {
-                return Step::Impossible("the quorum would need a corrupted replica; retry after it has been replaced");
+                return Err("the quorum would need a corrupted replica; retry after it has been replaced");
             }
             if 2 * staying().filter(|peer| !is_healthy(peer)).count() >= staying().count().max(1) {
-                return Step::Impossible("the quorum would need a removed store; retry after its replica is replaced");
+                return Err("the quorum would need a removed store; retry after its replica is replaced");
             }
         }
-        step
+        Ok(())
     }
 
-    /// Are most of the voters healthy that are left when `old` goes?
-    fn can_do_without(&self, region: &RegionInfo, old: &Peer, now_ms: u64) -> bool {
+    /// Whether most voters other than `old` are healthy.
+    fn has_healthy_quorum_without(&self, region: &RegionInfo, old: &Peer, now_ms: u64) -> bool {
         let others = || region.meta.peers.iter().filter(|peer| peer.id != old.id && peer.role() == PeerRole::Voter);
         let is_healthy = |peer: &&Peer| {
             let lags = region.pending_peers.iter().any(|pending| pending.id == peer.id);
             let store = self.stores.get(peer.store_id);
-            !lags && store.is_ok_and(|store| store.is_heard(now_ms) && !store.damaged_regions().contains(&region.id()))
+            !lags
+                && store.is_ok_and(|store| {
+                    store.has_recent_heartbeat(now_ms) && !store.corrupted_regions().contains(&region.id())
+                })
         };
         2 * others().filter(is_healthy).count() > others().count()
     }
 }
+
+#[cfg(test)]
+mod tests;

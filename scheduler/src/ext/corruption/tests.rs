@@ -1,9 +1,11 @@
 //! Damaged replicas are replaced, if the others can do without them.
 
 use proto::pdpb::StoreStats;
+use storage::MemEngine;
 
-use super::operators::{run, voters};
-use super::*;
+use crate::state::tests::operators::{run, voters};
+use crate::state::tests::{bootstrapped, first_regions, heartbeat, led, store};
+use crate::state::{Cluster, OperatorKind, RegionInfo};
 
 const NOW: u64 = 1_000_000;
 
@@ -23,7 +25,7 @@ fn cluster() -> (Cluster<MemEngine>, RegionInfo) {
 }
 
 fn ordered(cluster: &mut Cluster<MemEngine>, store_id: u64) -> Vec<Option<OperatorKind>> {
-    let replacements = cluster.replace_damaged(store_id, NOW).unwrap();
+    let replacements = cluster.replace_corrupted(store_id, NOW).unwrap();
     replacements.into_iter().map(|replacement| replacement.ordered).collect()
 }
 
@@ -56,7 +58,7 @@ fn a_replacement_starts_over_if_its_new_learner_stays_corrupted() {
         for (store_id, damaged_regions_id) in [(1, vec![]), (2, vec![]), (3, vec![1])] {
             cluster.store_heartbeat(StoreStats { store_id, damaged_regions_id, ..Default::default() }, now_ms).unwrap();
         }
-        cluster.replace_damaged(3, now_ms).unwrap().iter().filter(|it| it.ordered.is_some()).count()
+        cluster.replace_corrupted(3, now_ms).unwrap().iter().filter(|it| it.ordered.is_some()).count()
     };
     assert_eq!(replacements_at(&info, NOW), 1);
     info.meta.peers[2].id = 900;
@@ -102,7 +104,7 @@ fn a_replica_stays_while_too_few_of_the_others_are_healthy() {
 
     let (mut cluster, _) = self::cluster();
     report(&mut cluster, 3, 100, &[1]);
-    assert_eq!(cluster.replace_damaged(3, NOW + 40_000).unwrap()[0].ordered, None);
+    assert_eq!(cluster.replace_corrupted(3, NOW + 40_000).unwrap()[0].ordered, None);
 }
 
 #[test]
@@ -126,7 +128,7 @@ fn no_operator_makes_a_region_depend_on_a_corrupted_replica() {
         let (mut cluster, _) = cluster();
         cluster.add_operator(1, kind, NOW).unwrap();
         report(&mut cluster, 3, 100, &[1]);
-        let (_, order) = cluster.order_now(1, NOW).unwrap();
+        let (_, order) = cluster.dispatch_now(1, NOW).unwrap();
         assert_eq!((order.change_peer, order.transfer_leader), (None, None), "{kind}");
         let error = cluster.add_operator(1, kind, NOW).unwrap_err().to_string();
         assert!(error.contains("corrupted"), "{kind}: {error}");
@@ -145,7 +147,7 @@ fn a_region_that_waits_for_its_corrupted_replica_delays_no_other() {
     config.max_peer_count = 2;
     cluster.put_config(config).unwrap();
     report(&mut cluster, 1, 100, &[1]);
-    let started = Vec::from_iter(cluster.look_around(NOW).unwrap().iter().map(|decision| decision.region_id));
+    let started = Vec::from_iter(cluster.schedule_round(NOW).unwrap().iter().map(|decision| decision.region_id));
     assert_eq!(started, [other.id()]);
 }
 

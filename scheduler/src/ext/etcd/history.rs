@@ -1,10 +1,10 @@
 //! The keys with all their versions since the last compaction, and the order in which they were changed.
 //!
-//! A *revision* is one request that has changed something. Changes are first open: they count for whoever reads inside the request, and
-//! are sealed into a revision when they are durable, or undone.
+//! A *revision* is one request that has changed something. Changes are first open: they count for whoever reads inside
+//! the request, and are sealed into a revision when they are durable, or undone.
 //!
-//! Invariants: the versions of a key stand in the order of their revisions, `changes` names each of them once, and no key is changed twice in a
-//! revision.
+//! Invariants: the versions of a key stand in the order of their revisions, `changes` names each of them once, and no
+//! key is changed twice in a revision.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
@@ -18,7 +18,8 @@ const VERSION_BYTES: usize = 250;
 /// Keys of a request.
 pub(super) type Keys = (Bound<Bytes>, Bound<Bytes>);
 
-/// The keys that a request means: one, or those before `range_end`, or, with a `range_end` of one zero byte, all from `key` on.
+/// The keys that a request means: one, or those before `range_end`, or, with a `range_end` of one zero byte, all from
+/// `key` on.
 pub(super) fn keys(key: &Bytes, range_end: &Bytes) -> Keys {
     let end = match &range_end[..] {
         [] => Bound::Included(key.clone()),
@@ -210,7 +211,8 @@ impl History {
         (self.open, self.sizes) = (0, self.sealed_sizes);
     }
 
-    /// What happened to some keys from a revision on, in order: whole revisions, until there are `most` bytes. Returns the revision to go on from, too.
+    /// What happened to some keys from a revision on, in order: whole revisions, until there are `most` bytes. Returns
+    /// the revision to go on from, too.
     pub(super) fn events(&self, keys: &Keys, from: i64, most: usize) -> (Vec<Event>, i64) {
         let (mut events, mut bytes, mut last) = (Vec::new(), 0, from);
         for (position, key) in self.changes.range((from, 0)..) {

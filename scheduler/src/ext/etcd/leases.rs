@@ -1,7 +1,7 @@
 //! Leases: promises to keep some keys for a time, which their owners renew.
 //!
-//! A lease is on disk, its end is not: only who leads counts time, and begins anew when it takes over. So a lease may last longer than promised, and
-//! never ends early.
+//! A lease is on disk, its end is not: only who leads counts time, and begins anew when it takes over. So a lease may
+//! last longer than promised, and never ends early.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,8 @@
-//! A small etcd: keys with revisions, leases and watches, for the SQL layers that elect their owners here and tell each other of new schemas.
+//! A small etcd: keys with revisions, leases and watches, for the SQL layers that elect their owners here and tell each
+//! other of new schemas.
 //!
-//! Revisions, versions and refusals are etcd's, so that its clients work unchanged. It is part of the scheduler's state and independent of the rest: it has
-//! records of its own, and is loaded and used by itself.
+//! Revisions, versions and refusals are etcd's, so that its clients work unchanged. It is part of the scheduler's state
+//! and independent of the rest: it has records of its own, and is loaded and used by itself.
 //!
 //! - `history.rs`: the keys with their versions, all of them in memory;
 //! - `transaction.rs`: what a request reads and changes;
@@ -9,8 +10,8 @@
 //! - `backlog.rs`: compacted changes that running watches may not have read yet;
 //! - `serializable.rs`: serializable reads on any member.
 //!
-//! A change is made in memory, written, and only then sealed; if it cannot be written it is taken back. Old versions are compacted as the history grows, so
-//! that memory and disk stay within [`MAX_BYTES`] and a little more.
+//! A change is made in memory, written, and only then sealed; if it cannot be written it is taken back. Old versions
+//! are compacted as the history grows, so that memory and disk stay within [`MAX_BYTES`] and a little more.
 
 mod backlog;
 mod history;
@@ -34,8 +35,8 @@ use self::backlog::Backlog;
 use self::history::{History, Position, Version};
 use self::leases::{Grant, Leases};
 use self::transaction::{Transaction, header};
-use super::error::Result;
-use super::records::{ETCD_COMPACTED, ETCD_LEASES, ETCD_VERSIONS, Records, key_of, put_message, put_u64};
+use crate::state::Result;
+use crate::state::records::{ETCD_COMPACTED, ETCD_LEASES, ETCD_VERSIONS, Records, key_of, put_message, put_u64};
 
 pub use self::refusal::Refusal;
 pub use self::serializable::SerializableReader;

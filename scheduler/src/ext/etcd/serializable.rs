@@ -13,8 +13,8 @@ use super::history::{History, Version};
 use super::leases::Leases;
 use super::transaction::{self, Transaction};
 use super::version_key;
-use crate::state::error::{Error, Result};
 use crate::state::records::{ETCD_COMPACTED, GC_SAFE_POINT};
+use crate::state::{Error, Result};
 
 /// A member's own view of the keys. It takes no memory until the first serializable read.
 pub struct SerializableReader {

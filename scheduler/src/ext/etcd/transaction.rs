@@ -134,7 +134,8 @@ impl Transaction<'_> {
         })
     }
 
-    /// Compares, and carries out one of the two branches. Everything is compared with the keys as they were before the whole request.
+    /// Compares, and carries out one of the two branches. Everything is compared with the keys as they were before the
+    /// whole request.
     pub(super) fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse> {
         let succeeded = request.compare.iter().all(|compare| self.holds(compare));
         let branch = if succeeded { &request.success } else { &request.failure };
@@ -259,7 +260,8 @@ impl Claims {
     }
 }
 
-/// What a branch may change. Of the branches of a transaction inside of it only one is carried out, so these two may claim the same.
+/// What a branch may change. Of the branches of a transaction inside of it only one is carried out, so these two may
+/// claim the same.
 fn claims(operations: &[RequestOp]) -> Result<Claims> {
     let mut all = Claims::default();
     for operation in operations {

@@ -1,4 +1,5 @@
-//! Watches: whoever follows keys asks for what is new since the last time. The state remembers no watcher, and a slow one costs nothing.
+//! Watches: whoever follows keys asks for what is new since the last time. The state remembers no watcher, and a slow
+//! one costs nothing.
 
 use std::ops::Bound;
 
@@ -29,7 +30,8 @@ pub struct Watch {
 /// What a watcher is told.
 #[derive(Debug, Clone, PartialEq)]
 pub enum News {
-    /// What has happened, in order; none if nothing has, or nothing that passes the filters. [`Watch::is_up_to`] says whether that is all.
+    /// What has happened, in order; none if nothing has, or nothing that passes the filters. [`Watch::is_up_to`] says
+    /// whether that is all.
     Events(Vec<Event>),
     /// Events that he has not been told are gone. The oldest that are left are of this revision.
     Compacted(i64),

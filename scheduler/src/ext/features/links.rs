@@ -1,4 +1,5 @@
-//! Finds stores that run, but whose Raft messages do not reach another store: it rejects them, or the network drops them.
+//! Finds stores that run, but whose Raft messages do not reach another store: it rejects them, or the network drops
+//! them.
 //!
 //! Owner: [`Features`](super::Features), in memory. Invariant: a sender counts only after it has sent heartbeats for
 //! [`RUNNING_MS`] while unheard, so a store that has just stopped or started does not.

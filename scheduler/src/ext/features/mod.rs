@@ -12,9 +12,8 @@ use proto::{format, pdpb};
 use storage::{Durability, Engine, WriteBatch};
 
 use self::links::Links;
-use super::cluster::Cluster;
-use super::error::{Error, Result};
-use super::records::{self, Records, key_of, put_message};
+use crate::state::records::{self, Records, key_of, put_message};
+use crate::state::{Cluster, Error, Result};
 
 /// The most unsplittable regions that are kept for one store.
 const MAX_UNSPLITTABLE: usize = 100;
@@ -22,9 +21,9 @@ const MAX_UNSPLITTABLE: usize = 100;
 /// How long stores compute their safe timestamp after a client has asked for it.
 const SAFE_TS_INTEREST_MS: u64 = 60_000;
 
-/// See the module.
+/// The cluster format, and the stores' reports that determine it.
 #[derive(Debug)]
-pub(super) struct Features {
+pub(crate) struct Features {
     format: u32,
     exact_splits: ExactSplits,
     /// Each store's latest report. Only the fields of [`durable_part`] survive a restart.
@@ -34,7 +33,7 @@ pub(super) struct Features {
 }
 
 impl Features {
-    pub(super) fn load<E: Engine>(records: &Records<E>) -> Result<Self> {
+    pub(crate) fn load<E: Engine>(records: &Records<E>) -> Result<Self> {
         let number = |key| records.load_u64(key).map(|number| number.and_then(|number| u32::try_from(number).ok()));
         let setting = number(records::EXACT_SPLITS)?.and_then(|number| ExactSplits::try_from(number as i32).ok());
         let reports: Vec<StoreReport> = records.load_all(records::STORE_REPORTS)?;
@@ -55,30 +54,23 @@ fn durable_part(report: &StoreReport) -> StoreReport {
 impl<E: Engine> Cluster<E> {
     /// The newest data format that every store and scheduler supports.
     pub fn cluster_format(&self) -> u32 {
-        self.features.format
+        self.ext.features.format
     }
 
-    /// [`require_format`](Self::require_format) for a feature of the newest format.
-    ///
-    /// # Errors
-    /// Those of `require_format`.
-    pub fn require_current_format(&self, feature: &str) -> Result<()> {
-        self.require_format(format::CURRENT, feature)
-    }
-
-    /// Checks that every member can read the data of `feature`, such as "keyspaces", which came with the format `needed`.
+    /// Checks that every member can read the data of `feature`, such as "keyspaces", which came with the format
+    /// `needed`.
     ///
     /// # Errors
     /// [`Error::InvalidRequest`] names the members to upgrade.
     pub fn require_format(&self, needed: u32, feature: &str) -> Result<()> {
-        if self.features.format >= needed {
+        if self.ext.features.format >= needed {
             return Ok(());
         }
         let remedy = match self.members_below(needed)?.join(", ") {
             members if members.is_empty() => "start a store".to_owned(),
             members => format!("upgrade or remove {members}"),
         };
-        let found = self.features.format;
+        let found = self.ext.features.format;
         Err(Error::invalid(format!(
             "{feature} need data format {needed}, but the cluster has format {found}; {remedy}"
         )))
@@ -87,8 +79,8 @@ impl<E: Engine> Cluster<E> {
     /// Whether a region may be split at a raw key that is not a memcomparable encoding. An official transactional
     /// client of API V1 cannot scan across such a boundary, so by default that needs a cluster without its data.
     pub fn exact_splits(&self) -> bool {
-        self.features.format >= format::SECOND
-            && match self.features.exact_splits {
+        self.ext.features.format >= format::SECOND
+            && match self.ext.features.exact_splits {
                 ExactSplits::Auto => !self.live_reports().any(|report| report.has_v1_transactions),
                 ExactSplits::On => true,
                 ExactSplits::Off => false,
@@ -98,24 +90,24 @@ impl<E: Engine> Cluster<E> {
     /// Changes the setting for exact splits, durably. Existing boundaries stay.
     pub fn set_exact_splits(&mut self, setting: ExactSplits) -> Result<()> {
         self.records.commit_u64(records::EXACT_SPLITS, setting as u64)?;
-        self.features.exact_splits = setting;
+        self.ext.features.exact_splits = setting;
         Ok(())
     }
 
     /// Has the stores report their safe timestamps for the next minute.
     pub fn want_safe_ts(&mut self, now_ms: u64) {
-        self.features.safe_ts_wanted_until_ms = now_ms + SAFE_TS_INTEREST_MS;
+        self.ext.features.safe_ts_wanted_until_ms = now_ms + SAFE_TS_INTEREST_MS;
     }
 
-    /// The timestamp up to which all replicas of a store were resolved at its latest report. It is 0 until shortly after
-    /// [`want_safe_ts`](Self::want_safe_ts).
+    /// The timestamp up to which all replicas of a store were resolved at its latest report. It is 0 until shortly
+    /// after [`want_safe_ts`](Self::want_safe_ts).
     pub fn store_safe_ts(&self, store_id: u64) -> Option<u64> {
-        self.features.reports.get(&store_id).map(|report| report.safe_ts)
+        self.ext.features.reports.get(&store_id).map(|report| report.safe_ts)
     }
 
     /// Whether a store's release sends health reports, which came with the fourth format.
-    pub(super) fn sends_health_reports(&self, store_id: u64) -> bool {
-        self.features.reports.get(&store_id).is_some_and(|report| report.format >= format::FOURTH)
+    pub(crate) fn sends_health_reports(&self, store_id: u64) -> bool {
+        self.ext.features.reports.get(&store_id).is_some_and(|report| report.format >= format::FOURTH)
     }
 
     /// Records a store's report, and raises the cluster format if it was the last outdated member.
@@ -128,19 +120,19 @@ impl<E: Engine> Cluster<E> {
         }
         report.unsplittable_regions.truncate(MAX_UNSPLITTABLE);
         let durable = durable_part(&report);
-        if self.features.reports.get(&report.store_id).map(durable_part).as_ref() != Some(&durable) {
+        if self.ext.features.reports.get(&report.store_id).map(durable_part).as_ref() != Some(&durable) {
             let mut batch = WriteBatch::new();
             put_message(&mut batch, key_of(records::STORE_REPORTS, report.store_id), &durable);
             self.records.commit(batch, Durability::Sync)?;
         }
         let unheard = std::mem::take(&mut report.unheard_stores).into_iter().filter_map(|id| self.stores.get(id).ok());
-        self.features.links.record(report.store_id, unheard.map(|store| (store.meta.id, store.last_heartbeat_ms)));
+        self.ext.features.links.record(report.store_id, unheard.map(|store| (store.meta.id, store.last_heartbeat_ms)));
         let supported = report.format.min(format::CURRENT);
-        self.features.reports.insert(report.store_id, report);
-        for format in (self.features.format + 1..=supported).rev() {
+        self.ext.features.reports.insert(report.store_id, report);
+        for format in (self.ext.features.format + 1..=supported).rev() {
             if self.members_below(format)?.is_empty() {
                 self.records.commit_u64(records::FORMAT, format.into())?;
-                self.features.format = format;
+                self.ext.features.format = format;
                 break;
             }
         }
@@ -151,17 +143,17 @@ impl<E: Engine> Cluster<E> {
     pub fn features(&self, now_ms: u64) -> Result<FeaturesResponse> {
         Ok(FeaturesResponse {
             header: None,
-            format: self.features.format,
-            exact_splits_setting: self.features.exact_splits.into(),
+            format: self.ext.features.format,
+            exact_splits_setting: self.ext.features.exact_splits.into(),
             exact_splits: self.exact_splits(),
             outdated_members: self.outdated_members()?,
-            wants_safe_ts: now_ms < self.features.safe_ts_wanted_until_ms,
+            wants_safe_ts: now_ms < self.ext.features.safe_ts_wanted_until_ms,
         })
     }
 
     /// Rejects a store that could misread the cluster's data.
-    pub(super) fn check_store_format(&self, store_id: u64) -> Result<()> {
-        let (found, needed) = (self.store_format(store_id), self.features.format);
+    pub(crate) fn check_store_format(&self, store_id: u64) -> Result<()> {
+        let (found, needed) = (self.store_format(store_id), self.ext.features.format);
         match found < needed {
             true => Err(Error::invalid(format!(
                 "store {store_id} supports data format {found}, but the cluster has format {needed}; run the same \
@@ -172,12 +164,12 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// The oversized regions that wait for exact splits to be allowed, and what would allow them.
-    pub(super) fn unsplittable_regions(&self) -> (BTreeSet<u64>, &'static str) {
+    pub(crate) fn unsplittable_regions(&self) -> (BTreeSet<u64>, &'static str) {
         let regions = match self.exact_splits() {
             true => BTreeSet::new(),
             false => self.live_reports().flat_map(|report| report.unsplittable_regions.iter().copied()).collect(),
         };
-        let remedy = match self.features.format < format::SECOND {
+        let remedy = match self.ext.features.format < format::SECOND {
             true => "Upgrade all stores and schedulers.",
             false => {
                 "Move the raw data to a keyspace. Or allow exact splits, after which the scans of official transactional \
@@ -188,12 +180,12 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// The stores and schedulers that keep the cluster format below this program's.
-    pub(super) fn outdated_members(&self) -> Result<Vec<String>> {
+    pub(crate) fn outdated_members(&self) -> Result<Vec<String>> {
         self.members_below(format::CURRENT)
     }
 
     fn members_below(&self, needed: u32) -> Result<Vec<String>> {
-        if self.features.format >= needed {
+        if self.ext.features.format >= needed {
             return Ok(Vec::new());
         }
         // A store can hold replicas without being registered, after the scheduler's state was restored from a backup.
@@ -207,27 +199,30 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Whether stores have run in this cluster, and it still lacks this scheduler's format.
-    pub(super) fn is_partly_upgraded(&self) -> bool {
+    pub(crate) fn is_partly_upgraded(&self) -> bool {
         // A store of an earlier release sends no report, but registers with the time of its start.
         let has_started = self.stores.iter().any(|store| store.meta.start_timestamp != 0);
-        self.features.format < format::CURRENT && (has_started || self.live_reports().next().is_some())
+        self.ext.features.format < format::CURRENT && (has_started || self.live_reports().next().is_some())
     }
 
     /// The pairs of stores of which the first receives no Raft messages from the second, although that one runs.
-    pub(super) fn broken_links(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.features.links.broken()
+    pub(crate) fn broken_links(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.ext.features.links.broken()
     }
 
     fn store_format(&self, store_id: u64) -> u32 {
-        self.features.reports.get(&store_id).map_or(format::FIRST, |report| report.format)
+        self.ext.features.reports.get(&store_id).map_or(format::FIRST, |report| report.format)
     }
 
     /// False for an unknown store, which may not have registered with a rebuilt scheduler yet.
-    pub(super) fn is_removed(&self, store_id: u64) -> bool {
+    pub(crate) fn is_removed(&self, store_id: u64) -> bool {
         self.stores.get(store_id).is_ok_and(|store| store.is_tombstone())
     }
 
     fn live_reports(&self) -> impl Iterator<Item = &StoreReport> {
-        self.features.reports.values().filter(|report| !self.is_removed(report.store_id))
+        self.ext.features.reports.values().filter(|report| !self.is_removed(report.store_id))
     }
 }
+
+#[cfg(test)]
+mod tests;

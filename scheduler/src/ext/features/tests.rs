@@ -5,7 +5,8 @@ use proto::metapb::Store;
 use proto::{format, pdpb};
 use storage::{Durability, Engine, MemEngine, WriteBatch};
 
-use super::*;
+use crate::state::Cluster;
+use crate::state::tests::{bootstrapped, open, store};
 
 fn report(store_id: u64) -> StoreReport {
     StoreReport { store_id, format: format::CURRENT, ..Default::default() }
@@ -25,7 +26,7 @@ fn put_scheduler(engine: &MemEngine, binary_version: String) {
 }
 
 fn problems(cluster: &Cluster<MemEngine>) -> String {
-    cluster.condition(10).problems.iter().map(|problem| format!("{} {}\n", problem.what, problem.remedy)).collect()
+    cluster.problems().iter().map(|problem| format!("{} {}\n", problem.cause, problem.remedy)).collect()
 }
 
 #[test]
@@ -104,12 +105,12 @@ fn a_cluster_of_format_2_keeps_its_features_until_the_last_store_brings_merges()
     }
     assert_eq!((cluster.cluster_format(), cluster.exact_splits()), (format::SECOND, true));
     cluster.require_format(format::SECOND, "keyspaces").unwrap();
-    let error = cluster.require_current_format("merges").unwrap_err().to_string();
+    let error = cluster.require_format(format::CURRENT, "merges").unwrap_err().to_string();
     assert!(error.contains("need data format 4, but the cluster has format 2; upgrade or remove store 3"), "{error}");
     assert!(problems(&cluster).contains("incomplete: region merges are off"));
 
     cluster.report_store(report(3)).unwrap();
-    cluster.require_current_format("merges").unwrap();
+    cluster.require_format(format::CURRENT, "merges").unwrap();
     cluster.report_store(second(4)).unwrap();
     let error = cluster.start_store(&store(4), 0).unwrap_err().to_string();
     assert!(error.contains("store 4 supports data format 2, but the cluster has format 4"), "{error}");

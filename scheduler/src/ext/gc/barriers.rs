@@ -8,9 +8,9 @@ use bytes::Bytes;
 use proto::pdpb::{GcBarrierInfo, GlobalGcBarrierInfo};
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-use crate::state::error::{Error, Result};
 use crate::state::limits::{MAX_SERVICE_NAME_BYTES, MAX_SERVICES};
 use crate::state::records::{GC_GLOBAL_BARRIERS, GC_KEYSPACE_BARRIERS, Records, SERVICES, key_of, put_message};
+use crate::state::{Error, Result};
 
 /// A service safe point, which PD's newer calls name a GC barrier.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -14,8 +14,8 @@ use storage::mvcc::physical;
 use super::barriers::{ServiceSafePoint, check_name};
 use super::scope::{Limits, Locks};
 use super::{COLLECTOR, GC_WORKER, REMOVERS};
-use crate::state::error::{Error, Result};
-use crate::state::{Cluster, has_own_gc};
+use crate::ext::keyspaces::has_own_gc;
+use crate::state::{Cluster, Error, Result};
 
 /// Who sends a GC request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl<E: Engine> Cluster<E> {
             GcCaller::Maintenance => Locks::Resolved,
             GcCaller::Application => self.locks_after_application(keyspace)?,
         };
-        let scope = self.safe_points.scope_mut(keyspace);
+        let scope = self.ext.safe_points.scope_mut(keyspace);
         let may_be_released_store = keyspace.is_none() && scope.is_collector_target(safe_point, limits.now_seconds);
         if caller == GcCaller::Application && !may_be_released_store {
             scope.claim(&self.records, safe_point, &limits)?;
@@ -85,7 +85,7 @@ impl<E: Engine> Cluster<E> {
     ) -> Result<TxnSafePointAdvance> {
         self.require_own_gc(keyspace)?;
         let limits = self.gc_limits(keyspace, now_ms)?;
-        let scope = self.safe_points.scope_mut(keyspace);
+        let scope = self.ext.safe_points.scope_mut(keyspace);
         let old = scope.txn_safe_point(&limits);
         let blocker = scope.lowest(&REMOVERS, &limits).filter(|barrier| barrier.safe_point < target).cloned();
         let new = blocker.as_ref().map_or(target, |barrier| barrier.safe_point).max(old);
@@ -106,7 +106,7 @@ impl<E: Engine> Cluster<E> {
     /// The keyspace does not exist, or has unified GC. Or `target` is not between the GC and the txn safe point.
     pub fn advance_gc_safe_point_in(&mut self, keyspace: Option<u32>, target: u64, now_ms: u64) -> Result<(u64, u64)> {
         let (locks, limits) = (self.locks_after_application(keyspace)?, self.gc_limits(keyspace, now_ms)?);
-        let scope = self.safe_points.scope_mut(keyspace);
+        let scope = self.ext.safe_points.scope_mut(keyspace);
         let (old, txn_safe_point) = (scope.gc_safe_point(), scope.txn_safe_point(&limits));
         if target < old {
             let reason = format!("the GC safe point is {old} and cannot go back to {target}; use a later timestamp");
@@ -119,7 +119,8 @@ impl<E: Engine> Cluster<E> {
         Ok((old, scope.advance(&self.records, target, locks, &limits)?))
     }
 
-    /// `UpdateServiceGCSafePoint` and its V2: [`update_service_safe_point`](Self::update_service_safe_point) in a scope.
+    /// `UpdateServiceGCSafePoint` and its V2: [`update_service_safe_point`](Self::update_service_safe_point) in a
+    /// scope.
     ///
     /// # Errors
     /// The keyspace does not exist, or the name or the TTL is invalid.
@@ -147,7 +148,7 @@ impl<E: Engine> Cluster<E> {
             }
         }
         let limits = self.gc_limits(keyspace, now_ms)?;
-        self.safe_points.scope_mut(keyspace).update_service(&self.records, service_id, safe_point, ttl, &limits)
+        self.ext.safe_points.scope_mut(keyspace).update_service(&self.records, service_id, safe_point, ttl, &limits)
     }
 
     /// `SetGCBarrier`: sets, moves or renews a barrier. Its `ttl_seconds` of `i64::MAX` means never.
@@ -168,7 +169,7 @@ impl<E: Engine> Cluster<E> {
         if barrier.barrier_ts < txn_safe_point {
             return Err(too_old("ErrGCBarrierTSBehindTxnSafePoint", barrier.barrier_ts, txn_safe_point, keyspace));
         }
-        self.safe_points.scope_mut(keyspace).barriers.put(&self.records, record, now_ms / 1000)?;
+        self.ext.safe_points.scope_mut(keyspace).barriers.put(&self.records, record, now_ms / 1000)?;
         Ok(barrier)
     }
 
@@ -186,7 +187,7 @@ impl<E: Engine> Cluster<E> {
         let keyspace = self.barrier_scope(keyspace, caller)?;
         check_not_reserved(barrier_id)?;
         check_name(barrier_id.as_bytes())?;
-        let removed = self.safe_points.scope_mut(keyspace).barriers.remove(&self.records, barrier_id.as_bytes())?;
+        let removed = self.ext.safe_points.scope_mut(keyspace).barriers.remove(&self.records, barrier_id.as_bytes())?;
         Ok(removed.map(|barrier| barrier.to_wire(now_ms)))
     }
 
@@ -205,7 +206,7 @@ impl<E: Engine> Cluster<E> {
                 return Err(too_old(code, barrier.barrier_ts, txn_safe_point, keyspace));
             }
         }
-        self.safe_points.global.put(&self.records, record, now_ms / 1000)?;
+        self.ext.safe_points.global.put(&self.records, record, now_ms / 1000)?;
         Ok(barrier)
     }
 
@@ -215,7 +216,7 @@ impl<E: Engine> Cluster<E> {
     /// The name is invalid.
     pub fn delete_global_gc_barrier(&mut self, barrier_id: &str, now_ms: u64) -> Result<Option<GlobalGcBarrierInfo>> {
         check_name(barrier_id.as_bytes())?;
-        let removed = self.safe_points.global.remove(&self.records, barrier_id.as_bytes())?;
+        let removed = self.ext.safe_points.global.remove(&self.records, barrier_id.as_bytes())?;
         Ok(removed.map(|barrier| barrier.to_global_wire(now_ms)))
     }
 
@@ -232,13 +233,13 @@ impl<E: Engine> Cluster<E> {
     pub(super) fn gc_limits(&self, keyspace: Option<u32>, now_ms: u64) -> Result<Limits> {
         if keyspace.is_some_and(|id| self.keyspace_awaits_restore(id)) {
             // Its lost config decided who may advance it.
-            let safe_point = self.safe_points.scope(keyspace).resolved_safe_point();
+            let safe_point = self.ext.safe_points.scope(keyspace).resolved_safe_point();
             let ceiling = ServiceSafePoint::forever(b"the keyspace (not restored)", safe_point);
             return Ok(Limits { now_seconds: now_ms / 1000, ceiling: Some(ceiling) });
         }
         Ok(match self.has_unified_gc(keyspace)? {
-            true => self.safe_points.unified_limits(now_ms / 1000),
-            false => self.safe_points.global_limits(now_ms / 1000),
+            true => self.ext.safe_points.unified_limits(now_ms / 1000),
+            false => self.ext.safe_points.global_limits(now_ms / 1000),
         })
     }
 

@@ -34,10 +34,10 @@ use storage::Engine;
 pub use self::barriers::ServiceSafePoint;
 use self::barriers::{Barriers, Owner};
 pub use self::calls::{GcCaller, TxnSafePointAdvance};
-pub(super) use self::recovery::put_recovered;
+pub(crate) use self::recovery::put_recovered;
 use self::scope::{Limits, Locks, Scope};
-use super::error::Result;
-use super::records::Records;
+use crate::state::records::Records;
+use crate::state::{Cluster, Result};
 
 /// The service of an application that drives garbage collection itself, such as TiDB or JuiceFS. It never expires.
 const GC_WORKER: &[u8] = b"gc_worker";
@@ -130,5 +130,34 @@ impl SafePoints {
             None => &mut self.cluster,
             Some(id) => self.keyspaces.entry(id).or_insert_with(|| Scope::new(Owner::Keyspace(id))),
         }
+    }
+}
+
+impl<E: Engine> Cluster<E> {
+    /// The timestamp below which old versions may be removed.
+    pub fn gc_safe_point(&self) -> u64 {
+        self.ext.safe_points.safe_point()
+    }
+
+    /// Moves it forward, durably; returns the one that holds now.
+    pub fn advance_gc_safe_point(&mut self, safe_point: u64, now_ms: u64) -> Result<u64> {
+        self.ext.safe_points.advance(&self.records, safe_point, now_ms / 1000)
+    }
+
+    /// The safe point and the wishes of services.
+    pub fn gc_state(&self, now_ms: u64) -> GcState {
+        self.ext.safe_points.state(now_ms / 1000)
+    }
+
+    /// Registers, renews or (`ttl` in seconds <= 0) withdraws a service's wish to keep versions from `safe_point` on.
+    /// Returns the wish with the smallest timestamp; one below it is not accepted.
+    pub fn update_service_safe_point(
+        &mut self,
+        service_id: &Bytes,
+        safe_point: u64,
+        ttl: i64,
+        now_ms: u64,
+    ) -> Result<ServiceSafePoint> {
+        self.ext.safe_points.update_service(&self.records, service_id, safe_point, ttl, now_ms / 1000)
     }
 }

@@ -15,12 +15,7 @@ use super::scope::KeyspaceSafePoints;
 use crate::state::records::{GC_KEYSPACES, GC_REQUESTED, GC_SAFE_POINT, key_of, put_message, put_u64};
 
 /// Adds the records to `batch`. `keyspaces` are those that have regions, and new timestamps start at `now_ms`.
-pub(in crate::state) fn put_recovered(
-    batch: &mut WriteBatch,
-    state: GcState,
-    keyspaces: impl Iterator<Item = u32>,
-    now_ms: u64,
-) {
+pub(crate) fn put_recovered(batch: &mut WriteBatch, state: GcState, keyspaces: impl Iterator<Item = u32>, now_ms: u64) {
     let mut scopes: BTreeMap<_, _> = state.safe_points.into_iter().map(|scope| (scope.keyspace_id, scope)).collect();
     if !state.is_complete {
         for id in keyspaces.chain([NULL_ID]) {

@@ -10,10 +10,10 @@ use storage::{Durability, Engine, WriteBatch};
 
 use super::barriers::{Barriers, KeyspaceBarrier, Owner, ServiceSafePoint, check_name};
 use super::{COLLECTOR, GC_WORKER, REMOVERS};
-use crate::state::error::{Error, Result};
 use crate::state::records::{
     GC_KEYSPACE_BARRIERS, GC_KEYSPACES, GC_REQUESTED, GC_SAFE_POINT, Records, SERVICES, key_of, put_message, put_u64,
 };
+use crate::state::{Error, Result};
 
 /// What restricts a scope from outside, at one moment.
 pub(super) struct Limits {

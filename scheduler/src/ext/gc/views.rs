@@ -14,8 +14,7 @@ use storage::Engine;
 
 use super::GcCaller;
 use super::scope::Limits;
-use crate::state::Cluster;
-use crate::state::error::Result;
+use crate::state::{Cluster, Result};
 
 impl<E: Engine> Cluster<E> {
     /// `GetGCState`. [`GcCaller::Maintenance`] gets the resolved safe point as `gc_safe_point`, and the GC safe point
@@ -50,7 +49,7 @@ impl<E: Engine> Cluster<E> {
 
     /// The global barriers that have not expired.
     pub fn global_gc_barriers(&self, now_ms: u64) -> Vec<GlobalGcBarrierInfo> {
-        self.safe_points.global.alive(now_ms / 1000).map(|barrier| barrier.to_global_wire(now_ms)).collect()
+        self.ext.safe_points.global.alive(now_ms / 1000).map(|barrier| barrier.to_global_wire(now_ms)).collect()
     }
 
     /// The oldest timestamp at which a transaction may still read, and a barrier can still be set.
@@ -63,9 +62,9 @@ impl<E: Engine> Cluster<E> {
 
     /// The state without barriers.
     pub(super) fn safe_points_in(&self, keyspace: Option<u32>, caller: GcCaller, now_ms: u64) -> Result<pdpb::GcState> {
-        let (scope, is_unified) = (self.safe_points.scope(keyspace), self.has_unified_gc(keyspace)?);
-        let source = if is_unified { &self.safe_points.cluster } else { scope };
-        let global = self.safe_points.global_limits(now_ms / 1000);
+        let (scope, is_unified) = (self.ext.safe_points.scope(keyspace), self.has_unified_gc(keyspace)?);
+        let source = if is_unified { &self.ext.safe_points.cluster } else { scope };
+        let global = self.ext.safe_points.global_limits(now_ms / 1000);
         let own_barriers = Limits { now_seconds: now_ms / 1000, ceiling: None };
         let in_scope = |ts| match is_unified {
             true => scope.allowed(ts, &own_barriers).max(scope.resolved_safe_point()),
@@ -88,7 +87,7 @@ impl<E: Engine> Cluster<E> {
     fn gc_barriers_in(&self, keyspace: Option<u32>, caller: GcCaller, now_ms: u64) -> Result<Vec<GcBarrierInfo>> {
         let Limits { now_seconds, ceiling } = self.gc_limits(keyspace, now_ms)?;
         let ceiling = ceiling.filter(|_| caller == GcCaller::Maintenance);
-        let barriers = self.safe_points.scope(keyspace).barriers.alive(now_seconds).chain(&ceiling);
+        let barriers = self.ext.safe_points.scope(keyspace).barriers.alive(now_seconds).chain(&ceiling);
         Ok(barriers.map(|barrier| barrier.to_wire(now_ms)).collect())
     }
 }

@@ -6,8 +6,11 @@
 //! Owner: the [`Cluster`], in memory only. Invariants: the list decides nothing, a region that has not served for 30
 //! seconds is in it, and a problem disappears with its fault.
 
+mod labels;
 mod monitor;
 mod problem;
+mod regions;
+pub(crate) mod stores;
 
 use std::cmp::Reverse;
 
@@ -18,7 +21,7 @@ use storage::text::escape;
 pub use self::monitor::TICK_MS;
 pub(super) use self::monitor::{Monitor, Symptom};
 pub use self::problem::{HealthProblem, Kind, Severity, Subject};
-use super::cluster::Cluster;
+use crate::state::Cluster;
 
 /// The regions whose placement is inspected. An unavailable region is reported even beyond this limit.
 const INSPECTED_REGIONS: usize = 20_000;
@@ -43,9 +46,9 @@ impl<E: Engine> Cluster<E> {
         self.problems_within(INSPECTED_REGIONS)
     }
 
-    /// Inspects the placement of the first `regions` regions only.
-    pub(super) fn problems_within(&self, regions: usize) -> Vec<HealthProblem> {
-        let observed = &self.monitor.observations;
+    /// Like [`Cluster::problems`], but inspects the placement of the first `regions` regions only.
+    pub fn problems_within(&self, regions: usize) -> Vec<HealthProblem> {
+        let observed = &self.ext.monitor.observations;
         let mut problems: Vec<_> = observed.unreachable_schedulers.iter().map(unreachable_scheduler).collect();
         problems.extend(observed.corrupted_schedulers.iter().map(corrupted_scheduler));
         problems.extend(self.placement_problems(regions));
@@ -59,7 +62,7 @@ impl<E: Engine> Cluster<E> {
 
     /// Replaces the observations that [`Cluster::problems`] takes into account.
     pub fn observe(&mut self, observations: Observations) {
-        self.monitor.observations = observations;
+        self.ext.monitor.observations = observations;
     }
 }
 

@@ -25,7 +25,7 @@ const REGIONS_PER_TICK: usize = 20_000;
 
 /// Why a region's keys, or those beside it, are not fully served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::state) enum Symptom {
+pub(crate) enum Symptom {
     /// No store confirms the region, but this scheduler has only just become the leader.
     Unconfirmed,
     NoLeader,
@@ -50,9 +50,9 @@ impl Contact {
     }
 }
 
-/// See the module.
+/// The stores' recent reports, and the regions that are suspected of not serving.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Monitor {
+pub(crate) struct Monitor {
     now_ms: u64,
     contacts: BTreeMap<u64, Contact>,
     /// Since when each region has had a symptom; 0 if it has not served since the state was loaded.
@@ -62,12 +62,12 @@ pub(in crate::state) struct Monitor {
 }
 
 impl Monitor {
-    pub(in crate::state) fn new(regions: &RegionTree) -> Self {
+    pub(crate) fn new(regions: &RegionTree) -> Self {
         Self { suspects: regions.iter().map(|region| (region.id(), 0)).collect(), ..Self::default() }
     }
 
     /// The regions that had a symptom when a tick last visited them.
-    pub(in crate::state) fn suspects(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn suspects(&self) -> impl Iterator<Item = u64> {
         self.suspects.keys().copied()
     }
 }
@@ -81,13 +81,13 @@ impl<E: Engine> Cluster<E> {
         self.stores.get_live(report.store_id)?;
         report.serving_regions.sort_unstable();
         report.read_only_regions.sort_unstable();
-        self.monitor.contacts.insert(report.store_id, Contact { report: Some(report), ..Contact::default() });
+        self.ext.monitor.contacts.insert(report.store_id, Contact { report: Some(report), ..Contact::default() });
         Ok(())
     }
 
     /// A store's last health report, unless it is more than a few seconds old.
     pub fn store_health(&self, store_id: u64) -> Option<&StoreHealth> {
-        self.monitor.contacts.get(&store_id).filter(|contact| contact.age_ms < REPORT_TTL_MS)?.report.as_ref()
+        self.ext.monitor.contacts.get(&store_id).filter(|contact| contact.age_ms < REPORT_TTL_MS)?.report.as_ref()
     }
 
     /// Advances the time of the health model by [`TICK_MS`]. The driver must not make up for missed ticks.
@@ -95,47 +95,47 @@ impl<E: Engine> Cluster<E> {
         if !self.bootstrapped {
             return;
         }
-        self.monitor.now_ms += TICK_MS;
+        self.ext.monitor.now_ms += TICK_MS;
         for store in self.stores.iter() {
             let sends_reports = self.sends_health_reports(store.meta.id);
-            let contact = self.monitor.contacts.entry(store.meta.id).or_default();
+            let contact = self.ext.monitor.contacts.entry(store.meta.id).or_default();
             if !sends_reports && contact.age_ms >= REPORT_TTL_MS {
                 contact.report = None; // The store has gone back to an earlier release.
             }
             contact.age_ms = if contact.has_new_heartbeat(store) { 0 } else { contact.age_ms + TICK_MS };
             contact.heartbeat_ms = store.last_heartbeat_ms;
         }
-        let mut regions = self.regions.from_id(self.monitor.next_region);
+        let mut regions = self.regions.from_id(self.ext.monitor.next_region);
         for region in regions.by_ref().take(REGIONS_PER_TICK) {
             if self.symptom(region).is_some() {
-                self.monitor.suspects.entry(region.id()).or_insert(self.monitor.now_ms);
+                self.ext.monitor.suspects.entry(region.id()).or_insert(self.ext.monitor.now_ms);
             } else {
-                self.monitor.suspects.remove(&region.id());
+                self.ext.monitor.suspects.remove(&region.id());
             }
         }
-        self.monitor.next_region = regions.next().map_or(0, RegionInfo::id);
-        self.monitor.suspects.retain(|id, _| self.regions.get(*id).is_some());
+        self.ext.monitor.next_region = regions.next().map_or(0, RegionInfo::id);
+        self.ext.monitor.suspects.retain(|id, _| self.regions.get(*id).is_some());
     }
 
     /// How long a store has been silent, if its report is overdue.
-    pub(in crate::state) fn overdue_ms(&self, store: &StoreInfo) -> Option<u64> {
-        let contact = self.monitor.contacts.get(&store.meta.id)?;
-        let limit_ms = if self.sends_health_reports(store.meta.id) { GRACE_MS } else { store.longest_silence_ms() };
+    pub(crate) fn overdue_ms(&self, store: &StoreInfo) -> Option<u64> {
+        let contact = self.ext.monitor.contacts.get(&store.meta.id)?;
+        let limit_ms = if self.sends_health_reports(store.meta.id) { GRACE_MS } else { store.disconnect_timeout_ms() };
         (contact.age_ms >= limit_ms && !contact.has_new_heartbeat(store)).then_some(contact.age_ms)
     }
 
     /// Whether a store runs and reaches this scheduler.
-    pub(in crate::state) fn is_reporting(&self, store_id: u64) -> bool {
+    pub(crate) fn is_reporting(&self, store_id: u64) -> bool {
         self.stores.get_live(store_id).is_ok_and(|store| {
-            !store.is_silent() && !store.is_down(self.max_down_ms()) && self.overdue_ms(store).is_none()
+            !store.is_disconnected() && !store.is_down(self.max_down_ms()) && self.overdue_ms(store).is_none()
         })
     }
 
     /// A region's current symptom, unless it is too recent to report.
-    pub(in crate::state) fn lasting_symptom(&self, region: &RegionInfo) -> Option<Symptom> {
-        let since_ms = *self.monitor.suspects.get(&region.id())?;
+    pub(crate) fn lasting_symptom(&self, region: &RegionInfo) -> Option<Symptom> {
+        let since_ms = *self.ext.monitor.suspects.get(&region.id())?;
         match self.symptom(region)? {
-            symptom if self.monitor.now_ms >= since_ms + GRACE_MS => Some(symptom),
+            symptom if self.ext.monitor.now_ms >= since_ms + GRACE_MS => Some(symptom),
             Symptom::NoLeader if since_ms == 0 => Some(Symptom::Unconfirmed),
             symptom => (since_ms == 0).then_some(symptom),
         }
@@ -143,7 +143,7 @@ impl<E: Engine> Cluster<E> {
 
     /// Whether most voters are on stores that do not report. Stores that only cannot reach the scheduler still vote,
     /// which shows in that the leader confirms the region.
-    pub(in crate::state) fn has_lost_quorum(&self, region: &RegionInfo) -> bool {
+    pub(crate) fn has_lost_quorum(&self, region: &RegionInfo) -> bool {
         let has_stopped =
             |id| self.stores.get(id).is_ok_and(|store| store.stats.as_ref().is_some_and(|it| it.is_stopping));
         !region.has_majority(|id| self.is_reporting(id))

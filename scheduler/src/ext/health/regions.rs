@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::Engine;
 
-use super::super::repair::{Obstacle, Verdict, check};
-use super::super::view::{Health, View};
+use crate::ext::health::Severity::{Critical, Notice, Warning};
+use crate::ext::health::{HealthProblem, Kind, Subject, Symptom};
 use crate::state::error::{counted, stores_text};
-use crate::state::health::Severity::{Critical, Notice, Warning};
-use crate::state::health::{HealthProblem, Kind, Subject, Symptom};
+use crate::state::placement::repair::{Obstacle, Verdict, check};
+use crate::state::placement::view::{Health, View};
 use crate::state::{Cluster, RegionInfo};
 
 /// The regions that a sentence names.
@@ -24,7 +24,7 @@ enum Diagnosis {
     Recovering,
     Corrupted,
     Observed(Symptom),
-    NoPlace,
+    NoTarget,
     Repairing,
 }
 
@@ -32,7 +32,7 @@ impl<E: Engine> Cluster<E> {
     /// Inspects the first `limit` regions, and all others that are suspected of not serving.
     pub(super) fn region_problems(&self, view: &View<'_>, limit: usize) -> Vec<HealthProblem> {
         let first_skipped = self.regions.iter().nth(limit).map(|region| &region.meta.start_key);
-        let suspects = self.monitor.suspects().filter_map(|id| self.regions.get(id));
+        let suspects = self.ext.monitor.suspects().filter_map(|id| self.regions.get(id));
         let skipped = suspects.filter(|region| first_skipped.is_some_and(|key| region.meta.start_key >= *key));
         let mut groups = BTreeMap::<Diagnosis, Vec<&RegionInfo>>::new();
         for region in self.regions.iter().take(limit).chain(skipped) {
@@ -45,11 +45,11 @@ impl<E: Engine> Cluster<E> {
 
     fn diagnose(&self, view: &View<'_>, region: &RegionInfo) -> Option<Diagnosis> {
         let observed = self.lasting_symptom(region).map(Diagnosis::Observed);
-        let is_corrupted = |id| self.stores.get(id).is_ok_and(|store| store.damaged_regions().contains(&region.id()));
-        if view.is_given_up(region) {
+        let is_corrupted = |id| self.stores.get(id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()));
+        if view.has_lost_majority(region) {
             Some(if region.leader.is_some_and(|leader| self.is_reporting(leader.store_id)) {
                 observed.unwrap_or(Diagnosis::Repairing)
-            } else if region.meta.peers.iter().all(|peer| view.health(peer.store_id) == Health::Gone) {
+            } else if region.meta.peers.iter().all(|peer| view.health(peer.store_id) == Health::Tombstone) {
                 Diagnosis::Lost
             } else if self.awaited_stores(view, region).is_empty() {
                 Diagnosis::Recovering
@@ -62,17 +62,17 @@ impl<E: Engine> Cluster<E> {
             Some(Diagnosis::Corrupted)
         } else {
             observed.or_else(|| match check(view, region) {
-                Verdict::Wait(Obstacle::NoPlace) => Some(Diagnosis::NoPlace),
-                Verdict::Wait(_) | Verdict::Order(..) => Some(Diagnosis::Repairing),
-                Verdict::Fine => None,
+                Verdict::Wait(Obstacle::NoTarget) => Some(Diagnosis::NoTarget),
+                Verdict::Wait(_) | Verdict::Repair(..) => Some(Diagnosis::Repairing),
+                Verdict::Healthy => None,
             })
         }
     }
 
     /// The silent stores that a region needs. After a majority loss, any store may hold its last committed entries.
     fn awaited_stores(&self, view: &View<'_>, region: &RegionInfo) -> Vec<u64> {
-        let is_silent = |id: &u64| view.health(*id) != Health::Gone && !self.is_reporting(*id);
-        match view.is_given_up(region) {
+        let is_silent = |id: &u64| view.health(*id) != Health::Tombstone && !self.is_reporting(*id);
+        match view.has_lost_majority(region) {
             true => view.stores().map(|store| store.id).filter(is_silent).collect(),
             false => region.meta.peers.iter().map(|peer| peer.store_id).filter(is_silent).collect(),
         }
@@ -146,7 +146,7 @@ impl<E: Engine> Cluster<E> {
                 "not yet confirmed as serving: this scheduler has just become the leader.",
                 "Check again in a few seconds.",
             ),
-            Diagnosis::NoPlace => problem(
+            Diagnosis::NoTarget => problem(
                 Kind::RegionUnderReplicated,
                 Warning,
                 &format!("with fewer than {target}, and no store can take another one."),
@@ -155,7 +155,7 @@ impl<E: Engine> Cluster<E> {
             Diagnosis::Repairing => {
                 let (severity, remedy) = match self.schedule.repair {
                     true => (Notice, "No action needed: the scheduler repairs this automatically."),
-                    false => (Warning, super::REPAIR_IS_OFF),
+                    false => (Warning, super::stores::REPAIR_IS_OFF),
                 };
                 let cause = format!("awaiting repair, with a target of {target} per region.");
                 problem(Kind::RegionRepairing, severity, &cause, remedy)

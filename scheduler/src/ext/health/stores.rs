@@ -1,62 +1,27 @@
-//! The part of [`crate::state::health`] that concerns stores and the placement of regions.
+//! The part of [`crate::ext::health`] that concerns stores and the placement of regions.
 //!
-//! It decides nothing. It consults [`super::repair`], so a remedy neither asks for what the scheduler does by itself
-//! nor promises what it cannot do.
-
-mod regions;
+//! It decides nothing. It consults [`crate::state::placement::repair`], so a remedy neither asks for what the scheduler
+//! does by itself nor promises what it cannot do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::Engine;
 
-use self::regions::regions_text;
-use super::view::{Health, View};
+use super::regions::regions_text;
+use crate::ext::health::Severity::{Notice, Warning};
+use crate::ext::health::{HealthProblem, Kind, Subject};
 use crate::state::error::{counted, stores_text};
-use crate::state::health::Severity::{Notice, Warning};
-use crate::state::health::{HealthProblem, Kind, Subject};
+use crate::state::placement::view::{Health, View};
 use crate::state::{Cluster, StoreInfo};
 
 /// A store with less room gets no more replicas, and will soon refuse writes.
 const LITTLE_BYTES: u64 = 1 << 30;
 /// The regions of a store that are inspected to tell whether its replicas can be rebuilt.
 const SAMPLED_REGIONS: usize = 1_000;
-const REPAIR_IS_OFF: &str = "Repair is off: tinykv-ctl scheduler set repair on";
-
-/// Something that is wrong.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// What, in a sentence.
-    pub what: String,
-    /// What helps, in a sentence.
-    pub remedy: String,
-    /// The scheduler is at work on it: nobody has to do anything.
-    pub heals: bool,
-}
-
-/// How the cluster is, at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Condition {
-    /// Each store's state, in the words of TiKV's scheduler: `Up`, `Disconnected`, `Offline` (it is to leave), `Down`, `Tombstone`.
-    pub stores: BTreeMap<u64, &'static str>,
-    /// What is wrong, the worst first.
-    pub problems: Vec<Problem>,
-}
-
-impl From<HealthProblem> for Problem {
-    fn from(problem: HealthProblem) -> Self {
-        Self { heals: problem.heals(), what: problem.cause, remedy: problem.remedy }
-    }
-}
+pub(super) const REPAIR_IS_OFF: &str = "Repair is off: tinykv-ctl scheduler set repair on";
 
 impl<E: Engine> Cluster<E> {
-    /// The store states, and [`Cluster::problems`] as text. Inspects the placement of the first `regions` regions.
-    pub fn condition(&self, regions: usize) -> Condition {
-        let mut problems: Vec<Problem> = self.problems_within(regions).into_iter().map(Problem::from).collect();
-        problems.sort_by_key(|problem| problem.heals);
-        Condition { stores: self.store_states(), problems }
-    }
-
-    /// Each store's state, as in [`Condition::stores`].
+    /// Each store's state in PD's terms: `Up`, `Disconnected`, `Offline`, `Down` or `Tombstone`.
     pub fn store_states(&self) -> BTreeMap<u64, &'static str> {
         let view = self.view();
         view.stores().map(|store| (store.id, name(self.shown_health(&view, store.id)))).collect()
@@ -65,12 +30,12 @@ impl<E: Engine> Cluster<E> {
     /// Operators learn of a silent store sooner than placement reacts to it.
     fn shown_health(&self, view: &View<'_>, store_id: u64) -> Health {
         match view.health(store_id) {
-            Health::Up if !self.is_reporting(store_id) => Health::Silent,
+            Health::Up if !self.is_reporting(store_id) => Health::Disconnected,
             health => health,
         }
     }
 
-    pub(in crate::state) fn placement_problems(&self, regions: usize) -> Vec<HealthProblem> {
+    pub(crate) fn placement_problems(&self, regions: usize) -> Vec<HealthProblem> {
         let view = self.view();
         if !self.bootstrapped {
             let (there, needed) = (view.stores().filter(|store| store.health == Health::Up).count(), view.replicas);
@@ -148,25 +113,15 @@ impl<E: Engine> Cluster<E> {
         problems
     }
 
-    /// Whether no store reports any more. How long each of them is silent counts only while others report, as the scheduler may be the one that is cut off.
-    /// It listens since `since_ms`.
-    pub fn silence(&self, since_ms: u64, now_ms: u64) -> Option<Problem> {
-        let there = || self.stores.iter().filter(|store| !store.is_tombstone());
-        let last_ms = there().map(|store| store.last_heartbeat_ms.unwrap_or_default().max(since_ms)).max()?;
-        let patience_ms = 2 * there().map(StoreInfo::longest_silence_ms).min()?;
-        let silent_ms = now_ms.saturating_sub(last_ms);
-        (silent_ms >= patience_ms).then(|| all_stores_silent(silent_ms).into())
-    }
-
     /// Why some replicas of a store cannot be rebuilt on other stores.
     fn rebuild_obstacle(&self, view: &View<'_>, store_id: u64) -> Option<&'static str> {
         let regions = || self.regions.all_on_store(store_id).take(SAMPLED_REGIONS);
-        if regions().any(|region| !view.is_given_up(region) && self.has_lost_quorum(region)) {
+        if regions().any(|region| !view.has_lost_majority(region) && self.has_lost_quorum(region)) {
             return Some("Replicas cannot be rebuilt elsewhere while their regions lack a quorum.");
         }
         // A region with a surplus peer already has the replacement.
         let mut unreplaced = regions().filter(|region| region.meta.peers.len() <= view.replicas);
-        if unreplaced.any(|region| view.place_for(region, Some(store_id)).is_none()) {
+        if unreplaced.any(|region| view.best_target(region, Some(store_id)).is_none()) {
             return Some("No other store can take its replicas: to have them rebuilt, add a store.");
         }
         (!self.schedule.repair && regions().next().is_some()).then_some(REPAIR_IS_OFF)
@@ -180,10 +135,10 @@ impl<E: Engine> Cluster<E> {
             Some(HealthProblem::new(kind, severity, Subject::Store(id), cause, remedy))
         };
         match self.shown_health(view, id) {
-            Health::Up | Health::Gone => None,
-            Health::Silent => {
+            Health::Up | Health::Tombstone => None,
+            Health::Disconnected => {
                 let silent = self.overdue_ms(store).unwrap_or_default().max(store.silent_ms()) / 1000;
-                let limit = store.patience_ms(self.max_down_ms()) / 1000;
+                let limit = store.down_timeout_ms(self.max_down_ms()) / 1000;
                 let cause = format!("Store {id} at {address} is disconnected. Its last heartbeat was {silent} s ago.");
                 let rebuild = format!("After {limit} s without a heartbeat, its replicas are rebuilt on other stores.");
                 let outlook = self.rebuild_obstacle(view, id).unwrap_or(&rebuild);
@@ -210,7 +165,7 @@ impl<E: Engine> Cluster<E> {
                     None => problem(Kind::StoreDown, Notice, cause, rebuild),
                 }
             }
-            Health::Leaving if regions == 0 => problem(
+            Health::Offline if regions == 0 => problem(
                 Kind::StoreRemoving,
                 Notice,
                 format!("Store {id} holds no replicas, and is removed once every region has reported a leader."),
@@ -219,7 +174,7 @@ impl<E: Engine> Cluster<E> {
                      remove {id} --force"
                 ),
             ),
-            Health::Leaving => {
+            Health::Offline => {
                 let cause = format!("Store {id} is being removed. Replicas still to be moved: {regions}.");
                 let cancel = format!("No action needed. To cancel the removal: tinykv-ctl store cancel-removal {id}");
                 match self.rebuild_obstacle(view, id) {
@@ -233,7 +188,7 @@ impl<E: Engine> Cluster<E> {
     fn problems_of(&self, view: &View<'_>, store: &StoreInfo) -> Vec<HealthProblem> {
         let id = store.meta.id;
         let mut problems = Vec::from_iter(self.state_problem(view, store));
-        let damaged = store.damaged_regions().len();
+        let damaged = store.corrupted_regions().len();
         if damaged > 0 && !store.is_tombstone() {
             let cause =
                 format!("Store {id} has {}, which the scheduler is replacing.", counted(damaged, "corrupted replica"));
@@ -250,7 +205,7 @@ impl<E: Engine> Cluster<E> {
     }
 }
 
-fn all_stores_silent(silent_ms: u64) -> HealthProblem {
+pub(crate) fn all_stores_silent(silent_ms: u64) -> HealthProblem {
     HealthProblem::new(
         Kind::StoresSilent,
         Warning,
@@ -263,9 +218,9 @@ fn all_stores_silent(silent_ms: u64) -> HealthProblem {
 fn name(health: Health) -> &'static str {
     match health {
         Health::Up => "Up",
-        Health::Silent => "Disconnected",
-        Health::Leaving => "Offline",
+        Health::Disconnected => "Disconnected",
+        Health::Offline => "Offline",
         Health::Down => "Down",
-        Health::Gone => "Tombstone",
+        Health::Tombstone => "Tombstone",
     }
 }

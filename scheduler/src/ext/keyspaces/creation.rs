@@ -65,7 +65,7 @@ enum Coverage {
 
 impl<E: Engine> Cluster<E> {
     /// Starts to create a keyspace, durably, or joins an identical creation in progress. Send
-    /// [`keyspace_orders`](Self::keyspace_orders), and poll [`created_keyspace`](Self::created_keyspace).
+    /// [`dispatch_keyspaces`](Self::dispatch_keyspaces), and poll [`created_keyspace`](Self::created_keyspace).
     ///
     /// # Errors
     /// An invalid request, a name or id that is taken, or a cluster that is not at format 2.
@@ -74,19 +74,19 @@ impl<E: Engine> Cluster<E> {
         rules::check_name(&name)?;
         rules::check_config(&config)?;
         id.map_or(Ok(()), |id| rules::check_id(id, &name))?;
-        if let Some(known) = self.keyspaces.named(&name) {
+        if let Some(known) = self.ext.keyspaces.named(&name) {
             let is_same = known.meta.config == config && id.is_none_or(|id| id == known.meta.id);
             return if is_same && !known.is_visible() { Ok(()) } else { Err(KeyspaceError::Exists { name }) };
         }
         self.require_bootstrapped()?;
         self.require_format(proto::format::SECOND, "keyspaces")?;
-        if self.keyspaces.creating.len() >= MAX_CREATING {
+        if self.ext.keyspaces.creating.len() >= MAX_CREATING {
             let reason = format!("{MAX_CREATING} keyspaces are being created already; retry later");
             return Err(KeyspaceError::NotYet { reason });
         }
         let conflict = |reason| KeyspaceError::Conflict { reason };
         let (id, retries) = match id {
-            Some(id) if self.keyspaces.records.contains_key(&id) => {
+            Some(id) if self.ext.keyspaces.records.contains_key(&id) => {
                 return Err(conflict(format!("keyspace id {id} has been used, and ids are never reused")));
             }
             Some(id) if self.is_divided(id) => return Err(self.why_not_created(&name)),
@@ -104,7 +104,7 @@ impl<E: Engine> Cluster<E> {
     /// # Errors
     /// It failed, because every id that it tried was occupied.
     pub fn created_keyspace(&self, name: &str) -> KeyspaceResult<Option<KeyspaceMeta>> {
-        let record = self.keyspaces.named(name).ok_or_else(|| self.why_not_created(name))?;
+        let record = self.ext.keyspaces.named(name).ok_or_else(|| self.why_not_created(name))?;
         Ok(record.is_visible().then(|| record.meta.clone()))
     }
 
@@ -113,7 +113,7 @@ impl<E: Engine> Cluster<E> {
     /// # Errors
     /// An unknown name, or `DEFAULT` cannot be created.
     pub fn load_keyspace(&mut self, name: &str, now_ms: u64) -> KeyspaceResult<Option<KeyspaceMeta>> {
-        if self.keyspaces.named(name).is_none() {
+        if self.ext.keyspaces.named(name).is_none() {
             if name != DEFAULT_NAME {
                 return Err(KeyspaceError::unknown_name(name));
             }
@@ -128,7 +128,7 @@ impl<E: Engine> Cluster<E> {
         let has_given_up = |record: &Record| {
             record.phase() == Phase::Abandoned && record.meta.name == DEFAULT_NAME && record.retries == 0
         };
-        match self.unnamed_id().is_some() || self.keyspaces.records.values().any(has_given_up) {
+        match self.unnamed_id().is_some() || self.ext.keyspaces.records.values().any(has_given_up) {
             true => Err(self.why_not_created(DEFAULT_NAME)),
             false => Ok(()),
         }
@@ -138,7 +138,7 @@ impl<E: Engine> Cluster<E> {
     fn unnamed_id(&self) -> Option<u32> {
         let is_unnamed =
             |record: &&Record| record.phase() == Phase::Recovered && record.meta.state() == KeyspaceState::Disabled;
-        self.keyspaces.records.values().find(is_unnamed).map(|record| record.meta.id)
+        self.ext.keyspaces.records.values().find(is_unnamed).map(|record| record.meta.id)
     }
 
     fn why_not_created(&self, name: &str) -> KeyspaceError {
@@ -157,12 +157,12 @@ impl<E: Engine> Cluster<E> {
     }
 
     /// Takes every creation as far as the region map allows.
-    pub(in crate::state) fn advance_creations(&mut self) -> Result<()> {
-        while let Some(records) = self.keyspaces.creating.clone().into_iter().find_map(|id| self.next_records(id)) {
+    pub(crate) fn advance_creations(&mut self) -> Result<()> {
+        while let Some(records) = self.ext.keyspaces.creating.clone().into_iter().find_map(|id| self.next_records(id)) {
             self.save_keyspaces(records)?;
         }
-        if self.keyspaces.creating.is_empty() {
-            self.keyspaces.ordered.forget_creations();
+        if self.ext.keyspaces.creating.is_empty() {
+            self.ext.keyspaces.dispatched.forget_creations();
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl<E: Engine> Cluster<E> {
     /// The records of a creation's next phase, if it has reached one.
     fn next_records(&mut self, id: u32) -> Option<Vec<Record>> {
         let ranges = Mode::ALL.map(|mode| self.coverage(mode, id));
-        let record = self.keyspaces.records.get(&id)?;
+        let record = self.ext.keyspaces.records.get(&id)?;
         if record.phase() == Phase::Splitting && ranges.contains(&Coverage::Assigned) {
             // The mark is from a keyspace that this scheduler has no record of.
             return Some(self.with_retry(record, Record::recovered(id)));
@@ -189,9 +189,9 @@ impl<E: Engine> Cluster<E> {
             None => Some(vec![record.clone().in_phase(Phase::Created)]),
             Some((mode, Coverage::Exact(epoch))) => {
                 // A failed assignment adds 1 to the version. A flashback adds at least 2, and a merge also changes
-                // `conf_ver`. Those say nothing about the data, so the assignment is ordered again.
-                let ordered = self.keyspaces.ordered.assignments.insert((id, mode), epoch)?;
-                let has_failed = epoch == RegionEpoch { version: ordered.version + 1, ..ordered };
+                // `conf_ver`. Those say nothing about the data, so the assignment is dispatched again.
+                let dispatched = self.ext.keyspaces.dispatched.assignments.insert((id, mode), epoch)?;
+                let has_failed = epoch == RegionEpoch { version: dispatched.version + 1, ..dispatched };
                 has_failed.then(|| self.with_retry(record, abandoned()))
             }
             Some(_) => None,
@@ -215,7 +215,7 @@ impl<E: Engine> Cluster<E> {
     /// Ids ascend until there is a sign of V1 data in a keyspace's range, and then descend from the top. Such keys are
     /// typically `r` or `x` and a counter, which fills the low ids and would soon reach the next free one.
     fn first_id(&self, name: &str) -> Option<u32> {
-        let records = &self.keyspaces.records;
+        let records = &self.ext.keyspaces.records;
         let is_blocked = |id: u32| !records.contains_key(&id) && self.is_divided(id);
         if name == DEFAULT_NAME && !records.contains_key(&0) && !is_blocked(0) {
             return Some(0);
@@ -226,7 +226,7 @@ impl<E: Engine> Cluster<E> {
     }
 
     fn highest_free_id(&self) -> Option<u32> {
-        (1..=MAX_ID).rev().find(|id| !self.keyspaces.records.contains_key(id) && !self.is_divided(*id))
+        (1..=MAX_ID).rev().find(|id| !self.ext.keyspaces.records.contains_key(id) && !self.is_divided(*id))
     }
 
     fn is_divided(&self, id: u32) -> bool {

@@ -1,6 +1,6 @@
 //! The registry of keyspaces (API V2): their ids, names, states and configs.
 //!
-//! [`creation`] takes a new keyspace through its phases, and [`orders`] derives what its regions' leaders must do.
+//! [`creation`] takes a new keyspace through its phases, and [`dispatch`] derives what its regions' leaders must do.
 //!
 //! Invariants: a record is never deleted, so no id is used twice. A keyspace is visible only once both ranges are
 //! assigned. An id that a region's mark names always has an entry, even if the scheduler lost its records.
@@ -8,8 +8,8 @@
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
 mod creation;
+mod dispatch;
 mod error;
-mod orders;
 mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,10 +22,8 @@ use storage::{Durability, Engine, WriteBatch};
 pub use self::creation::NewKeyspace;
 pub use self::error::{KeyspaceError, KeyspaceResult};
 pub use self::rules::has_own_gc;
-use super::cluster::Cluster;
-use super::error::Result;
-use super::records::{KEYSPACES, Records, key_of, put_message};
-use super::region_tree::RegionTree;
+use crate::state::records::{KEYSPACES, Records, key_of, put_message};
+use crate::state::{Cluster, RegionTree, Result};
 
 /// Config keys with a value each, where `None` means that the key is absent.
 pub type ConfigEntries = BTreeMap<String, Option<String>>;
@@ -36,7 +34,7 @@ pub type ConfigEntries = BTreeMap<String, Option<String>>;
 enum Phase {
     /// A keyspace that clients can load.
     Created = 0,
-    /// Regions are being split at its bounds. No assignment has been ordered.
+    /// Regions are being split at its bounds. No assignment has been dispatched.
     Splitting = 1,
     /// Both ranges were seen as unmarked regions, so any mark from now on is this keyspace's own.
     Assigning = 2,
@@ -83,9 +81,9 @@ impl Record {
     }
 }
 
-/// The records, their indexes, and what was ordered for them.
+/// The records, their indexes, and what was dispatched for them.
 #[derive(Default)]
-pub(super) struct Keyspaces {
+pub(crate) struct Keyspaces {
     records: BTreeMap<u32, Record>,
     /// All but the abandoned ids.
     by_name: BTreeMap<String, u32>,
@@ -93,11 +91,11 @@ pub(super) struct Keyspaces {
     /// Counts the changes since the state was loaded.
     revision: u64,
     changed_at: BTreeMap<u32, u64>,
-    ordered: orders::Ordered,
+    dispatched: dispatch::Dispatched,
 }
 
 impl Keyspaces {
-    pub(super) fn load<E: Engine>(records: &Records<E>, regions: &RegionTree) -> Result<Self> {
+    pub(crate) fn load<E: Engine>(records: &Records<E>, regions: &RegionTree) -> Result<Self> {
         let mut keyspaces = Self::default();
         records.load_all(KEYSPACES)?.into_iter().for_each(|record| keyspaces.insert(record));
         regions.from_id(0).for_each(|region| keyspaces.note_mark(&region.meta));
@@ -105,7 +103,7 @@ impl Keyspaces {
     }
 
     /// Gives an unknown mark an entry. That needs no write, because the region's own record holds the mark.
-    pub(super) fn note_mark(&mut self, region: &Region) {
+    pub(crate) fn note_mark(&mut self, region: &Region) {
         let is_unknown = |id: &u32| *id <= keyspace::MAX_ID && !self.records.contains_key(id);
         if let Some(id) = keyspace::of_region(region).filter(is_unknown) {
             self.insert(Record::recovered(id));
@@ -142,28 +140,28 @@ impl<E: Engine> Cluster<E> {
 
     /// The keyspaces with an id from `first` on.
     pub fn keyspaces_from(&self, first: u32) -> impl Iterator<Item = &KeyspaceMeta> {
-        let records = self.keyspaces.records.range(first..).map(|(_, record)| record);
+        let records = self.ext.keyspaces.records.range(first..).map(|(_, record)| record);
         records.filter(|record| record.is_visible()).map(|record| &record.meta)
     }
 
     /// The keyspace with this id, in any state.
     pub fn keyspace_by_id(&self, id: u32) -> Option<&KeyspaceMeta> {
-        self.keyspaces.records.get(&id).filter(|record| record.is_visible()).map(|record| &record.meta)
+        self.ext.keyspaces.records.get(&id).filter(|record| record.is_visible()).map(|record| &record.meta)
     }
 
     /// The keyspace with this name, in any state.
     pub fn keyspace_by_name(&self, name: &str) -> Option<&KeyspaceMeta> {
-        self.keyspace_by_id(*self.keyspaces.by_name.get(name)?)
+        self.keyspace_by_id(*self.ext.keyspaces.by_name.get(name)?)
     }
 
     /// The keyspaces that changed after `revision`, and the revision for the next call. 0 gives all of them. Revisions
     /// mean nothing to another `Cluster`.
     pub fn keyspaces_changed_since(&self, revision: u64) -> (Vec<KeyspaceMeta>, u64) {
-        if revision == self.keyspaces.revision {
+        if revision == self.ext.keyspaces.revision {
             return (Vec::new(), revision);
         }
-        let changed = self.keyspaces.changed_at.iter().filter(|(_, at)| **at > revision);
-        (changed.filter_map(|(id, _)| self.keyspace_by_id(*id)).cloned().collect(), self.keyspaces.revision)
+        let changed = self.ext.keyspaces.changed_at.iter().filter(|(_, at)| **at > revision);
+        (changed.filter_map(|(id, _)| self.keyspace_by_id(*id)).cloned().collect(), self.ext.keyspaces.revision)
     }
 
     /// Changes a keyspace's state, durably.
@@ -224,11 +222,11 @@ impl<E: Engine> Cluster<E> {
         rules::check_transition(&record.meta, KeyspaceState::Enabled)?;
         rules::check_name(name)?;
         // If DEFAULT has another id, id 0 needs another name to be reachable.
-        if !self.keyspaces.by_name.contains_key(DEFAULT_NAME) {
+        if !self.ext.keyspaces.by_name.contains_key(DEFAULT_NAME) {
             rules::check_id(id, name)?;
         }
         rules::check_config(&config)?;
-        if self.keyspaces.by_name.contains_key(name) {
+        if self.ext.keyspaces.by_name.contains_key(name) {
             return Err(KeyspaceError::Exists { name: name.to_owned() });
         }
         record.meta = KeyspaceMeta { name: name.to_owned(), config, state_changed_at: seconds(now_ms), ..record.meta };
@@ -238,12 +236,12 @@ impl<E: Engine> Cluster<E> {
 
     /// Whether a keyspace has lost its name and config, and is neither restored nor archived.
     pub(crate) fn keyspace_awaits_restore(&self, id: u32) -> bool {
-        let record = self.keyspaces.records.get(&id).filter(|record| record.phase() == Phase::Recovered);
+        let record = self.ext.keyspaces.records.get(&id).filter(|record| record.phase() == Phase::Recovered);
         record.is_some_and(|record| record.meta.state() == KeyspaceState::Disabled)
     }
 
     fn visible_record(&self, id: u32) -> KeyspaceResult<Record> {
-        let record = self.keyspaces.records.get(&id).filter(|record| record.is_visible());
+        let record = self.ext.keyspaces.records.get(&id).filter(|record| record.is_visible());
         record.cloned().ok_or_else(|| KeyspaceError::unknown_id(id))
     }
 
@@ -261,7 +259,7 @@ impl<E: Engine> Cluster<E> {
             put_message(&mut batch, key_of(KEYSPACES, record.meta.id.into()), record);
         }
         self.records.commit(batch, Durability::Sync)?;
-        records.into_iter().for_each(|record| self.keyspaces.insert(record));
+        records.into_iter().for_each(|record| self.ext.keyspaces.insert(record));
         Ok(())
     }
 }
@@ -269,3 +267,6 @@ impl<E: Engine> Cluster<E> {
 fn seconds(now_ms: u64) -> i64 {
     (now_ms / 1000) as i64
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,13 +3,20 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use proto::EpochVersion;
+use proto::extpb::CheckPolicyExt;
 use proto::featurepb::StoreReport;
 use proto::format;
-use proto::keyspace::{self, ASSIGN_POLICY, MAX_ID, Mode};
+use proto::keyspace::{self, MAX_ID, Mode};
 use proto::keyspacepb::{KeyspaceMeta, KeyspaceState};
 use proto::pdpb::RegionHeartbeatResponse;
+use proto::recoverypb::RestoreRequest;
+use storage::MemEngine;
 
 use super::*;
+use crate::ext::recovery::rebuild;
+use crate::state::OperatorKind;
+use crate::state::tests::{CLUSTER_ID, bootstrapped, first_regions, heartbeat, led, open, peer, store};
 
 const NOW_MS: u64 = 1_000_000;
 
@@ -60,7 +67,7 @@ impl World {
 
     fn report(&mut self, region_id: u64, now_ms: u64) -> RegionHeartbeatResponse {
         let response = self.cluster.region_heartbeat(heartbeat(&led(self.regions[&region_id].clone()))).unwrap();
-        self.cluster.add_order(response, now_ms)
+        self.cluster.dispatch(response, now_ms)
     }
 
     fn report_all(&mut self) {
@@ -76,12 +83,16 @@ impl World {
         let Some(order) = response.split_region.filter(|_| response.region_epoch == region.region_epoch) else {
             return Vec::new();
         };
-        if order.policy != ASSIGN_POLICY {
+        if order.policy != CheckPolicyExt::Assign as i32 {
             return self.split(region.id, order.keys);
         }
         let (mode, id) = keyspace::covered_by(&region).expect("an assignment needs an exact range");
         let version = &mut region.region_epoch.as_mut().unwrap().version;
-        *version = if (self.has_data)(mode, id) { *version + 1 } else { keyspace::marked_version(*version + 1, id) };
+        *version = if (self.has_data)(mode, id) {
+            *version + 1
+        } else {
+            EpochVersion::new(*version + 1).with_keyspace(id).get()
+        };
         self.regions.insert(region.id, region);
         vec![response.region_id]
     }
@@ -104,7 +115,7 @@ impl World {
 
     /// Applies one order, as the shell delivers them. Returns the regions that changed, or `None` without an order.
     fn step(&mut self) -> Option<Vec<u64>> {
-        self.orders.extend(self.cluster.keyspace_orders(NOW_MS).into_iter().map(|(_, order)| order));
+        self.orders.extend(self.cluster.dispatch_keyspaces(NOW_MS).into_iter().map(|(_, order)| order));
         while let Some(order) = self.orders.pop() {
             let changed = self.apply(order);
             if !changed.is_empty() {
@@ -158,8 +169,15 @@ impl World {
     fn rebuild(&mut self, regions: Vec<Region>) {
         let stores = (1..=3).map(store).collect();
         self.engine = MemEngine::new();
-        let found = Recovered { cluster_id: CLUSTER_ID, largest_id: 1000, stores, regions, timestamp_ms: 1 };
-        recover(self.engine.clone(), found, false).unwrap();
+        let found = RestoreRequest {
+            cluster_id: CLUSTER_ID,
+            largest_id: 1000,
+            stores,
+            regions,
+            timestamp_ms: 1,
+            with_holes: false,
+        };
+        rebuild(self.engine.clone(), found, None).unwrap();
         self.cluster = open(&self.engine);
         upgrade(&mut self.cluster, 1..=3);
     }
@@ -244,10 +262,10 @@ fn a_creation_survives_a_failover_after_every_order() {
 fn a_lost_order_is_sent_again_but_not_at_every_poll() {
     let mut world = World::empty();
     world.cluster.create_keyspace(NewKeyspace::named("a"), NOW_MS).unwrap();
-    assert_eq!(world.cluster.keyspace_orders(NOW_MS).len(), 1);
-    assert_eq!(world.cluster.keyspace_orders(NOW_MS + 5), []);
-    assert_eq!(world.cluster.new_orders(2, NOW_MS + 500), [], "store 1 leads");
-    assert_eq!(world.cluster.new_orders(1, NOW_MS + 500).len(), 1);
+    assert_eq!(world.cluster.dispatch_keyspaces(NOW_MS).len(), 1);
+    assert_eq!(world.cluster.dispatch_keyspaces(NOW_MS + 5), []);
+    assert_eq!(world.cluster.dispatch_changed(2, NOW_MS + 500), [], "store 1 leads");
+    assert_eq!(world.cluster.dispatch_changed(1, NOW_MS + 500).len(), 1);
 }
 
 #[test]
@@ -309,10 +327,10 @@ fn a_stuck_creation_and_a_stuck_operator_take_turns_at_any_heartbeat_interval() 
             let mut orders = Vec::new();
             for now_ms in (start_ms..start_ms + 40_000).step_by(100) {
                 if is_polled {
-                    orders.extend(world.cluster.keyspace_orders(now_ms).into_iter().map(|(_, order)| order));
+                    orders.extend(world.cluster.dispatch_keyspaces(now_ms).into_iter().map(|(_, order)| order));
                 }
                 if now_ms.is_multiple_of(interval_ms) {
-                    orders.extend(world.cluster.new_orders(1, now_ms));
+                    orders.extend(world.cluster.dispatch_changed(1, now_ms));
                 }
             }
             let case = format!("from {start_ms}, interval {interval_ms}, polled: {is_polled}");
@@ -402,7 +420,7 @@ fn a_region_that_lost_its_mark_is_assigned_again_with_pauses() {
     let id = world.create_named("a");
     let region = world.regions.values_mut().find(|it| keyspace::covered_by(it) == Some((Mode::Txn, id))).unwrap();
     let (region_id, version) = (region.id, &mut region.region_epoch.as_mut().unwrap().version);
-    *version = keyspace::plain_version(*version);
+    *version = EpochVersion::new(*version).without_keyspace();
     world.cluster.regions.remove(region_id);
     world.has_data = |_, _| true;
     world.report_all();

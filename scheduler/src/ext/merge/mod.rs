@@ -1,9 +1,12 @@
-//! Region merges: the scheduler moves the source's replicas to the target's stores, and then orders the source's leader to
-//! merge. The stores finish or roll back by themselves.
+//! Region merges: the scheduler moves the source's replicas to the target's stores, and then asks the source's leader
+//! to merge. The stores finish or roll back by themselves.
 //!
-//! Owner: [`Cluster`]. Invariants: a region is in at most one merge, and balancing leaves it alone meanwhile; repair does
-//! not. Merges are not durable: the next scheduler learns their results from heartbeats, and finds the others again.
+//! Owner: [`Cluster`]. Invariants: a region is in at most one merge, and balancing leaves it alone meanwhile; repair
+//! does not. Merges are not durable: the next scheduler learns their results from heartbeats, and finds the others
+//! again.
 
+mod admission;
+mod pause;
 mod plan;
 mod search;
 mod settings;
@@ -20,20 +23,16 @@ use storage::Engine;
 use self::plan::Plan;
 pub use self::settings::DEFAULT_MERGE_SETTINGS;
 use self::sizes::Sizes;
-use super::Decision;
-use crate::state::cluster::Cluster;
-use crate::state::error::{Error, Result};
-use crate::state::operators::Author;
 use crate::state::records::Records;
-use crate::state::region::RegionInfo;
+use crate::state::{Author, Cluster, Decision, Error, RegionInfo, Result};
 
 /// The most merges that run at a time. Requested merges may exceed it.
 const MAX_RUNNING: usize = 32;
 /// The limit for aligning the replicas.
 const ALIGN_MS: u64 = 10 * 60 * 1000;
-/// The limit from the first order on. Stores need seconds, unless they refuse.
-const ORDER_MS: u64 = 60_000;
-/// An order is repeated after this time without a heartbeat, because a store refuses silently.
+/// The limit from the first step on. Stores need seconds, unless they refuse.
+const MERGE_TIMEOUT_MS: u64 = 60_000;
+/// A step is repeated after this time without a heartbeat, because a store refuses silently.
 const RESEND_MS: u64 = 1_000;
 /// How many ended merges are remembered.
 const REMEMBERED: usize = 256;
@@ -56,12 +55,12 @@ pub struct Merge {
     begun_ms: u64,
     /// The source's range at the start.
     range: (Bytes, Bytes),
-    ordered: Option<Ordered>,
+    dispatched: Option<Dispatched>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Ordered {
-    /// The source's version at the first order.
+struct Dispatched {
+    /// The source's version at the first step.
     version: u64,
     first_ms: u64,
     last_ms: u64,
@@ -91,7 +90,7 @@ impl Merge {
 }
 
 /// Everything that the scheduler keeps for merges.
-pub(in crate::state) struct Merges {
+pub(crate) struct Merges {
     settings: MergeSettings,
     /// By source.
     running: BTreeMap<u64, Merge>,
@@ -99,7 +98,7 @@ pub(in crate::state) struct Merges {
     sources: BTreeMap<u64, u64>,
     /// The newest first.
     ended: VecDeque<Merge>,
-    pub(in crate::state) sizes: Sizes,
+    pub(crate) sizes: Sizes,
     /// By store.
     split_limits: BTreeMap<u64, SplitLimits>,
     /// The key at which the next search starts.
@@ -107,7 +106,7 @@ pub(in crate::state) struct Merges {
 }
 
 impl Merges {
-    pub(in crate::state) fn load<E: Engine>(records: &Records<E>, schedule: &Schedule) -> Result<Self> {
+    pub(crate) fn load<E: Engine>(records: &Records<E>, schedule: &Schedule) -> Result<Self> {
         Ok(Self {
             settings: settings::load(records, schedule)?,
             running: BTreeMap::new(),
@@ -120,7 +119,7 @@ impl Merges {
     }
 
     /// The running merge of which the region is the source or the target.
-    pub(super) fn of(&self, region_id: u64) -> Option<&Merge> {
+    pub(crate) fn of(&self, region_id: u64) -> Option<&Merge> {
         self.running.get(self.sources.get(&region_id)?)
     }
 
@@ -135,7 +134,7 @@ impl Merges {
             ended_ms: 0,
             begun_ms: now_ms,
             range: (source.meta.start_key.clone(), source.meta.end_key.clone()),
-            ordered: None,
+            dispatched: None,
         };
         self.sources.extend([(source_id, source_id), (target_id, source_id)]);
         self.running.insert(source_id, merge);
@@ -143,7 +142,8 @@ impl Merges {
 }
 
 impl<E: Engine> Cluster<E> {
-    /// Starts to merge the source into the target, whatever their sizes and ages. Repeating the request changes nothing.
+    /// Starts to merge the source into the target, whatever their sizes and ages. Repeating the request changes
+    /// nothing.
     ///
     /// # Errors
     /// [`Error::UnknownRegion`], or [`Error::InvalidRequest`] with the obstacle.
@@ -158,9 +158,9 @@ impl<E: Engine> Cluster<E> {
         if source_id == target_id {
             return refuse("name two different regions");
         }
-        match self.merges.of(source_id).or(self.merges.of(target_id)) {
+        match self.ext.merges.of(source_id).or(self.ext.merges.of(target_id)) {
             Some(merge) if (merge.source_id, merge.target_id) == (source_id, target_id) => {
-                self.merges.running.entry(source_id).and_modify(|merge| merge.is_requested = true);
+                self.ext.merges.running.entry(source_id).and_modify(|merge| merge.is_requested = true);
                 return Ok(());
             }
             Some(Merge { source_id, target_id, .. }) => {
@@ -171,17 +171,17 @@ impl<E: Engine> Cluster<E> {
         if let Plan::Impossible(reason) = self.plan_merge(&self.view(), &self.merge_rules(now_ms)?, source, target) {
             return refuse(&reason);
         }
-        self.merges.begin(source, target_id, true, now_ms);
+        self.ext.merges.begin(source, target_id, true, now_ms);
         Ok(())
     }
 
-    /// Advances the running merges, and starts those of small neighbours. It inspects a bounded number of regions, and the
-    /// next call continues after them. Returns the regions whose leaders are to get [`Cluster::order_now`].
+    /// Advances the running merges, and starts those of small neighbours. It inspects a bounded number of regions, and
+    /// the next call continues after them. Returns the regions whose leaders are to get [`Cluster::dispatch_now`].
     ///
     /// # Errors
     /// A failing disk.
-    pub fn look_for_merges(&mut self, now_ms: u64) -> Result<Vec<u64>> {
-        let mut due = self.advance_merges(self.merges.running.keys().copied().collect(), now_ms);
+    pub fn schedule_merges(&mut self, now_ms: u64) -> Result<Vec<u64>> {
+        let mut due = self.advance_merges(self.ext.merges.running.keys().copied().collect(), now_ms);
         let begun = self.begin_small_merges(now_ms)?;
         due.extend(self.advance_merges(begun, now_ms));
         Ok(due)
@@ -189,7 +189,7 @@ impl<E: Engine> Cluster<E> {
 
     /// The running merges, and then the last ones that have ended, the newest first.
     pub fn merges(&self) -> impl Iterator<Item = &Merge> {
-        self.merges.running.values().chain(&self.merges.ended)
+        self.ext.merges.running.values().chain(&self.ext.merges.ended)
     }
 
     /// The region's last merge as the source, unless an operator on the region is running or has ended after it.
@@ -202,38 +202,38 @@ impl<E: Engine> Cluster<E> {
         (!is_superseded).then_some(merge)
     }
 
-    /// Advances the merge of a region whose leader is about to get a response, and returns its order, if any.
-    pub(in crate::state) fn merge_order(&mut self, region_id: u64, now_ms: u64) -> Option<pdpb::Merge> {
-        self.merges.sizes.start_clock(region_id, now_ms);
-        let source_id = *self.merges.sources.get(&region_id)?;
+    /// Advances the merge of a region whose leader is about to get a response, and returns its step, if any.
+    pub(crate) fn merge_step(&mut self, region_id: u64, now_ms: u64) -> Option<pdpb::Merge> {
+        self.ext.merges.sizes.start_clock(region_id, now_ms);
+        let source_id = *self.ext.merges.sources.get(&region_id)?;
         // An operator must not start with the target's heartbeat: nobody would tell the source's leader.
         if source_id != region_id {
             self.end_if_decided(source_id, now_ms);
             return None;
         }
-        if self.advance_merge(source_id, now_ms)? != Plan::Order {
+        if self.advance_merge(source_id, now_ms)? != Plan::Merge {
             return None;
         }
         let version = self.regions.get(source_id)?.epoch().version;
-        let merge = self.merges.running.get_mut(&source_id)?;
-        merge.ordered.get_or_insert(Ordered { version, first_ms: now_ms, last_ms: now_ms }).last_ms = now_ms;
+        let merge = self.ext.merges.running.get_mut(&source_id)?;
+        merge.dispatched.get_or_insert(Dispatched { version, first_ms: now_ms, last_ms: now_ms }).last_ms = now_ms;
         Some(pdpb::Merge { target: Some(self.regions.get(merge.target_id)?.meta.clone()) })
     }
 
     /// Ends a region's merge in favour of an administrator's operator, unless the stores may have begun it.
-    pub(in crate::state) fn replace_merge(&mut self, region_id: u64, now_ms: u64) {
-        if let Some(merge) = self.merges.of(region_id).filter(|merge| merge.ordered.is_none()) {
+    pub(crate) fn replace_merge(&mut self, region_id: u64, now_ms: u64) {
+        if let Some(merge) = self.ext.merges.of(region_id).filter(|merge| merge.dispatched.is_none()) {
             self.end_merge(merge.source_id, OperatorStatus::Replace, String::new(), now_ms);
         }
     }
 
-    /// Returns the sources whose leaders have something new to hear.
+    /// Returns the sources for which a step must be dispatched.
     fn advance_merges(&mut self, mut sources: Vec<u64>, now_ms: u64) -> Vec<u64> {
         sources.retain(|source_id| match self.advance_merge(*source_id, now_ms) {
             Some(Plan::Move(_)) => true,
-            Some(Plan::Order) => {
-                let ordered = self.merges.of(*source_id).and_then(|merge| merge.ordered);
-                ordered.is_none_or(|ordered| now_ms.saturating_sub(ordered.last_ms) >= RESEND_MS)
+            Some(Plan::Merge) => {
+                let dispatched = self.ext.merges.of(*source_id).and_then(|merge| merge.dispatched);
+                dispatched.is_none_or(|dispatched| now_ms.saturating_sub(dispatched.last_ms) >= RESEND_MS)
             }
             _ => false,
         });
@@ -243,18 +243,20 @@ impl<E: Engine> Cluster<E> {
     /// Ends the merge or starts its next replica move, if either is due. Returns its plan while it runs.
     fn advance_merge(&mut self, source_id: u64, now_ms: u64) -> Option<Plan> {
         self.end_if_decided(source_id, now_ms);
-        let Merge { target_id, is_requested, ordered, .. } = *self.merges.running.get(&source_id)?;
+        let Merge { target_id, is_requested, dispatched, .. } = *self.ext.merges.running.get(&source_id)?;
         let plan = match (self.regions.get(source_id), self.regions.get(target_id)) {
-            _ if !is_requested && !self.merges.settings.enabled => Plan::Impossible("merge was turned off".to_owned()),
+            _ if !is_requested && !self.ext.merges.settings.enabled => {
+                Plan::Impossible("merge was turned off".to_owned())
+            }
             (Some(source), Some(target)) => {
                 self.plan_merge(&self.view(), &self.merge_rules(now_ms).ok()?, source, target)
             }
             _ => Plan::Impossible("one of the regions no longer exists".to_owned()),
         };
-        // After an order only the stores decide the outcome.
+        // After a step only the stores decide the outcome.
         let plan = match plan {
-            Plan::Impossible(reason) if ordered.is_some() => Plan::Wait(reason),
-            Plan::Move(_) if ordered.is_some() => Plan::Wait("the replicas have moved apart".to_owned()),
+            Plan::Impossible(reason) if dispatched.is_some() => Plan::Wait(reason),
+            Plan::Move(_) if dispatched.is_some() => Plan::Wait("the replicas have moved apart".to_owned()),
             plan => plan,
         };
         let detail = match &plan {
@@ -266,30 +268,31 @@ impl<E: Engine> Cluster<E> {
                 let author = if is_requested { Author::People } else { Author::BalanceRegions };
                 let why = format!("the region is to merge into region {target_id}");
                 let decision = Decision { region_id: source_id, kind: *kind, author, why };
-                self.start_operator(decision, Vec::new(), now_ms).ok()?; // Without ids yet, the next look tries again.
+                self.start_operator(decision, Vec::new(), now_ms).ok()?; // Without ids yet, the next round tries again.
                 kind.to_string()
             }
             Plan::Wait(reason) => reason.clone(),
-            Plan::Order => "waiting for the stores to merge the regions".to_owned(),
+            Plan::Merge => "waiting for the stores to merge the regions".to_owned(),
         };
-        self.merges.running.get_mut(&source_id)?.detail = detail;
+        self.ext.merges.running.get_mut(&source_id)?.detail = detail;
         Some(plan)
     }
 
     /// Ends the merge if the heartbeats show its outcome, or if it has timed out.
     fn end_if_decided(&mut self, source_id: u64, now_ms: u64) {
-        let Some(merge) = self.merges.running.get(&source_id) else { return };
+        let Some(merge) = self.ext.merges.running.get(&source_id) else { return };
         let (start, end) = &merge.range;
         let has_joined = self.regions.scan(start, end).take(2).any(|region| region.id() == merge.target_id);
         let source = self.regions.get(source_id);
-        let deadline_ms = merge.ordered.map_or(merge.begun_ms + ALIGN_MS, |ordered| ordered.first_ms + ORDER_MS);
-        let (status, detail) = match (source, merge.ordered) {
+        let deadline_ms =
+            merge.dispatched.map_or(merge.begun_ms + ALIGN_MS, |dispatched| dispatched.first_ms + MERGE_TIMEOUT_MS);
+        let (status, detail) = match (source, merge.dispatched) {
             _ if has_joined => (OperatorStatus::Success, ""),
             (Some(source), _) if (&source.meta.start_key, &source.meta.end_key) != (start, end) => {
                 (OperatorStatus::Cancel, "the source's range has changed")
             }
             // PrepareMerge and RollbackMerge raise the version by one each.
-            (Some(source), Some(ordered)) if source.epoch().version >= ordered.version + 2 => {
+            (Some(source), Some(dispatched)) if source.epoch().version >= dispatched.version + 2 => {
                 (OperatorStatus::Cancel, "the stores rolled the merge back: the target changed, or a replica was late")
             }
             _ if now_ms >= deadline_ms => (OperatorStatus::Timeout, merge.detail.as_str()),
@@ -299,15 +302,15 @@ impl<E: Engine> Cluster<E> {
     }
 
     fn end_merge(&mut self, source_id: u64, status: OperatorStatus, detail: String, now_ms: u64) {
-        let Some(merge) = self.merges.running.remove(&source_id) else { return };
+        let Some(merge) = self.ext.merges.running.remove(&source_id) else { return };
         for region_id in [source_id, merge.target_id] {
-            self.merges.sources.remove(&region_id);
+            self.ext.merges.sources.remove(&region_id);
             if status != OperatorStatus::Success {
-                self.merges.sizes.back_off(region_id, now_ms);
+                self.ext.merges.sizes.back_off(region_id, now_ms);
             }
         }
-        self.merges.ended.push_front(Merge { status, detail, ended_ms: now_ms, ..merge });
-        self.merges.ended.truncate(REMEMBERED);
-        self.operators.has_news = true;
+        self.ext.merges.ended.push_front(Merge { status, detail, ended_ms: now_ms, ..merge });
+        self.ext.merges.ended.truncate(REMEMBERED);
+        self.operators.is_round_due = true;
     }
 }

@@ -1,12 +1,11 @@
 //! The pause of region merges, which a bulk loader requests so that the regions it has split stay split.
 //!
-//! No merge is ordered during the pause. Its end is durable, and a new leader reports the same.
+//! No merge is dispatched during the pause. Its end is durable, and a new leader reports the same.
 
 use storage::Engine;
 
-use super::cluster::Cluster;
-use super::error::Result;
-use super::records::MERGE_PAUSE;
+use crate::state::records::MERGE_PAUSE;
+use crate::state::{Cluster, Result};
 
 impl<E: Engine> Cluster<E> {
     /// Pauses merges for `seconds` from now, replacing any earlier pause. 0 resumes them.

@@ -1,5 +1,5 @@
-//! The next step of a merge, as a function of the two regions and the cluster's view. It holds for requested and automatic
-//! merges alike; which regions are small enough is decided in [`super::search`].
+//! The next step of a merge, as a function of the two regions and the cluster's view. It holds for requested and
+//! automatic merges alike; which regions are small enough is decided in [`super::search`].
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,16 @@ use proto::merge::{boundary_obstacle, obstacle, reserved_boundary};
 use proto::metapb::PeerRole;
 use storage::Engine;
 
-use crate::state::cluster::Cluster;
-use crate::state::error::Result;
-use crate::state::operators::{OperatorKind, is_joint};
-use crate::state::placement::location::Nearness;
+use crate::state::operators::is_joint;
+use crate::state::placement::location::Proximity;
 use crate::state::placement::repair::state;
 use crate::state::placement::view::{Health, Store, View};
-use crate::state::region::RegionInfo;
+use crate::state::{Cluster, OperatorKind, RegionInfo, Result};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Plan {
     /// The source's leader can be told to merge.
-    Order,
+    Merge,
     /// One of the source's replicas has to move first.
     Move(OperatorKind),
     Wait(String),
@@ -60,8 +58,8 @@ impl<E: Engine> Cluster<E> {
             return Plan::Wait(format!("region {} {what}", region.id()));
         }
         match obstacle(&source.meta, &target.meta) {
-            None => Plan::Order,
-            Some(reason) => align(view, source, target, self.merges.sizes.is_empty(source.id()))
+            None => Plan::Merge,
+            Some(reason) => align(view, source, target, self.ext.merges.sizes.is_empty(source.id()))
                 .unwrap_or_else(|| Plan::Impossible(reason.to_owned())),
         }
     }
@@ -92,7 +90,7 @@ impl<E: Engine> Cluster<E> {
             }
             () if rules.is_paused => Some("a client has paused merges (checker/merge of the scheduler's HTTP API)"),
             () if rules.label_bounds.contains(boundary) => Some("a region label rule needs their boundary"),
-            () if [source, target].iter().any(|region| self.keyspaces.claims(&region.meta)) => {
+            () if [source, target].iter().any(|region| self.ext.keyspaces.claims(&region.meta)) => {
                 Some("one of them is about to be assigned to a keyspace")
             }
             () => None,
@@ -119,11 +117,11 @@ fn align(view: &View<'_>, source: &RegionInfo, target: &RegionInfo, is_empty: bo
     }
     let moves = surplus.iter().flat_map(|from| missing.iter().map(move |to| (*from, *to)));
     let is_at_limit = |from: &Store<'_>, to: &Store<'_>| {
-        view.is_full_of_work(to.id) || from.leaving >= view.schedule.replicas_at_a_time
+        view.is_at_incoming_limit(to.id) || from.outgoing >= view.schedule.replicas_at_a_time
     };
     // Moves within a zone come first, so that the region stays spread on its way.
     let (from, to) = moves.min_by_key(|(from, to)| {
-        let near = |store| view.nearness(source, store, Some(from.id));
+        let near = |store| view.proximity(source, store, Some(from.id));
         (near(to) > near(from), near(to), is_at_limit(from, to))
     })?;
     Some(match is_at_limit(from, to) {
@@ -139,10 +137,10 @@ fn stores_only_of<'v>(view: &'v View<'_>, region: &RegionInfo, other: &RegionInf
 }
 
 /// How often two of the region's replicas share a zone, a rack and a host.
-fn crowding(view: &View<'_>, region: &RegionInfo) -> Nearness {
-    let mut sum = Nearness::default();
+fn crowding(view: &View<'_>, region: &RegionInfo) -> Proximity {
+    let mut sum = Proximity::default();
     for store in region.meta.peers.iter().filter_map(|peer| view.store(peer.store_id)) {
-        sum.iter_mut().zip(view.nearness(region, store, None)).for_each(|(sum, count)| *sum += count);
+        sum.iter_mut().zip(view.proximity(region, store, None)).for_each(|(sum, count)| *sum += count);
     }
     sum
 }

@@ -5,9 +5,8 @@ use proto::featurepb::SplitLimits;
 use proto::operatorpb::{MergeSettings, Schedule};
 use storage::{Durability, Engine, WriteBatch};
 
-use crate::state::cluster::Cluster;
-use crate::state::error::{Error, Result};
 use crate::state::records::{MERGE_SETTINGS, Records, put_message};
+use crate::state::{Cluster, Error, Result};
 
 /// PD's limits.
 pub const DEFAULT_MERGE_SETTINGS: MergeSettings =
@@ -22,7 +21,7 @@ pub(super) fn load<E: Engine>(records: &Records<E>, schedule: &Schedule) -> Resu
 impl<E: Engine> Cluster<E> {
     /// Which regions merge automatically.
     pub fn merge_settings(&self) -> MergeSettings {
-        self.merges.settings
+        self.ext.merges.settings
     }
 
     /// Changes that, durably.
@@ -43,7 +42,7 @@ impl<E: Engine> Cluster<E> {
         let mut batch = WriteBatch::new();
         put_message(&mut batch, Bytes::from_static(MERGE_SETTINGS), &settings);
         self.records.commit(batch, Durability::Sync)?;
-        self.merges.settings = settings;
+        self.ext.merges.settings = settings;
         Ok(())
     }
 
@@ -53,7 +52,7 @@ impl<E: Engine> Cluster<E> {
     /// The store is unknown or was removed.
     pub fn report_split_limits(&mut self, store_id: u64, limits: SplitLimits) -> Result<()> {
         self.stores.get_live(store_id)?;
-        self.merges.split_limits.insert(store_id, limits);
+        self.ext.merges.split_limits.insert(store_id, limits);
         Ok(())
     }
 }

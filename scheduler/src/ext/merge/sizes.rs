@@ -1,13 +1,12 @@
-//! Each region's size in bytes, and the time since its last split. The region map has whole mebibytes, which is too coarse
-//! for small split limits, and keeps a region's old size after a split or merge.
+//! Each region's size in bytes, and the time since its last split. The region map has whole mebibytes, which is too
+//! coarse for small split limits, and keeps a region's old size after a split or merge.
 //!
-//! Invariant: a size was reported for the region's present range, or is the sum of two such sizes after a merge. Nothing is
-//! durable, so after a restart every region counts as just split.
+//! Invariant: a size was reported for the region's present range, or is the sum of two such sizes after a merge.
+//! Nothing is durable, so after a restart every region counts as just split.
 
 use std::collections::BTreeMap;
 
-use crate::state::region::RegionInfo;
-use crate::state::region_tree::RegionTree;
+use crate::state::{RegionInfo, RegionTree};
 
 /// The pause after a failed merge, in which neither region merges automatically.
 const BACKOFF_MS: u64 = 30_000;
@@ -39,13 +38,13 @@ struct Entry {
     retry_ms: u64,
 }
 
-/// See the module.
+/// Each region's size and age.
 #[derive(Debug, Default)]
-pub(in crate::state) struct Sizes(BTreeMap<u64, Entry>);
+pub(crate) struct Sizes(BTreeMap<u64, Entry>);
 
 impl Sizes {
     /// Follows a change of ranges. `tree` does not have `region` yet, and still has the regions that it displaces.
-    pub(in crate::state) fn note_range(&mut self, tree: &RegionTree, region: &RegionInfo, displaced: &[u64]) {
+    pub(crate) fn note_range(&mut self, tree: &RegionTree, region: &RegionInfo, displaced: &[u64]) {
         let has_range_of = |other: &proto::metapb::Region| {
             (&other.start_key, &other.end_key) == (&region.meta.start_key, &region.meta.end_key)
         };
@@ -71,7 +70,7 @@ impl Sizes {
     }
 
     /// Records the size in an accepted heartbeat.
-    pub(in crate::state) fn note_size(&mut self, region_id: u64, bytes: u64, keys: u64) {
+    pub(crate) fn note_size(&mut self, region_id: u64, bytes: u64, keys: u64) {
         let entry = self.0.entry(region_id).or_default();
         if bytes > 0 {
             entry.size = Size { bytes, keys };

@@ -1,4 +1,4 @@
-//! A new state from what the stores say, when the disks of the old scheduler are gone.
+//! Rebuilds the scheduler's state from the stores' reports, after all schedulers' disks are lost.
 //!
 //! `docs/operate/scheduler-recovery.md` says for every record whether it is rebuilt, and what its loss means. A test
 //! keeps that list complete.
@@ -8,56 +8,32 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proto::featurepb::StoreReport;
-use proto::metapb::{Region, Store};
+use proto::metapb::Region;
 use proto::recoverypb::{GcState, RestoreRequest};
 use proto::{Extended, format};
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-use super::error::{Error, Result};
-use super::ids::ID_MARGIN;
-use super::records::{self, Records, key_of, put_message, put_u64};
-use super::region::RegionInfo;
-use super::region_tree::{RegionTree, check_cover};
+use crate::state::ids::ID_MARGIN;
+use crate::state::records::{self, Records, key_of, put_message, put_u64};
+use crate::state::region_tree::check_cover;
+use crate::state::{Error, RegionInfo, RegionTree, Result};
 
 /// The first id depends on the time, within this range. The ids of an earlier recovery may still be in flight, unknown
 /// to every store, and a fixed margin would allocate them again.
 const ID_SPREAD: u64 = 1_000_000;
 
-/// What the stores have said.
-#[derive(Clone, Debug, Default)]
-pub struct Recovered {
-    /// The cluster.
-    pub cluster_id: u64,
-    /// The largest id of a store, region or peer that any of them knows.
-    pub largest_id: u64,
-    /// Stores whose address is known. Others register when they start.
-    pub stores: Vec<Store>,
-    /// Regions as each store knows them, in any order; a store that was behind may tell an older state.
-    pub regions: Vec<Region>,
-    /// Timestamps begin here, in milliseconds since 1970.
-    pub timestamp_ms: u64,
-}
-
-/// [`recover_from`] without the stores' GC state. The barriers are lost, and the safe points are 0 until stores of
-/// format 4 republish them.
+/// Writes the state into an empty engine, atomically, and returns its regions in key order. They must cover all keys
+/// unless `with_holes` is set; heartbeats then fill the gaps.
 ///
 /// # Errors
-/// Those of [`recover_from`].
-pub fn recover<E: Engine>(engine: E, found: Recovered, with_holes: bool) -> Result<Vec<Region>> {
-    let Recovered { cluster_id, largest_id, stores, regions, timestamp_ms } = found;
-    write(engine, RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes }, None)
-}
-
-/// Writes the state into an empty engine, in one step. Returns the regions that it knows now, in key order. Regions have to cover all keys, unless
-/// `with_holes`: what is missing is learnt when its leader reports.
-///
-/// # Errors
-/// [`Error::RangeNotCovered`] names a hole, [`Error::Overlap`] and [`Error::Moved`] regions that contradict each other. Nothing is written then.
+/// [`Error::RangeNotCovered`] names a hole, [`Error::Overlap`] and [`Error::Moved`] regions that contradict each other.
+/// Nothing is written then.
 pub fn recover_from<E: Engine>(engine: E, request: Extended<RestoreRequest, GcState>) -> Result<Vec<Region>> {
-    write(engine, request.base, Some(request.extra))
+    rebuild(engine, request.base, Some(request.extra))
 }
 
-fn write<E: Engine>(engine: E, found: RestoreRequest, gc: Option<GcState>) -> Result<Vec<Region>> {
+/// Without `gc`, no GC records are written.
+pub(crate) fn rebuild<E: Engine>(engine: E, found: RestoreRequest, gc: Option<GcState>) -> Result<Vec<Region>> {
     let records = Records::new(engine);
     if !records.is_empty()? {
         return Err(Error::ForeignData {
@@ -119,3 +95,6 @@ fn newest(regions: Vec<Region>) -> Result<Vec<RegionInfo>> {
     }
     Ok(tree.iter().cloned().collect())
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,25 @@
 use proto::pdpb::StoreStats;
+use storage::MemEngine;
 
 use super::*;
+use crate::state::TimestampOracle;
+use crate::state::tests::{CLUSTER_ID, open, region, store};
 
 const STORES: &[u64] = &[1, 2, 3];
 
-fn found(regions: Vec<Region>) -> Recovered {
-    Recovered { cluster_id: CLUSTER_ID, largest_id: 500, stores: vec![store(1)], regions, timestamp_ms: 7_000_000 }
+fn found(regions: Vec<Region>) -> RestoreRequest {
+    RestoreRequest {
+        cluster_id: CLUSTER_ID,
+        largest_id: 500,
+        stores: vec![store(1)],
+        regions,
+        timestamp_ms: 7_000_000,
+        with_holes: false,
+    }
+}
+
+fn recover(engine: MemEngine, request: RestoreRequest, with_holes: bool) -> Result<Vec<Region>> {
+    rebuild(engine, RestoreRequest { with_holes, ..request }, None)
 }
 
 #[test]
@@ -42,7 +56,7 @@ fn the_newest_state_of_each_region_wins_and_the_cluster_goes_on() {
 fn two_recoveries_from_the_same_reports_allocate_different_ids() {
     let first_id = |timestamp_ms| {
         let engine = MemEngine::new();
-        let found = Recovered { timestamp_ms, ..found(vec![region(1, ("", ""), (1, 1), STORES)]) };
+        let found = RestoreRequest { timestamp_ms, ..found(vec![region(1, ("", ""), (1, 1), STORES)]) };
         recover(engine.clone(), found, false).unwrap();
         open(&engine).alloc_ids(1).unwrap()
     };
@@ -66,19 +80,22 @@ fn a_store_that_died_with_the_old_scheduler_can_be_taken_out() {
     let engine = MemEngine::new();
     recover(engine.clone(), found(vec![region(1, ("", ""), (1, 1), STORES)]), false).unwrap();
     let mut cluster = open(&engine);
-    let problems = cluster.condition(10).problems;
+    let problems = cluster.problems();
     assert!(problems.iter().any(|problem| problem.remedy.contains("store remove 2 --force")), "{problems:?}");
     // It may run, and register in a moment.
     assert!(matches!(cluster.remove_store(2, true, 0), Err(Error::InvalidRequest { .. })));
-    assert!(matches!(cluster.give_up_store(2, 29_000), Err(Error::InvalidRequest { .. })));
-    assert_eq!(cluster.give_up_store(2, 30_000).unwrap(), 1);
-    assert_eq!(cluster.give_up_store(3, 30_000).unwrap(), 1);
-    assert!(matches!(cluster.give_up_store(4, 30_000), Err(Error::UnknownStore { .. })), "no region names it");
+    assert!(matches!(cluster.declare_store_lost(2, 29_000), Err(Error::InvalidRequest { .. })));
+    assert_eq!(cluster.declare_store_lost(2, 30_000).unwrap(), 1);
+    assert_eq!(cluster.declare_store_lost(3, 30_000).unwrap(), 1);
+    assert!(matches!(cluster.declare_store_lost(4, 30_000), Err(Error::UnknownStore { .. })), "no region names it");
 
     cluster.put_store(&store(5)).unwrap();
     let report = StoreStats { store_id: 5, region_count: 1, ..Default::default() };
     cluster.store_heartbeat(report, 30_000).unwrap();
-    assert!(matches!(cluster.give_up_store(5, 31_000), Err(Error::InvalidRequest { .. })), "it runs, and has a region");
+    assert!(
+        matches!(cluster.declare_store_lost(5, 31_000), Err(Error::InvalidRequest { .. })),
+        "it runs, and has a region"
+    );
     let cluster = open(&engine);
     assert!(cluster.stores().get(2).unwrap().is_tombstone());
 }

@@ -15,9 +15,9 @@ use storage::MemEngine;
 
 use super::faults::{disturb, heal};
 use super::world::{Door, World};
+use crate::ext::etcd::{Etcd, News, Watch};
 use crate::group::Replicated;
 use crate::state::Result;
-use crate::state::etcd::{Etcd, News, Watch};
 
 const OWNERS: usize = 3;
 /// Seconds.

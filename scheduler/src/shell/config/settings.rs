@@ -1,4 +1,12 @@
-//! A whole configuration: [`Config`], which is released and so cannot gain fields, and the keys added since.
+//! [`Settings`]: a scheduler's whole configuration.
+//!
+//! To add a key:
+//!
+//! 1. Add a field to [`Settings`] and to [`File`]. Give it a type that has the default and validates itself when it is
+//!    parsed, like [`LocationLabels`]. [`Config`] and [`Flags`] are released and exhaustive, so they never change.
+//! 2. Follow the compiler to the two conversions below and to `process::run_with`, which name every field.
+//! 3. For a flag, add it to `Arguments` in `main.rs`.
+//! 4. Add its row to `docs/reference/configuration.md`.
 
 use logging::{Format, Section};
 use serde::{Deserialize, Serialize};
@@ -52,8 +60,7 @@ impl Settings {
     }
 
     fn parse(text: &str) -> std::result::Result<Self, toml::de::Error> {
-        let file: File = toml::from_str(text)?;
-        Ok(Self { log_format: file.log.format, location_labels: file.location_labels.clone(), config: file.into() })
+        toml::from_str::<File>(text).map(Self::from)
     }
 
     /// The settings as a file that [`Settings::load`] reads.
@@ -76,10 +83,19 @@ impl From<Settings> for File {
     }
 }
 
+impl From<File> for Settings {
+    fn from(file: File) -> Self {
+        let File { name, addr, advertise_addr, join, data_dir, max_replicas, location_labels, schedule, log, security } =
+            file;
+        let (log_format, log) = (log.format, log.into());
+        let config = Config { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security };
+        Self { config, log_format, location_labels }
+    }
+}
+
 impl From<File> for Config {
     fn from(file: File) -> Self {
-        let File { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log, security, .. } = file;
-        Self { name, addr, advertise_addr, join, data_dir, max_replicas, schedule, log: log.into(), security }
+        Settings::from(file).config
     }
 }
 

@@ -18,9 +18,10 @@ use slog::Logger;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
-use super::clock::Clock;
-use super::node::{Cluster, Node};
-use crate::state::{Error, LeaderClocks, Result};
+use crate::ext::clocks::LeaderClocks;
+use crate::shell::clock::Clock;
+use crate::shell::node::{Cluster, Node};
+use crate::state::{Error, Result};
 
 /// How often a leader counts the vote by itself, and a follower looks for a leader.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -108,7 +109,7 @@ impl<E: Engine> Node<E> {
     }
 
     /// Fails with a retryable error while a new leader with an unconfirmed time waits for the other members' clocks.
-    pub(crate) fn hear_clocks(&self, cluster: &mut Cluster<E>) -> Result<()> {
+    pub(crate) fn check_clock_reports(&self, cluster: &mut Cluster<E>) -> Result<()> {
         let Some(session) = self.session_awaiting_clocks()? else { return Ok(()) };
         self.compare_clocks(cluster, &CompareClocksRequest::default());
         if cluster.clock_vote().awaits_reports() {
@@ -122,7 +123,7 @@ impl<E: Engine> Node<E> {
 }
 
 /// Takes part in the vote until the scheduler stops.
-pub(super) async fn keep_comparing<E: Engine>(node: Arc<Node<E>>, security: Security) {
+pub(crate) async fn keep_comparing<E: Engine>(node: Arc<Node<E>>, security: Security) {
     let mut stop = node.stop.clone();
     let comparing = async {
         let mut link: Option<(String, SchedulerClient)> = None;
@@ -155,7 +156,7 @@ pub(super) async fn keep_comparing<E: Engine>(node: Arc<Node<E>>, security: Secu
 type Answer = std::result::Result<Response<CompareClocksResponse>, Status>;
 
 /// Implements the service. Each role has its own method, so a store's certificate cannot vote for a scheduler.
-pub(super) struct ClockService<E: Engine>(pub(super) Arc<Node<E>>);
+pub(crate) struct ClockService<E: Engine>(pub(crate) Arc<Node<E>>);
 
 impl<E: Engine> ClockService<E> {
     fn report(&self, report: &CompareClocksRequest) -> Answer {

@@ -11,7 +11,7 @@ use slog::info;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
-use super::node::Node;
+use crate::shell::node::Node;
 
 type Answer = Result<Response<FeaturesResponse>, Status>;
 

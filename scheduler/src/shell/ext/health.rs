@@ -1,4 +1,4 @@
-//! `healthpb.Health`, and the driver of [`crate::state::health`].
+//! `healthpb.Health`, and the driver of [`crate::ext::health`].
 //!
 //! Owner: the request handlers, and one task that ticks. Invariant: every view of the problems gets the state through
 //! [`Node::with_health`], so all show the same list.
@@ -12,16 +12,16 @@ use proto::pdpb::RequestHeader;
 use storage::Engine;
 use tonic::{Request, Response, Status};
 
-use super::node::{Cluster, Node};
-use super::replica::blocking;
-use super::reply::Reply;
-use crate::state::health::{HealthProblem, Observations, TICK_MS};
+use crate::ext::health::{HealthProblem, Observations, TICK_MS};
+use crate::shell::node::{Cluster, Node};
+use crate::shell::replica::blocking;
+use crate::shell::reply::Reply;
 use crate::state::{Error, Result};
 
 type Answer<T> = std::result::Result<Response<T>, Status>;
 
 /// Implements the service.
-pub(super) struct HealthService<E: Engine>(pub(super) Arc<Node<E>>);
+pub(crate) struct HealthService<E: Engine>(pub(crate) Arc<Node<E>>);
 
 #[tonic::async_trait]
 impl<E: Engine> Health for HealthService<E> {
@@ -44,7 +44,7 @@ impl<E: Engine> Health for HealthService<E> {
 
 impl<E: Engine> Node<E> {
     /// Like [`Node::answer`], for a response that shows the problems.
-    pub(super) fn answer_with_health<R: Reply>(
+    pub(crate) fn answer_with_health<R: Reply>(
         &self,
         header: Option<&RequestHeader>,
         show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R,
@@ -57,7 +57,7 @@ impl<E: Engine> Node<E> {
     ///
     /// # Errors
     /// This scheduler is not the leader, or cannot read its state.
-    pub(super) fn with_health<R>(&self, show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R) -> Result<R> {
+    pub(crate) fn with_health<R>(&self, show: impl FnOnce(&Cluster<E>, Vec<HealthProblem>) -> R) -> Result<R> {
         let mut corrupted = self.replica.with_member(|member| member.corrupted_members());
         let restore_markers = match self.restore_markers() {
             Ok(markers) => markers,
@@ -82,7 +82,7 @@ impl<E: Engine> Node<E> {
 }
 
 /// Ticks the health model whenever this scheduler leads, until it stops.
-pub(super) async fn tick<E: Engine>(node: Arc<Node<E>>) {
+pub(crate) async fn tick<E: Engine>(node: Arc<Node<E>>) {
     let mut stop = node.stop.clone();
     while tokio::time::timeout(Duration::from_millis(TICK_MS), stop.wait_for(|stopped| *stopped)).await.is_err() {
         let _not_leader = blocking(|| {

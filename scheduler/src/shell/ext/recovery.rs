@@ -8,22 +8,17 @@ use proto::Extended;
 use proto::metapb::Region;
 use proto::recoverypb::{GcState, RestoreRequest, RestoreResponse};
 
-use super::data_dir::DataDir;
-use crate::state::{Error, Recovered, recover, recover_from};
-
-/// [`restore_from`] without the stores' GC state. The barriers are lost, and the safe points are 0 until stores of
-/// format 4 republish them.
-pub fn restore(directory: &Path, request: RestoreRequest) -> RestoreResponse {
-    respond(write(directory, request, None))
-}
+use crate::ext::recovery::rebuild;
+use crate::shell::data_dir::DataDir;
+use crate::state::Error;
 
 /// Restores into `directory`, which must be empty.
 pub fn restore_from(directory: &Path, request: Extended<RestoreRequest, GcState>) -> RestoreResponse {
-    respond(write(directory, request.base, Some(request.extra)))
+    restore_into(directory, request.base, Some(request.extra))
 }
 
-fn respond(written: Result<Vec<Region>, String>) -> RestoreResponse {
-    match written {
+pub(crate) fn restore_into(directory: &Path, request: RestoreRequest, gc: Option<GcState>) -> RestoreResponse {
+    match write(directory, request, gc) {
         Ok(regions) => RestoreResponse { regions, error: String::new() },
         Err(error) => RestoreResponse { regions: Vec::new(), error },
     }
@@ -35,14 +30,7 @@ fn write(directory: &Path, base: RestoreRequest, gc: Option<GcState>) -> Result<
     if !dir.is_new() {
         return Err(format!("{} already holds a scheduler's state; use an empty directory", directory.display()));
     }
-    let written = match gc {
-        Some(extra) => recover_from(dir.engine.clone(), Extended { base, extra }),
-        None => {
-            let RestoreRequest { cluster_id, largest_id, stores, regions, timestamp_ms, with_holes } = base;
-            recover(dir.engine.clone(), Recovered { cluster_id, largest_id, stores, regions, timestamp_ms }, with_holes)
-        }
-    };
-    let regions = written.map_err(|error| match error {
+    let regions = rebuild(dir.engine.clone(), base, gc).map_err(|error| match error {
         hole @ Error::RangeNotCovered { .. } => {
             format!("{hole}; add the missing stores to the command, or pass --allow-gaps if they are lost")
         }

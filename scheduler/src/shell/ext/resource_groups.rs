@@ -12,8 +12,8 @@ use proto::resource_manager::*;
 use storage::Engine;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::node::Node;
-use super::streams::{self, Answers};
+use crate::shell::node::Node;
+use crate::shell::streams::{self, Answers};
 
 const DEFAULT_GROUP: &str = "default";
 /// The settings of PD's default group. With a burst limit of -1, clients ignore the rate and never wait.
@@ -25,7 +25,7 @@ const ONLY_DEFAULT: &str = "this cluster has only the resource group \"default\"
 type Answer<T> = Result<Response<T>, Status>;
 
 /// Implements the service.
-pub(super) struct ResourceGroups<E: Engine>(pub(super) Arc<Node<E>>);
+pub(crate) struct ResourceGroups<E: Engine>(pub(crate) Arc<Node<E>>);
 
 #[tonic::async_trait]
 impl<E: Engine> ResourceManager for ResourceGroups<E> {

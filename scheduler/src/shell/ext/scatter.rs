@@ -6,10 +6,10 @@ use proto::pdpb::{ResponseHeader, SplitAndScatterRegionsRequest, SplitAndScatter
 use storage::Engine;
 use tonic::{Response, Status};
 
-use super::node::Node;
-use super::split_regions::split_regions;
+use super::split_at::split_regions;
+use crate::shell::node::Node;
 
-pub(super) async fn split_and_scatter<E: Engine>(
+pub(crate) async fn split_and_scatter<E: Engine>(
     node: Arc<Node<E>>,
     request: SplitAndScatterRegionsRequest,
 ) -> Result<Response<SplitAndScatterRegionsResponse>, Status> {
@@ -32,7 +32,7 @@ pub(super) async fn split_and_scatter<E: Engine>(
     node.answer(header.as_ref(), |cluster| {
         let regions = split.regions_id.len();
         let started = regions - cluster.scatter(&group, &split.regions_id, now_ms)?.len();
-        node.look_around(cluster, now_ms);
+        node.schedule_round(cluster, now_ms);
         Ok(SplitAndScatterRegionsResponse {
             header: None,
             split_finished_percentage: split.finished_percentage,

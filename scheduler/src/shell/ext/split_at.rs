@@ -1,4 +1,5 @@
-//! `SplitRegions`: waits until regions start at the requested keys, and reports the progress before the client's deadline.
+//! `SplitRegions`: waits until regions start at the requested keys, and reports the progress before the client's
+//! deadline.
 //!
 //! The splits continue after the response, and a client may repeat the request until all are done.
 
@@ -10,7 +11,7 @@ use storage::Engine;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::node::Node;
+use crate::shell::node::Node;
 
 /// The longest wait.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -18,7 +19,8 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 const SHORT_WAIT: Duration = Duration::from_secs(2);
 /// The interval between two checks of the progress.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The interval at which orders are repeated. A store rejects an exact split until it has learned that those are allowed.
+/// The interval at which orders are repeated. A store rejects an exact split until it has learned that those are
+/// allowed.
 const RESEND: Duration = Duration::from_millis(500);
 
 /// Handles the RPC. It waits for at most two thirds of the request's timeout.
@@ -54,7 +56,7 @@ async fn split_within<E: Engine>(
             let boundaries = cluster.boundaries_for(&split_keys)?;
             let progress = cluster.split_at(&boundaries, now_ms)?;
             let ordered = if must_resend { cluster.regions_being_split(&boundaries) } else { progress.begun };
-            ordered.iter().for_each(|region_id| node.pass_order_on(cluster, *region_id, now_ms));
+            ordered.iter().for_each(|region_id| node.push_step(cluster, *region_id, now_ms));
             let finished_percentage = (100 * progress.done.len()).checked_div(split_keys.len()).unwrap_or(100) as u64;
             Ok(SplitRegionsResponse { finished_percentage, regions_id: progress.done, ..Default::default() })
         })?;

@@ -1,4 +1,5 @@
-//! TinySQL knows `pdpb.PD` by the name that it has in TinyKV. All messages that it exchanges with it are the same, byte for byte.
+//! TinySQL knows `pdpb.PD` by the name that it has in TinyKV. All messages that it exchanges with it are the same, byte
+//! for byte.
 
 use std::task::{Context, Poll};
 

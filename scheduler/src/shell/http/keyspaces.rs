@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use storage::Engine;
 
 use super::{Shared, Site, failure};
-use crate::state::{ConfigEntries, Error, KeyspaceError, KeyspaceResult, NewKeyspace};
+use crate::ext::keyspaces::{ConfigEntries, KeyspaceError, KeyspaceResult, NewKeyspace};
+use crate::state::Error;
 
 /// How long a request waits for its keyspace to be created.
 const CREATION_WAIT: Duration = Duration::from_secs(30);

@@ -17,7 +17,8 @@ use storage::Engine;
 use storage::hex::{hex, unhex};
 
 use super::{Shared, Site, from_cluster};
-use crate::state::{Error, LabelRule, Result};
+use crate::ext::label_rules::LabelRule;
+use crate::state::{Error, Result};
 
 /// The only type of rule that PD has.
 const KEY_RANGE: &str = "key-range";

@@ -15,9 +15,9 @@ use storage::Engine;
 use storage::mvcc::physical;
 
 use super::Shared;
+use crate::ext::gc::GcCaller;
+use crate::ext::health::{HealthProblem, Kind, Severity};
 use crate::shell::node::Cluster;
-use crate::state::GcCaller;
-use crate::state::health::{HealthProblem, Kind, Severity};
 
 /// What this process has done.
 pub(crate) struct Counters {

@@ -97,8 +97,8 @@ async fn why<E: Engine>(
 ) -> Response {
     let now_ms = site.node.now_ms();
     from_cluster(&site.node, &uri, |cluster| match &*what {
-        "region" => cluster.why_region(id, now_ms),
-        "store" => cluster.why_store(id),
+        "region" => cluster.explain_region(id, now_ms),
+        "store" => cluster.explain_store(id),
         _ => Err(Error::invalid("use /why/region/ID or /why/store/ID")),
     })
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use storage::Engine;
 
 use super::{Shared, failure};
-use crate::state::health::{HealthProblem, Severity};
+use crate::ext::health::{HealthProblem, Severity};
 
 pub(super) async fn probe<E: Engine>(State(site): Shared<E>, OriginalUri(uri): OriginalUri) -> Response {
     let response = site.node.with_health(|_, problems| {

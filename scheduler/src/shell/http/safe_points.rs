@@ -7,7 +7,7 @@ use serde_json::json;
 use storage::Engine;
 
 use super::{Shared, from_cluster};
-use crate::state::{GcCaller, ServiceSafePoint};
+use crate::ext::gc::{GcCaller, ServiceSafePoint};
 
 pub(super) async fn show<E: Engine>(State(site): Shared<E>, OriginalUri(uri): OriginalUri) -> Response {
     let now_ms = site.node.now_ms();

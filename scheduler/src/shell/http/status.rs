@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
+use proto::EpochVersion;
 use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{self, OperatorStatus};
 use security::expiry::Expiry;
@@ -14,8 +15,8 @@ use storage::hex::hex;
 
 use super::history::Load;
 use super::{REGIONS, Shared, Site};
+use crate::ext::health::{HealthProblem, Kind};
 use crate::shell::node::Cluster;
-use crate::state::health::{HealthProblem, Kind};
 use crate::state::{Operator, RegionInfo, StoreInfo};
 
 /// Operators that have ended and are told.
@@ -204,7 +205,7 @@ fn region_status<E: Engine>(cluster: &Cluster<E>, region: &RegionInfo) -> Region
         start_key: hex(&meta.start_key),
         end_key: hex(&meta.end_key),
         conf_ver: epoch.conf_ver,
-        version: proto::keyspace::plain_version(epoch.version),
+        version: EpochVersion::new(epoch.version).without_keyspace(),
         keyspace: proto::keyspace::of_region(meta).map(name),
         mib: region.approximate_size.into(),
         keys: region.approximate_keys,

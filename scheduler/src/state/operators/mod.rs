@@ -1,11 +1,12 @@
-//! Operators: what people or [`super::placement`] want done with a region, carried out step by step by its leader.
+//! Operators: tasks for one region, which its leader executes step by step. Administrators and [`super::placement`]
+//! create them.
 //!
-//! A region has one operator at a time. With each report of the region's leader the scheduler looks how far the operator has come, and orders
-//! the next step in the answer; the same step again and again, until a report shows that it is done. So nothing is lost when a message, a
-//! leader or a store is; and a step that is ordered twice is made once, because it names the epoch that it was made for.
+//! A region has at most one running operator. Each heartbeat response carries its next step, until a heartbeat shows
+//! that the step is done. So a lost message or leader only delays it. A repeated step runs once, because it names the
+//! epoch for which it was made.
 //!
-//! What the next step is depends on the region and the operator alone ([`Operator::next_step`]). Who has operators, and how they end, is in
-//! [`super::orders`].
+//! This file derives the next step from the operator and the region alone ([`Operator::next_step`]). `controller.rs`
+//! starts and ends operators, `dispatch.rs` sends their steps, and `persistence.rs` stores them.
 //!
 //! | operator | steps |
 //! |---|---|
@@ -17,6 +18,10 @@
 //! | replace a peer on its store | as to remove it, then as to add a voter |
 //! | split | split |
 
+pub(super) mod controller;
+mod dispatch;
+pub(super) mod persistence;
+
 use std::fmt;
 
 use bytes::Bytes;
@@ -27,39 +32,39 @@ use proto::pdpb::{ChangePeer, OperatorStatus};
 
 use super::region::RegionInfo;
 
-/// What is wanted.
+/// An operator's goal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperatorKind {
-    /// The peer on this store leads.
+    /// Make the peer on this store the leader.
     TransferLeader {
         /// The store.
         store_id: u64,
     },
-    /// This store has a peer.
+    /// Add a peer on this store, or change the role of its peer.
     AddPeer {
         /// The store.
         store_id: u64,
         /// The peer has no vote.
         learner: bool,
     },
-    /// This store has no peer.
+    /// Remove the peer on this store.
     RemovePeer {
         /// The store.
         store_id: u64,
     },
-    /// One store has a peer instead of another.
+    /// Move a peer to another store.
     MovePeer {
-        /// The store that has one.
+        /// The source.
         from: u64,
-        /// The store that gets one.
+        /// The target.
         to: u64,
     },
-    /// The peer on this store makes room for a new one there.
+    /// Replace the peer on this store with a new one on the same store.
     ReplacePeer {
         /// The store.
         store_id: u64,
     },
-    /// The region becomes several.
+    /// Split the region.
     Split,
 }
 
@@ -78,8 +83,8 @@ impl fmt::Display for OperatorKind {
 }
 
 impl OperatorKind {
-    /// As it is written in messages: with the store of the peer in question, and that to which it moves.
-    pub(crate) fn ordered(kind: operatorpb::OperatorKind, store_id: u64, to: u64) -> Self {
+    /// Converts the protocol's form. `to` is the target of a move.
+    pub(crate) fn from_wire(kind: operatorpb::OperatorKind, store_id: u64, to: u64) -> Self {
         use operatorpb::OperatorKind as Kind;
         match kind {
             Kind::TransferLeader => Self::TransferLeader { store_id },
@@ -93,7 +98,7 @@ impl OperatorKind {
     }
 
     /// The store that gets a replica.
-    pub(super) fn comes_to(self) -> Option<u64> {
+    pub(crate) fn added_store(self) -> Option<u64> {
         match self {
             Self::AddPeer { store_id, .. } | Self::ReplacePeer { store_id } | Self::MovePeer { to: store_id, .. } => {
                 Some(store_id)
@@ -102,8 +107,8 @@ impl OperatorKind {
         }
     }
 
-    /// The store that is to have one less.
-    pub(super) fn leaves(self) -> Option<u64> {
+    /// The store that loses a replica.
+    pub(crate) fn removed_store(self) -> Option<u64> {
         match self {
             Self::RemovePeer { store_id } | Self::MovePeer { from: store_id, .. } => Some(store_id),
             _ => None,
@@ -111,22 +116,22 @@ impl OperatorKind {
     }
 }
 
-/// Who wants something done.
+/// What created an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Author {
-    /// Somebody, with `tinykv-ctl`.
+    /// An administrator's or a client's request.
     People,
-    /// The scheduler itself: a region lacks a replica, or has one too many or in the wrong place.
+    /// Repair: a replica is missing, surplus or misplaced.
     Repair,
-    /// It: some stores lead more regions than others.
+    /// Leader balancing.
     BalanceLeaders,
-    /// It: some stores have more data than others.
+    /// Region balancing.
     BalanceRegions,
-    /// It: some stores have more to do than others, because of a few regions.
+    /// Hot region balancing.
     BalanceLoad,
-    /// It, because people want a store to lead nothing, or everything that it can.
+    /// A store must lead no regions, or all of its regions.
     AssignLeaders,
-    /// It, because a client wants some regions spread over all stores.
+    /// A client's request to scatter regions.
     Scatter,
 }
 
@@ -142,11 +147,11 @@ impl Author {
     ];
 
     /// The author with this name.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|author| author.name() == name)
     }
 
-    /// Its name in settings, logs and answers.
+    /// Its name in settings, logs and responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::People => "people",
@@ -164,48 +169,48 @@ impl Author {
 /// One operator. The ids of peers are fixed when it is made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
-    /// What is wanted.
+    /// Its goal.
     pub kind: OperatorKind,
-    /// By whom.
+    /// What created it.
     pub author: Author,
-    /// The reason, for people; may be empty.
+    /// The reason, for display; may be empty.
     pub why: String,
-    /// How it stands.
+    /// Whether it runs, or how it ended.
     pub status: OperatorStatus,
     /// When it was begun, in milliseconds since 1970.
     pub begun_ms: u64,
     /// When it ended; 0 = it has not.
     pub ended_ms: u64,
-    /// The store that was last told to lead, and since when, in milliseconds since 1970.
-    pub(super) heir: (u64, u64),
-    /// The peer that is to come; 0 = none.
+    /// The target store of the current leader transfer, and when that was first dispatched.
+    pub(crate) transfer: (u64, u64),
+    /// The id of the peer to add, or 0.
     pub(super) new_peer: u64,
-    /// The peer that is to go; 0 = none.
-    pub(super) old_peer: u64,
+    /// The id of the peer to remove, or 0.
+    pub(crate) old_peer: u64,
     /// The region's version when it was begun.
-    pub(super) version: u64,
-    /// Where the region is to be split; none = in the middle.
+    pub(crate) version: u64,
+    /// The split keys; empty to split in the middle.
     pub(super) split_keys: Vec<Bytes>,
-    /// It was begun by another scheduler, or before a restart: nobody knows whether the id of its new peer was used.
+    /// Whether it was loaded from disk, so that `new_peer` may have been used already.
     pub(super) is_resumed: bool,
-    /// What the leader was told last.
-    pub(super) told: Option<Step>,
+    /// The step that was dispatched last.
+    pub(crate) last_step: Option<Step>,
 }
 
-/// What is to be done next.
+/// An operator's next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: the region is as it was wanted.
+    /// The goal is reached.
     Done,
-    /// Nothing: it can never be done. The text says why.
+    /// The goal is unreachable, for this reason.
     Impossible(&'static str),
-    /// Nothing now; the region is on its way.
+    /// An earlier step is still taking effect.
     Wait,
-    /// This peer is to lead.
+    /// Transfer the leadership to this peer.
     Transfer(Peer),
-    /// The members are to change.
+    /// Propose this conf change.
     Change(Vec<ChangePeer>),
-    /// The region is to be split, at these keys or in the middle.
+    /// Split at these keys, or in the middle if there are none.
     Split(Vec<Bytes>),
 }
 
@@ -216,7 +221,7 @@ impl Operator {
         end.saturating_sub(self.begun_ms)
     }
 
-    /// What the leader of the region is to do next.
+    /// The next step for the region's leader.
     pub fn next_step(&self, region: &RegionInfo) -> Step {
         if is_joint(region) {
             return Step::Wait; // the leader leaves it by itself
@@ -241,7 +246,7 @@ impl Operator {
             return change([(ConfChangeType::AddLearnerNode, learner_on(self.new_peer, store_id))]);
         };
         match known.role() {
-            PeerRole::Voter if learner => without_leader(region, known, ConfChangeType::AddLearnerNode),
+            PeerRole::Voter if learner => after_leader_transfer(region, known, ConfChangeType::AddLearnerNode),
             PeerRole::Learner if !learner && lags(region, known) => Step::Wait,
             PeerRole::Learner if !learner => change([(ConfChangeType::AddNode, *known)]),
             _ => Step::Done,
@@ -250,7 +255,7 @@ impl Operator {
 
     fn remove(&self, region: &RegionInfo) -> Step {
         let Some(old) = peer(region, self.old_peer) else { return Step::Done };
-        without_leader(region, &old, ConfChangeType::RemoveNode)
+        after_leader_transfer(region, &old, ConfChangeType::RemoveNode)
     }
 
     fn move_peer(&self, region: &RegionInfo, to: u64) -> Step {
@@ -262,7 +267,7 @@ impl Operator {
             (Some(_), Some(new)) if new.role() == PeerRole::Learner && lags(region, &new) => Step::Wait,
             (Some(old), Some(new)) if new.role() == PeerRole::Learner && old.role() == PeerRole::Voter => {
                 match leads(region, &old).then(|| successor(region, &old)) {
-                    // It leads alone: the new one has to vote before it can lead.
+                    // The leader is the only voter, so the new peer must be promoted before it can take over.
                     Some(None) => change([(ConfChangeType::AddNode, new)]),
                     Some(Some(next)) => Step::Transfer(next),
                     None => change([(ConfChangeType::AddNode, new), (ConfChangeType::AddLearnerNode, old)]),
@@ -274,8 +279,8 @@ impl Operator {
     }
 }
 
-/// Is the region between two configurations?
-pub(super) fn is_joint(region: &RegionInfo) -> bool {
+/// Whether the region is in a joint configuration.
+pub(crate) fn is_joint(region: &RegionInfo) -> bool {
     let joint = |peer: &Peer| matches!(peer.role(), PeerRole::IncomingVoter | PeerRole::DemotingVoter);
     region.meta.peers.iter().any(joint)
 }
@@ -291,8 +296,8 @@ fn transfer_to(region: &RegionInfo, store_id: u64) -> Step {
     }
 }
 
-/// Takes a peer's vote away, or the peer itself, after it has handed over the leadership.
-fn without_leader(region: &RegionInfo, old: &Peer, kind: ConfChangeType) -> Step {
+/// Demotes or removes a peer. If it is the leader, transfers the leadership first.
+fn after_leader_transfer(region: &RegionInfo, old: &Peer, kind: ConfChangeType) -> Step {
     match leads(region, old).then(|| successor(region, old)) {
         None => change([(kind, *old)]),
         Some(Some(next)) => Step::Transfer(next),
@@ -308,15 +313,15 @@ fn peer(region: &RegionInfo, id: u64) -> Option<Peer> {
     region.meta.peers.iter().find(|peer| peer.id == id).copied()
 }
 
-pub(super) fn leads(region: &RegionInfo, peer: &Peer) -> bool {
+pub(crate) fn leads(region: &RegionInfo, peer: &Peer) -> bool {
     region.leader.is_some_and(|leader| leader.id == peer.id)
 }
 
-pub(super) fn lags(region: &RegionInfo, peer: &Peer) -> bool {
+pub(crate) fn lags(region: &RegionInfo, peer: &Peer) -> bool {
     region.pending_peers.iter().any(|pending| pending.id == peer.id)
 }
 
-/// Who may lead in place of a peer: a voter, if possible one that does not lag behind.
+/// Another voter to take over the leadership, preferably one that is not pending.
 fn successor(region: &RegionInfo, old: &Peer) -> Option<Peer> {
     let voters = || region.meta.peers.iter().filter(|peer| peer.id != old.id && peer.role() == PeerRole::Voter);
     voters().find(|peer| !lags(region, peer)).or_else(|| voters().next()).copied()

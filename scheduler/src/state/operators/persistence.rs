@@ -1,34 +1,33 @@
-//! Operators on disk: the next scheduler goes on where the last one has stopped.
+//! Persists running operators, so that the next scheduler resumes them.
 //!
-//! Without that it would find what to do by itself, too, but not that somebody is at it: a replica that is half on its way would be one that nobody needs. It
-//! would go, and another one would come. And what people have ordered would be forgotten.
-//!
-//! Written when an operator begins and when it ends, and not synced: what is lost with a crash was never promised.
+//! Otherwise it would remove a half-added replica as surplus only to add another, and forget administrators' requests.
+//! A record is written when an operator starts and deleted when it ends. Neither write is synced, because losing one is
+//! safe.
 
 use proto::operatorpb::{OperatorKind as Kind, OperatorRecord};
 use proto::pdpb::OperatorStatus;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-use super::error::Result;
-use super::operators::{Author, Operator, OperatorKind};
-use super::records::{OPERATORS, Records, key_of, put_message};
+use super::{Author, Operator, OperatorKind};
+use crate::state::Result;
+use crate::state::records::{OPERATORS, Records, key_of, put_message};
 
-/// Remembers an operator that begins.
-pub(super) fn save<E: Engine>(records: &Records<E>, region_id: u64, operator: &Operator) -> Result<()> {
+/// Writes a new operator's record.
+pub(crate) fn save<E: Engine>(records: &Records<E>, region_id: u64, operator: &Operator) -> Result<()> {
     let mut batch = WriteBatch::new();
     put_message(&mut batch, key_of(OPERATORS, region_id), &to_record(region_id, operator));
     records.commit(batch, Durability::Buffered)
 }
 
-/// Forgets the one of a region.
+/// Deletes a region's record.
 pub(super) fn forget<E: Engine>(records: &Records<E>, region_id: u64) -> Result<()> {
     let mut batch = WriteBatch::new();
     batch.delete(Cf::Default, key_of(OPERATORS, region_id));
     records.commit(batch, Durability::Buffered)
 }
 
-/// Those that ran, by region.
-pub(super) fn load<E: Engine>(records: &Records<E>) -> Result<Vec<(u64, Operator)>> {
+/// The operators that were running, with their regions.
+pub(crate) fn load<E: Engine>(records: &Records<E>) -> Result<Vec<(u64, Operator)>> {
     let running = records.load_all::<OperatorRecord>(OPERATORS)?;
     Ok(running.into_iter().filter_map(|record| Some((record.region_id, from_record(record)?))).collect())
 }
@@ -58,9 +57,9 @@ fn to_record(region_id: u64, operator: &Operator) -> OperatorRecord {
     }
 }
 
-/// `None`: a later version has written it, and knows what this one does not.
+/// `None` for a kind or author that only a later release knows.
 fn from_record(record: OperatorRecord) -> Option<Operator> {
-    let kind = OperatorKind::ordered(Kind::try_from(record.kind).ok()?, record.store_id, record.to_store_id);
+    let kind = OperatorKind::from_wire(Kind::try_from(record.kind).ok()?, record.store_id, record.to_store_id);
     Some(Operator {
         kind,
         author: Author::named(&record.author)?,
@@ -68,12 +67,12 @@ fn from_record(record: OperatorRecord) -> Option<Operator> {
         status: OperatorStatus::Running,
         begun_ms: record.begun,
         ended_ms: 0,
-        heir: (0, 0),
+        transfer: (0, 0),
         new_peer: record.new_peer,
         old_peer: record.old_peer,
         version: record.version,
         split_keys: record.split_keys,
         is_resumed: true,
-        told: None,
+        last_step: None,
     })
 }

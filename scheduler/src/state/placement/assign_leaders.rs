@@ -1,14 +1,13 @@
-//! Stores that people want to lead nothing, such as before maintenance, or everything that they can (`tinykv-ctl store leaders ID none|all`).
+//! Evicts all leaders from a store, as before maintenance, or grants it all (`tinykv-ctl store leaders ID none|all`).
 
 use proto::metapb::Leadership;
 
-use super::super::operators::{Author, OperatorKind};
-use super::super::region::{Duty, RegionInfo};
 use super::Decision;
 use super::balance_leaders::voters;
 use super::view::{Health, Store, View};
+use crate::state::{Author, OperatorKind, RegionInfo, ReplicaState};
 
-/// The next leadership to hand over, if there is one.
+/// The next leader transfer, if any.
 pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     if view.transfers >= view.schedule.leaders_at_a_time {
         return None;
@@ -16,26 +15,28 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     view.stores().find_map(|store| match store.leadership {
         Leadership::Balanced => None,
         // The store moves its leaders itself, and knows better whether another replica can be elected.
-        Leadership::Evicted if store.is_slow => None,
+        Leadership::Evicted if store.avoids_leaders => None,
         Leadership::Evicted => {
-            view.regions.on_store(store.id, Duty::Leads, 0).find_map(|region| evict(view, region, store))
+            view.regions.with_replica(store.id, ReplicaState::Leader, 0).find_map(|region| evict(view, region, store))
         }
         Leadership::Granted if store.health != Health::Up => None,
-        Leadership::Granted => view.candidates(store.id, Duty::Follows).find_map(|region| grant(view, region, store)),
+        Leadership::Granted => {
+            view.candidates(store.id, ReplicaState::Follower).find_map(|region| grant(view, region, store))
+        }
     })
 }
 
 fn evict(view: &View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<Decision> {
     let is_free = |store: &&Store<'_>| store.health == Health::Up && store.leadership != Leadership::Evicted;
     // A full leader rejects writes and cannot generate snapshots, so the region's operator might never end.
-    let is_transferring = matches!(view.under_way(region), Some(OperatorKind::TransferLeader { .. }));
+    let is_transferring = matches!(view.operator_of(region), Some(OperatorKind::TransferLeader { .. }));
     let replaces_operator = from.is_full && !is_transferring && !view.lacks_quorum(region);
     if view.is_busy(region) && !replaces_operator {
         return None;
     }
     let rank = |store: &&Store<'_>| (from.is_full && is_pending(region, store), store.leadership, store.leaders);
     let to = voters(view, region).filter(is_free).min_by_key(rank)?;
-    decision(region, to, format!("store {} {}", from.id, from.leads()))
+    decision(region, to, format!("store {} {}", from.id, from.leadership_text()))
 }
 
 fn grant(view: &View<'_>, region: &RegionInfo, to: &Store<'_>) -> Option<Decision> {
@@ -44,7 +45,7 @@ fn grant(view: &View<'_>, region: &RegionInfo, to: &Store<'_>) -> Option<Decisio
     if leader.leadership == Leadership::Granted || !is_voter || view.is_busy(region) {
         return None;
     }
-    decision(region, to, format!("store {} {}", to.id, to.leads()))
+    decision(region, to, format!("store {} {}", to.id, to.leadership_text()))
 }
 
 fn decision(region: &RegionInfo, to: &Store<'_>, why: String) -> Option<Decision> {

@@ -1,30 +1,28 @@
-//! No store leads many more regions than another, as whoever leads has most of the work.
+//! Leader balancing: evens out the stores' leader counts, because a leader does most of a region's work.
 //!
-//! Whoever leads the fewest takes first. A new store has few regions, and nobody would find them among all those that the others lead.
-//!
-//! Hot regions are led where there is least to do, whatever the numbers say; the others make up for it.
+//! The search starts from the store with the fewest leaders. A new store has few replicas, which a search from the
+//! other side would rarely find. Hot regions are left to `balance_load.rs`.
 
 use proto::metapb::{Leadership, Peer, PeerRole};
 
-use super::super::error::counted;
-use super::super::operators::{Author, OperatorKind};
-use super::super::region::{Duty, RegionInfo};
 use super::Decision;
 use super::view::{Health, Store, View};
+use crate::state::error::counted;
+use crate::state::{Author, OperatorKind, RegionInfo, ReplicaState};
 
-/// Differences below a twentieth are let be.
+/// A difference of at most 1/`TOLERANCE` of the source's count is not worth a transfer.
 const TOLERANCE: u64 = 20;
 
-/// The next leadership to hand over, if there is one.
+/// The next leader transfer, if any.
 pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     if view.transfers >= view.schedule.leaders_at_a_time {
         return None;
     }
-    let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| takes_part(store)).collect();
+    let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| is_balanced(store)).collect();
     stores.sort_by_key(|store| store.leaders);
     let most = stores.last()?.leaders;
-    stores.into_iter().take_while(|store| gains(most, store.leaders)).find_map(|store| {
-        let moves = view.candidates(store.id, Duty::Follows).filter_map(|region| {
+    stores.into_iter().take_while(|store| should_balance(most, store.leaders)).find_map(|store| {
+        let moves = view.candidates(store.id, ReplicaState::Follower).filter_map(|region| {
             let from = view.store(region.leader?.store_id)?;
             Some((region, from, better_leader(view, region, from)?))
         });
@@ -33,28 +31,28 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     })
 }
 
-/// Is it for balance to say what the store leads?
-pub(super) fn takes_part(store: &Store<'_>) -> bool {
+/// Whether the store takes part in leader balancing.
+pub(crate) fn is_balanced(store: &Store<'_>) -> bool {
     store.health == Health::Up && store.leadership == Leadership::Balanced
 }
 
 /// The store that should lead a region instead of this one, if any.
-pub(super) fn better_leader<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<&'v Store<'v>> {
-    if !view.is_at_rest(region, 0) || view.is_hot(region) || !takes_part(from) {
+pub(crate) fn better_leader<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<&'v Store<'v>> {
+    if !view.is_stable(region, 0) || view.is_hot(region) || !is_balanced(from) {
         return None;
     }
-    let to = voters(view, region).filter(|store| takes_part(store)).min_by_key(|store| store.leaders)?;
-    gains(from.leaders, to.leaders).then_some(to)
+    let to = voters(view, region).filter(|store| is_balanced(store)).min_by_key(|store| store.leaders)?;
+    should_balance(from.leaders, to.leaders).then_some(to)
 }
 
 /// The stores that could lead a region.
-pub(super) fn voters<'v>(view: &'v View<'_>, region: &RegionInfo) -> impl Iterator<Item = &'v Store<'v>> {
+pub(crate) fn voters<'v>(view: &'v View<'_>, region: &RegionInfo) -> impl Iterator<Item = &'v Store<'v>> {
     let voters = region.meta.peers.iter().filter(|peer| peer.role() == PeerRole::Voter);
     voters.filter_map(|Peer { store_id, .. }| view.store(*store_id))
 }
 
-/// Is the difference smaller after one leadership has moved, and worth it?
-fn gains(from: u64, to: u64) -> bool {
+/// Whether one transfer reduces a difference that exceeds the tolerance.
+fn should_balance(from: u64, to: u64) -> bool {
     let difference = from.saturating_sub(to);
     difference > 1 && difference * TOLERANCE > from
 }

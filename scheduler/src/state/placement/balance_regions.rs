@@ -8,11 +8,10 @@
 //! that is busy, it would soon get a replica back. And a source prefers the region with the lightest target, because a
 //! replica that went to a heavier target would have to move again.
 
-use super::super::operators::{Author, OperatorKind};
-use super::super::region::{Duty, RegionInfo};
 use super::Decision;
-use super::repair::better_apart;
+use super::repair::isolation_move;
 use super::view::{Health, Store, View, weight};
+use crate::state::{Author, OperatorKind, RegionInfo, ReplicaState};
 
 /// A difference of at most 1/`TOLERANCE` of the source's weight is not worth a move.
 const TOLERANCE: u64 = 20;
@@ -24,11 +23,12 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     // lab:begin 3C balance_regions::next  hint="one move from the heaviest store that is up, has a surplus, is below its limit of moves and has a movable region; pending replicas go before followers, followers before leaders"
     let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| store.health == Health::Up).collect();
     stores.sort_by_key(|store| std::cmp::Reverse(store.weight));
-    let emptiest = stores.iter().rfind(|store| !view.is_full_of_work(store.id))?.weight;
-    stores.retain(|store| gains(store.weight, emptiest, 1) && store.leaving < view.schedule.replicas_at_a_time);
+    let emptiest = stores.iter().rfind(|store| !view.is_at_incoming_limit(store.id))?.weight;
+    stores
+        .retain(|store| should_balance(store.weight, emptiest, 1) && store.outgoing < view.schedule.replicas_at_a_time);
     stores.into_iter().filter(|store| view.has_surplus(store)).find_map(|store| {
-        let regions = Duty::ALL.into_iter().flat_map(|duty| view.candidates(store.id, duty));
-        let moves = regions.filter_map(|region| Some((region, better_place(view, region, store)?)));
+        let regions = ReplicaState::ALL.into_iter().flat_map(|state| view.candidates(store.id, state));
+        let moves = regions.filter_map(|region| Some((region, select_target(view, region, store)?)));
         let best = moves.take(CHOICE).min_by_key(|(_, to)| to.weight);
         best.map(|(region, to)| decision(region, store, to))
     })
@@ -37,21 +37,22 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
 
 /// The store to which the replica of `region` on `from` should move, if any. The caller checks that `from` has a
 /// surplus.
-pub(super) fn better_place<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<&'v Store<'v>> {
-    // lab:begin 3C balance_regions::better_place  hint="the best target, or None if the region is not at rest or is due for repair, or if the target is at its limit of moves, gains nothing or is nearer to the other replicas"
-    if !view.is_at_rest(region, from.id) || (view.schedule.repair && better_apart(view, region).is_some()) {
+pub(crate) fn select_target<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<&'v Store<'v>> {
+    // lab:begin 3C balance_regions::select_target was=balance_regions::better_place  hint="the best target, or None if the region is not stable or is due for repair, or if the target is at its limit of moves, gains nothing or is nearer to the other replicas"
+    if !view.is_stable(region, from.id) || (view.schedule.repair && isolation_move(view, region).is_some()) {
         return None;
     }
     let leaving = Some(from.id);
-    let to = view.place_for(region, leaving)?;
-    let is_nearer = view.nearness(region, to, leaving) > view.nearness(region, from, leaving);
-    (gains(from.weight, to.weight, weight(region)) && !view.is_full_of_work(to.id) && !is_nearer).then_some(to)
+    let to = view.best_target(region, leaving)?;
+    let is_nearer = view.proximity(region, to, leaving) > view.proximity(region, from, leaving);
+    (should_balance(from.weight, to.weight, weight(region)) && !view.is_at_incoming_limit(to.id) && !is_nearer)
+        .then_some(to)
     // lab:end
 }
 
 /// Whether it is worth moving a region of weight `region` from a store of weight `from` to a store of weight `to`.
-pub(super) fn gains(from: u64, to: u64, region: u64) -> bool {
-    // lab:begin 3C balance_regions::gains  hint="true if and only if the source is still the heavier store after the move, and the difference before it exceeds 1/TOLERANCE of the source's weight"
+pub(super) fn should_balance(from: u64, to: u64, region: u64) -> bool {
+    // lab:begin 3C balance_regions::should_balance was=balance_regions::gains  hint="true if and only if the source is still the heavier store after the move, and the difference before it exceeds 1/TOLERANCE of the source's weight"
     let difference = from.saturating_sub(to);
     difference > 2 * region && difference * TOLERANCE > from
     // lab:end

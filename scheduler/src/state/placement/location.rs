@@ -1,4 +1,4 @@
-//! Where stores are. Two replicas in one zone, in one rack or on one host are lost together, so they are kept apart as far as there are places.
+//! Failure domains. Replicas in one zone, rack or host can fail together, so placement separates them where it can.
 //!
 //! The stores' [`LocationLabels`] name their failure domains (`tinykv-server --labels zone=a,host=b`). A store without
 //! one of them is a failure domain of its own at that level.
@@ -8,9 +8,9 @@ use proto::metapb::{Store, StoreLabel};
 use super::labels::{LocationLabels, MAX_LEVELS};
 
 /// For each level, from the widest: how many other stores share that failure domain. The smaller, the better.
-pub(super) type Nearness = [u32; MAX_LEVELS];
+pub(crate) type Proximity = [u32; MAX_LEVELS];
 
-/// The place of a store: its label at each level.
+/// A store's label at each level.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Location<'a>([Option<&'a StoreLabel>; MAX_LEVELS]);
 
@@ -22,8 +22,8 @@ impl<'a> Location<'a> {
         }))
     }
 
-    /// Counts another store into `near`, on each level on which the two cannot be told apart.
-    pub(super) fn count(self, other: Location<'_>, near: &mut Nearness) {
+    /// Increments `near` at each level at which the two stores share a failure domain.
+    pub(super) fn count(self, other: Location<'_>, near: &mut Proximity) {
         for (level, places) in self.0.iter().zip(other.0).enumerate() {
             match places {
                 (Some(here), Some(there)) if here.value == there.value => near[level] += 1,
@@ -33,9 +33,9 @@ impl<'a> Location<'a> {
         }
     }
 
-    /// The narrowest place that the two share, for people.
-    pub(super) fn shared(self, other: Location<'_>) -> Option<String> {
-        let mut near = Nearness::default();
+    /// The narrowest failure domain that the two share, for display.
+    pub(crate) fn shared(self, other: Location<'_>) -> Option<String> {
+        let mut near = Proximity::default();
         self.count(other, &mut near);
         let level = near.iter().rposition(|count| *count > 0)?;
         self.0[level].map(|label| format!("{} {}", label.key, label.value))
@@ -62,7 +62,7 @@ mod tests {
         ] {
             let (one, other) = (store(one), store(other));
             let [one, other] = [&one, &other].map(|store| Location::of(store, &LocationLabels::default()));
-            let mut counted = Nearness::default();
+            let mut counted = Proximity::default();
             one.count(other, &mut counted);
             assert_eq!(counted[..3], near, "{one:?} {other:?}");
             assert_eq!(one.shared(other).as_deref(), shared);

@@ -1,45 +1,31 @@
-//! What the scheduler does by itself: it looks at the cluster as the stores report it, and orders what is missing.
+//! Automatic scheduling. A *round* inspects the cluster and starts operators; one runs after each store heartbeat and
+//! each finished operator. So a scheduler that no store reaches decides nothing.
 //!
-//! | file | what it decides |
+//! | File | Purpose |
 //! |---|---|
-//! | `view.rs` | nothing: it is what all decisions are made from |
-//! | `repair.rs` | every region has as many replicas as are wanted, each on a store that is there |
-//! | `labels.rs` | which store labels name failure domains |
-//! | `location.rs` | how near two stores are to each other; who places replicas keeps them apart |
-//! | `scatter.rs` | regions that a client wants spread are |
-//! | `balance_regions.rs` | no store has much more data than another |
-//! | `assign_leaders.rs` | a store leads nothing, or what it can, if people want that |
-//! | `balance_load.rs` | hot regions are led from stores with little to do |
-//! | `balance_leaders.rs` | no store leads many more regions than another |
-//! | `merge/` | small neighbours become one region; it has a look and a memory of its own |
-//! | `departure.rs` | a store leaves when nothing is left on it |
-//! | `why.rs` | the same decisions in words |
-//! | `health.rs` | nothing: it is what people should look at |
-//! | `settings.rs` | what is switched on, and how much happens at a time |
+//! | `view.rs` | the input of all decisions |
+//! | `repair.rs` | keeps the configured number of replicas on live stores |
+//! | `balance_regions.rs` | evens out the stores' data (project 3C) |
+//! | `assign_leaders.rs` | evicts or grants a store's leaders |
+//! | `balance_load.rs` | spreads hot regions |
+//! | `balance_leaders.rs` | evens out the leader counts |
+//! | `labels.rs`, `location.rs` | failure domains |
+//! | `settings.rs` | switches and concurrency limits |
 //!
-//! A decision is a function of the view, which has what is under way: no clock, no memory. So after a restart, or on another scheduler, it comes out the same. The
-//! scheduler looks whenever a store has reported or an operator has ended; that is often enough, and nobody who is cut off from all stores decides
-//! anything.
+//! A decision is a pure function of the view, so another scheduler would make the same one.
 //!
-//! What holds for all of them: a region has one operator at a time, and what people have ordered comes first; a new replica is there before the old one
-//! goes; what is counted includes what is under way, so that many decisions at once do not run in the same direction.
+//! Invariants: an administrator's operator has priority; a move adds the new replica before it removes the old one; the
+//! view counts running operators, so successive decisions do not overshoot.
 
 mod assign_leaders;
-mod balance_leaders;
-mod balance_load;
-mod balance_regions;
-mod departure;
-pub(crate) mod health;
+pub(crate) mod balance_leaders;
+pub(crate) mod balance_load;
+pub(crate) mod balance_regions;
 pub(crate) mod labels;
-mod location;
-pub(crate) mod merge;
-mod repair;
-mod scatter;
+pub(crate) mod location;
+pub(crate) mod repair;
 pub(crate) mod settings;
-mod view;
-mod why;
-
-pub(super) use scatter::Scatter;
+pub(crate) mod view;
 
 use proto::pdpb::OperatorStatus;
 use storage::Engine;
@@ -51,50 +37,51 @@ use super::region::RegionInfo;
 use repair::Verdict;
 use view::{CANDIDATES, View};
 
-/// Most regions that are looked at in one go, whatever is wrong with them. The next look, with the next store's report, goes on where this one has ended.
-const REGIONS_AT_A_TIME: usize = 500;
-/// The same for the regions of each store that is lost, which come first.
-const LOST_AT_A_TIME: usize = 5_000;
+/// The most regions that repair checks per round. The next round continues after them.
+const REGIONS_PER_ROUND: usize = 500;
+/// The limit for each store that must lose its replicas. Those regions are checked first.
+const LOST_REGIONS_PER_ROUND: usize = 5_000;
 
-/// How far the last look has come: ids of regions. It decides which regions are looked at first if there are many, and what is done about one never.
+/// The region ids at which the next round starts. They affect which regions are inspected, but no verdict.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Reach {
+pub(super) struct Cursors {
     repair: u64,
     balance: u64,
 }
 
-/// Something that is to be done with a region.
+/// A decision to start an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// The region.
     pub region_id: u64,
-    /// What.
+    /// The operator's goal.
     pub kind: OperatorKind,
-    /// Who wants it.
+    /// The rule that decided.
     pub author: Author,
-    /// Why, for people.
+    /// The reason, for display.
     pub why: String,
 }
 
 impl<E: Engine> Cluster<E> {
-    /// Looks at the cluster, and gives operators to the regions that need one. To be called when a store has reported or an operator has ended.
-    /// Returns what was decided; [`Cluster::order_now`] tells the leaders.
+    /// Runs one scheduling round, and returns the operators that it started. Call it after a store heartbeat or when
+    /// [`Cluster::is_round_due`], and send the first steps with [`Cluster::dispatch_now`].
     ///
     /// # Errors
-    /// [`Error::StoresNotHeard`](super::Error::StoresNotHeard) for a moment after a start, when there are no ids for new replicas; a failing disk.
-    pub fn look_around(&mut self, now_ms: u64) -> Result<Vec<Decision>> {
+    /// [`Error::StoresNotHeard`](super::Error::StoresNotHeard) for a moment after a start, when there are no ids for
+    /// new replicas; a failing disk.
+    pub fn schedule_round(&mut self, now_ms: u64) -> Result<Vec<Decision>> {
         if !self.bootstrapped {
             return Ok(Vec::new());
         }
-        self.scatter.forget_old(now_ms);
-        self.operators.has_news = false;
-        self.give_up_hopeless(now_ms);
-        self.bury_empty_stores()?;
+        self.before_round(now_ms);
+        self.operators.is_round_due = false;
+        self.cancel_obsolete_operators(now_ms);
+        self.tombstone_empty_stores()?;
         let mut started = Vec::new();
         for decision in self.decide() {
             match self.start_operator(decision.clone(), Vec::new(), now_ms) {
                 Ok(_) => started.push(decision),
-                // A region with a corrupted replica must not delay the others.
+                // An impossible operator must not delay the others.
                 Err(super::Error::InvalidRequest { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -102,28 +89,28 @@ impl<E: Engine> Cluster<E> {
         Ok(started)
     }
 
-    /// Has an operator ended since the last look? Then there may be more to do.
-    pub fn wants_look(&self) -> bool {
-        self.operators.has_news
+    /// Whether an operator has ended since the last round, which may allow another.
+    pub fn is_round_due(&self) -> bool {
+        self.operators.is_round_due
     }
 
-    /// Everything that may be done now, the most urgent first.
+    /// This round's decisions, the most urgent first.
     fn decide(&mut self) -> Vec<Decision> {
         let mut view = self.view();
         let mut decisions = Vec::new();
         if self.schedule.repair {
             let unfit = view.stores().map(|store| store.id).filter(|store_id| !view.may_hold(*store_id));
             let unfit: Vec<u64> = unfit.collect();
-            let lost = unfit.iter().flat_map(|store_id| self.regions.all_on_store(*store_id).take(LOST_AT_A_TIME));
-            for region in lost.chain(self.regions.from_id(self.reach.repair).take(REGIONS_AT_A_TIME)) {
-                if let Verdict::Order(kind, why) = repair::check(&view, region) {
-                    view.take_in(region, kind);
+            let lost =
+                unfit.iter().flat_map(|store_id| self.regions.all_on_store(*store_id).take(LOST_REGIONS_PER_ROUND));
+            for region in lost.chain(self.regions.from_id(self.cursors.repair).take(REGIONS_PER_ROUND)) {
+                if let Verdict::Repair(kind, why) = repair::check(&view, region) {
+                    view.count_operator(region, kind);
                     decisions.push(Decision { region_id: region.id(), kind, author: Author::Repair, why });
                 }
             }
         }
-        let (spread, done) = scatter::decide(&mut view);
-        decisions.extend(spread);
+        let finished = view.before_balance(&mut decisions);
         let (may_balance, schedule) = (view.is_measured, &self.schedule);
         let next = |view: &View<'_>| {
             let regions = (may_balance && schedule.balance_regions).then(|| balance_regions::next(view)).flatten();
@@ -134,35 +121,35 @@ impl<E: Engine> Cluster<E> {
         };
         while let Some(decision) = next(&view) {
             if let Some(region) = self.regions.get(decision.region_id) {
-                view.take_in(region, decision.kind);
+                view.count_operator(region, decision.kind);
             }
             decisions.push(decision);
         }
         let after = |first: u64, count: usize| self.regions.from_id(first).nth(count).map_or(0, RegionInfo::id);
-        // Balance has looked at no fewer: at so many of each store.
-        let (repair, balance) = (after(self.reach.repair, REGIONS_AT_A_TIME), after(self.reach.balance, CANDIDATES));
-        self.reach = Reach { repair, balance };
-        self.scatter.done(&done);
+        // Balancing has inspected at least `CANDIDATES` regions, because that limit is per store.
+        let (repair, balance) =
+            (after(self.cursors.repair, REGIONS_PER_ROUND), after(self.cursors.balance, CANDIDATES));
+        self.cursors = Cursors { repair, balance };
+        self.after_round(&finished);
         decisions
     }
 
-    /// Ends operators that can come to nothing: the region has become part of another one, or the store of the new replica or leader is gone. And what was wanted
-    /// of a region before most of its replicas were lost: it could take the last one away.
-    fn give_up_hopeless(&mut self, now_ms: u64) {
+    /// Cancels operators whose region or target store is gone, and those that block an urgent repair.
+    fn cancel_obsolete_operators(&mut self, now_ms: u64) {
         let view = self.view();
-        let is_hopeless = |region_id: u64, operator: &Operator| {
+        let is_obsolete = |region_id: u64, operator: &Operator| {
             let Some(region) = self.regions.get(region_id) else { return true };
             let needed = match operator.kind {
                 OperatorKind::TransferLeader { store_id } => Some(store_id),
-                kind => kind.comes_to(),
+                kind => kind.added_store(),
             };
-            let repair = repair::after_loss(&view, region).filter(|_| self.schedule.repair);
-            let is_in_the_way = repair.is_some_and(|kind| kind != operator.kind);
-            is_in_the_way || needed.is_some_and(|store_id| !view.may_hold(store_id))
+            let repair = view.before_repair(region).filter(|_| self.schedule.repair);
+            let blocks_repair = repair.is_some_and(|(kind, _)| kind != operator.kind);
+            blocks_repair || needed.is_some_and(|store_id| !view.may_hold(store_id))
         };
-        let running = self.operators.running().filter(|(region_id, operator)| is_hopeless(*region_id, operator));
-        let hopeless: Vec<u64> = running.map(|(region_id, _)| region_id).collect();
-        for region_id in hopeless {
+        let running = self.operators.running().filter(|(region_id, operator)| is_obsolete(*region_id, operator));
+        let obsolete: Vec<u64> = running.map(|(region_id, _)| region_id).collect();
+        for region_id in obsolete {
             self.end_operator(region_id, OperatorStatus::Cancel, now_ms);
         }
     }

@@ -1,12 +1,11 @@
-//! What the scheduler does by itself, and how much at a time. People change it while it runs; what they have set is on disk.
+//! The switches and limits of automatic scheduling. An administrator can change them at run time, durably.
 
 use bytes::Bytes;
 use proto::operatorpb::Schedule;
 use storage::{Durability, Engine, WriteBatch};
 
-use super::super::cluster::Cluster;
-use super::super::error::{Error, Result};
-use super::super::records::{SCHEDULE, put_message};
+use crate::state::records::{SCHEDULE, put_message};
+use crate::state::{Cluster, Error, Result};
 
 /// Everything is on; a store is given half an hour to come back.
 pub const DEFAULT_SCHEDULE: Schedule = Schedule {
@@ -21,7 +20,7 @@ pub const DEFAULT_SCHEDULE: Schedule = Schedule {
     split_hot_regions: true,
 };
 
-/// The same numbers, and nothing is on: all operators are people's.
+/// The default limits, with all automatic scheduling off.
 pub const MANUAL: Schedule = Schedule {
     repair: false,
     balance_leaders: false,
@@ -31,40 +30,40 @@ pub const MANUAL: Schedule = Schedule {
     ..DEFAULT_SCHEDULE
 };
 
-/// Refuses settings with which nothing would get on, or too much be rebuilt.
+/// Checks that the settings are in range.
 ///
 /// # Errors
 /// [`Error::InvalidRequest`] names the setting.
 pub fn check_schedule(schedule: &Schedule) -> Result<()> {
-    let refuse = |name: &str, value: u64, allowed: &str| {
+    let reject = |name: &str, value: u64, allowed: &str| {
         Err(Error::invalid(format!("{name} is {value}, but must be from {allowed}")))
     };
     match schedule {
         Schedule { max_store_down_seconds: seconds, .. } if !(10..=2_592_000).contains(seconds) => {
-            refuse("max-store-down-seconds", *seconds, "10 to 2592000")
+            reject("max-store-down-seconds", *seconds, "10 to 2592000")
         }
         Schedule { replicas_at_a_time: count, .. } if !(1..=1000).contains(count) => {
-            refuse("max-concurrent-replica-moves", u64::from(*count), "1 to 1000")
+            reject("max-concurrent-replica-moves", u64::from(*count), "1 to 1000")
         }
         Schedule { leaders_at_a_time: count, .. } if !(1..=1000).contains(count) => {
-            refuse("max-concurrent-leader-transfers", u64::from(*count), "1 to 1000")
+            reject("max-concurrent-leader-transfers", u64::from(*count), "1 to 1000")
         }
         _ => Ok(()),
     }
 }
 
 impl<E: Engine> Cluster<E> {
-    /// What is done by itself.
+    /// The settings of automatic scheduling.
     pub fn schedule(&self) -> &Schedule {
         &self.schedule
     }
 
-    /// Longest silence of a store whose replicas are not rebuilt.
-    pub(in super::super) fn max_down_ms(&self) -> u64 {
+    /// The downtime after which a store's replicas are rebuilt.
+    pub(crate) fn max_down_ms(&self) -> u64 {
         self.schedule.max_store_down_seconds.saturating_mul(1000)
     }
 
-    /// Changes it, durably.
+    /// Changes the settings, durably.
     ///
     /// # Errors
     /// See [`check_schedule`].

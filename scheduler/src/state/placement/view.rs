@@ -1,141 +1,137 @@
-//! The cluster as decisions see it: the regions, and of each store how it is and what it will carry when everything that is under way is done.
+//! [`View`]: the input of all placement decisions. It shows the stores as if all running operators had finished.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use proto::healthpb::DiskCondition;
 use proto::metapb::{Leadership, NodeState, Peer};
 use proto::operatorpb::Schedule;
 use storage::Engine;
 
-use super::super::cluster::Cluster;
-use super::super::operators::{OperatorKind, is_joint};
-use super::super::region::{Duty, RegionInfo};
-use super::super::region_tree::RegionTree;
-use super::super::stores::StoreInfo;
-use super::location::{Location, Nearness};
-use super::merge::Merges;
-use super::scatter::Scatter;
+use super::location::{Location, Proximity};
+use crate::ext::Extensions;
+use crate::state::operators::is_joint;
+use crate::state::{Cluster, OperatorKind, RegionInfo, RegionTree, ReplicaState, StoreInfo};
 
-/// Most regions of a store with the same duty there that are looked at for one decision.
+/// The most regions that one decision inspects per store and replica state.
 pub(super) const CANDIDATES: usize = 100;
-/// Balance goes on while no more than one in so many replicas is of unknown size.
+/// Balancing pauses while more than 1/`UNMEASURED` of the replicas have an unknown size.
 const UNMEASURED: usize = 10;
-/// A store takes a replica if that leaves it this many bytes.
+/// The free space that a store must keep after it has received a replica.
 const SPARE_BYTES: u64 = 1 << 30;
 
-/// How a store is, from the best to the worst.
+/// A store's state, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
-    /// It reports.
+pub(crate) enum Health {
+    /// It sends heartbeats.
     Up,
-    /// It has been silent for a moment, or has stopped in order.
-    Silent,
-    /// It is to leave: its replicas move away.
-    Leaving,
-    /// It has been silent for too long: its replicas are rebuilt.
+    /// It has missed heartbeats or a leader transfer, or has shut down. It keeps its replicas.
+    Disconnected,
+    /// It is being removed: its replicas move away.
+    Offline,
+    /// It has been disconnected for too long: its replicas are rebuilt elsewhere.
     Down,
     /// It was removed, and its data with it.
-    Gone,
+    Tombstone,
 }
 
 impl Health {
     fn of(store: &StoreInfo, max_down_ms: u64) -> Self {
         match store.meta.node_state() {
-            NodeState::Removed => Self::Gone,
+            NodeState::Removed => Self::Tombstone,
             NodeState::Preparing | NodeState::Serving | NodeState::Removing if store.is_down(max_down_ms) => Self::Down,
-            NodeState::Removing => Self::Leaving,
-            NodeState::Preparing | NodeState::Serving if !store.may_lead() => Self::Silent,
+            NodeState::Removing => Self::Offline,
+            NodeState::Preparing | NodeState::Serving if !store.may_lead() => Self::Disconnected,
             NodeState::Preparing | NodeState::Serving => Self::Up,
         }
     }
 }
 
-/// Room for writes that lasts until a store has reported again, as a rule.
-const LAST_BYTES: u64 = 64 << 20;
+/// A store with less free space may fill up before its next heartbeat.
+const FULL_BELOW_BYTES: u64 = 64 << 20;
 
-/// A store, and what it will carry.
+/// A store, with the load that it will have once the running operators have finished.
 #[derive(Clone, Copy, Debug)]
-pub(in super::super) struct Store<'a> {
-    pub(in super::super) id: u64,
-    pub(super) health: Health,
+pub(crate) struct Store<'a> {
+    pub(crate) id: u64,
+    pub(crate) health: Health,
     /// Free bytes, as it has reported.
     available: u64,
     /// Weight of its replicas, see [`weight`].
-    pub(super) weight: u64,
+    pub(crate) weight: u64,
     /// Regions that it leads.
-    pub(super) leaders: u64,
-    /// Keys read and written a second in these.
-    pub(super) traffic: u64,
-    /// Which regions it is to lead: those that people want it to, or none if it has no room for writes.
-    pub(super) leadership: Leadership,
-    pub(super) is_full: bool,
-    /// It must get no leaders, and the only reason is a slow or hung disk.
-    pub(super) is_slow: bool,
-    is_hung: bool,
-    /// It has stopped or has been silent for long, so its replicas are assumed not to vote.
+    pub(crate) leaders: u64,
+    /// Keys read and written per second in those regions.
+    pub(crate) traffic: u64,
+    /// The administrator's leadership policy, or `Evicted` if the store cannot lead.
+    pub(crate) leadership: Leadership,
+    pub(crate) is_full: bool,
+    /// It is evicted only because an extension objects to new leaders.
+    pub(crate) avoids_leaders: bool,
+    /// Why an extension keeps new replicas off the store.
+    veto: Option<&'static str>,
+    /// It is disconnected or removed, so its replicas are assumed not to vote.
     is_absent: bool,
     location: Location<'a>,
-    /// Replicas on their way to it.
-    pub(super) coming: u32,
-    /// Replicas on their way from it.
-    pub(super) leaving: u32,
+    /// The replicas that running operators add to it.
+    pub(crate) incoming: u32,
+    /// The replicas that running operators remove from it.
+    pub(crate) outgoing: u32,
 }
 
 impl Store<'_> {
-    /// Which regions it is to lead, as the end of a sentence.
-    pub(super) fn leads(&self) -> &'static str {
+    /// Its leadership policy, as the end of a sentence.
+    pub(crate) fn leadership_text(&self) -> &'static str {
         match self.leadership {
             Leadership::Balanced => "takes part in leader balancing",
             Leadership::Evicted if self.is_full => "has a full disk and must lead no regions",
-            Leadership::Evicted if self.is_slow => "has a slow or hung disk and gets no leaders",
             Leadership::Evicted => "is set to lead no regions",
             Leadership::Granted => "is set to lead all its regions",
         }
     }
 }
 
-/// Does it refuse writes, or will it soon? Then others should lead.
+/// Whether the store rejects writes for lack of space, or soon will.
 fn is_full(store: &StoreInfo) -> bool {
-    store.stats.as_ref().is_some_and(|stats| stats.capacity > 0 && stats.available < LAST_BYTES)
+    store.stats.as_ref().is_some_and(|stats| stats.capacity > 0 && stats.available < FULL_BELOW_BYTES)
 }
 
-/// What a region costs each of its stores, as [`StoreLoad::weight`](super::super::StoreLoad::weight) counts it.
-pub(super) fn weight(region: &RegionInfo) -> u64 {
+/// A region's weight: its size in MiB, at least 1.
+pub(crate) fn weight(region: &RegionInfo) -> u64 {
     u64::from(region.approximate_size).max(1)
 }
 
-/// See the module.
+/// The stores and regions, as if all running operators had finished.
 pub(crate) struct View<'a> {
-    pub(super) regions: &'a RegionTree,
-    pub(super) schedule: &'a Schedule,
-    /// How many replicas of a region are wanted.
-    pub(super) replicas: usize,
-    /// Are the sizes of nearly all regions known? A scheduler that has just begun has to be told them, and balance waits for that: whoever tells first
-    /// would seem to carry everything.
-    pub(super) is_measured: bool,
+    pub(crate) regions: &'a RegionTree,
+    pub(crate) schedule: &'a Schedule,
+    /// The configured number of replicas per region.
+    pub(crate) replicas: usize,
+    /// Whether nearly all region sizes are known. After a start, balancing waits for that, or the first store to report
+    /// would seem to hold all the data.
+    pub(crate) is_measured: bool,
     stores: BTreeMap<u64, Store<'a>>,
-    /// What is under way, by region.
+    /// The running operators, by region.
     busy: BTreeMap<u64, OperatorKind>,
-    /// Leaderships that are being handed over.
+    /// The number of running leader transfers.
     pub(super) transfers: u32,
-    pub(super) scatter: &'a Scatter,
-    merges: &'a Merges,
-    /// Of many regions, those with an id from this one on are looked at.
+    pub(crate) ext: &'a Extensions,
+    /// The region id at which [`View::candidates`] starts.
     first: u64,
 }
 
 impl<E: Engine> Cluster<E> {
     /// The cluster as it is now.
-    pub(in super::super) fn view<'a>(&'a self) -> View<'a> {
+    pub(crate) fn view<'a>(&'a self) -> View<'a> {
         let max_down_ms = self.max_down_ms();
         let (mut replicas, mut unmeasured) = (0, 0);
         let store = |store: &'a StoreInfo| {
             let (id, load) = (store.meta.id, self.regions.load_of(store.meta.id));
             (replicas, unmeasured) = (replicas + load.region_count, unmeasured + load.unmeasured_count);
-            let is_slow = self.has_slow_disk(id) && !is_full(store) && store.meta.leadership() != Leadership::Evicted;
+            let avoids_leaders = self.check_leader_target(id).is_err()
+                && !is_full(store)
+                && store.meta.leadership() != Leadership::Evicted;
             let seen = Store {
                 id,
                 health: Health::of(store, max_down_ms),
@@ -143,14 +139,18 @@ impl<E: Engine> Cluster<E> {
                 weight: load.weight(),
                 leaders: load.leader_count as u64,
                 traffic: load.traffic,
-                leadership: if is_full(store) || is_slow { Leadership::Evicted } else { store.meta.leadership() },
+                leadership: if is_full(store) || avoids_leaders {
+                    Leadership::Evicted
+                } else {
+                    store.meta.leadership()
+                },
                 is_full: is_full(store),
-                is_slow,
-                is_hung: self.disk_condition(id) == DiskCondition::Hung,
-                is_absent: store.is_tombstone() || store.is_silent() || store.is_down(max_down_ms),
+                avoids_leaders,
+                veto: self.check_replica_target(id).err(),
+                is_absent: store.is_tombstone() || store.is_disconnected() || store.is_down(max_down_ms),
                 location: Location::of(&store.meta, &self.location_labels),
-                coming: 0,
-                leaving: 0,
+                incoming: 0,
+                outgoing: 0,
             };
             (id, seen)
         };
@@ -163,13 +163,12 @@ impl<E: Engine> Cluster<E> {
             stores,
             busy: BTreeMap::new(),
             transfers: 0,
-            scatter: &self.scatter,
-            merges: &self.merges,
-            first: self.reach.balance,
+            ext: &self.ext,
+            first: self.cursors.balance,
         };
         for (region_id, operator) in self.operators.running() {
             if let Some(region) = self.regions.get(region_id) {
-                view.take_in(region, operator.kind);
+                view.count_operator(region, operator.kind);
             }
         }
         view
@@ -178,18 +177,18 @@ impl<E: Engine> Cluster<E> {
 
 impl<'a> View<'a> {
     /// Counts an operator as if it were done.
-    pub(super) fn take_in(&mut self, region: &RegionInfo, kind: OperatorKind) {
+    pub(crate) fn count_operator(&mut self, region: &RegionInfo, kind: OperatorKind) {
         self.busy.insert(region.id(), kind);
         if self.lacks_quorum(region) {
             return; // The operator cannot make progress, so it must not hold a slot.
         }
         let has_peer = |store_id: u64| region.meta.peers.iter().any(|peer| peer.store_id == store_id);
-        if let Some(store) = kind.comes_to().and_then(|store_id| self.stores.get_mut(&store_id)) {
-            store.coming += 1;
+        if let Some(store) = kind.added_store().and_then(|store_id| self.stores.get_mut(&store_id)) {
+            store.incoming += 1;
             store.weight += if has_peer(store.id) { 0 } else { weight(region) };
         }
-        if let Some(store) = kind.leaves().and_then(|store_id| self.stores.get_mut(&store_id)) {
-            store.leaving += 1;
+        if let Some(store) = kind.removed_store().and_then(|store_id| self.stores.get_mut(&store_id)) {
+            store.outgoing += 1;
             store.weight -= if has_peer(store.id) { weight(region).min(store.weight) } else { 0 };
         }
         if let OperatorKind::TransferLeader { store_id } = kind {
@@ -205,89 +204,91 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Is something under way for the region?
-    pub(super) fn is_busy(&self, region: &RegionInfo) -> bool {
+    /// Whether the region has a running operator.
+    pub(crate) fn is_busy(&self, region: &RegionInfo) -> bool {
         self.busy.contains_key(&region.id())
     }
 
-    /// That.
-    pub(super) fn under_way(&self, region: &RegionInfo) -> Option<OperatorKind> {
+    /// The region's running operator.
+    pub(crate) fn operator_of(&self, region: &RegionInfo) -> Option<OperatorKind> {
         self.busy.get(&region.id()).copied()
     }
 
     /// All stores.
-    pub(super) fn stores(&self) -> impl Iterator<Item = &Store<'a>> {
+    pub(crate) fn stores(&self) -> impl Iterator<Item = &Store<'a>> {
         self.stores.values()
     }
 
     /// One store.
-    pub(super) fn store(&self, store_id: u64) -> Option<&Store<'a>> {
+    pub(crate) fn store(&self, store_id: u64) -> Option<&Store<'a>> {
         self.stores.get(&store_id)
     }
 
-    /// How the store of a peer is. One that nobody knows here has not registered yet, because this scheduler has forgotten it.
-    pub(super) fn health(&self, store_id: u64) -> Health {
-        self.stores.get(&store_id).map_or(Health::Silent, |store| store.health)
+    /// A store's health. An unknown store counts as disconnected: it may have yet to register with a rebuilt scheduler.
+    pub(crate) fn health(&self, store_id: u64) -> Health {
+        self.stores.get(&store_id).map_or(Health::Disconnected, |store| store.health)
     }
 
-    /// Were most of its voters on stores that are removed? Then it goes on with what the others have, see [`Cluster::give_up_store`].
-    pub(super) fn is_given_up(&self, region: &RegionInfo) -> bool {
-        !region.has_majority(|store_id| self.health(store_id) != Health::Gone)
+    /// Whether too many of the region's voters are on removed stores to leave a majority.
+    pub(crate) fn has_lost_majority(&self, region: &RegionInfo) -> bool {
+        !region.has_majority(|store_id| self.health(store_id) != Health::Tombstone)
     }
 
-    /// Whether the region can commit nothing until some store returns. One that [is given up](Self::is_given_up) needs no quorum.
+    /// Whether the region can commit nothing until some store returns. After a majority loss, it waits for none.
     pub(super) fn lacks_quorum(&self, region: &RegionInfo) -> bool {
         let votes = |store_id| self.stores.get(&store_id).is_none_or(|store| !store.is_absent);
-        !region.has_majority(votes) && !self.is_given_up(region)
+        !region.has_majority(votes) && !self.has_lost_majority(region)
     }
 
-    /// Can a replica stay on this store?
-    pub(super) fn may_hold(&self, store_id: u64) -> bool {
-        self.health(store_id) <= Health::Silent
+    /// Whether a replica may stay on this store.
+    pub(crate) fn may_hold(&self, store_id: u64) -> bool {
+        self.health(store_id) <= Health::Disconnected
     }
 
-    /// Has the store as many replicas on their way to it as it may have at a time?
-    pub(super) fn is_full_of_work(&self, store_id: u64) -> bool {
-        self.stores.get(&store_id).is_some_and(|store| store.coming >= self.schedule.replicas_at_a_time)
+    /// Whether the store is receiving as many replicas as it may at a time.
+    pub(crate) fn is_at_incoming_limit(&self, store_id: u64) -> bool {
+        self.stores.get(&store_id).is_some_and(|store| store.incoming >= self.schedule.replicas_at_a_time)
     }
 
-    /// What speaks against another replica of a region on a store.
-    pub(super) fn obstacle(&self, region: &RegionInfo, store: &Store<'_>) -> Option<&'static str> {
+    /// Why a store cannot receive a replica of the region.
+    pub(crate) fn obstacle(&self, region: &RegionInfo, store: &Store<'_>) -> Option<&'static str> {
         let needed = SPARE_BYTES.saturating_add(u64::from(region.approximate_size) << 20);
         match store.health {
             Health::Up if region.meta.peers.iter().any(|peer| peer.store_id == store.id) => {
                 Some("already has a replica")
             }
             Health::Up if store.available < needed => Some("has too little disk space"),
-            Health::Up if store.is_hung => Some("has a hung disk"),
-            Health::Up => None,
-            Health::Silent => Some("is disconnected"),
-            Health::Leaving => Some("is being removed"),
+            Health::Up => store.veto,
+            Health::Disconnected => Some("is disconnected"),
+            Health::Offline => Some("is being removed"),
             Health::Down => Some("is down"),
-            Health::Gone => Some("was removed"),
+            Health::Tombstone => Some("was removed"),
         }
     }
 
-    /// The store for another replica of a region, in place of that on store `leaving`, if any: as far from the others as possible, then one that can take it
-    /// at once, then the one with the least data.
-    pub(in super::super) fn place_for(&self, region: &RegionInfo, leaving: Option<u64>) -> Option<&Store<'a>> {
+    /// The best store for a new replica, which replaces the one on `leaving`, if any. It prefers the lowest proximity,
+    /// then a store below its incoming limit, then the lowest weight.
+    pub(crate) fn best_target(&self, region: &RegionInfo, leaving: Option<u64>) -> Option<&Store<'a>> {
         let places = self.stores.values().filter(|store| self.obstacle(region, store).is_none());
-        places.min_by_key(|store| (self.nearness(region, store, leaving), self.is_full_of_work(store.id), store.weight))
+        places.min_by_key(|store| {
+            (self.proximity(region, store, leaving), self.is_at_incoming_limit(store.id), store.weight)
+        })
     }
 
-    /// Does a store carry more than its share? Of those that are near to each other the fuller ones give first, also to stores elsewhere. One that is fuller
-    /// counts only if it has something to give: the others would wait in vain for a store that a single huge region fills.
-    pub(super) fn has_surplus(&self, store: &Store<'_>) -> bool {
+    /// Whether a store is heavier than the mean of its failure domain or, if equal to that, of all stores. A heavier
+    /// store counts only if it can spare a region, so that one filled by a single huge region blocks no other.
+    pub(crate) fn has_surplus(&self, store: &Store<'_>) -> bool {
         let is_near = |other: &Store<'_>| {
-            let mut near = Nearness::default();
+            let mut near = Proximity::default();
             store.location.count(other.location, &mut near);
-            other.id == store.id || near != Nearness::default()
+            other.id == store.id || near != Proximity::default()
         };
-        let can_give = |other: &Store<'_>| other.weight <= store.weight || self.keeps_without_one(other, store.weight);
+        let can_give = |other: &Store<'_>| other.weight <= store.weight || self.can_spare_region(other, store.weight);
         let against_mean_of = |others: &dyn Fn(&Store<'_>) -> bool| {
             let fit = || self.stores().filter(|other| other.health == Health::Up && others(other) && can_give(other));
             let (count, sum) = fit().fold((0, 0), |(count, sum), other| (count + 1, sum + other.weight));
-            // A store that one more move takes below the mean waits for much fuller ones, or it would get a replica back.
+            // A store that one more move takes below the mean waits for much fuller ones, or it would get a replica
+            // back.
             let is_marginal = (sum + 1..sum + count).contains(&(store.weight * count));
             if is_marginal && fit().any(|other| other.weight > store.weight + 1) {
                 return Ordering::Less;
@@ -301,15 +302,16 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Does a store still carry this weight when one of its regions has left, the right one?
-    fn keeps_without_one(&self, store: &Store<'_>, rest: u64) -> bool {
+    /// Whether the store has a region without which it still weighs at least `rest`.
+    fn can_spare_region(&self, store: &Store<'_>, rest: u64) -> bool {
         let mut regions = self.regions.all_on_store(store.id).take(CANDIDATES);
         regions.any(|region| rest + weight(region) <= store.weight)
     }
 
-    /// How near a replica on this store is, or would be, to the other ones of a region without that on store `leaving`.
-    pub(super) fn nearness(&self, region: &RegionInfo, store: &Store<'_>, leaving: Option<u64>) -> Nearness {
-        let mut near = Nearness::default();
+    /// How many failure domains a replica on `store` shares with the region's other replicas, except the one on
+    /// `leaving`. Lower is better.
+    pub(crate) fn proximity(&self, region: &RegionInfo, store: &Store<'_>, leaving: Option<u64>) -> Proximity {
+        let mut near = Proximity::default();
         if self.schedule.spread_replicas {
             let others = region.meta.peers.iter().map(|peer| peer.store_id);
             let others = others.filter(|other| *other != store.id && Some(*other) != leaving);
@@ -320,22 +322,22 @@ impl<'a> View<'a> {
         near
     }
 
-    /// The place that a replica on this store shares with another one of the region, for people.
-    pub(super) fn shared_place(&self, region: &RegionInfo, store: &Store<'_>) -> Option<String> {
+    /// A failure domain that this store shares with another replica of the region, for display.
+    pub(crate) fn shared_domain(&self, region: &RegionInfo, store: &Store<'_>) -> Option<String> {
         let mut others = region.meta.peers.iter().filter(|peer| peer.store_id != store.id);
         others.find_map(|peer| store.location.shared(self.store(peer.store_id)?.location))
     }
 
     /// Whether a balancing move should wait, because it would take its target above the mean while a move to a lighter
-    /// store is only delayed: that store is busy, or the region for it is not at rest. The target would have to give a
+    /// store is only delayed: that store is busy, or the region for it is not stable. The target would have to give a
     /// replica away again, and might be getting back one that it gave away.
-    pub(super) fn awaits_lighter_store(&self, region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> bool {
+    pub(crate) fn awaits_lighter_store(&self, region: &RegionInfo, from: &Store<'_>, to: &Store<'_>) -> bool {
         let up = || self.stores().filter(|store| store.health == Health::Up);
         let (count, sum) = up().fold((0, 0), |(count, sum), store| (count + 1, sum + store.weight));
         let could_relieve_source_later = |store: &Store<'_>| {
             self.regions.all_on_store(from.id).take(CANDIDATES).any(|other| {
-                let near = |store| self.nearness(other, store, Some(from.id));
-                let is_delayed = self.is_full_of_work(store.id) || !self.is_at_rest(other, from.id);
+                let near = |store| self.proximity(other, store, Some(from.id));
+                let is_delayed = self.is_at_incoming_limit(store.id) || !self.is_stable(other, from.id);
                 is_delayed && self.obstacle(other, store).is_none() && near(store) <= near(from)
             })
         };
@@ -343,28 +345,29 @@ impl<'a> View<'a> {
             && up().any(|store| store.weight < to.weight && could_relieve_source_later(store))
     }
 
-    /// Does the region make so much work that it counts where it is led from?
-    pub(super) fn is_hot(&self, region: &RegionInfo) -> bool {
+    /// Whether the region's traffic reaches `hot-region-keys`.
+    pub(crate) fn is_hot(&self, region: &RegionInfo) -> bool {
         let limit = self.schedule.hot_region_keys;
         limit > 0 && region.traffic >= limit
     }
 
-    /// Has the region what it needs, and nothing under way, so that it can be moved for the sake of balance? `except` is a peer that may lag.
-    pub(super) fn is_at_rest(&self, region: &RegionInfo, except: u64) -> bool {
-        let is_well = |peer: &Peer| self.health(peer.store_id) == Health::Up;
+    /// Whether balancing may move the region: it has a leader and all its replicas on stores that are up, and no change
+    /// is in progress. Only the replica on store `except` may be pending.
+    pub(crate) fn is_stable(&self, region: &RegionInfo, except: u64) -> bool {
+        let is_up = |peer: &Peer| self.health(peer.store_id) == Health::Up;
         let peers = &region.meta.peers;
         region.leader.is_some()
             && !self.is_busy(region)
             && !is_joint(region)
             && peers.len() == self.replicas
-            && peers.iter().all(is_well)
+            && peers.iter().all(is_up)
             && region.pending_peers.iter().all(|peer| peer.store_id == except)
-            && self.merges.of(region.id()).is_none()
+            && !self.ext.is_changing(region.id())
     }
 
-    /// Some of the regions of which a store has a peer with this duty, and which balance may move; others with the next look.
-    pub(super) fn candidates(&self, store_id: u64, duty: Duty) -> impl Iterator<Item = &'a RegionInfo> {
-        let regions = self.regions.on_store(store_id, duty, self.first).take(CANDIDATES);
-        regions.filter(|region| !self.scatter.has(region.id()))
+    /// Up to [`CANDIDATES`] regions whose replica on this store is in this state. The next round gets others.
+    pub(super) fn candidates(&self, store_id: u64, state: ReplicaState) -> impl Iterator<Item = &'a RegionInfo> {
+        let regions = self.regions.with_replica(store_id, state, self.first).take(CANDIDATES);
+        regions.filter(|region| !self.ext.is_pinned(region.id()))
     }
 }

@@ -2,14 +2,9 @@
 
 mod bootstrap;
 mod cluster;
-mod damage;
-mod features;
-mod gc;
-mod hearing;
+mod id_safety;
 mod ids;
-mod keyspaces;
-mod operators;
-mod recovery;
+pub(crate) mod operators;
 mod region_tree;
 mod splits;
 mod starts;
@@ -21,22 +16,22 @@ use storage::MemEngine;
 
 use super::*;
 
-pub(super) const CLUSTER_ID: u64 = 77;
+pub(crate) const CLUSTER_ID: u64 = 77;
 
 pub(super) fn options() -> Options {
     Options { new_cluster_id: Some(CLUSTER_ID), max_peer_count: 3, schedule: DEFAULT_SCHEDULE }
 }
 
-pub(super) fn open(engine: &MemEngine) -> Cluster<MemEngine> {
+pub(crate) fn open(engine: &MemEngine) -> Cluster<MemEngine> {
     Cluster::open(engine.clone(), options()).unwrap()
 }
 
-pub(super) fn store(id: u64) -> Store {
+pub(crate) fn store(id: u64) -> Store {
     Store { id, address: format!("127.0.0.1:{}", 20000 + id), ..Default::default() }
 }
 
 /// A region with one peer on each store, whose peer ids are region id * 10 + store id.
-pub(super) fn region(id: u64, range: (&str, &str), epoch: (u64, u64), stores: &[u64]) -> Region {
+pub(crate) fn region(id: u64, range: (&str, &str), epoch: (u64, u64), stores: &[u64]) -> Region {
     Region {
         id,
         start_key: range.0.to_owned().into(),
@@ -47,16 +42,16 @@ pub(super) fn region(id: u64, range: (&str, &str), epoch: (u64, u64), stores: &[
     }
 }
 
-pub(super) fn peer(region_id: u64, store_id: u64) -> Peer {
+pub(crate) fn peer(region_id: u64, store_id: u64) -> Peer {
     Peer { id: region_id * 10 + store_id, store_id, ..Default::default() }
 }
 
 /// The region, led from its first store.
-pub(super) fn led(meta: Region) -> RegionInfo {
+pub(crate) fn led(meta: Region) -> RegionInfo {
     RegionInfo { leader: meta.peers.first().copied(), meta, approximate_size: 10, ..Default::default() }
 }
 
-pub(super) fn heartbeat(info: &RegionInfo) -> RegionHeartbeatRequest {
+pub(crate) fn heartbeat(info: &RegionInfo) -> RegionHeartbeatRequest {
     RegionHeartbeatRequest {
         region: Some(info.meta.clone()),
         leader: info.leader,
@@ -70,7 +65,7 @@ pub(super) fn heartbeat(info: &RegionInfo) -> RegionHeartbeatRequest {
 }
 
 /// Three stores and the first regions ["", m) and [m, "") at epoch (1, 1).
-pub(super) fn bootstrapped(engine: &MemEngine) -> Cluster<MemEngine> {
+pub(crate) fn bootstrapped(engine: &MemEngine) -> Cluster<MemEngine> {
     let mut cluster = open(engine);
     for id in 1..=3 {
         cluster.put_store(&store(id)).unwrap();
@@ -79,6 +74,6 @@ pub(super) fn bootstrapped(engine: &MemEngine) -> Cluster<MemEngine> {
     cluster
 }
 
-pub(super) fn first_regions() -> Vec<Region> {
+pub(crate) fn first_regions() -> Vec<Region> {
     vec![region(1, ("", "m"), (1, 1), &[1, 2, 3]), region(2, ("m", ""), (1, 1), &[1, 2, 3])]
 }

@@ -17,7 +17,7 @@ fn cluster() -> (Cluster<MemEngine>, RegionInfo) {
 
 fn report(cluster: &mut Cluster<MemEngine>, info: &RegionInfo, now_ms: u64) -> RegionHeartbeatResponse {
     let answer = cluster.region_heartbeat(heartbeat(info)).unwrap();
-    cluster.add_order(answer, now_ms)
+    cluster.dispatch(answer, now_ms)
 }
 
 /// Does what an answer orders; returns what that was. New peers lag behind at first.
@@ -51,7 +51,7 @@ fn carry_out(info: &mut RegionInfo, answer: &RegionHeartbeatResponse) -> Vec<Str
 }
 
 /// Lets the leader report until the operator has ended; returns the orders, each only once.
-pub(super) fn run(cluster: &mut Cluster<MemEngine>, info: &mut RegionInfo) -> Vec<Vec<String>> {
+pub(crate) fn run(cluster: &mut Cluster<MemEngine>, info: &mut RegionInfo) -> Vec<Vec<String>> {
     let mut orders = Vec::new();
     for _ in 0..20 {
         // The same order comes again as long as the leader has not carried it out.
@@ -77,7 +77,7 @@ fn order(kind: OperatorKind) -> (Vec<Vec<String>>, RegionInfo) {
     (orders, info)
 }
 
-pub(super) fn voters(info: &RegionInfo) -> Vec<u64> {
+pub(crate) fn voters(info: &RegionInfo) -> Vec<u64> {
     info.meta.peers.iter().filter(|peer| peer.role() == PeerRole::Voter).map(|peer| peer.store_id).collect()
 }
 
@@ -250,16 +250,16 @@ fn an_id_that_only_a_deposed_leader_still_knows_is_not_used_again() {
 fn a_step_is_told_anew_only_when_it_is_another_one() {
     let (mut cluster, info) = cluster();
     cluster.add_operator(1, OperatorKind::RemovePeer { store_id: 1 }, 0).unwrap();
-    let first = cluster.new_orders(1, 0);
+    let first = cluster.dispatch_changed(1, 0);
     assert_eq!(first[0].transfer_leader.as_ref().unwrap().peer.unwrap().store_id, 2);
-    assert_eq!(cluster.new_orders(1, 1_000), []);
-    assert_eq!(cluster.new_orders(2, 2_500), [], "another store leads it");
-    let second = cluster.new_orders(1, 2_500);
+    assert_eq!(cluster.dispatch_changed(1, 1_000), []);
+    assert_eq!(cluster.dispatch_changed(2, 2_500), [], "another store leads it");
+    let second = cluster.dispatch_changed(1, 2_500);
     assert_eq!(second[0].transfer_leader.as_ref().unwrap().peer.unwrap().store_id, 3, "store 2 does not take it");
-    let third = cluster.new_orders(1, 5_000);
+    let third = cluster.dispatch_changed(1, 5_000);
     assert_eq!(third[0].transfer_leader, None, "store 3 neither: the leader goes on, or nobody could write");
     cluster.store_heartbeat(StoreStats { store_id: 3, ..Default::default() }, 6_000).unwrap();
-    assert!(cluster.new_orders(1, 6_000)[0].transfer_leader.is_some(), "it lives after all");
+    assert!(cluster.dispatch_changed(1, 6_000)[0].transfer_leader.is_some(), "it lives after all");
     drop(info);
 }
 

@@ -42,13 +42,13 @@ fn check(cluster: &Cluster<MemEngine>, infos: &[RegionInfo]) {
         assert_eq!(tree.find_previous(&info.meta.start_key), previous);
     }
     for store_id in 1..=5 {
-        let on_store = |info: &&RegionInfo| info.meta.peers.iter().any(|peer| peer.store_id == store_id);
+        let with_replica = |info: &&RegionInfo| info.meta.peers.iter().any(|peer| peer.store_id == store_id);
         let led_from = |info: &&RegionInfo| info.leader.is_some_and(|leader| leader.store_id == store_id);
         let pending = |info: &RegionInfo| info.pending_peers.iter().filter(|peer| peer.store_id == store_id).count();
         let expected = StoreLoad {
-            region_count: infos.iter().filter(on_store).count(),
-            region_size: infos.iter().filter(on_store).map(|info| u64::from(info.approximate_size)).sum(),
-            unmeasured_count: infos.iter().filter(on_store).filter(|info| info.approximate_size == 0).count(),
+            region_count: infos.iter().filter(with_replica).count(),
+            region_size: infos.iter().filter(with_replica).map(|info| u64::from(info.approximate_size)).sum(),
+            unmeasured_count: infos.iter().filter(with_replica).filter(|info| info.approximate_size == 0).count(),
             leader_count: infos.iter().filter(led_from).count(),
             leader_size: infos.iter().filter(led_from).map(|info| u64::from(info.approximate_size)).sum(),
             pending_count: infos.iter().map(pending).sum(),

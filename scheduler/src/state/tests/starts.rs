@@ -49,7 +49,7 @@ fn a_copy_of_a_store_is_refused_as_long_as_the_store_is_heard() {
     assert!(matches!(cluster.store_heartbeat(alive(1, 11), 50 * SECOND), Err(Error::StoreRunsElsewhere { .. })));
     cluster.store_heartbeat(alive(1, 13), 50 * SECOND).unwrap();
 
-    // Silent for long enough, the store may be elsewhere; then the first place is the wrong one.
+    // Disconnected for long enough, the store may be elsewhere; then the first place is the wrong one.
     cluster.start_store(&copy, 81 * SECOND).unwrap();
     assert_eq!(refused(cluster.start_store(&again, 82 * SECOND)), "b:1");
 
@@ -101,19 +101,19 @@ fn a_store_that_reports_rarely_is_not_given_up_between_two_reports() {
     let mut cluster = bootstrapped(&engine);
     let rare = Store { report_every_ms: 60 * SECOND, ..start(1, 11, "a:1") };
     cluster.start_store(&rare, 0).unwrap();
-    let refused = cluster.give_up_store(1, 179 * SECOND).unwrap_err().to_string();
+    let refused = cluster.declare_store_lost(1, 179 * SECOND).unwrap_err().to_string();
     assert!(refused.contains("wait 180 s"), "{refused}");
-    cluster.give_up_store(1, 180 * SECOND).unwrap();
+    cluster.declare_store_lost(1, 180 * SECOND).unwrap();
 }
 
 #[test]
 fn the_last_store_is_not_given_up() {
     let mut cluster = bootstrapped(&MemEngine::new());
     for store_id in [1, 2] {
-        cluster.give_up_store(store_id, 31 * SECOND).unwrap_err();
-        cluster.give_up_store(store_id, 62 * SECOND).unwrap();
+        cluster.declare_store_lost(store_id, 31 * SECOND).unwrap_err();
+        cluster.declare_store_lost(store_id, 62 * SECOND).unwrap();
     }
-    let refused = cluster.give_up_store(3, 62 * SECOND).unwrap_err().to_string();
+    let refused = cluster.declare_store_lost(3, 62 * SECOND).unwrap_err().to_string();
     assert!(refused.contains("store 3 is the last store"), "{refused}");
 }
 
@@ -129,7 +129,7 @@ fn a_region_that_has_lost_its_majority_may_go_back() {
     cluster.region_heartbeat(report(1, &[1, 2, 3], 9)).unwrap_err();
     for lost in [2, 3, 4] {
         cluster.store_heartbeat(StoreStats { is_stopping: true, ..alive(lost, 0) }, 0).unwrap();
-        cluster.give_up_store(lost, 0).unwrap();
+        cluster.declare_store_lost(lost, 0).unwrap();
     }
     cluster.region_heartbeat(report(1, &[1, 2, 3], 5)).unwrap_err();
     cluster.region_heartbeat(report(1, &[1, 2, 3], 9)).unwrap();

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use client::clock::{ClusterClock, Reading};
 use proto::healthpb::CompareClocksRequest;
 use proto::pdpb::Member;
-use scheduler::state::{Cluster, LeaderClocks, MANUAL, Options};
+use scheduler::ext::clocks::LeaderClocks;
+use scheduler::state::{Cluster, MANUAL, Options};
 use storage::MemEngine;
 
 use super::{HOURS, START_MS};

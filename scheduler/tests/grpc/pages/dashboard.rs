@@ -1,6 +1,7 @@
 //! Clicks and types through the dashboard in Chromium.
 
-use proto::keyspace::{Mode, marked_version};
+use proto::EpochVersion;
+use proto::keyspace::Mode;
 use proto::metapb::{Region, Store, StoreLabel};
 use proto::operatorpb::{AddOperatorRequest, OperatorKind};
 use proto::pdpb::{StoreHeartbeatRequest, StoreStats};
@@ -183,7 +184,11 @@ async fn a_keyspace_is_named_and_searched_without_its_prefix() {
     assert_eq!(call(&scheduler, "POST", "", json!({ "name": "shop" })).await.0, 200);
     let (start_key, end_key) = Mode::Txn.bounds(1);
     let middle = encode_bound(&[&Mode::Txn.prefix(1)[..], b"cart:500"].concat());
-    let part = |id, start_key, end_key| Region { start_key, end_key, ..region(id, ("", ""), marked_version(50, 1)) };
+    let part = |id, start_key, end_key| Region {
+        start_key,
+        end_key,
+        ..region(id, ("", ""), EpochVersion::new(50).with_keyspace(1).get())
+    };
     let halves = vec![part(200, start_key, middle.clone()), part(201, middle, end_key)];
     scheduler.scheduler_client().await.report_batch_split(halves).await.unwrap();
     let Some(browser) = &mut open(&scheduler, "") else { return };

@@ -1,4 +1,5 @@
-//! Any requests in any order are answered as by the model, also behind a crash; and every revision can be read, and followed from.
+//! Any requests in any order are answered as by the model, also behind a crash; and every revision can be read, and
+//! followed from.
 
 use bytes::Bytes;
 use fuzz::proptest::collection::vec;
@@ -10,8 +11,8 @@ use storage::{Engine, MemEngine};
 
 use super::model::{self, Model};
 use super::{open, refusal};
+use crate::ext::etcd::{Etcd, News, Refusal, SerializableReader, Watch};
 use crate::state::Error;
-use crate::state::etcd::{Etcd, News, Refusal, SerializableReader, Watch};
 
 #[derive(Debug, Clone)]
 enum Step {

@@ -3,7 +3,7 @@
 use proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
 
 use super::*;
-use crate::state::etcd::{News, Watch, backlog};
+use crate::ext::etcd::{News, Watch, backlog};
 
 fn watch(etcd: &Etcd<MemEngine>, key: &str, start_revision: i64) -> Watch {
     let request = WatchCreateRequest { key: key.to_owned().into(), start_revision, ..Default::default() };

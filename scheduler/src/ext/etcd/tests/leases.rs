@@ -3,7 +3,7 @@
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest};
 
 use super::*;
-use crate::state::etcd::MAX_TTL;
+use crate::ext::etcd::MAX_TTL;
 
 fn grant(etcd: &mut Etcd<MemEngine>, id: i64, ttl: i64, now_ms: u64) -> Result<i64> {
     etcd.grant(&LeaseGrantRequest { id, ttl }, now_ms).map(|granted| granted.ttl)

@@ -5,7 +5,7 @@ use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnReques
 use storage::{Cf, Cursor, Reader};
 
 use super::*;
-use crate::state::etcd::{KEPT_REVISIONS, MAX_BYTES, MAX_REQUEST_BYTES, News, Watch};
+use crate::ext::etcd::{KEPT_REVISIONS, MAX_BYTES, MAX_REQUEST_BYTES, News, Watch};
 
 #[test]
 fn old_revisions_go_by_themselves() {

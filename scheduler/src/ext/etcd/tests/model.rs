@@ -8,7 +8,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::*;
 
-use crate::state::etcd::Refusal;
+use crate::ext::etcd::Refusal;
 
 pub type Keys = BTreeMap<Bytes, KeyValue>;
 

@@ -7,7 +7,7 @@ use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::*;
 
 use super::*;
-use crate::state::etcd::{News, Watch};
+use crate::ext::etcd::{News, Watch};
 
 fn operations(requests: Vec<Request>) -> Vec<RequestOp> {
     requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect()

@@ -1,8 +1,11 @@
 //! PD's GC state calls, and GC in keyspaces. The released calls are tested in `state/tests/gc.rs`.
 
+mod services;
+
 use proptest::prelude::*;
+use proto::EpochVersion;
 use proto::featurepb::StoreReport;
-use proto::keyspace::{Mode, marked_version};
+use proto::keyspace::Mode;
 use proto::metapb::Region;
 use proto::pdpb::{GcBarrierInfo, GlobalGcBarrierInfo};
 use storage::MemEngine;
@@ -10,8 +13,9 @@ use storage::mvcc::timestamp;
 
 use super::GcCaller::{Application, Maintenance};
 use super::*;
+use crate::ext::keyspaces::NewKeyspace;
+use crate::state::Cluster;
 use crate::state::tests::{bootstrapped, heartbeat, led, open, region};
-use crate::state::{Cluster, NewKeyspace};
 
 const NOW_MS: u64 = 1_000_000_000;
 const V1: Option<u32> = None;
@@ -26,7 +30,7 @@ fn create_keyspace(cluster: &mut State, id: u32, gc_type: &str, now_ms: u64) {
     let config = [("gc_management_type".to_owned(), gc_type.to_owned())].into();
     let new = NewKeyspace::named(format!("k{id}")).with_id(Some(id)).with_config(config);
     cluster.create_keyspace(new, now_ms).unwrap();
-    for version in [2, marked_version(3, id)] {
+    for version in [2, EpochVersion::new(3).with_keyspace(id).get()] {
         for (region_id, mode) in (u64::from(id) * 10..).zip(Mode::ALL) {
             let (start_key, end_key) = mode.bounds(id);
             let meta = Region { start_key, end_key, ..region(region_id, ("", ""), (1, version), &[1, 2, 3]) };

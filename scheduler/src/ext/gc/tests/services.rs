@@ -1,6 +1,8 @@
 use bytes::Bytes;
+use storage::MemEngine;
 
-use super::*;
+use crate::state::Error;
+use crate::state::tests::open;
 
 const NOW_MS: u64 = 1_000_000_000;
 
@@ -27,7 +29,8 @@ fn the_smallest_wish_of_all_services_is_reported_until_it_lapses() {
     let smallest = cluster.update_service_safe_point(&backup, 300, 600, NOW_MS).unwrap();
     assert_eq!(smallest.service_id, cdc);
 
-    // Somebody is about to remove what is older. So it is too late to ask for that; the answer shows it, nothing is kept.
+    // Somebody is about to remove what is older. So it is too late to ask for that; the answer shows it, nothing is
+    // kept.
     let remover = Bytes::from("tinykv_gc");
     cluster.update_service_safe_point(&remover, 250, 600, NOW_MS).unwrap();
     let smallest = cluster.update_service_safe_point(&backup, 100, 600, NOW_MS).unwrap();

@@ -1,7 +1,8 @@
 //! The memory of answers that are under way, and its bound.
 //!
-//! A few bytes of request ask for all keys, and a client that reads nothing leaves them here. So a large answer takes room from the moment that it is put
-//! together until its last byte has been written to the socket. A request that asks for more than is free is refused before it has changed anything.
+//! A few bytes of request ask for all keys, and a client that reads nothing leaves them here. So a large answer takes
+//! room from the moment that it is put together until its last byte has been written to the socket. A request that asks
+//! for more than is free is refused before it has changed anything.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 
 /// Bytes of all large answers: three times everything that there is to read.
-const ROOM: usize = 3 * crate::state::etcd::MAX_BYTES;
+const ROOM: usize = 3 * crate::ext::etcd::MAX_BYTES;
 /// Answers up to this size take no room, so they always find some.
 const SMALL: usize = 64 << 10;
 

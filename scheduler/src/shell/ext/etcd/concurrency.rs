@@ -1,6 +1,7 @@
-//! `v3lockpb.Lock` and `v3electionpb.Election`: what some clients build from keys and leases themselves, done for the others, with the same keys.
+//! `v3lockpb.Lock` and `v3electionpb.Election`, with the same keys as the clients that implement these themselves.
 //!
-//! Everybody who wants something writes a key under its name, with a lease, and has it when no key is left there that is older.
+//! Each contender puts a leased key under the name of the lock or election. The key with the lowest create revision is
+//! the owner.
 
 use std::sync::Arc;
 
@@ -25,26 +26,26 @@ use crate::shell::node::Node;
 use crate::shell::streams::Answers;
 use crate::state;
 
-/// Seconds, for those who bring no lease.
+/// The TTL in seconds of the lease that is granted for a request without one.
 const DEFAULT_TTL: i64 = 60;
 
-/// A key in a queue. Who stops waiting leaves it.
-struct Place<E: Engine> {
+/// A contender's key. It is deleted if the request is cancelled before it becomes the owner.
+struct Waiter<E: Engine> {
     node: Arc<Node<E>>,
     name: Bytes,
-    /// What its owner shows.
+    /// The proof of ownership that the client gets.
     key: LeaderKey,
-    is_kept: bool,
+    is_owner: bool,
 }
 
-impl<E: Engine> Drop for Place<E> {
+impl<E: Engine> Drop for Waiter<E> {
     fn drop(&mut self) {
-        if !self.is_kept
+        if !self.is_owner
             && let Ok(runtime) = Handle::try_current()
         {
             let (node, key) = (self.node.clone(), self.key.clone());
-            // If it fails, the key goes with its lease.
-            runtime.spawn(async move { drop(node.with_etcd(|etcd, _| leave(etcd, &key))) });
+            // If this fails, the key expires with its lease.
+            runtime.spawn(async move { drop(node.with_etcd(|etcd, _| release(etcd, &key))) });
         }
     }
 }
@@ -53,21 +54,21 @@ impl<E: Engine> Drop for Place<E> {
 fn queue(name: &Bytes) -> RangeRequest {
     RangeRequest {
         key: [&name[..], b"/"].concat().into(),
-        // What comes right behind '/'.
+        // '0' is the byte after '/'.
         range_end: [&name[..], b"0"].concat().into(),
         sort_target: SortTarget::Create as i32,
         ..RangeRequest::default()
     }
 }
 
-/// The key of an owner, if it is still the one that he was given.
-fn still_there<E: Engine>(etcd: &Etcd<E>, owner: &LeaderKey) -> state::Result<Option<KeyValue>> {
+/// The owner's key, unless it was deleted or created again since.
+fn owned_key<E: Engine>(etcd: &Etcd<E>, owner: &LeaderKey) -> state::Result<Option<KeyValue>> {
     let request = RangeRequest { key: owner.key.clone(), ..RangeRequest::default() };
     Ok(etcd.range(&request)?.kvs.pop().filter(|kv| kv.create_revision == owner.rev))
 }
 
-fn leave<E: Engine>(etcd: &mut Etcd<E>, owner: &LeaderKey) -> state::Result<()> {
-    if still_there(etcd, owner)?.is_some() {
+fn release<E: Engine>(etcd: &mut Etcd<E>, owner: &LeaderKey) -> state::Result<()> {
+    if owned_key(etcd, owner)?.is_some() {
         etcd.delete_range(&DeleteRangeRequest { key: owner.key.clone(), ..DeleteRangeRequest::default() })?;
     }
     Ok(())
@@ -78,8 +79,8 @@ fn header<E: Engine>(etcd: &Etcd<E>) -> Option<ResponseHeader> {
 }
 
 impl<E: Engine> EtcdService<E> {
-    /// Queues up, or finds the place that this lease has already.
-    fn queue_up(&self, name: Bytes, lease: i64, value: Bytes) -> Result<Place<E>, Status> {
+    /// Puts the contender's key. A lease that already has one keeps its position.
+    fn enqueue(&self, name: Bytes, lease: i64, value: Bytes) -> Result<Waiter<E>, Status> {
         let key = self.0.with_etcd(|etcd, now_ms| {
             let lease = match lease {
                 0 => {
@@ -94,30 +95,30 @@ impl<E: Engine> EtcdService<E> {
             let rev = match known {
                 Some(known) if known.value == value => known.create_revision,
                 known => {
-                    let answer = etcd.put(&PutRequest { key: key.clone(), value, lease, ..PutRequest::default() })?;
-                    known.map_or(answer.header.unwrap_or_default().revision, |known| known.create_revision)
+                    let response = etcd.put(&PutRequest { key: key.clone(), value, lease, ..PutRequest::default() })?;
+                    known.map_or(response.header.unwrap_or_default().revision, |known| known.create_revision)
                 }
             };
             Ok(LeaderKey { name: name.clone(), key, rev, lease })
         })?;
-        Ok(Place { node: self.0.clone(), name, key, is_kept: false })
+        Ok(Waiter { node: self.0.clone(), name, key, is_owner: false })
     }
 
-    /// Waits for the end of all who came before. Returns what the new owner shows from now on.
-    async fn wait_for_turn(&self, mut place: Place<E>) -> Result<LeaderKey, Status> {
+    /// Waits until all older keys are deleted, and returns the proof of ownership.
+    async fn wait_for_turn(&self, mut waiter: Waiter<E>) -> Result<LeaderKey, Status> {
         let mut revisions = self.0.etcd.revision.subscribe();
         loop {
             revisions.mark_unchanged();
-            let older = RangeRequest { max_create_revision: place.key.rev, keys_only: true, ..queue(&place.name) };
+            let older = RangeRequest { max_create_revision: waiter.key.rev, keys_only: true, ..queue(&waiter.name) };
             let queue = self.0.with_etcd(|etcd, _| Ok(etcd.range(&older)?.kvs))?;
-            if queue.last().is_none_or(|last| last.key != place.key.key) {
+            if queue.last().is_none_or(|last| last.key != waiter.key.key) {
                 return Err(Status::failed_precondition(
                     "the lease expired or was revoked while the client was waiting",
                 ));
             }
             if queue.len() == 1 {
-                place.is_kept = true;
-                return Ok(place.key.clone());
+                waiter.is_owner = true;
+                return Ok(waiter.key.clone());
             }
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
@@ -131,7 +132,7 @@ impl<E: Engine> EtcdService<E> {
 impl<E: Engine> Lock for EtcdService<E> {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let LockRequest { name, lease } = request.into_inner();
-        let LeaderKey { key, .. } = self.wait_for_turn(self.queue_up(name, lease, Bytes::new())?).await?;
+        let LeaderKey { key, .. } = self.wait_for_turn(self.enqueue(name, lease, Bytes::new())?).await?;
         self.0.answer_etcd(|etcd, _| Ok(LockResponse { header: header(etcd), key }))
     }
 
@@ -145,7 +146,7 @@ impl<E: Engine> Lock for EtcdService<E> {
 impl<E: Engine> Election for EtcdService<E> {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Result<Response<CampaignResponse>, Status> {
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let leader = Some(self.wait_for_turn(self.queue_up(name, lease, value)?).await?);
+        let leader = Some(self.wait_for_turn(self.enqueue(name, lease, value)?).await?);
         self.0.answer_etcd(|etcd, _| Ok(CampaignResponse { header: header(etcd), leader }))
     }
 
@@ -153,27 +154,27 @@ impl<E: Engine> Election for EtcdService<E> {
         let ProclaimRequest { leader, value } = request.into_inner();
         let LeaderKey { key, lease, .. } = leader.clone().unwrap_or_default();
         let put = PutRequest { key, value, lease, ..PutRequest::default() };
-        let answer = self.0.with_etcd(|etcd, _| {
-            let is_leader = still_there(etcd, &leader.unwrap_or_default())?.is_some();
+        let response = self.0.with_etcd(|etcd, _| {
+            let is_leader = owned_key(etcd, &leader.unwrap_or_default())?.is_some();
             is_leader.then(|| etcd.put(&put)).transpose()
         })?;
-        let answer = answer.ok_or_else(|| Status::failed_precondition("election: not leader"))?;
-        Ok(Response::new(self.0.complete(ProclaimResponse { header: answer.header })))
+        let response = response.ok_or_else(|| Status::failed_precondition("election: not leader"))?;
+        Ok(Response::new(self.0.complete(ProclaimResponse { header: response.header })))
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
-        let answer = self.find_leader(&request.into_inner().name)?;
-        answer.map(Response::new).ok_or_else(|| Status::not_found("election: no leader"))
+        let response = self.find_leader(&request.into_inner().name)?;
+        response.map(Response::new).ok_or_else(|| Status::not_found("election: no leader"))
     }
 
     type ObserveStream = Answers<LeaderResponse>;
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let (answers, outgoing) = mpsc::channel(1);
+        let (responses, outgoing) = mpsc::channel(1);
         let (service, name) = (Self(self.0.clone()), request.into_inner().name);
         tokio::spawn(async move {
-            if let Err(status) = service.tell_leaders(&name, &answers).await {
-                drop(answers.send(Err(status)).await);
+            if let Err(status) = service.stream_leaders(&name, &responses).await {
+                drop(responses.send(Err(status)).await);
             }
         });
         Ok(Response::new(ReceiverStream::new(outgoing)))
@@ -182,7 +183,7 @@ impl<E: Engine> Election for EtcdService<E> {
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
         let leader = request.into_inner().leader.unwrap_or_default();
         self.0.answer_etcd(|etcd, _| {
-            leave(etcd, &leader)?;
+            release(etcd, &leader)?;
             Ok(ResignResponse { header: header(etcd) })
         })
     }
@@ -191,30 +192,30 @@ impl<E: Engine> Election for EtcdService<E> {
 impl<E: Engine> EtcdService<E> {
     fn find_leader(&self, name: &Bytes) -> Result<Option<LeaderResponse>, Status> {
         let oldest = RangeRequest { limit: 1, ..queue(name) };
-        let mut answer = self.0.with_etcd(|etcd, _| etcd.range(&oldest))?;
-        let response = |kv| self.0.complete(LeaderResponse { header: answer.header, kv: Some(kv) });
-        Ok(answer.kvs.pop().map(response))
+        let mut response = self.0.with_etcd(|etcd, _| etcd.range(&oldest))?;
+        let with_header = |kv| self.0.complete(LeaderResponse { header: response.header, kv: Some(kv) });
+        Ok(response.kvs.pop().map(with_header))
     }
 
-    /// Tells every new leader, and what each proclaims, as long as the client listens.
-    async fn tell_leaders(
+    /// Streams each new leader and proclaimed value, until the client disconnects.
+    async fn stream_leaders(
         &self,
         name: &Bytes,
-        answers: &mpsc::Sender<Result<LeaderResponse, Status>>,
+        responses: &mpsc::Sender<Result<LeaderResponse, Status>>,
     ) -> Result<(), Status> {
-        let (mut revisions, mut told) = (self.0.etcd.revision.subscribe(), None);
+        let (mut revisions, mut last_sent) = (self.0.etcd.revision.subscribe(), None);
         loop {
             revisions.mark_unchanged();
-            let now = self.find_leader(name)?.filter(|now| now.kv != told);
+            let now = self.find_leader(name)?.filter(|now| now.kv != last_sent);
             if let Some(now) = now {
-                told.clone_from(&now.kv);
-                if answers.send(Ok(now)).await.is_err() {
+                last_sent.clone_from(&now.kv);
+                if responses.send(Ok(now)).await.is_err() {
                     return Ok(());
                 }
             }
             tokio::select! {
                 status = self.0.deposed() => return Err(status),
-                () = answers.closed() => return Ok(()),
+                () = responses.closed() => return Ok(()),
                 _ = revisions.changed() => {}
             }
         }

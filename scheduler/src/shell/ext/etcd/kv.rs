@@ -9,10 +9,11 @@ use storage::Engine;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
+use crate::ext::etcd::SerializableReader;
 use crate::state::Error;
-use crate::state::etcd::SerializableReader;
 
-/// SQL layers read garbage collection's safe point under this key, as a decimal number, whoever collects the garbage. One of them may have written it, too.
+/// SQL layers read garbage collection's safe point under this key, as a decimal number, whoever collects the garbage.
+/// One of them may have written it, too.
 const SAVED_SAFE_POINT: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 
 #[tonic::async_trait]

@@ -63,7 +63,8 @@ fn on_keep_alive<E: Engine>(
     _: &mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) -> Result<LeaseKeepAliveResponse, Status> {
     let answer = node.with_etcd(|etcd, now_ms| Ok(etcd.keep_alive(request.id, now_ms)))?;
-    // Owners count from the answer. Who was held up since the first look may have a successor, which has ended the lease.
+    // Owners count from the answer. Who was held up since the first look may have a successor, which has ended the
+    // lease.
     node.with_etcd(|_, _| Ok(()))?;
     Ok(node.complete(answer))
 }

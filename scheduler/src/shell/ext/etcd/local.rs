@@ -13,8 +13,8 @@ use storage::{Cf, Engine};
 use tonic::{Request, Response, Status};
 
 use super::{Answer, EtcdService};
+use crate::ext::etcd::newest_revision;
 use crate::state::Error;
-use crate::state::etcd::newest_revision;
 
 /// The etcd whose protocol this is. Clients look whether it is new enough for them.
 const PROTOCOL_VERSION: &str = "3.5.0";

@@ -15,9 +15,9 @@ use tonic::{Request, Response, Status};
 
 use super::EtcdService;
 use super::watch::{OUTGOING, take_room};
+use crate::ext::etcd::{News, Watch};
 use crate::shell::node::Node;
 use crate::shell::streams::Answers;
-use crate::state::etcd::{News, Watch};
 
 type Responses = mpsc::Sender<Result<WatchResponse, Status>>;
 

@@ -1,4 +1,4 @@
-//! Etcd's protocol on the scheduler's port, around [`crate::state::etcd`].
+//! Etcd's protocol on the scheduler's port, around [`crate::ext::etcd`].
 //!
 //! | service | answered by |
 //! |---|---|
@@ -8,12 +8,12 @@
 //! A task on every scheduler ends the leases whose time is over, while it leads.
 
 mod answers;
+mod concurrency;
 mod kv;
 mod lease;
 mod links;
 mod local;
 mod meta_storage;
-mod queue;
 mod restore_markers;
 mod route;
 mod tidb_version;
@@ -33,10 +33,10 @@ use self::answers::{AnswerMemory, Taken};
 pub(crate) use self::lease::end_leases;
 pub(crate) use self::links::Links;
 pub(crate) use self::to_leader::ToLeader;
-use super::node::{Loaded, Node};
-use super::replica::blocking;
+use crate::ext::etcd::{self, MAX_REQUEST_BYTES, Refusal, SerializableReader};
 use crate::group::Replicated;
-use crate::state::etcd::{self, MAX_REQUEST_BYTES, Refusal, SerializableReader};
+use crate::shell::node::{Loaded, Node};
+use crate::shell::replica::blocking;
 use crate::state::{Error, Result};
 
 /// Most bytes of a message: those of a request, and some around it.
@@ -147,7 +147,8 @@ impl<E: Engine> Node<E> {
         answer
     }
 
-    /// Waits until this scheduler cannot answer any more. Returns what clients are told: they ask another one, or again.
+    /// Waits until this scheduler cannot answer any more. Returns what clients are told: they ask another one, or
+    /// again.
     async fn deposed(&self) -> Status {
         let (mut stop, mut view) = (self.stop.clone(), self.replica.view());
         tokio::select! {

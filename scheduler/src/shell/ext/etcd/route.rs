@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 
 use super::MAX_MESSAGE_BYTES;
-use crate::state::etcd::SerializableReader;
+use crate::ext::etcd::SerializableReader;
 
 /// What gRPC puts before a message: a flag, and the message's length.
 const PREFIX_BYTES: usize = 5;

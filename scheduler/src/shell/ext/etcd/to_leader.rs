@@ -1,5 +1,6 @@
-//! Etcd's clients ask any member, and never look for the one that leads. So a scheduler that does not lead passes their calls and streams on, byte for
-//! byte, and those that come during an election wait for its outcome. `route.rs` names the exceptions.
+//! Etcd's clients ask any member, and never look for the one that leads. So a scheduler that does not lead passes their
+//! calls and streams on, byte for byte, and those that come during an election wait for its outcome. `route.rs` names
+//! the exceptions.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -140,7 +141,8 @@ fn lost() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to connection lost")
 }
 
-/// The leader's answer. If it breaks off, its end is a status that tells clients to come again, and not a broken stream.
+/// The leader's answer. If it breaks off, its end is a status that tells clients to come again, and not a broken
+/// stream.
 struct Passed {
     body: Body,
     is_over: bool,

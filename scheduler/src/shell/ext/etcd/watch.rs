@@ -1,7 +1,7 @@
 //! `etcdserverpb.Watch`: one task for each stream, with all its watches.
 //!
-//! Nothing is kept for a client that does not read: whenever there are new revisions, and the client has taken what it was sent, its watches are told
-//! what they have missed.
+//! Nothing is kept for a client that does not read: whenever there are new revisions, and the client has taken what it
+//! was sent, its watches are told what they have missed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::EtcdService;
+use crate::ext::etcd::{MAX_REQUEST_BYTES, News, Refusal, Watch};
 use crate::shell::node::Node;
 use crate::shell::streams::Answers;
-use crate::state::etcd::{MAX_REQUEST_BYTES, News, Refusal, Watch};
 
 /// Answers that gRPC has not taken yet.
 pub(super) const OUTGOING: usize = 4;

@@ -1,12 +1,15 @@
 //! The GC calls of `pdpb.PD`. [`crate::state`] decides what they do; this module finds their scope and caller, and
 //! rejects timestamps that the cluster has not reached.
 
+pub(crate) mod redaction;
+
 use proto::pdpb::*;
 use storage::Engine;
 use tonic::{Response, Status};
 
-use super::node::Node;
-use crate::state::{self, Error, GcCaller, REMOVERS};
+use crate::ext::gc::{GcCaller, REMOVERS};
+use crate::shell::node::Node;
+use crate::state::{self, Error};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -19,14 +22,14 @@ impl<E: Engine> Node<E> {
         if REMOVERS.contains(&service_id) { self.time.earliest_ms() } else { self.now_ms() }
     }
 
-    pub(super) fn get_gc_safe_point(&self, request: GetGcSafePointRequest) -> Answer<GetGcSafePointResponse> {
+    pub(crate) fn get_gc_safe_point(&self, request: GetGcSafePointRequest) -> Answer<GetGcSafePointResponse> {
         self.answer(request.header.as_ref(), |cluster| {
             let safe_point = cluster.gc_state_in(None, caller(&request.header), self.now_ms())?.gc_safe_point;
             Ok(GetGcSafePointResponse { safe_point, ..Default::default() })
         })
     }
 
-    pub(super) fn update_gc_safe_point(&self, request: UpdateGcSafePointRequest) -> Answer<UpdateGcSafePointResponse> {
+    pub(crate) fn update_gc_safe_point(&self, request: UpdateGcSafePointRequest) -> Answer<UpdateGcSafePointResponse> {
         let UpdateGcSafePointRequest { header, safe_point } = request;
         self.answer(header.as_ref(), |cluster| {
             self.check_safe_point(cluster, safe_point)?;
@@ -36,7 +39,7 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn update_gc_safe_point_v2(
+    pub(crate) fn update_gc_safe_point_v2(
         &self,
         request: UpdateGcSafePointV2Request,
     ) -> Answer<UpdateGcSafePointV2Response> {
@@ -50,7 +53,7 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn update_service_gc_safe_point(
+    pub(crate) fn update_service_gc_safe_point(
         &self,
         request: UpdateServiceGcSafePointRequest,
     ) -> Answer<UpdateServiceGcSafePointResponse> {
@@ -68,7 +71,7 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn update_service_safe_point_v2(
+    pub(crate) fn update_service_safe_point_v2(
         &self,
         request: UpdateServiceSafePointV2Request,
     ) -> Answer<UpdateServiceSafePointV2Response> {
@@ -90,7 +93,7 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn advance_txn_safe_point(
+    pub(crate) fn advance_txn_safe_point(
         &self,
         request: AdvanceTxnSafePointRequest,
     ) -> Answer<AdvanceTxnSafePointResponse> {
@@ -108,30 +111,30 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn advance_gc_safe_point(
+    pub(crate) fn advance_gc_safe_point(
         &self,
         request: AdvanceGcSafePointRequest,
     ) -> Answer<AdvanceGcSafePointResponse> {
         let AdvanceGcSafePointRequest { header, keyspace_scope, target } = request;
         self.answer(header.as_ref(), |cluster| {
-            self.hear_clocks(cluster)?;
+            self.check_clock_reports(cluster)?;
             let (old_gc_safe_point, new_gc_safe_point) =
                 cluster.advance_gc_safe_point_in(keyspace(keyspace_scope), target, self.time.earliest_ms())?;
             Ok(AdvanceGcSafePointResponse { old_gc_safe_point, new_gc_safe_point, ..Default::default() })
         })
     }
 
-    pub(super) fn set_gc_barrier(&self, request: SetGcBarrierRequest) -> Answer<SetGcBarrierResponse> {
+    pub(crate) fn set_gc_barrier(&self, request: SetGcBarrierRequest) -> Answer<SetGcBarrierResponse> {
         let SetGcBarrierRequest { header, keyspace_scope, barrier_id, barrier_ts, ttl_seconds } = request;
         let barrier = GcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
         self.answer(header.as_ref(), |cluster| {
-            self.hear_clocks(cluster)?;
+            self.check_clock_reports(cluster)?;
             let set = cluster.set_gc_barrier(keyspace(keyspace_scope), caller(&header), barrier, self.now_ms())?;
             Ok(SetGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
         })
     }
 
-    pub(super) fn delete_gc_barrier(&self, request: DeleteGcBarrierRequest) -> Answer<DeleteGcBarrierResponse> {
+    pub(crate) fn delete_gc_barrier(&self, request: DeleteGcBarrierRequest) -> Answer<DeleteGcBarrierResponse> {
         let DeleteGcBarrierRequest { header, keyspace_scope, barrier_id } = request;
         self.answer(header.as_ref(), |cluster| {
             let deleted_barrier_info =
@@ -140,20 +143,20 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn set_global_gc_barrier(
+    pub(crate) fn set_global_gc_barrier(
         &self,
         request: SetGlobalGcBarrierRequest,
     ) -> Answer<SetGlobalGcBarrierResponse> {
         let SetGlobalGcBarrierRequest { header, barrier_id, barrier_ts, ttl_seconds } = request;
         let barrier = GlobalGcBarrierInfo { barrier_id, barrier_ts, ttl_seconds };
         self.answer(header.as_ref(), |cluster| {
-            self.hear_clocks(cluster)?;
+            self.check_clock_reports(cluster)?;
             let set = cluster.set_global_gc_barrier(barrier, self.now_ms())?;
             Ok(SetGlobalGcBarrierResponse { new_barrier_info: Some(set), ..Default::default() })
         })
     }
 
-    pub(super) fn delete_global_gc_barrier(
+    pub(crate) fn delete_global_gc_barrier(
         &self,
         request: DeleteGlobalGcBarrierRequest,
     ) -> Answer<DeleteGlobalGcBarrierResponse> {
@@ -163,7 +166,7 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn get_gc_state(&self, request: GetGcStateRequest) -> Answer<GetGcStateResponse> {
+    pub(crate) fn get_gc_state(&self, request: GetGcStateRequest) -> Answer<GetGcStateResponse> {
         let GetGcStateRequest { header, keyspace_scope, exclude_gc_barriers, include_global_gc_barriers } = request;
         let (caller, now_ms) = (caller(&header), self.now_ms());
         self.answer(header.as_ref(), |cluster| {
@@ -181,7 +184,7 @@ impl<E: Engine> Node<E> {
         })
     }
 
-    pub(super) fn get_all_keyspaces_gc_states(
+    pub(crate) fn get_all_keyspaces_gc_states(
         &self,
         request: GetAllKeyspacesGcStatesRequest,
     ) -> Answer<GetAllKeyspacesGcStatesResponse> {

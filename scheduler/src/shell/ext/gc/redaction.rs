@@ -12,12 +12,12 @@ const HIDDEN: &str = "(hidden)";
 const GLOBAL: &str = " (global)";
 
 /// A response that can name barriers outside the requested keyspace.
-pub(super) trait Redact {
+pub(crate) trait Redact {
     fn redact(&mut self);
 }
 
 /// Handles a request, and redacts the response if the caller's certificate is limited.
-pub(super) fn redacted<Q, A: Redact>(
+pub(crate) fn redacted<Q, A: Redact>(
     request: Request<Q>,
     handle: impl FnOnce(Q) -> Result<Response<A>, Status>,
 ) -> Result<Response<A>, Status> {

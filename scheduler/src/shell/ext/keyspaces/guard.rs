@@ -18,8 +18,9 @@ use security::limited::{Admission, Checks, Guard, denied};
 use storage::Engine;
 use tonic::Status;
 
-use super::node::Node;
-use crate::state::{Error, has_own_gc};
+use crate::ext::keyspaces::has_own_gc;
+use crate::shell::node::Node;
+use crate::state::Error;
 
 /// The key from which released versions of client-go read the GC safe point.
 const SAVED_SAFE_POINT: &str = "/tidb/store/gcworker/saved_safe_point";
@@ -27,7 +28,7 @@ const SAVED_SAFE_POINT: &str = "/tidb/store/gcworker/saved_safe_point";
 const HOST_MAPPING: &str = "/client/url-mapping";
 
 /// See the module.
-pub(super) struct SchedulerGuard<E: Engine>(pub Arc<Node<E>>);
+pub(crate) struct SchedulerGuard<E: Engine>(pub Arc<Node<E>>);
 
 impl<E: Engine> Guard for SchedulerGuard<E> {
     fn admit(&self, names: Vec<String>, path: &str) -> Admission<'_> {

@@ -1,5 +1,7 @@
 //! `keyspacepb.Keyspace` and `keyspacepb.KeyspaceAdmin`, and waiting for a keyspace to be created.
 
+pub(crate) mod guard;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +16,10 @@ use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::node::{Cluster, Node};
+use crate::ext::keyspaces::{ConfigEntries, KeyspaceError, KeyspaceResult, NewKeyspace};
 use crate::group::not_leading;
-use crate::state::{ConfigEntries, Error, KeyspaceError, KeyspaceResult, NewKeyspace};
+use crate::shell::node::{Cluster, Node};
+use crate::state::Error;
 
 /// How long a call waits for a creation. The Go client and our own allow a call 3 seconds.
 const CALL_WAIT: Duration = Duration::from_millis(2500);
@@ -40,7 +43,7 @@ impl<E: Engine> Node<E> {
         let deadline = Instant::now() + limit;
         loop {
             let created = self.with_keyspaces(|cluster| {
-                for (store_id, order) in cluster.keyspace_orders(self.now_ms()) {
+                for (store_id, order) in cluster.dispatch_keyspaces(self.now_ms()) {
                     self.heartbeat_streams.push(store_id, order);
                 }
                 cluster.created_keyspace(name)

@@ -1,0 +1,73 @@
+//! The scheduler's optional features. The lab needs none of them.
+//!
+//! An extension adds its own methods to [`Cluster`](crate::state::Cluster), and keeps its state in a field of
+//! `Extensions`. The core calls it only through `hooks.rs`. Its gRPC service, if any, is in `shell/ext`.
+//!
+//! | Module | Feature |
+//! |---|---|
+//! | `clocks` | the vote on the cluster time |
+//! | `corruption` | replaces corrupted replicas |
+//! | `etcd` | the etcd-compatible API, a state machine of its own |
+//! | `explain` | explains placement, for `tinykv-ctl scheduler why` |
+//! | `external_ts` | the timestamp that replication tools keep |
+//! | `features` | the cluster format, and what it enables |
+//! | `gc` | GC safe points and barriers |
+//! | `health` | the cluster's problems |
+//! | `keyspaces` | the keyspace registry |
+//! | `label_rules` | key ranges that get regions of their own |
+//! | `majority_loss` | repairs regions that have lost most voters |
+//! | `merge` | merges small regions |
+//! | `recovery` | rebuilds the state from the stores |
+//! | `scatter` | spreads a group of regions over all stores |
+//! | `slow_disks` | keeps leaders off slow disks |
+//! | `split_at` | splits at a client's keys |
+
+pub mod clocks;
+pub mod corruption;
+pub mod etcd;
+mod explain;
+mod external_ts;
+mod features;
+pub mod gc;
+pub mod health;
+mod hooks;
+pub mod keyspaces;
+pub mod label_rules;
+mod majority_loss;
+pub mod merge;
+pub mod recovery;
+mod scatter;
+mod slow_disks;
+pub mod split_at;
+
+use proto::operatorpb::Schedule;
+use storage::Engine;
+
+use crate::state::records::Records;
+use crate::state::{RegionTree, Result};
+
+/// The state of all extensions. The fields are private, so the core cannot depend on them.
+pub(crate) struct Extensions {
+    clocks: clocks::ClockVote,
+    features: features::Features,
+    keyspaces: keyspaces::Keyspaces,
+    monitor: health::Monitor,
+    safe_points: gc::SafePoints,
+    scatter: scatter::Scatter,
+    merges: merge::Merges,
+}
+
+impl Extensions {
+    /// Loads the state. `schedule` is the one that the process was started with.
+    pub(crate) fn load<E: Engine>(records: &Records<E>, regions: &RegionTree, schedule: &Schedule) -> Result<Self> {
+        Ok(Self {
+            clocks: clocks::ClockVote::default(),
+            features: features::Features::load(records)?,
+            keyspaces: keyspaces::Keyspaces::load(records, regions)?,
+            monitor: health::Monitor::new(regions),
+            safe_points: gc::SafePoints::load(records)?,
+            scatter: scatter::Scatter::default(),
+            merges: merge::Merges::load(records, schedule)?,
+        })
+    }
+}

@@ -1,0 +1,153 @@
+//! Sends each operator's next step to its region's leader, in a heartbeat response.
+//!
+//! A step is repeated in the response to every heartbeat until one shows its effect. Without a heartbeat, only a
+//! changed step is sent: the store itself retries a step for which the region is too busy.
+//!
+//! Owner: [`Cluster`]. Invariant: a response carries at most one step.
+
+use std::borrow::Cow;
+
+use proto::metapb::Peer;
+use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResponse, SplitRegion, TransferLeader};
+use storage::Engine;
+
+use super::{Author, Operator, OperatorKind, Step};
+use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
+
+/// An operator's timeout.
+const TIMEOUT_MS: u64 = 10 * 60 * 1000;
+/// A split finishes quickly or never, and blocks other operators meanwhile.
+const SPLIT_TIMEOUT_MS: u64 = 30_000;
+/// A leader transfer takes milliseconds, and the region rejects writes while it is attempted.
+const TRANSFER_TIMEOUT_MS: u64 = 2_000;
+
+impl<E: Engine> Cluster<E> {
+    /// Adds the next step to a heartbeat response, or ends the operator if it is done, impossible or timed out.
+    pub fn dispatch(&mut self, mut response: RegionHeartbeatResponse, now_ms: u64) -> RegionHeartbeatResponse {
+        if self.before_dispatch(&mut response, now_ms) {
+            return response;
+        }
+        let region_id = response.region_id;
+        let Some(operator) = self.operators.running.get(&region_id) else { return response };
+        let timeout_ms = if operator.kind == OperatorKind::Split { SPLIT_TIMEOUT_MS } else { TIMEOUT_MS };
+        if operator.begun_ms.saturating_add(timeout_ms) <= now_ms {
+            self.end_operator(region_id, OperatorStatus::Timeout, now_ms);
+            return response;
+        }
+        let Some(step) = self.next_step(region_id, now_ms) else { return response };
+        self.operators.running.entry(region_id).and_modify(|operator| operator.last_step = Some(step.clone()));
+        match step {
+            Step::Done => self.end_operator(region_id, OperatorStatus::Success, now_ms),
+            Step::Impossible(_) => self.end_operator(region_id, OperatorStatus::Cancel, now_ms),
+            Step::Wait => {}
+            Step::Transfer(peer) => {
+                response.transfer_leader = Some(TransferLeader { peer: Some(peer), peers: vec![peer] });
+            }
+            Step::Change(mut changes) if changes.len() == 1 => response.change_peer = changes.pop(),
+            Step::Change(changes) => response.change_peer_v2 = Some(ChangePeerV2 { changes }),
+            Step::Split(keys) => {
+                let policy = if keys.is_empty() { CheckPolicy::Approximate } else { CheckPolicy::Usekey };
+                response.split_region = Some(SplitRegion { policy: policy as i32, keys });
+            }
+        }
+        response
+    }
+
+    /// A response for a region's leader that need not wait for its heartbeat, and the leader's store.
+    pub fn dispatch_now(&mut self, region_id: u64, now_ms: u64) -> Option<(u64, RegionHeartbeatResponse)> {
+        let region = self.regions().get(region_id)?;
+        let leader = region.leader?;
+        let (region_epoch, target_peer) = (Some(region.epoch()), Some(leader));
+        let response = RegionHeartbeatResponse { region_id, region_epoch, target_peer, ..Default::default() };
+        Some((leader.store_id, self.dispatch(response, now_ms)))
+    }
+
+    /// Responses for a store's leaders whose step has changed since it was sent. A timeout can change a step, and idle
+    /// regions send heartbeats rarely.
+    pub fn dispatch_changed(&mut self, store_id: u64, now_ms: u64) -> Vec<RegionHeartbeatResponse> {
+        let is_led_there = |region_id: &u64| {
+            let leader = self.regions().get(*region_id).and_then(|region| region.leader);
+            leader.is_some_and(|leader| leader.store_id == store_id)
+        };
+        let regions: Vec<u64> = self.operators.running.keys().copied().filter(is_led_there).collect();
+        let mut if_changed = |region_id: u64| {
+            let last_step = self.operators.running.get(&region_id)?.last_step.clone();
+            let (_, response) = self.dispatch_now(region_id, now_ms)?;
+            let operator = self.operators.running.get(&region_id);
+            // An extension may have put a split in place of the operator's step.
+            let is_preempted = last_step.is_none() && response.split_region.is_some();
+            (is_preempted || operator.is_none_or(|operator| operator.last_step != last_step)).then_some(response)
+        };
+        let mut responses: Vec<_> = regions.into_iter().filter_map(&mut if_changed).collect();
+        responses.extend(self.on_dispatch_changed(store_id, now_ms));
+        responses
+    }
+
+    /// The next step, given the state of the stores. A store that does not take over the leadership in time is presumed
+    /// dead: another voter is tried, or the scheduler's own plain transfer is cancelled. Without a suitable voter the
+    /// operator waits, because each attempt blocks writes.
+    fn next_step(&mut self, region_id: u64, now_ms: u64) -> Option<Step> {
+        if self.renew_peer_id(region_id).is_err() {
+            return Some(Step::Wait); // No ids are allocated until the stores have reported.
+        }
+        let region = self.regions.get(region_id)?;
+        let operator = self.operators.running.get(&region_id)?;
+        let step = self.checked_step(operator, &self.with_pending_peers(region, StoreInfo::is_disconnected));
+        if !matches!(step, Step::Transfer(_)) {
+            return Some(step);
+        }
+        let may_not_lead = |store: &StoreInfo| !store.may_lead() || self.check_leader_target(store.meta.id).is_err();
+        let step = operator.next_step(&self.with_pending_peers(region, may_not_lead));
+        let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };
+        let is_plain_transfer = matches!(operator.kind, OperatorKind::TransferLeader { .. });
+        if is_plain_transfer && let Err(reason) = self.check_leader_target(store_id) {
+            return Some(Step::Impossible(reason));
+        }
+        if !is_plain_transfer && !self.stores.get(store_id).is_ok_and(StoreInfo::may_lead) {
+            self.operators.running.entry(region_id).and_modify(|operator| operator.transfer = (0, 0));
+            return Some(Step::Wait);
+        }
+        if operator.transfer.0 == store_id && now_ms.saturating_sub(operator.transfer.1) >= TRANSFER_TIMEOUT_MS {
+            self.stores.mark_missed_transfer(store_id);
+            return match (is_plain_transfer, operator.author) {
+                (false, _) => self.next_step(region_id, now_ms),
+                (true, Author::People) => Some(step),
+                (true, _) => Some(Step::Impossible("the target store did not become the leader in time")),
+            };
+        }
+        if operator.transfer.0 != store_id {
+            self.operators.running.entry(region_id).and_modify(|operator| operator.transfer = (store_id, now_ms));
+        }
+        Some(step)
+    }
+
+    /// The region with its peers on some stores marked as pending. A leader is slow to notice a dead store.
+    fn with_pending_peers<'a>(&self, region: &'a RegionInfo, lags: impl Fn(&StoreInfo) -> bool) -> Cow<'a, RegionInfo> {
+        let lags = |peer: &&Peer| self.stores.get(peer.store_id).is_ok_and(&lags);
+        let lagging: Vec<Peer> = region.meta.peers.iter().filter(lags).copied().collect();
+        if lagging.is_empty() {
+            return Cow::Borrowed(region);
+        }
+        let mut region = region.clone();
+        region.pending_peers = [&region.pending_peers[..], &lagging].concat().into();
+        Cow::Owned(region)
+    }
+
+    /// Gives a resumed operator's missing peer a new id, because an earlier scheduler may have added and removed the
+    /// old one. This is checked before every step: the peer may be listed only in a deposed leader's heartbeat.
+    fn renew_peer_id(&mut self, region_id: u64) -> Result<()> {
+        let Some(operator) = self.operators.running.get(&region_id).filter(|operator| operator.is_resumed) else {
+            return Ok(());
+        };
+        let region = self.regions.get(region_id);
+        let has_peer =
+            |store_id| region.is_some_and(|region| region.meta.peers.iter().any(|peer| peer.store_id == store_id));
+        if operator.new_peer == 0 || operator.kind.added_store().is_none_or(has_peer) {
+            return Ok(());
+        }
+        let new_peer = self.alloc_ids(1)?;
+        let renew = |operator: &mut Operator| (operator.new_peer, operator.is_resumed) = (new_peer, false);
+        self.operators.running.entry(region_id).and_modify(renew);
+        Ok(())
+    }
+}
