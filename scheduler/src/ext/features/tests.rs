@@ -5,7 +5,7 @@ use proto::metapb::Store;
 use proto::{format, pdpb};
 use storage::{Durability, Engine, MemEngine, WriteBatch};
 
-use crate::state::Cluster;
+use crate::state::{Cluster, records};
 use crate::state::tests::{bootstrapped, open, store};
 
 fn report(store_id: u64) -> StoreReport {
