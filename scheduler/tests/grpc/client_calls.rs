@@ -1,7 +1,5 @@
 //! `client::SchedulerClient` against a running scheduler.
 
-use std::time::Duration;
-
 use crate::common::*;
 use client::{Error, SchedulerClient};
 use proto::operatorpb::{AddOperatorRequest, OperatorKind, Schedule};
@@ -188,7 +186,7 @@ async fn a_client_may_come_before_its_scheduler() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
-    let waiting = SchedulerClient::connect_within(vec![address.clone()], Duration::from_secs(20), logger());
+    let waiting = SchedulerClient::connect_within(vec![address.clone()], BOUND, logger());
     let waiting = tokio::spawn(waiting);
     tokio::task::yield_now().await;
     let _scheduler = TestScheduler::start_on(storage::MemEngine::new(), HandClock::at(1_000_000), &address).await;

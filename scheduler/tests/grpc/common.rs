@@ -17,6 +17,8 @@ use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
 
 pub const CLUSTER_ID: u64 = 4242;
+/// Only ends a test that hangs, so it is generous enough for a busy machine.
+pub const BOUND: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// A clock that stands still until it is moved.
 #[derive(Clone)]
@@ -121,7 +123,7 @@ impl TestScheduler {
 
     /// Waits until it stops by itself.
     pub async fn failure(self) -> scheduler::shell::Error {
-        let ended = tokio::time::timeout(std::time::Duration::from_secs(20), self.serving).await;
+        let ended = tokio::time::timeout(BOUND, self.serving).await;
         ended.expect("the scheduler stops").unwrap().unwrap_err()
     }
 
@@ -146,7 +148,7 @@ impl TestScheduler {
     }
 
     pub async fn scheduler_client(&self) -> client::SchedulerClient {
-        client::SchedulerClient::connect(vec![self.address.clone()], logger()).await.unwrap()
+        client::SchedulerClient::connect_within(vec![self.address.clone()], BOUND, logger()).await.unwrap()
     }
 
     /// With three stores and the first two regions, [.., m) and [m, ..).

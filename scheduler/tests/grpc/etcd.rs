@@ -1,7 +1,5 @@
 //! Etcd's protocol over gRPC: headers, refusals, leases that end, and streams of watches.
 
-use std::time::Duration;
-
 use proto::etcdserverpb::event::EventType;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -14,9 +12,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::common::*;
-
-/// Generous: test machines are busy.
-const BOUND: Duration = Duration::from_secs(60);
 
 fn put(key: &str, value: impl Into<bytes::Bytes>) -> PutRequest {
     PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() }
@@ -99,11 +94,24 @@ async fn refusals_have_etcds_codes_and_words() {
 async fn a_lease_that_nobody_renews_ends_with_its_keys() {
     let scheduler = TestScheduler::start().await;
     let (mut kv, mut lease) = (KvClient::new(scheduler.channel().await), LeaseClient::new(scheduler.channel().await));
-    let id = lease.lease_grant(LeaseGrantRequest { ttl: 2, id: 0 }).await.unwrap().into_inner().id;
-    kv.put(PutRequest { lease: id, ..put("owner", "") }).await.unwrap();
     let mut watches = Watches::open(&scheduler).await;
     watches.create(create("owner")).await;
-    assert_eq!(watches.next().await.events[0].r#type(), EventType::Delete);
+    // On a busy machine, a lease can expire before its key is put.
+    let leased_put = async {
+        loop {
+            let id = lease.lease_grant(LeaseGrantRequest { ttl: 2, id: 0 }).await.unwrap().into_inner().id;
+            match kv.put(PutRequest { lease: id, ..put("owner", "") }).await {
+                Ok(_) => break id,
+                Err(status) => assert_eq!(status.code(), Code::NotFound, "{status}"),
+            }
+        }
+    };
+    let id = timeout(BOUND, leased_put).await.expect("no lease lasted until its put");
+    let mut events = Vec::new();
+    while events.len() < 2 {
+        events.extend(watches.next().await.events.iter().map(|event| event.r#type()));
+    }
+    assert_eq!(events, [EventType::Put, EventType::Delete]);
     let alive = lease.lease_keep_alive(tokio_stream::iter([LeaseKeepAliveRequest { id }])).await.unwrap();
     assert_eq!(alive.into_inner().message().await.unwrap().unwrap().ttl, 0);
 }

@@ -133,7 +133,7 @@ async fn the_v2_calls_reach_a_keyspace() {
 #[tokio::test]
 async fn our_client_holds_gc_back_in_its_own_keyspace() {
     let scheduler = with_keyspaces().await;
-    let client = client::Client::connect(vec![scheduler.address.clone()], logger()).await.unwrap();
+    let client = client::Client::connect_with(vec![scheduler.address.clone()], BOUND, logger()).await.unwrap();
     let (unified, minute) = (client.in_keyspace_id(Some(1)).maintenance(), Duration::from_secs(60));
     unified.hold("feed", 0, minute).await.unwrap();
     client.scheduler().set_gc_barrier(Some(1), "operator", 40, minute).await.unwrap();

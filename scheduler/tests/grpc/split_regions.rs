@@ -21,9 +21,7 @@ pub(crate) async fn allow_exact_splits(scheduler: &TestScheduler) {
 
 fn request(key: impl Into<Bytes>) -> Request<SplitRegionsRequest> {
     let split_keys = vec![key.into()];
-    let mut request = Request::new(SplitRegionsRequest { header: header(), split_keys, ..Default::default() });
-    request.set_timeout(Duration::from_secs(3));
-    request
+    Request::new(SplitRegionsRequest { header: header(), split_keys, ..Default::default() })
 }
 
 #[tokio::test]
@@ -42,7 +40,7 @@ async fn a_key_that_cannot_be_a_boundary_is_rejected_with_the_remedy() {
 #[tokio::test]
 async fn an_order_is_repeated_and_the_response_comes_before_the_deadline() {
     let encoding = storage::boundary::before_raw_prefix(b"d").unwrap();
-    for (is_exact, key, boundary) in [(true, "article:5", "article:5".into()), (false, "d", encoding)] {
+    let check = async |is_exact: bool, key: &'static str, boundary: Bytes| {
         let scheduler = TestScheduler::bootstrapped().await;
         if is_exact {
             allow_exact_splits(&scheduler).await;
@@ -52,10 +50,14 @@ async fn an_order_is_repeated_and_the_response_comes_before_the_deadline() {
         assert!(heartbeats.send(RegionHeartbeatRequest { header: None, ..heartbeat(region(1, ("", "m"), 1), 1) }));
         assert_eq!(orders.recv().await.unwrap().split_region, None);
 
-        let response = scheduler.client().await.split_regions(request(key)).await.unwrap().into_inner();
+        // Below the scheduler's own limit, so that this deadline ends the wait.
+        let mut request = request(key);
+        request.set_timeout(Duration::from_secs(9));
+        let response = scheduler.client().await.split_regions(request).await.unwrap().into_inner();
         assert_eq!((response.header.unwrap().error, response.finished_percentage), (None, 0));
         for _ in 0..2 {
             assert_eq!(orders.recv().await.unwrap().split_region.unwrap().keys, std::slice::from_ref(&boundary));
         }
-    }
+    };
+    tokio::join!(check(true, "article:5", "article:5".into()), check(false, "d", encoding));
 }

@@ -49,7 +49,10 @@ impl Process {
     }
 
     async fn client(&self) -> client::SchedulerClient {
-        client::SchedulerClient::connect(vec![self.address.clone()], Logger::root(Discard, o!())).await.unwrap()
+        let timeout = std::time::Duration::from_secs(60);
+        client::SchedulerClient::connect_within(vec![self.address.clone()], timeout, Logger::root(Discard, o!()))
+            .await
+            .unwrap()
     }
 
     fn signal(&self, name: &str) {

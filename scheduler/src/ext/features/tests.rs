@@ -5,8 +5,8 @@ use proto::metapb::Store;
 use proto::{format, pdpb};
 use storage::{Durability, Engine, MemEngine, WriteBatch};
 
-use crate::state::{Cluster, records};
 use crate::state::tests::{bootstrapped, open, store};
+use crate::state::{Cluster, records};
 
 fn report(store_id: u64) -> StoreReport {
     StoreReport { store_id, format: format::CURRENT, ..Default::default() }

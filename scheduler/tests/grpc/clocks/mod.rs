@@ -13,7 +13,7 @@ use proto::pdpb::{GetMinTsRequest, StoreStats};
 use storage::MemEngine;
 use storage::mvcc::timestamp;
 
-use crate::common::{HandClock, TestScheduler, first_regions, header, logger, store};
+use crate::common::{BOUND, HandClock, TestScheduler, first_regions, header, logger, store};
 
 const START_MS: u64 = 1 << 40;
 const HOURS: i64 = 7_200_000;
@@ -86,7 +86,7 @@ async fn a_follower_with_a_wrong_clock_learns_the_time_before_it_leads() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), learned).await.unwrap();
+    tokio::time::timeout(BOUND, learned).await.unwrap();
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn a_store_that_restarts_with_a_wrong_clock_waits_for_the_others_reports()
     };
     tokio::select! {
         () = clock.compare_at_start(&client) => {}
-        _ = tokio::time::timeout(Duration::from_secs(30), others) => {}
+        _ = tokio::time::timeout(BOUND, others) => {}
     }
     assert_eq!(clock.time().time_ms(0), START_MS);
 }
