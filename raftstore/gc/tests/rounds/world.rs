@@ -25,7 +25,9 @@ use raftstore::{
     records::recovery::{Report, Request, combine},
     store::Layout,
 };
-use scheduler::state::{GcCaller, MANUAL, Options, recover_from};
+use scheduler::ext::gc::GcCaller;
+use scheduler::ext::recovery::recover_from;
+use scheduler::state::{MANUAL, Options};
 use storage::{
     Cf, Error, MemEngine, Modify, Reader,
     mvcc::{Key, Write, WriteKind, timestamp},

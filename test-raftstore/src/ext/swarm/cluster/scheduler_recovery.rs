@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use raftstore::records::recovery::{Report, combine};
-use scheduler::state::recover_from;
+use scheduler::ext::recovery::recover_from;
 use storage::MemEngine;
 use storage::mvcc::physical;
 

@@ -12,8 +12,8 @@ use std::rc::Rc;
 use client_core::clock::{ClusterClock, Reading};
 use proto::healthpb::CompareClocksRequest;
 use proto::pdpb::Member;
-use scheduler::state::LeaderClocks;
-use scheduler::state::health::Subject;
+use scheduler::ext::clocks::LeaderClocks;
+use scheduler::ext::health::Subject;
 
 use super::super::run::Run;
 use super::{Pace, note, now_ms};

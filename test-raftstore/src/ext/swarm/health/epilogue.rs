@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use proto::metapb::{Peer, PeerRole};
-use scheduler::state::health::{HealthProblem, Kind, Subject};
+use scheduler::ext::health::{HealthProblem, Kind, Subject};
 
 use super::now_ms;
 use super::outage_check::BOUND_MS;

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use raftstore::health::HealthReporter;
+use scheduler::ext::health::TICK_MS;
 use scheduler::state::Cluster;
-use scheduler::state::health::TICK_MS;
 
 use super::cluster::now_ms;
 use super::run::Run;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use scheduler::state::health::{Severity, TICK_MS};
+use scheduler::ext::health::{Severity, TICK_MS};
 
 use super::super::cluster::lacks_quorum;
 use super::super::run::Run;
