@@ -23,12 +23,14 @@ use crate::{Error, Result, Settings};
 /// How long the other side may take to agree on a key.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// How a process secures its connections. Clones share the certificates; the default is not to.
+/// The TLS certificates of a process, shared by its clones. The default has none, and connects without TLS.
+///
+/// Files that have changed are reloaded for the next connection.
 #[derive(Clone, Default)]
 pub struct Security(pub(crate) Option<Arc<Certificates>>);
 
 impl Security {
-    /// Reads the certificates that `settings` name; without any, connections are not secured.
+    /// Loads the certificates that `settings` names. If it names none, TLS is off.
     ///
     /// # Errors
     /// [`Error::Incomplete`] and [`Error::File`].
@@ -45,20 +47,20 @@ impl Security {
         Ok(Self(Some(Arc::new(certificates))))
     }
 
-    /// Are connections TLS?
+    /// Whether connections use TLS.
     pub fn is_on(&self) -> bool {
         self.0.is_some()
     }
 
-    /// The scheme of URLs that lead to this process.
+    /// The URL scheme: `https` with TLS, and otherwise `http`.
     pub fn scheme(&self) -> &'static str {
         if self.is_on() { "https" } else { "http" }
     }
 
-    /// For a connection to `host:port`, with the certificates as they are now.
+    /// An endpoint for `host:port`, with the current certificates.
     ///
     /// # Errors
-    /// tonic's, for an address that is none.
+    /// The address is invalid.
     pub fn endpoint(&self, address: &str) -> std::result::Result<Endpoint, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("{}://{address}", self.scheme()))?;
         match &self.0 {

@@ -44,10 +44,10 @@ pub use settings::Settings;
 /// Result of this crate.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why connections cannot be secured. The messages are printed as they are, so they name the remedy.
+/// An error in the TLS settings or certificates. Its message names the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Only some of the three files are named.
+    /// Only some of the three paths are set.
     #[error(
         "{missing} is missing: TLS requires ca-path, cert-path and key-path; set all three, or none to run without TLS"
     )]
@@ -55,7 +55,7 @@ pub enum Error {
         /// The first setting that is missing.
         missing: &'static str,
     },
-    /// A file cannot be used.
+    /// A file is unreadable or invalid.
     #[error("{key}: {}: {reason}; create valid certificates with `tinykv-ctl certificates DIR`", .path.display())]
     File {
         /// The setting that names it.
@@ -65,7 +65,7 @@ pub enum Error {
         /// What is wrong with it.
         reason: String,
     },
-    /// An address that other machines reach, and no certificates.
+    /// A server would listen on a non-loopback address without TLS.
     #[error(
         "{key}: without TLS, any host that reaches {address} can read, change and delete all data; enable TLS with \
          --ca-path, --cert-path and --key-path (`tinykv-ctl certificates DIR` creates the files), or pass \
@@ -77,12 +77,12 @@ pub enum Error {
         /// The address.
         address: String,
     },
-    /// Certificates could not be made.
+    /// Certificates could not be generated.
     #[error("cannot create certificates in {}: {reason}", .path.display())]
     Make {
-        /// The folder.
+        /// The output directory.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
 }

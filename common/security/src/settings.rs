@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Error, Result};
 
-/// Certificates of a process, and who may reach it without them. The names of the files' settings are TiKV's.
+/// The PEM files for mutual TLS, with TiKV's names for them. Set all three paths, or none to turn TLS off.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Settings {
-    /// File with the certificates of the authorities whose word counts.
+    /// The certificates of the trusted certificate authorities (CAs).
     pub ca_path: PathBuf,
-    /// File with this process's own certificate, and those between it and the authority.
+    /// The process's own certificate, followed by any intermediate ones.
     pub cert_path: PathBuf,
-    /// File with the key of that certificate.
+    /// The private key of that certificate.
     pub key_path: PathBuf,
-    /// Without certificates: listen on addresses that other machines reach, too.
+    /// Lets a server listen on non-loopback addresses without TLS. Clients ignore it.
     pub open_network: bool,
 }
 
@@ -50,7 +50,7 @@ impl CertificateFlags {
 }
 
 impl Settings {
-    /// Is any certificate named?
+    /// Whether any of the paths is set.
     pub fn has_certificates(&self) -> bool {
         self.files().iter().any(|(_, path)| !path.as_os_str().is_empty())
     }
@@ -60,7 +60,8 @@ impl Settings {
         [("ca-path", &self.ca_path), ("cert-path", &self.cert_path), ("key-path", &self.key_path)]
     }
 
-    /// Checks that all files are named or none, and that nobody but this machine reaches `addresses` without certificates. Opens nothing.
+    /// Checks that all paths are set or none, and that without TLS all `addresses` are loopback addresses, unless
+    /// `open_network` is set. It opens no file.
     ///
     /// # Errors
     /// [`Error::Incomplete`] and [`Error::OpenNetwork`].
