@@ -41,6 +41,8 @@ say "links in the documentation"
 cargo x links
 say "line and page lengths of the documentation"
 cargo x prose
+say "generated pages of the documentation"
+cargo x pages --check
 say "exercise markers"
 cargo x markers
 say "generated code"

@@ -48,6 +48,13 @@ pub enum Error {
         broken: Vec<String>,
     },
     #[cfg(feature = "upkeep")]
+    /// Generated pages are outdated, or the index is incomplete.
+    #[error("the manual is out of date:\n  {}", problems.join("\n  "))]
+    Pages {
+        /// Each with its remedy.
+        problems: Vec<String>,
+    },
+    #[cfg(feature = "upkeep")]
     /// Lines or pages of the documentation are too long.
     #[error("the documentation exceeds its limits:\n  {}", problems.join("\n  "))]
     Prose {

@@ -12,6 +12,8 @@ mod links;
 #[cfg(feature = "full")]
 mod mutants;
 #[cfg(feature = "upkeep")]
+mod pages;
+#[cfg(feature = "upkeep")]
 mod prose;
 #[cfg(feature = "upkeep")]
 mod proto;

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 #[cfg(feature = "upkeep")]
-use crate::{commands, links, prose, proto};
+use crate::{commands, links, pages, prose, proto};
 use crate::{error::Result, mutants, tiers};
 
 #[derive(Subcommand)]
@@ -39,6 +39,13 @@ pub enum Command {
     /// Check that the links in the documentation are not broken.
     #[cfg(feature = "upkeep")]
     Links,
+    /// Generate the book's contents from the index, and the design projects' invariants from the reference.
+    #[cfg(feature = "upkeep")]
+    Pages {
+        /// Write nothing, and fail if a page is out of date.
+        #[arg(long)]
+        check: bool,
+    },
     /// Check that the documentation is wrapped at 120 columns and within its word limits.
     #[cfg(feature = "upkeep")]
     Prose,
@@ -69,6 +76,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::Commands { run } => commands::check(run),
         #[cfg(feature = "upkeep")]
         Command::Links => links::check(),
+        #[cfg(feature = "upkeep")]
+        Command::Pages { check } => pages::generate(check),
         #[cfg(feature = "upkeep")]
         Command::Prose => prose::check(),
         Command::Mutants { names, of, quick } => mutants::run(&names, of.as_deref(), quick),

@@ -1,0 +1,106 @@
+//! `cargo x pages`: generates the parts of the manual that repeat another page.
+//!
+//! The book's contents come from the index, and the design projects' invariants from the reference. The copies are
+//! committed, because mdBook and the design track's tests read them as files.
+
+use std::{collections::BTreeMap, fs};
+
+use crate::{
+    error::{Error, Result, at},
+    tree,
+};
+
+const INDEX: &str = "docs/README.md";
+const SUMMARY: &str = "docs/SUMMARY.md";
+const INVARIANTS: &str = "docs/reference/invariants.md";
+
+/// Marks a page whose definitions are copied. The rest of the comment lists the ids that the page defines differently.
+const COPIES_INVARIANTS: &str = "<!-- `cargo x pages` copies the definitions of docs/reference/invariants.md, except:";
+
+/// Rewrites the outdated pages, or with `check` only reports them.
+///
+/// # Errors
+/// [`Error::Pages`] with every page that is outdated or missing from the index.
+pub fn generate(check: bool) -> Result<()> {
+    let (index, invariants) = (read(INDEX)?, read(INVARIANTS)?);
+    let summary = summary_of(&index);
+    let mut problems = Vec::new();
+    for name in tree::files()? {
+        let Some(link) = name.strip_prefix("docs/").filter(|link| link.ends_with(".md")) else { continue };
+        if name != SUMMARY && !summary.contains(&format!("]({link})")) {
+            problems.push(format!("{name} is not in the index; add it to {INDEX}"));
+        }
+        let old = read(&name)?;
+        let new = if name == SUMMARY { Some(summary.clone()) } else { with_definitions(&old, &invariants) };
+        match new.filter(|new| *new != old) {
+            Some(_) if check => {
+                let source = if name == SUMMARY { INDEX } else { INVARIANTS };
+                problems.push(format!("{name} differs from {source}; make changes there, and run `cargo x pages`"));
+            }
+            Some(new) => tree::write(&tree::root().join(&name), &new)?,
+            None => {}
+        }
+    }
+    if problems.is_empty() { Ok(()) } else { Err(Error::Pages { problems }) }
+}
+
+fn read(name: &str) -> Result<String> {
+    let path = tree::root().join(name);
+    fs::read_to_string(&path).map_err(at(&path))
+}
+
+/// The index's sections and lists, without the descriptions, which mdBook does not accept.
+fn summary_of(index: &str) -> String {
+    let mut summary =
+        format!("<!-- Generated from {INDEX} by `cargo x pages`. -->\n\n# Contents\n\n[The manual](README.md)\n");
+    for line in index.lines() {
+        if let Some(section) = line.strip_prefix("## ") {
+            summary += &format!("\n# {section}\n\n");
+        } else if line.trim_start().starts_with("- ") {
+            summary += line.split_once(" —").map_or(line, |(entry, _description)| entry);
+            summary.push('\n');
+        }
+    }
+    summary
+}
+
+/// The page with the reference's definitions in its tables; `None` if it does not ask for them.
+fn with_definitions(page: &str, reference: &str) -> Option<String> {
+    let (exceptions, _) = page.split_once(COPIES_INVARIANTS)?.1.split_once("-->")?;
+    let mut definitions: BTreeMap<_, _> = reference.lines().filter_map(definition).collect();
+    for id in exceptions.split_whitespace() {
+        definitions.remove(id);
+    }
+    let updated = |row: &str| {
+        let (id, old) = definition(row)?;
+        Some(row.replacen(&format!(" | {old} |"), &format!(" | {} |", definitions.get(id)?), 1))
+    };
+    Some(page.split_inclusive('\n').map(|line| updated(line).unwrap_or_else(|| line.to_owned())).collect())
+}
+
+/// The id and the definition in a table row.
+fn definition(row: &str) -> Option<(&str, &str)> {
+    let (id, rest) = row.strip_prefix("| ")?.split_once(" | ")?;
+    Some((id.trim_end_matches(" *"), rest.split_once(" |")?.0)).filter(|_| !id.contains(char::is_lowercase))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_keeps_sections_and_nesting_but_no_prose() {
+        let index = "# Manual\n\n## Lab\n\nSee [x](x.md).\n\n- [2A: Raft](a.md) — long\n  text\n  - [B](b.md)\n";
+        let summary = summary_of(index);
+        assert!(summary.ends_with("(README.md)\n\n# Lab\n\n- [2A: Raft](a.md)\n  - [B](b.md)\n"), "{summary}");
+    }
+
+    #[test]
+    fn only_shared_definitions_of_a_marked_page_are_copied() {
+        let reference = "| Id | Invariant |\n| R-A * | new | paper |\n| R-B | wider |\n";
+        let table = "| Id | Definition | How |\n| R-A | old | old |\n| R-B | narrower | x |\n| D-C | own | y |\n";
+        assert_eq!(with_definitions(table, reference), None);
+        let page = format!("{COPIES_INVARIANTS}\nR-B -->\n{table}");
+        assert_eq!(with_definitions(&page, reference), Some(page.replace("R-A | old", "R-A | new")));
+    }
+}
