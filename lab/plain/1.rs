@@ -11,8 +11,8 @@ while cursor.valid() && pairs.len() < scan.limit {
     let (value, expiry) = value::decode(cursor.value())?;
     if !value::is_expired(expiry, now) {
         let value = if scan.key_only { Bytes::new() } else { Bytes::copy_from_slice(value) };
-        room.take(cursor.key().len())?;
-        room.take(value.len())?;
+        quota.take(cursor.key().len())?;
+        quota.take(value.len())?;
         pairs.push((Bytes::copy_from_slice(cursor.key()), value));
     }
     if scan.reverse { cursor.prev() } else { cursor.next() }
@@ -22,7 +22,7 @@ Ok(pairs)
 // lab:end
 
 // lab:begin 1 standalone::write_now  hint="a writer is alone, whatever it writes"
-let _alone = self.writes.write().expect("invariant: no writer panics while it holds the lock");
+let _exclusive = self.writes.write().expect("invariant: no writer panics while it holds the lock");
 let mut batch = WriteBatch::new();
 for change in modifies {
     batch.push(change);

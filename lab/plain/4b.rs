@@ -1,18 +1,18 @@
 //! The chapter's specification, without the solution's shortcuts: it checks for a conflict wherever it holds no lock.
 
-// lab:begin 4B view::look  hint="a lock that is not younger than the reader stops it, unless the client knows better"
+// lab:begin 4B view::check_lock  hint="a lock that is not younger than the reader stops it, unless the client knows better"
 let changes_the_key = lock.kind() == LockKind::Put || lock.kind() == LockKind::Delete;
 if !changes_the_key || lock.start_ts > self.ts || self.ignores_locks || self.resolved.contains(&lock.start_ts) {
-    return Sight::Clear;
+    return LockCheck::Clear;
 }
 if self.committed.contains(&lock.start_ts) {
-    return Sight::Committed;
+    return LockCheck::Committed;
 }
 let is_undecided_primary = self.ts == u64::MAX && lock.primary == user_key;
 if is_undecided_primary || lock.min_commit_ts > self.ts {
-    return Sight::Clear;
+    return LockCheck::Clear;
 }
-Sight::Blocked
+LockCheck::Blocked
 // lab:end
 
 // lab:begin 4B prewrite::prewrite  hint="the key's lock first; without one, always a conflict check"
@@ -21,9 +21,9 @@ let own = txn.lock(&key)?;
 if let Some(lock) = &own {
     if lock.start_ts != txn.start_ts() {
         if expects_lock {
-            return Err(refusals::lock_lost(txn.start_ts(), mutation.key));
+            return Err(key_error::lock_lost(txn.start_ts(), mutation.key));
         }
-        return Err(refusals::locked(lock.info(mutation.key)));
+        return Err(key_error::locked(lock.info(mutation.key)));
     }
     if !lock.is_pessimistic() {
         return Ok(());
@@ -46,7 +46,7 @@ match txn.newest_write(key)? {
         }
         let reason = if is_own { Reason::SelfRolledBack } else { Reason::Optimistic };
         let primary = request.primary_lock.clone();
-        Err(refusals::conflict(txn.start_ts(), user_key.clone(), primary, (commit_ts, &write), reason))
+        Err(key_error::conflict(txn.start_ts(), user_key.clone(), primary, (commit_ts, &write), reason))
     }
     _ => Ok(()),
 }

@@ -5,18 +5,18 @@ let lock = txn.lock(key)?;
 if lock.is_some_and(|lock| lock.start_ts == txn.start_ts()) {
     txn.delete_value(key);
     txn.delete_lock(key);
-} else if let Some(fate) = fate(txn, key)? {
-    return Ok(fate);
+} else if let Some(outcome) = outcome(txn, key)? {
+    return Ok(outcome);
 }
 put_rollback(txn, key)?;
-Ok(Fate::RolledBack)
+Ok(TxnOutcome::RolledBack)
 // lab:end
 
 // lab:begin 4C rollback::execute  hint="one key after the other, as they come"
 let mut txn = input.txn(self.start_version);
 for user_key in &self.keys {
-    if let Fate::Committed(commit_ts) = decide::roll_back(&mut txn, &Key::new(user_key))? {
-        return Err(refusals::abort(format!("the transaction committed at commit_ts {commit_ts}")));
+    if let TxnOutcome::Committed(commit_ts) = decide::roll_back(&mut txn, &Key::new(user_key))? {
+        return Err(key_error::abort(format!("the transaction committed at commit_ts {commit_ts}")));
     }
 }
 Ok((BatchRollbackResponse::default(), txn.into_changes()))
@@ -32,7 +32,7 @@ while pairs.len() < self.limit as usize {
         Ok((_, value)) => pair.value = Bytes::copy_from_slice(&value),
         Err(lock) => pair.error = Some(Box::new(KeyError { locked: Some(*lock), ..Default::default() })),
     }
-    input.room.take(pair.key.len() + pair.value.len() + pair.error.as_deref().map_or(0, size_of_error))?;
+    input.quota.take(pair.key.len() + pair.value.len() + pair.error.as_deref().map_or(0, size_of_error))?;
     pairs.push(pair);
 }
 Ok(pairs)

@@ -1,5 +1,5 @@
-//! The one error type of this crate. It is cheap to clone, so that one failed engine write can answer every request that was part of
-//! it; causes are therefore carried as text.
+//! The error type of this crate. It carries causes as text and is cheap to clone, so that one failed engine write can
+//! fail every request that was part of it.
 
 use std::path::PathBuf;
 
@@ -34,7 +34,7 @@ pub enum Error {
     #[error("invalid MVCC data on all replicas: {message}")]
     TxnRecord { message: String },
 
-    /// A key has more records than this thread may pass (see [`crate::mvcc::with_scan_limit`]). Nothing was changed.
+    /// A key has more records than the thread's scan limit allows (`mvcc::with_scan_limit`). Nothing was changed.
     #[error("scan limit exceeded: a key has too many MVCC records for this thread to read")]
     ManyRecords,
 
@@ -86,11 +86,11 @@ pub enum Error {
     #[error("the response is too large: it would exceed {max} bytes; request fewer keys")]
     ResponseTooLarge { max: usize },
 
-    /// A range whose start lies behind its end.
+    /// A range whose start is greater than its end.
     #[error("the range is reversed: lower bound {} is greater than upper bound {}", Hex(lower), Hex(upper))]
     ReversedRange { lower: Vec<u8>, upper: Vec<u8> },
 
-    /// A batch put must name no time to live, one for all pairs, or one a pair.
+    /// A batch put must have no TTL, one for all pairs, or one for each.
     #[error("wrong number of TTLs (TTLs: {ttls}, keys: {pairs}): give none, one, or one for each key")]
     TtlCount { ttls: usize, pairs: usize },
 
@@ -98,7 +98,7 @@ pub enum Error {
     #[error("{message}")]
     Keyspace { message: String },
 
-    /// The data refuses a command of a transaction: a lock is in the way, say, or somebody has written since.
+    /// The data rejects a transactional command, for example with a blocking lock or a write conflict.
     #[error("transaction rejected: {}", describe_key_error(.0))]
     Key(Box<KeyError>),
 
@@ -108,7 +108,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The error after which a client waits, and asks again.
+    /// A `ServerIsBusy` region error, after which a client backs off and retries.
     pub fn server_is_busy(reason: impl Into<String>) -> Self {
         let message = reason.into();
         let server_is_busy = Some(errorpb::ServerIsBusy { reason: message.clone(), ..Default::default() });

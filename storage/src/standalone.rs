@@ -43,7 +43,7 @@ impl<E: Engine> Standalone<E> {
 
     fn swap_now(&self, cas: CompareAndSwap) -> Result<CasOutcome> {
         // lab:begin 1 standalone::swap_now  hint="raw::compare_and_swap decides; its change is durable on return, and no other write comes between its read and that write"
-        let _alone = self.writes.write().expect("invariant: no writer panics while it holds the lock");
+        let _exclusive = self.writes.write().expect("invariant: no writer panics while it holds the lock");
         let (outcome, op) = raw::compare_and_swap(&self.engine, cas)?;
         if let Some(op) = op {
             self.engine.write(WriteBatch::from_iter([op]), Durability::Sync)?;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use pollster::block_on;
 use proptest::prelude::*;
+use proto::EpochVersion;
 use proto::kvrpcpb::{
     BatchGetRequest, Context, GcRequest, GetRequest, Op, PessimisticLockRequest, PrewriteRequest, ScanRequest,
 };
@@ -208,7 +209,7 @@ proptest! {
 
 /// The context of a request to a region of this keyspace.
 fn in_keyspace(keyspace: Option<u32>) -> Context {
-    let version = keyspace.map_or(1, |id| proto::keyspace::marked_version(1, id));
+    let version = keyspace.map_or(1, |id| EpochVersion::new(1).with_keyspace(id).get());
     Context { region_epoch: Some(RegionEpoch { conf_ver: 1, version }), ..Default::default() }
 }
 

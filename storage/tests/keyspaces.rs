@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pollster::block_on;
+use proto::EpochVersion;
 use proto::errorpb;
-use proto::keyspace::{Mode, marked_version};
+use proto::keyspace::Mode;
 use proto::kvrpcpb::*;
 use proto::metapb::{Region, RegionEpoch};
 use storage::codec::encode_bytes;
@@ -44,7 +45,7 @@ fn region(id: u64) -> Region {
         TXN => Mode::Txn.bounds(ID),
         _ => Mode::Txn.bounds(ID + 1),
     };
-    let version = if id == FREE { 5 } else { marked_version(5, ID) };
+    let version = if id == FREE { 5 } else { EpochVersion::new(5).with_keyspace(ID).get() };
     Region { id, start_key, end_key, region_epoch: Some(RegionEpoch { conf_ver: 1, version }), ..Default::default() }
 }
 
@@ -128,7 +129,7 @@ struct Store {
 impl Store {
     fn new() -> Self {
         let (engine, locks) = (MemEngine::new(), InMemoryLocks::new(1 << 20));
-        locks.lead(TXN, 1, marked_version(5, ID));
+        locks.lead(TXN, 1, EpochVersion::new(5).with_keyspace(ID).get());
         let regions = Regions(Standalone::new(engine.clone()), locks);
         let limits = Limits { max_key_len: 32, ..Limits::default() };
         let raw = RawStore::new(RawKeys::new(regions.clone()), limits.clone(), Arc::new(|| 1000));
@@ -319,7 +320,7 @@ fn v2_keys_must_be_in_the_keyspace_and_in_the_range_of_their_kind() {
 fn a_stale_epoch_is_a_region_error_and_an_ordinary_region_a_final_one() {
     let store = Store::new();
     let before_assignment = with_version(v2(TXN), 4);
-    for ctx in [before_assignment, with_version(v1(TXN), marked_version(4, ID))] {
+    for ctx in [before_assignment, with_version(v1(TXN), EpochVersion::new(4).with_keyspace(ID).get())] {
         assert!(store.put(&ctx, raw_key("a")).unwrap_err().is_retryable());
         assert!(block_on(store.raw.get(&ctx, "", &raw_key("a"))).unwrap_err().is_retryable());
         assert!(store.run(&ctx, prewrite(txn_key("a"), 10)).region_error.is_some());
@@ -335,7 +336,7 @@ fn a_stale_epoch_is_a_region_error_and_an_ordinary_region_a_final_one() {
 
 #[test]
 fn an_error_shows_a_keyspace_only_its_own_regions() {
-    let (store, forged) = (Store::new(), with_version(v2(FREE), marked_version(5, ID)));
+    let (store, forged) = (Store::new(), with_version(v2(FREE), EpochVersion::new(5).with_keyspace(ID).get()));
     let error = store.txn.storage().replica().local_reader(&forged).err().unwrap();
     assert_eq!(keyspace::confine(&v1(FREE), error.clone()), error);
     let Error::Region(confined) = keyspace::confine(&forged, error) else { panic!("it stays a region error") };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use pollster::block_on;
-use proto::keyspace::marked_version;
+use proto::EpochVersion;
 use proto::kvrpcpb::{Context, GetResponse, Op, PessimisticLockRequest, PrewriteRequest};
 use proto::metapb::{Region, RegionEpoch};
 use storage::ext::async_commit::Concurrency;
@@ -156,11 +156,13 @@ fn a_pessimistic_lock_cannot_demand_a_commit_in_the_future() {
 
 #[test]
 fn a_read_within_the_tolerance_moves_only_the_commits_of_its_keyspace() {
-    let contexts = [(1, 1), (2, marked_version(1, 0)), (3, marked_version(1, 7))].map(|(region_id, version)| Context {
-        region_id,
-        region_epoch: Some(RegionEpoch { conf_ver: 1, version }),
-        ..Default::default()
-    });
+    let contexts =
+        [(1, 1), (2, EpochVersion::new(1).with_keyspace(0).get()), (3, EpochVersion::new(1).with_keyspace(7).get())]
+            .map(|(region_id, version)| Context {
+                region_id,
+                region_epoch: Some(RegionEpoch { conf_ver: 1, version }),
+                ..Default::default()
+            });
     for (reader, on_replica) in contexts.iter().flat_map(|ctx| [(ctx, false), (ctx, true)]) {
         let store = Store::new();
         let ahead = store.tick(0) + at_ms(2900);

@@ -1,4 +1,4 @@
-//! The request as a command of a store, which reads like all others: see [`storage::txn`].
+//! Runs a coprocessor request as a read command of [`storage::txn`].
 
 use bytes::Bytes;
 use prost::Message;
@@ -14,17 +14,18 @@ use storage::txn::commands::read_key;
 use crate::error::{Error, Result};
 use crate::plan;
 use crate::scan::{Pair, Pairs, Source};
+#[cfg(not(core_only))]
 use crate::statistics::analyze;
 use crate::wire::{decode_analyze, decode_plan};
 
-/// What a request carries if it is a plan.
+/// The request type of a plan.
 const PLAN: i64 = 103;
-/// What it carries if it gathers statistics.
+/// The request type of `ANALYZE TABLE`.
 const STATISTICS: i64 = 104;
-/// Two bytes of a request may become one of its parts. So many times its size is what it takes then.
+/// The memory of a decoded request, as a multiple of its size: two bytes can decode to a whole message.
 const EXPANSION: usize = 64;
 
-/// See the module.
+/// A coprocessor request.
 #[derive(Clone, Debug)]
 pub struct Dag(pub Request);
 
@@ -65,13 +66,14 @@ impl Dag {
         take(data.len().saturating_mul(EXPANSION))?;
         match tp {
             PLAN => Ok(plan::run(&decode_plan(&data, start_ts)?, ranges, &source, take)?.encode_to_vec().into()),
+            #[cfg(not(core_only))]
             STATISTICS => analyze(&decode_analyze(&data, start_ts)?, ranges, &source, take),
             _ => Err(Error::Unsupported(format!("requests of type {tp} are not supported"))),
         }
     }
 }
 
-/// The part of the data that the region has.
+/// The region's rows, as the transaction sees them.
 struct Rows<'a, R> {
     input: &'a Input<'a, R>,
     view: View,

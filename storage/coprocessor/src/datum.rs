@@ -1,6 +1,4 @@
-//! Single values as SQL layers write them: a byte that says how, then the value.
-//!
-//! In keys they are ordered as the values are; elsewhere they are short.
+//! The encoding of single SQL values: a flag byte, then the value. It is memcomparable in keys, and compact elsewhere.
 
 use bytes::Bytes;
 use storage::codec;

@@ -38,6 +38,7 @@ pub mod operators;
 mod plan;
 pub mod row;
 pub mod scan;
+#[cfg(not(core_only))]
 pub mod statistics;
 mod text;
 pub mod wire;

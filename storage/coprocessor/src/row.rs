@@ -43,9 +43,9 @@ pub struct Table<'a> {
     /// The bytes of one id, and of one end offset.
     widths: (usize, usize),
     /// The number of columns with a value.
-    present: usize,
+    non_null: usize,
     /// The number of NULL columns.
-    absent: usize,
+    nulls: usize,
     ids: &'a [u8],
     ends: &'a [u8],
     values: &'a [u8],
@@ -73,10 +73,10 @@ impl<'a> Row<'a> {
         let [VERSION, flags, counts @ ..] = value else { return Self::parse_list(value) };
         let (counts, rest) = counts.split_at_checked(4).ok_or_else(too_short)?;
         let widths = if flags & 1 == 1 { (4, 4) } else { (1, 2) };
-        let (present, absent) = (little_endian(&counts[..2]) as usize, little_endian(&counts[2..]) as usize);
-        let (ids, rest) = rest.split_at_checked((present + absent) * widths.0).ok_or_else(too_short)?;
-        let (ends, values) = rest.split_at_checked(present * widths.1).ok_or_else(too_short)?;
-        Ok(Self::Table(Table { widths, present, absent, ids, ends, values }))
+        let (non_null, nulls) = (little_endian(&counts[..2]) as usize, little_endian(&counts[2..]) as usize);
+        let (ids, rest) = rest.split_at_checked((non_null + nulls) * widths.0).ok_or_else(too_short)?;
+        let (ends, values) = rest.split_at_checked(non_null * widths.1).ok_or_else(too_short)?;
+        Ok(Self::Table(Table { widths, non_null, nulls, ids, ends, values }))
     }
 
     fn parse_list(mut value: &[u8]) -> Result<Self> {
@@ -110,13 +110,13 @@ impl Table<'_> {
     fn get(&self, id: i64, of: Type) -> Result<Found> {
         // lab:begin 5 row::get  hint="the column's decoded value, Datum::Null for a NULL column, or Absent for any other id; offsets outside the row are an error, not a panic"
         let Ok(id) = u64::try_from(id) else { return Ok(Found::Absent) };
-        if let Some(place) = self.find(id, 0, self.present) {
-            let end = |place: usize| little_endian(&self.ends[place * self.widths.1..][..self.widths.1]) as usize;
-            let begin = if place == 0 { 0 } else { end(place - 1) };
-            let value = self.values.get(begin..end(place)).ok_or_else(|| Error::malformed("truncated row"))?;
-            return read(value, of).map(Found::Value);
+        if let Some(position) = self.find(id, 0, self.non_null) {
+            let end = |position: usize| little_endian(&self.ends[position * self.widths.1..][..self.widths.1]) as usize;
+            let begin = if position == 0 { 0 } else { end(position - 1) };
+            let value = self.values.get(begin..end(position)).ok_or_else(|| Error::malformed("truncated row"))?;
+            return decode_value(value, of).map(Found::Value);
         }
-        let is_null = self.find(id, self.present, self.present + self.absent).is_some();
+        let is_null = self.find(id, self.non_null, self.non_null + self.nulls).is_some();
         Ok(if is_null { Found::Value(Datum::Null) } else { Found::Absent })
         // lab:end
     }
@@ -128,12 +128,12 @@ impl Table<'_> {
             1 => self.ids[low..high].binary_search(&u8::try_from(id).ok()?),
             _ => self.ids.as_chunks::<4>().0[low..high].binary_search_by_key(&id, |id| little_endian(id)),
         };
-        found.ok().map(|place| low + place)
+        found.ok().map(|position| low + position)
     }
 }
 
 #[inline]
-fn read(value: &[u8], of: Type) -> Result<Datum> {
+fn decode_value(value: &[u8], of: Type) -> Result<Datum> {
     let wrong = || Error::malformed(format!("invalid {} value of length {}", of.kind.name(), value.len()));
     Ok(match of.kind {
         Kind::Text => Datum::Text(Bytes::copy_from_slice(value)),

@@ -1,4 +1,4 @@
-//! The names and traits of earlier releases, which are re-exported at their released paths. New code needs none of them.
+//! The names and traits of earlier releases, re-exported at their released paths. New code needs none of them.
 //!
 //! A trait that has changed has three forms, linked by blanket implementations:
 //!

@@ -1,4 +1,4 @@
-//! A list of operations that an engine writes atomically. It belongs to whoever fills it; engines consume it.
+//! A list of operations that an engine writes atomically.
 
 use bytes::Bytes;
 
@@ -62,7 +62,7 @@ impl WriteBatch {
         self.size_bytes
     }
 
-    /// Adds all operations of `other` behind the own ones.
+    /// Appends the operations of `other`.
     pub fn append(&mut self, mut other: WriteBatch) {
         self.size_bytes += other.size_bytes;
         self.ops.append(&mut other.ops);
@@ -73,8 +73,7 @@ impl WriteBatch {
         self.ops.len()
     }
 
-    /// Drops every operation that was added after `savepoint` was taken. A savepoint behind the end (the batch was rolled back
-    /// further or cleared since) drops nothing.
+    /// Drops every operation that was added after `savepoint` was taken. A savepoint past the end drops nothing.
     pub fn rollback_to(&mut self, savepoint: usize) {
         for op in self.ops.drain(savepoint.min(self.ops.len())..) {
             self.size_bytes -= op.size_bytes();

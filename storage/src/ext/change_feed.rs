@@ -1,8 +1,8 @@
-//! What a feed of changes has to know of transactions: that it has told everything up to a timestamp.
+//! What a change feed needs to advance its resolved timestamp.
 //!
-//! A feed is a reader that never ends, so it takes the same steps as one that reads the whole region (see [`concurrency`](crate::ext::async_commit)): a timestamp
-//! first, then the promises that are under way, and only then it asks up to where the log goes. Of each transaction that is committed up to the
-//! timestamp, the log then has the versions, or still the locks.
+//! A feed takes the steps of a reader of the whole region (see [`async_commit`](super::async_commit)): it takes a
+//! timestamp, waits for the pending commits, and only then requests a read index. The log up to that index has the
+//! versions or the locks of every transaction that commits at or before the timestamp.
 
 use crate::Result;
 use crate::ext::async_commit::Scope;
@@ -10,24 +10,24 @@ use crate::kv::AnyStorage;
 use crate::txn::TxnStore;
 
 impl<S: AnyStorage> TxnStore<S> {
-    /// The timestamp up to which feeds may have told everything soon. From now on nobody is promised to be committed before it.
+    /// Takes a candidate for the resolved timestamp. Later async commits are above it.
     ///
     /// # Errors
-    /// There is none to be had.
+    /// The scheduler has issued no timestamp.
     pub async fn feed_timestamp(&self) -> Result<u64> {
         self.ext.concurrency.new_timestamp().await
     }
 
-    /// Waits for the transactions of a region that were promised to be committed up to `ts`. What they write has its place in the log then.
+    /// Waits until the region's pending commits at or before `ts` are decided.
     pub async fn wait_for_commits(&self, region_id: u64, ts: u64) {
-        let in_the_way = self.ext.concurrency.read(Scope::Store, ts, region_id, &[], |_| true);
-        if !in_the_way.is_empty() {
-            drop(self.latches.take(in_the_way).await);
+        let pending = self.ext.concurrency.read(Scope::Store, ts, region_id, &[], |_| true);
+        if !pending.is_empty() {
+            drop(self.latches.take(pending).await);
         }
     }
 
-    /// Refuses who wants to know of everything that was committed since `ts`, if some of it may be forgotten. To be asked behind the snapshot.
-    /// This is for API V1 data; [`check_history_in`](Self::check_history_in) is for any region.
+    /// Fails if GC may have removed API V1 versions that were committed since `ts`. Call it after taking the snapshot.
+    /// [`check_history_in`](Self::check_history_in) is for any region.
     ///
     /// # Errors
     /// [`Error::Key`](crate::Error::Key) with the reason.

@@ -1,5 +1,5 @@
-//! `DeleteRange`: everything in a range goes at once, versions and locks, whoever may be reading it. For data that nobody needs any more, such as
-//! that of a dropped table.
+//! `DeleteRange`: removes all versions and locks in a range, regardless of readers. It is for obsolete data, such as a
+//! dropped table.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{Context, DeleteRangeRequest, DeleteRangeResponse};
@@ -21,7 +21,7 @@ impl TxnCommand for DeleteRangeRequest {
         Descriptor { range: Some((Key::bound(&self.start_key), Key::bound(&self.end_key))), ..Descriptor::default() }
     }
 
-    /// The range is cut to the region. `notify_only` is for who has removed the data in another way.
+    /// The range is clamped to the region. With `notify_only`, the client has removed the data in another way.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<DeleteRangeResponse> {
         let (start, end) = self.describe().range.unwrap_or_default();
         let range = input.region.clamp(&start, &end).filter(|_| !self.notify_only);
@@ -30,7 +30,7 @@ impl TxnCommand for DeleteRangeRequest {
             let Some((lower, upper)) = range else { break };
             let mut cursor = input.region.reader.cursor(cf, Some(lower), (!upper.is_empty()).then_some(upper))?;
             cursor.seek_to_first();
-            // Engines keep ranges that were deleted, and look at them with every read. Where nothing is, there is none to keep.
+            // Every read checks the engine's range tombstones, so an empty range gets none.
             if cursor.valid() || (cf == Cf::Lock && !input.locks.is_empty()) {
                 let (start, end) = (Bytes::copy_from_slice(lower), Bytes::copy_from_slice(upper));
                 changes.push(Modify::DeleteRange { cf, start, end });

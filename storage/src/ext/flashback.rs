@@ -1,14 +1,10 @@
-//! `PrepareFlashbackToVersion` and `FlashbackToVersion`: the data of a region as it was at an earlier timestamp, the *version*.
+//! `PrepareFlashbackToVersion` and `FlashbackToVersion` revert a region to an earlier timestamp, the *version*.
 //!
-//! | at a key | what becomes of it |
-//! |---|---|
-//! | a lock | its transaction is rolled back |
-//! | a newer version than that of the time | the old value is written once more, or the key is removed if it had none |
+//! Every lock is rolled back. A key that has changed since gets its old value as a new version, or a delete if it had
+//! none. No version is removed, so earlier reads stay repeatable, and another flashback can undo this one.
 //!
-//! No version is taken away. So who reads at an earlier timestamp reads what he has read before, and a flashback can be taken back by another one.
-//!
-//! The first request closes the region, and the second one does the work and opens it again. The client takes the
-//! commit timestamp when all regions are closed, so no reader has seen the data at that timestamp.
+//! The first request closes the region, and the second reverts and reopens it. The client takes the commit timestamp
+//! when all regions are closed, so no reader has seen the data at that timestamp.
 //!
 //! A store cannot tell whether a lock's transaction has committed in another region. The client therefore resolves the
 //! locks between the two requests, which a closed region permits ([`proto::flashback::LOCK_RESOLVER`]).
@@ -27,10 +23,10 @@ use crate::txn::steps::Plan;
 use crate::txn::{TxnStore, decide, key_error, yield_now};
 use crate::{Cf, Cursor, Modify, Reader, RegionReader, Result};
 
-/// Keys that are looked at before others have their turn.
-const LOOK: usize = 4096;
-/// Bytes of changes that go into one write, as long as it is between two keys.
-const PORTION: usize = 256 << 10;
+/// The keys that one batch scans.
+const BATCH_KEYS: usize = 4096;
+/// A batch ends after the key that reaches this many bytes of changes.
+const BATCH_BYTES: usize = 256 << 10;
 
 impl RegionCommand for PrepareFlashbackToVersionRequest {
     type Response = PrepareFlashbackToVersionResponse;
@@ -57,23 +53,23 @@ impl RegionCommand for FlashbackToVersionRequest {
         let storage = store.storage.scoped(Scope::Flashback(self.start_ts));
         let bounds = storage.reader(ctx, ReadFrom::Leader).await.map(|region| (region.start_key, region.end_key))?;
         let steps: [Step<S::Reader>; 2] = [locks_to_remove, versions_to_replace];
-        for look in steps {
+        for step in steps {
             let mut next = Some(self.start_key.clone());
             while let Some(from) = next {
                 // Excludes lock resolution, and a duplicate of this request.
                 let latched = store.latches.take_range(bounds.clone()).await;
                 let region = storage.reader(ctx, ReadFrom::Leader).await?;
                 store.ext.safe_point.check(ctx, Some(self.version))?;
-                let portion = look(&region, &from, &self)?;
+                let batch = step(&region, &from, &self)?;
                 // The region stays closed until the flashback ends, so a nearly full disk must not stop it.
                 let ctx = Context { term: region.term, ..crate::space::classified(ctx, false) };
                 drop(region);
-                if !portion.changes.is_empty() {
-                    // Who waits for a lock finds the region closed, and not his time over.
-                    let guard = Box::new((latched, store.ext.waits.release(&portion.changes)));
-                    storage.write(&ctx, portion.changes, Some(guard)).await?;
+                if !batch.changes.is_empty() {
+                    // Wakes the waiters, which then find the region closed instead of timing out.
+                    let guard = Box::new((latched, store.ext.waits.release(&batch.changes)));
+                    storage.write(&ctx, batch.changes, Some(guard)).await?;
                 }
-                next = portion.next;
+                next = batch.next;
                 yield_now().await;
             }
         }
@@ -82,7 +78,7 @@ impl RegionCommand for FlashbackToVersionRequest {
 }
 
 impl<S: AnyStorage> TxnStore<S> {
-    /// Checks that timestamps grow, that the scheduler can have given them out, and that the data is there that was seen at the first one.
+    /// Checks that the timestamps increase, that none is from the future, and that none is below the GC safe point.
     async fn check_order<const N: usize>(&self, ctx: &Context, timestamps: [u64; N]) -> Result<()> {
         if timestamps[0] == 0 || !timestamps.is_sorted_by(|earlier, later| earlier < later) {
             return Err(key_error::abort(format!(
@@ -94,83 +90,83 @@ impl<S: AnyStorage> TxnStore<S> {
     }
 }
 
-/// Looks at some keys, from a user's key on.
-type Step<R> = fn(&RegionReader<R>, &[u8], &FlashbackToVersionRequest) -> Result<Portion>;
+/// Builds the batch that starts at a user key.
+type Step<R> = fn(&RegionReader<R>, &[u8], &FlashbackToVersionRequest) -> Result<Batch>;
 
-/// What is to be written for some keys.
+/// The changes of one write.
 #[derive(Default)]
-struct Portion {
+struct Batch {
     changes: Vec<Modify>,
     bytes: usize,
     keys: usize,
-    /// The user's key with which the next portion begins; `None` if this is the last one.
+    /// The user key at which the next batch starts; `None` for the last batch.
     next: Option<Bytes>,
 }
 
-impl Portion {
-    /// Adds what one key needs.
+impl Batch {
+    /// Adds the changes of one key.
     fn add(&mut self, changes: Vec<Modify>) {
         self.keys += 1;
         self.bytes += changes.iter().map(Modify::size_bytes).sum::<usize>();
         self.changes.extend(changes);
     }
 
-    /// Whether `key` has to wait for the next one.
+    /// Whether the batch is full, so that the next starts at `key`.
     fn ends_before(&mut self, key: &Key) -> Result<bool> {
-        if self.keys >= LOOK || self.bytes >= PORTION {
+        if self.keys >= BATCH_KEYS || self.bytes >= BATCH_BYTES {
             self.next = Some(key.to_user()?);
         }
         Ok(self.next.is_some())
     }
 }
 
-/// Rolls back who has locks from the user's key `from` on.
+/// Rolls back the locks from the user key `from` on.
 fn locks_to_remove<R: Reader>(
     region: &RegionReader<R>,
     from: &[u8],
     request: &FlashbackToVersionRequest,
-) -> Result<Portion> {
-    let (mut portion, mut last) = (Portion::default(), None);
-    // All of them are in the log: a region has no others when it is closed.
+) -> Result<Batch> {
+    let (mut batch, mut last) = (Batch::default(), None);
+    // A closed region has no in-memory locks.
     visit_locks((region, &LockRecords::new()), (from, &request.end_key), |key, lock| {
-        // The rollback of a shared lock's oldest holder deletes the record, so all holders are in one portion.
+        // The rollback of a shared lock's oldest holder deletes the record, so all holders are in one batch.
         let is_next_key = last.replace(key.clone()).as_ref() != Some(key);
-        if portion.next.is_some() || (is_next_key && portion.ends_before(key)?) {
+        if batch.next.is_some() || (is_next_key && batch.ends_before(key)?) {
             return Ok(false);
         }
         let mut txn = MvccTxn::new(&region.reader, lock.start_ts);
         decide::roll_back(&mut txn, key)?;
-        portion.add(txn.into_changes());
+        batch.add(txn.into_changes());
         Ok(true)
     })?;
-    Ok(portion)
+    Ok(batch)
 }
 
-/// Writes once more what has been replaced since.
+/// Reverts the keys from the user key `from` on.
 fn versions_to_replace<R: Reader>(
     region: &RegionReader<R>,
     from: &[u8],
     request: &FlashbackToVersionRequest,
-) -> Result<Portion> {
-    let (start, end, mut portion) = (Key::bound(from), Key::bound(&request.end_key), Portion::default());
-    let Some((lower, upper)) = region.clamp(&start, &end) else { return Ok(portion) };
+) -> Result<Batch> {
+    let (start, end, mut batch) = (Key::bound(from), Key::bound(&request.end_key), Batch::default());
+    let Some((lower, upper)) = region.clamp(&start, &end) else { return Ok(batch) };
     let mut cursor = region.reader.passing_cursor(Cf::Write, Some(lower), (!upper.is_empty()).then_some(upper))?;
     cursor.seek_to_first();
     while cursor.valid() {
         let (encoded, newest) = split_versioned(cursor.key())?;
         let key = Key::from_encoded(encoded);
-        if portion.ends_before(&key)? {
-            return Ok(portion);
+        if batch.ends_before(&key)? {
+            return Ok(batch);
         }
         let is_newer = newest > request.version;
-        portion.add(if is_newer { replace(&region.reader, &key, request)? } else { Vec::new() });
+        batch.add(if is_newer { replace(&region.reader, &key, request)? } else { Vec::new() });
         cursor.seek(&key.end());
     }
     cursor.status()?;
-    Ok(portion)
+    Ok(batch)
 }
 
-/// The changes after which a key has the value again that it had at the version.
+/// The changes that restore the key's value as of the version.
 fn replace<R: Reader>(reader: &R, key: &Key, request: &FlashbackToVersionRequest) -> Result<Vec<Modify>> {
     let &FlashbackToVersionRequest { version, start_ts, commit_ts, .. } = request;
     let mut txn = MvccTxn::new(reader, start_ts);

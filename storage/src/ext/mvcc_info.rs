@@ -1,5 +1,4 @@
-//! `MvccGetByKey` and `MvccGetByStartTs`: all that is stored for a key, or for the first key that a transaction has touched, for people who want
-//! to know why a transaction saw what it saw.
+//! `MvccGetByKey` and `MvccGetByStartTs`, for debugging: all records of a key, or of a transaction's first key.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
@@ -43,7 +42,7 @@ impl TxnCommand for MvccGetByStartTsRequest {
         Descriptor::default()
     }
 
-    /// There is no index of transactions: this looks at all records of the region.
+    /// Scans the whole region, because transactions have no index.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<MvccGetByStartTsResponse> {
         let mut key = None;
         visit_locks((input.region, input.locks), (b"", b""), |locked, lock| {
@@ -96,7 +95,7 @@ fn info<R: Reader>(input: &Input<'_, R>, key: &Key, start_ts: u64) -> Result<Mvc
     Ok(MvccInfo { lock, writes, values })
 }
 
-/// What a column family has of a key, the newest first.
+/// The key's records in a column family, newest first.
 fn versions<R: Reader, T>(reader: &R, cf: Cf, key: &Key, describe: impl Fn(u64, &[u8]) -> Result<T>) -> Result<Vec<T>> {
     let mut cursor = reader.cursor(cf, Some(&key.at(u64::MAX)), Some(&key.end()))?;
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Requests that work their way through a region instead of naming keys: some of it at a time, with a write for each.
+//! Requests that process a whole region instead of naming keys, with one write for each batch.
 
 use std::future::Future;
 
@@ -8,23 +8,23 @@ use crate::Result;
 use crate::kv::AnyStorage;
 use crate::txn::{TxnResponse, TxnStore};
 
-/// Such a request.
+/// A request that processes a whole region.
 pub trait RegionCommand: Send + 'static {
-    /// The protocol's answer to it, which says nothing but that all is done.
+    /// The type of its response, which is empty on success.
     type Response: TxnResponse;
 
     /// Takes the context out of the request.
     fn take_context(&mut self) -> Context;
 
-    /// Does all of it. It may be done again.
+    /// Processes the region. Must be idempotent.
     ///
     /// # Errors
-    /// What was done before stays done. The client sends the request once more.
+    /// Those of the storage, and key errors. Earlier batches stay written, and the client retries.
     fn run<S: AnyStorage>(self, store: &TxnStore<S>, ctx: &Context) -> impl Future<Output = Result<()>> + Send;
 }
 
 impl<S: AnyStorage> TxnStore<S> {
-    /// Carries out a request whose context was taken out. Errors are in the answer.
+    /// Runs a region-wide command whose context was taken out. Errors are returned in the response.
     pub async fn run_on_region<C: RegionCommand>(&self, ctx: &Context, command: C) -> C::Response {
         let done = command.run(self, ctx).await;
         self.respond(ctx, done.map(|()| C::Response::default()))

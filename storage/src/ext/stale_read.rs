@@ -1,19 +1,18 @@
-//! Stale reads: a replica answers by itself, at a timestamp that lies back a little.
+//! Stale reads: a replica serves a read at a slightly old timestamp without contacting the leader.
 //!
-//! It may do that when all that was committed up to the timestamp is in its data, and nothing can be added there. The region is *resolved* up to such a timestamp. A
-//! store finds that out by itself, every second ([`TxnStore::resolve`]): it takes a timestamp from the scheduler, and looks at the region as any reader of a
-//! replica does at this timestamp. After that
+//! A region is *resolved* up to a timestamp if the replica has every commit up to it, and no more can come. Every
+//! second ([`TxnStore::resolve`]) a store takes a timestamp and makes a follower read of the region. Afterwards:
 //!
-//! - of each transaction that was committed up to there, the snapshot has the versions, or still locks;
-//! - nobody else will be. Who locks a key from now on takes the commit timestamp later, or is promised a larger one because somebody has read
-//!   ([`concurrency`](crate::ext::async_commit)). Pessimistic locks do not matter, as their keys are locked once more before anything is committed.
+//! - The snapshot has the versions or the locks of each transaction that commits up to that timestamp.
+//! - A later prewrite commits above it: its commit timestamp is issued later, or is above `max_ts`
+//!   ([`async_commit`](super::async_commit)). Pessimistic locks do not matter, because a prewrite must follow them.
 //!
-//! So the region is resolved up to its oldest lock, and without one up to the timestamp itself. That holds for good, whoever leads, and in every later snapshot of
-//! this store. Hence a reader first looks up to where the region is resolved, and then takes a snapshot. Locks in there are those of transactions that are
-//! committed later, or never.
+//! So the region is resolved up to its oldest lock, or else up to the timestamp. That holds under any leader and in
+//! every later snapshot of this store. A reader therefore looks up the resolved timestamp before it takes its snapshot,
+//! whose locks then belong to transactions that commit later or never.
 //!
-//! Only regions that are read like this are looked after. The first reader of one is refused with `DataIsNotReady`, upon which official clients ask the leader. All others cost
-//! nothing, and go on sleeping.
+//! Only regions with stale reads are tracked; others cost nothing and may hibernate. A region's first stale read fails
+//! with `DataIsNotReady`, and official clients retry on the leader.
 
 use std::{
     collections::BTreeMap,
@@ -32,22 +31,22 @@ use crate::txn::TxnStore;
 use crate::txn::commands::visit_locks;
 use crate::{Error, RegionReader, Result};
 
-/// A region that nobody has read for so many rounds is not looked after any more.
+/// A region is no longer tracked after this many rounds without a read.
 const ROUNDS: u32 = 60;
 
-/// The regions of a store that are read like this. Clones share them.
+/// The tracked regions of a store. Clones share them.
 #[derive(Clone, Default)]
 pub(crate) struct Resolved(Arc<Mutex<BTreeMap<u64, Region>>>);
 
 #[derive(Default)]
 struct Region {
-    /// It is resolved up to here.
+    /// The resolved timestamp.
     ts: u64,
     /// The keys for which that holds. A merge adds keys that may be resolved less far.
     range: (Bytes, Bytes),
     /// The version of the region with that range.
     version: u64,
-    /// What the last reader who came too early knew of it.
+    /// The region's epoch and peer, from the last rejected read.
     ctx: Context,
     rounds_left: u32,
 }
@@ -62,16 +61,16 @@ impl Resolved {
         self.0.lock().expect("invariant: the lock is not poisoned")
     }
 
-    /// Up to where a region is resolved, and for which keys; 0 if that is not known.
-    fn look(&self, region_id: u64) -> (u64, (Bytes, Bytes)) {
+    /// A region's resolved timestamp, or 0, and the keys for which it holds.
+    fn get(&self, region_id: u64) -> (u64, (Bytes, Bytes)) {
         self.regions().get_mut(&region_id).map_or_else(Default::default, |region| {
             region.rounds_left = ROUNDS;
             (region.ts, region.range.clone())
         })
     }
 
-    /// Somebody would like to read a region, which is here.
-    fn want(&self, ctx: &Context) {
+    /// Starts or continues tracking a local region.
+    fn track(&self, ctx: &Context) {
         let Context { region_id, region_epoch, peer, .. } = *ctx;
         let mut regions = self.regions();
         let region = regions.entry(region_id).or_default();
@@ -79,7 +78,7 @@ impl Resolved {
         region.rounds_left = ROUNDS;
     }
 
-    /// The regions to look at in the next round.
+    /// The regions to resolve in the next round.
     fn next_round(&self) -> Vec<Context> {
         let mut regions = self.regions();
         regions.retain(|_, region| {
@@ -99,7 +98,7 @@ impl Resolved {
 }
 
 impl<S: AnyStorage> TxnStore<S> {
-    /// Up to where replicas can be read here, in all regions that are read like this; 0 if there are none.
+    /// The lowest resolved timestamp of the tracked regions; 0 if there is none.
     pub fn safe_ts(&self) -> u64 {
         self.ext.resolved.regions().values().map(|region| region.ts).filter(|ts| *ts > 0).min().unwrap_or(0)
     }
@@ -108,50 +107,51 @@ impl<S: AnyStorage> TxnStore<S> {
     /// resolved; 0 if one is not resolved yet, or if there are none.
     pub fn track_resolved(&self, regions: &[Context]) -> u64 {
         let track = |ctx: &Context| {
-            self.ext.resolved.want(ctx);
+            self.ext.resolved.track(ctx);
             let (regions, version) = (self.ext.resolved.regions(), ctx.region_epoch.unwrap_or_default().version);
             regions.get(&ctx.region_id).filter(|region| region.version == version).map_or(0, |region| region.ts)
         };
         regions.iter().map(track).min().unwrap_or(0)
     }
 
-    /// The region as this store has it, for a reader at `ts`.
+    /// A snapshot of the local replica, if it is resolved up to `ts`.
     pub(crate) fn stale_reader(&self, ctx: &Context, ts: u64) -> Result<RegionReader<S::Reader>> {
         // Before the snapshot: that may lack what was resolved after it.
-        let (resolved, range) = self.ext.resolved.look(ctx.region_id);
+        let (resolved, range) = self.ext.resolved.get(ctx.region_id);
         let region = self.storage.replica().local_reader(ctx)?;
         let resolved = if region.as_ref().is_none_or(|region| covers(&range, region)) { resolved } else { 0 };
         match region {
             Some(region) if ts <= resolved => Ok(region),
             region => {
                 if region.is_some() {
-                    self.ext.resolved.want(ctx);
+                    self.ext.resolved.track(ctx);
                 }
                 Err(not_resolved(ctx, ts, resolved))
             }
         }
     }
 
-    /// One round: finds out up to where the regions are resolved that are read like this. Does nothing if there are none.
+    /// Advances the resolved timestamps of the tracked regions, if there are any. A region whose leader does not
+    /// respond keeps its timestamp.
     ///
     /// # Errors
-    /// There is no timestamp to be had. A region whose leader does not answer stays resolved as far as it was.
+    /// The scheduler has issued no timestamp.
     pub async fn resolve(&self) -> Result<()> {
         let regions = self.ext.resolved.next_round();
         if regions.is_empty() {
             return Ok(());
         }
         let ts = self.ext.concurrency.new_timestamp().await?;
-        let looks = regions.iter().map(|ctx| async move {
+        let reads = regions.iter().map(|ctx| async move {
             if let Ok((resolved, region)) = self.resolved_up_to(ctx, ts).await {
                 self.ext.resolved.advance(ctx, resolved, &region);
             }
         });
-        join_all(looks).await;
+        join_all(reads).await;
         Ok(())
     }
 
-    /// Reads a region at `ts`. Returns up to where it is resolved.
+    /// Reads a region at `ts`, and returns its resolved timestamp.
     async fn resolved_up_to(&self, ctx: &Context, ts: u64) -> Result<(u64, RegionReader<S::Reader>)> {
         self.wait_for_commits(ctx.region_id, ts).await;
         let (region, mut resolved) = (self.storage.reader(ctx, ReadFrom::Replica { ts }).await?, ts);

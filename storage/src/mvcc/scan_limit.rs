@@ -1,39 +1,41 @@
-//! How many records a thread may pass while it looks for one.
+//! Limits the write records that a thread scans in point lookups.
 //!
-//! A key has a record of every transaction that has only locked it, or was rolled back there, until garbage is collected. There may be hundreds of
-//! thousands, and whoever looks for a version passes all of them. So a thread that others need as well sets a bound; a command that comes
-//! to it ends with [`Error::ManyRecords`], having changed nothing, and can be run again on a thread that has the time.
+//! Until GC, a key has a record of every transaction that only locked it or was rolled back on it. There may be
+//! hundreds of thousands, and a lookup skips them all. A thread that serves other requests too therefore sets a limit.
+//! A command that reaches it fails with [`Error::ManyRecords`], changes nothing, and can be run again on another
+//! thread.
 //!
-//! Commands know nothing of threads. Therefore the bound belongs to the thread, for as long as one call lasts; without one there is no bound.
+//! Owner: the thread, for the duration of [`with_scan_limit`], which must limit any code that its closure calls. There
+//! is no limit otherwise.
 
 use std::cell::Cell;
 
 use crate::{Error, Result};
 
 thread_local! {
-    /// Records that may still be passed.
-    static LEFT: Cell<usize> = const { Cell::new(usize::MAX) };
+    /// The records that may still be scanned.
+    static REMAINING: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
-/// Does some work, in which this thread passes no more than `most` records.
-pub fn with_scan_limit<T>(most: usize, work: impl FnOnce() -> T) -> T {
-    /// Puts the bound from before back, also if the work panics.
-    struct Before(usize);
-    impl Drop for Before {
+/// Runs `work`, during which this thread scans at most `limit` records.
+pub fn with_scan_limit<T>(limit: usize, work: impl FnOnce() -> T) -> T {
+    /// Restores the previous limit, also after a panic.
+    struct Restore(usize);
+    impl Drop for Restore {
         fn drop(&mut self) {
-            LEFT.set(self.0);
+            REMAINING.set(self.0);
         }
     }
-    let _before = Before(LEFT.replace(most));
+    let _restore = Restore(REMAINING.replace(limit));
     work()
 }
 
 /// Counts a record.
 pub(super) fn count_record() -> Result<()> {
-    match LEFT.get() {
+    match REMAINING.get() {
         0 => Err(Error::ManyRecords),
         left => {
-            LEFT.set(left - 1);
+            REMAINING.set(left - 1);
             Ok(())
         }
     }

@@ -27,7 +27,7 @@ use crate::{Cf, Cursor, Reader, Result};
 const STEPS: usize = 8;
 
 /// After this many keys, the scanner tries stepping again.
-const TRIED: usize = 16;
+const RETRY_STEPPING: usize = 16;
 
 /// What a scan finds at a key.
 #[derive(Clone, Debug, PartialEq)]
@@ -208,15 +208,15 @@ impl<'a, R: Reader> Scanner<'a, R> {
             self.view.on_scan_versions(self.reader, &self.user_key)?;
         }
         self.keys += 1;
-        if self.keys.is_multiple_of(TRIED) {
+        if self.keys.is_multiple_of(RETRY_STEPPING) {
             self.steps = STEPS;
         }
         if self.reverse { self.take_version_backward() } else { self.take_version_forward() }
     }
 
     /// Moves the write cursor, and updates `at`.
-    fn go(&mut self, go: impl FnOnce(&mut R::Cursor<'a>)) -> Result<()> {
-        go(&mut self.writes);
+    fn move_writes(&mut self, move_writes: impl FnOnce(&mut R::Cursor<'a>)) -> Result<()> {
+        move_writes(&mut self.writes);
         self.at = None;
         if self.writes.valid() {
             let (key, ts) = split_versioned(self.writes.key())?;
@@ -228,7 +228,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
     /// Seeks to the current key's newest record at or before the view's timestamp.
     fn seek_to_view(&mut self) -> Result<()> {
         let newest = Key::from_encoded(&self.key).at(self.view.ts);
-        self.go(|writes| writes.seek(&newest))
+        self.move_writes(|writes| writes.seek(&newest))
     }
 
     /// Reads the record under the cursor. For a put or a delete, updates `found` and returns true.
@@ -253,7 +253,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             if passed > self.steps {
                 self.seek_to_view()?;
             } else {
-                self.go(Cursor::next)?;
+                self.move_writes(Cursor::next)?;
             }
         }
         let found = self.find_version()?;
@@ -261,7 +261,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             if self.at.is_none() {
                 return Ok(found);
             }
-            self.go(Cursor::next)?;
+            self.move_writes(Cursor::next)?;
         }
         if self.at.is_some() {
             self.steps = 1;
@@ -279,7 +279,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
         while let Some(commit_ts) = self.at
             && !self.read_record(commit_ts, &mut found)?
         {
-            self.go(Cursor::next)?;
+            self.move_writes(Cursor::next)?;
         }
         Ok(found)
     }
@@ -292,7 +292,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             if commit_ts <= self.view.ts {
                 self.read_record(commit_ts, &mut found)?;
             }
-            self.go(Cursor::prev)?;
+            self.move_writes(Cursor::prev)?;
         }
         if self.at.is_some() {
             self.steps = 1;

@@ -103,10 +103,10 @@ impl<'a, R: Reader> MvccTxn<'a, R> {
     /// Sets `overlapped_rollback` on the write record just collected for `key` at `ts`, which replaces another
     /// transaction's rollback record.
     pub fn keep_rollback(&mut self, key: &Key, ts: u64) {
-        let place = key.at(ts);
+        let versioned = key.at(ts);
         for change in &mut self.changes {
             if let Modify::Put { cf: Cf::Write, key, value } = change
-                && *key == place
+                && *key == versioned
             {
                 let write = Write::parse(value).expect("invariant: it was encoded a moment ago");
                 *value = Write { overlapped_rollback: true, ..write }.encode_to_vec().into();

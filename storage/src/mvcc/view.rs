@@ -15,7 +15,7 @@ pub struct View {
     /// The reader sees what was committed up to this timestamp.
     pub ts: u64,
     /// Locks are ignored: the isolation level is read committed, or this is a stale read, for which all earlier locks
-    /// are resolved (see [`crate::ext::stale_read`]).
+    /// are resolved (see `ext/stale_read.rs`).
     ignores_locks: bool,
     /// The isolation level is `RCCheckTS`: anything newer than `ts` is a write conflict.
     pub(crate) rejects_newer: bool,
@@ -70,7 +70,7 @@ impl View {
             // apply.
             return Self { ts: u64::MAX - 1, ..self.clone() }.check_lock(user_key, lock);
         }
-        // lab:begin 4B view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear. The chapter lists the cases"
+        // lab:begin 4B view::check_lock was=view::look  hint="Blocked only if the lock may still become a version at or before self.ts; Committed if the client knows that it has; otherwise Clear. The chapter lists the cases"
         if self.ignores_locks
             || lock.start_ts > self.ts
             || matches!(lock.kind(), LockKind::Lock | LockKind::Pessimistic)

@@ -72,7 +72,7 @@ impl<S: AnyStorage> RawStore<S> {
     }
 }
 
-/// Scans the part of the range that is in the region. The quota `quota` is charged for each returned pair.
+/// Scans the part of the range that is in the region. `quota` is charged for each returned pair.
 fn scan_region<R: Reader>(
     region: &RegionReader<R>,
     cf: Cf,
@@ -80,7 +80,7 @@ fn scan_region<R: Reader>(
     now: u64,
     quota: &dyn MemoryQuota,
 ) -> Result<Vec<Pair>> {
-    // lab:begin 1 raw::scan_region  hint="the first scan.limit unexpired pairs in both the range and the region, in scan order, each charged to room; a cursor or quota error fails the whole scan"
+    // lab:begin 1 raw::scan_region  hint="the first scan.limit unexpired pairs in both the range and the region, in scan order, each charged to quota; a cursor or quota error fails the whole scan"
     let mut pairs = Vec::new();
     let (lower, upper) = scan.bounds();
     let Some((lower, upper)) = region.clamp(lower, upper) else { return Ok(pairs) };

@@ -72,9 +72,9 @@ pub(crate) fn outcome<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key) -> Result<Opti
 /// record gets `overlapped_rollback` instead. If an async commit still may, its lock notes the rollback.
 fn put_rollback<R: Reader>(txn: &mut MvccTxn<'_, R>, key: &Key) -> Result<()> {
     let start_ts = txn.start_ts();
-    let may_take_its_place =
+    let may_overlap =
         |lock: &Lock| lock.use_async_commit && lock.start_ts != start_ts && lock.min_commit_ts <= start_ts;
-    if let Some(mut lock) = txn.lock(key)?.filter(may_take_its_place) {
+    if let Some(mut lock) = txn.lock(key)?.filter(may_overlap) {
         lock.rollback_ts.push(start_ts);
         txn.put_lock(key, &lock);
     }

@@ -1,13 +1,10 @@
-//! Latches keep the commands of one store that change the same keys apart: what a command has read is still true when its changes are
-//! written.
+//! Latches serialise the commands of one store that write the same keys, so that what a command has read is still true
+//! when its changes are written. A command that writes a range latches the range.
 //!
-//! Some commands write a whole range without naming a key, and take that.
+//! A command joins the queues of all its keys in one step, and waits until it is first in each. It thus waits only for
+//! earlier commands, which rules out deadlock and starvation. Waiting blocks no thread.
 //!
-//! A command takes all its keys in one step and then waits until it is the first at each of them. So everybody waits for earlier ones only,
-//! which rules out a deadlock, and nobody is overtaken. Waiting parks no thread.
-//!
-//! They mean nothing to other stores: whoever leads a region next begins with what is in the log, and refuses the writes of the leader
-//! before (their term is over).
+//! Latches are local to a store. A new leader starts from the log, and writes of an earlier term are rejected.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -23,15 +20,15 @@ use bytes::Bytes;
 #[doc(no_inline)]
 pub use crate::compat::txn::Latched;
 
-/// See the module. Clones share everything.
+/// The latches of one store. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Latches(Arc<Mutex<Queues>>);
 
 #[derive(Debug, Default)]
 struct Queues {
-    /// Who wants a key, in the order in which they came. The first one has it.
+    /// The commands that need each key, in order of arrival. The first holds it.
     wanted: BTreeMap<Bytes, VecDeque<u64>>,
-    /// Who wants a whole range. As a rule there is nobody.
+    /// The commands that need a range. Usually empty.
     ranges: BTreeMap<u64, Range>,
     waiting: BTreeMap<u64, Waker>,
     last: u64,
@@ -45,7 +42,7 @@ fn contains((start, end): &Range, key: &Bytes) -> bool {
 }
 
 impl Queues {
-    /// Has everybody who came before `id` and wants one of `keys`, or a key of its range, gone?
+    /// Whether no earlier command than `id` needs one of `keys`, or a key of its range.
     fn is_first(&self, id: u64, keys: &BTreeSet<Bytes>) -> bool {
         keys.iter().all(|key| self.wanted.get(key).and_then(VecDeque::front) == Some(&id))
             && self.ranges.range(..id).all(|(_, earlier)| !keys.iter().any(|key| contains(earlier, key)))
@@ -60,7 +57,7 @@ impl Queues {
     }
 }
 
-/// Keys that belong to one command until this is dropped.
+/// Holds a command's latches until it is dropped.
 #[derive(Debug)]
 pub struct LatchGuard {
     latches: Latches,
@@ -73,19 +70,19 @@ impl Latches {
         self.0.lock().expect("invariant: the lock is not poisoned")
     }
 
-    /// Takes keys, when everybody who wanted one of them before is done.
+    /// Acquires the latches of `keys`, after all earlier commands that need one of them.
     pub async fn take(&self, keys: impl IntoIterator<Item = Bytes>) -> LatchGuard {
         self.wait(keys.into_iter().collect(), None).await
     }
 
-    /// Takes all keys from `start` up to `end`, which is not empty unless it is unbounded.
+    /// Acquires the latch of the nonempty range `[start, end)`; an empty `end` is unbounded.
     pub async fn take_range(&self, range: (Bytes, Bytes)) -> LatchGuard {
         self.wait(BTreeSet::new(), Some(range)).await
     }
 
     async fn wait(&self, keys: BTreeSet<Bytes>, range: Option<Range>) -> LatchGuard {
         let latched = self.enter(keys, range);
-        // Dropping the future gives the places in the queues up.
+        // Dropping the future leaves the queues.
         poll_fn(|context| latched.poll_first(context)).await;
         latched
     }
@@ -124,7 +121,7 @@ impl Drop for LatchGuard {
         };
         for key in &self.keys {
             let Some(queue) = queues.wanted.get_mut(key) else { continue };
-            // Whoever has the key is the first; the others give up waiting.
+            // The holder is first; any other command was cancelled while it waited.
             if queue.front() == Some(&self.id) {
                 queue.pop_front();
             } else {

@@ -1,4 +1,4 @@
-//! Where the answers to a transaction's commands carry errors.
+//! How the responses of transactional commands carry errors.
 
 use proto::{
     errorpb,
@@ -13,24 +13,24 @@ use proto::{
 
 use crate::Error;
 
-/// An answer with places for errors.
+/// A response that can carry a key error or a region error.
 pub trait TxnResponse: Default + Send + 'static {
-    /// The answer that says what the data has against the command.
+    /// The response with a key error: the data rejects the command.
     fn refused(error: KeyError) -> Self;
 
-    /// The answer after which the client looks where the region is now, and sends the command again.
+    /// The response with a region error: the client refreshes its region cache and retries.
     fn misplaced(error: errorpb::Error) -> Self;
 
-    /// What such an answer says.
+    /// Its region error.
     fn region_error(&self) -> Option<&errorpb::Error>;
 
-    /// Whether it is such an answer.
+    /// Whether it has a region error.
     fn is_misplaced(&self) -> bool {
         self.region_error().is_some()
     }
 
-    /// The answer for an error. Only what the data or the request itself says ends a transaction. Of anything else the client may not
-    /// conclude that the command had no effect; it repeats it, and is told what has become of the transaction.
+    /// The response for `error`. Only an error that the data or the request causes aborts a transaction. After any
+    /// other, the command may have taken effect, so the client must retry to learn the outcome.
     fn failed(error: Error) -> Self {
         classify(error).map_or_else(|error| Self::misplaced(*error), Self::refused)
     }
@@ -95,7 +95,7 @@ responses!(
     FlashbackToVersionResponse: error = text,
 );
 
-/// To the plan of a SQL layer.
+/// The response to a pushed-down query.
 impl TxnResponse for proto::coprocessor::Response {
     fn refused(error: KeyError) -> Self {
         Self { other_error: text(error), ..Default::default() }

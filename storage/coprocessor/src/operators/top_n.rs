@@ -44,14 +44,14 @@ impl TopN<'_> {
     }
 
     /// Sorts the rows and truncates them to the limit. Equal rows keep their input order.
-    fn cut(&self, rows: &mut Vec<Ranked>) {
+    fn sort_and_truncate(&self, rows: &mut Vec<Ranked>) {
         rows.sort_by(|(one, _), (other, _)| self.compare(one, other));
         rows.truncate(self.limit);
     }
 
     /// Returns the rows of a batch that can be among the first, in input order. Only these are copied out of their
     /// columns.
-    fn first_of(&self, batch: &Batch) -> Result<Vec<Ranked>> {
+    fn candidates(&self, batch: &Batch) -> Result<Vec<Ranked>> {
         let by = self.order.iter().map(|(by, _)| Ok((by.compute(batch)?, by.of))).collect::<Result<Vec<_>>>()?;
         let mut ranks = Vec::with_capacity(batch.rows * by.len());
         for row in 0..batch.rows {
@@ -79,15 +79,15 @@ impl Operator for TopN<'_> {
             && bytes < MEMORY
             && let Some(batch) = self.from.next_batch()?
         {
-            let first = self.first_of(&batch)?;
+            let first = self.candidates(&batch)?;
             bytes += first.iter().map(size).sum::<usize>();
             rows.extend(first);
             if rows.len() > self.limit.saturating_mul(SLACK) || bytes >= MEMORY {
-                self.cut(&mut rows);
+                self.sort_and_truncate(&mut rows);
                 bytes = rows.iter().map(size).sum();
             }
         }
-        self.cut(&mut rows);
+        self.sort_and_truncate(&mut rows);
         let mut batch = Batch { columns: self.types.iter().map(|of| Column::new(of.kind)).collect(), rows: rows.len() };
         for (_, row) in rows {
             batch.columns.iter_mut().zip(row).try_for_each(|(column, value)| column.push(value))?;

@@ -1,5 +1,5 @@
-//! `CheckSecondaryLocks`: is a transaction prewritten at all of these keys? If not, it never will be: a rollback is left where its lock is
-//! missing.
+//! `CheckSecondaryLocks`: whether a transaction has prewritten all of these keys. If not, a rollback record on the
+//! first key without a lock ensures that it never will.
 
 use proto::kvrpcpb::{CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, Context};
 
@@ -26,7 +26,7 @@ impl TxnCommand for CheckSecondaryLocksRequest {
         }
     }
 
-    /// The locks, if all are there; else none, and the commit timestamp if the transaction is committed.
+    /// Returns the locks if all exist. Otherwise returns none, and the commit timestamp if the transaction has one.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<CheckSecondaryLocksResponse> {
         let mut txn = input.txn(self.start_version);
         let mut response = CheckSecondaryLocksResponse::default();

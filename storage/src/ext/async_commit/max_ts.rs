@@ -1,4 +1,4 @@
-//! `max_ts`: the newest timestamp at which this store has served a read. See [`concurrency`](crate::ext::async_commit).
+//! `max_ts`: the newest timestamp at which this store has served a read. See [`async_commit`](super).
 //!
 //! Owner: the mutex of `Concurrency`.
 //!
@@ -39,7 +39,7 @@ impl Scope {
     }
 }
 
-/// See the module.
+/// The highest read timestamps of a store.
 #[derive(Debug, Default)]
 pub(super) struct MaxTs {
     /// The newest read timestamp of each scope.

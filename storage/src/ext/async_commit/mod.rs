@@ -1,53 +1,54 @@
-//! Promised commit timestamps: what lets a transaction be committed without asking the scheduler again, and keeps readers right.
+//! Async commit and one-phase commit, in which the store chooses a transaction's `min_commit_ts`.
 //!
-//! With async commit and one-phase commit the answer to a prewrite promises when the transaction is committed. Without them the commit
-//! timestamp comes from the scheduler after all keys are locked: an earlier reader has a smaller one, a later reader meets the locks. A
-//! promise has to give readers the same: **what was read at a timestamp stays as it was read.** The store remembers for that, in memory:
+//! In two-phase commit the scheduler issues the commit timestamp after all keys are locked, so an earlier reader has a
+//! smaller timestamp and a later reader meets the locks. The store must keep the same invariant: **a read at a
+//! timestamp is repeatable.** Its [`Concurrency`] manager therefore keeps in memory:
 //!
-//! - `max_ts`, the newest timestamp at which anything of the same keyspace was read here. A promise is larger.
-//! - The promises that are under way: keys whose lock, or version, the storage does not have yet.
+//! - `max_ts`, the highest timestamp at which the keyspace was read on this store. A `min_commit_ts` is above it.
+//! - The *pending commits*: keys that have a `min_commit_ts`, but whose lock or version is not stored yet.
 //!
-//! # Readers and prewrites of one key
+//! # Reads and prewrites of one key
 //!
-//! A reader raises `max_ts` and looks for promises under way, in one step, and *then* takes its snapshot. A prewrite has its latches and its
-//! snapshot; it makes its promise and enters its keys, in one step, and then writes. So for every two of them one of these holds:
+//! A reader *registers*: it atomically raises `max_ts` and looks for pending commits. Only then does it take its
+//! snapshot. A prewrite, with its latches and snapshot, atomically chooses its `min_commit_ts` and becomes pending.
+//! Then it writes. So one of these holds:
 //!
-//! - The reader's step came first. The promise is larger than its timestamp: the transaction has nothing for it.
-//! - The promise came first and has left the list: the storage had taken the write by then, and the snapshot, which is younger, shows it.
-//! - The promise came first and is under way. If it is not larger than the reader's timestamp, the reader waits for the latch, which
-//!   the prewrite gives back when its write is decided, and then takes its snapshot. To wait once is enough: promises made since the
-//!   reader's step are larger.
+//! - The reader registered first. The transaction commits above its timestamp.
+//! - The prewrite came first and is no longer pending. The reader's snapshot has its write.
+//! - The prewrite is pending. Unless its `min_commit_ts` is above the read timestamp, the reader waits for its latch,
+//!   which is released when the write is decided. One wait suffices, because later prewrites see the new `max_ts`.
 //!
-//! With the snapshot before the step, a write that takes effect between the two would be seen by neither.
+//! A reader that took its snapshot before it registered would miss a write between the two steps.
 //!
-//! # Readers of other replicas
+//! # Follower reads
 //!
-//! Who reads a follower's data leaves no trace there that a prewrite would find. So the follower tells the leader the timestamp when it asks up to where
-//! it has to have applied the log, and the leader takes the reader's step in its place ([`Concurrency::read_on_replica`]): it raises `max_ts`, and gives
-//! the place in the log only when the promises that were under way, and are not larger, are decided. The follower's snapshot has their writes then.
+//! A follower sends the read timestamp with its ReadIndex request, and the leader registers the read
+//! ([`Concurrency::read_on_replica`]). It returns the read index only when the pending commits at or below that
+//! timestamp are decided, so the follower's snapshot has their writes.
 //!
 //! # Other leaders
 //!
-//! What other stores have read has left no trace here. Before its first promise for a region in a term the store takes a timestamp from the
-//! scheduler, *after* it got a snapshot in this term, and raises `max_ts` to it.
+//! `max_ts` does not cover reads on other stores. Before a region's first async commit in a term, and *after* it has a
+//! snapshot of that term, the store takes a timestamp from the scheduler and raises `max_ts` to it.
 //!
-//! - Earlier leaders: they answer a read only while nobody can have been elected after them, be it that a quorum has just said so or that they have a
-//!   lease. A quorum has confirmed this term before our snapshot. So those reads had their timestamps before we took ours.
-//! - Later leaders: the prewrite is written for the term of its snapshot. Either it is in the log of whoever leads next, who applies it
-//!   before the first read, or it never takes effect.
-//! - A restarted store remembers nothing, and begins with a new term.
-//! - A split: the new region is one that was never led before. Reads of its keys under the old region were confirmed before the split was
-//!   committed. The old region loses keys, which needs nothing. A region that gets keys, by a merge, has a new version, and counts as
+//! - An earlier leader served reads, by ReadIndex or lease, only while no successor could exist. A quorum confirmed
+//!   this term before our snapshot, so those reads got their timestamps before we got ours.
+//! - The prewrite is bound to its snapshot's term. A later leader applies it before its first read, or it never takes
+//!   effect.
+//! - A restarted store remembers nothing, and starts with a new term.
+//! - After a split, the new region has never been led, and reads of its keys in the old region were confirmed before
+//!   the split committed. Losing keys is harmless. A region that gains keys in a merge has a new version, and counts as
 //!   new.
 //!
-//! # Time
+//! # Timestamps
 //!
-//! `max_ts` holds only what the scheduler has given out, so a promise is at most one larger than that, and whoever asks the scheduler after
-//! the commit gets a timestamp that sees it. Therefore promises themselves never raise `max_ts`, and timestamps that clients make up are
-//! refused: see `Concurrency::check`. A timestamp that bypasses that check still cannot raise `max_ts`: see `max_ts.rs`.
+//! `max_ts` holds only timestamps that the scheduler has issued. A `min_commit_ts` is at most one higher, so a
+//! transaction that starts after the commit sees it. For that reason a `min_commit_ts` never raises `max_ts`, and
+//! `Concurrency::check` rejects timestamps from the future. One that bypasses the check still cannot raise `max_ts`:
+//! see `max_ts.rs`.
 //!
-//! A rollback stands at the start timestamp of its transaction, where a promised commit could take its place. So whoever rolls back raises
-//! `max_ts`, too; promises that exist already take a note ([`Lock::rollback_ts`](crate::mvcc::Lock)).
+//! A rollback record is stored at its transaction's `start_ts`, where an async commit could overwrite it. So a rollback
+//! raises `max_ts` too, and is noted in an existing lock ([`Lock::rollback_ts`](crate::mvcc::Lock)).
 
 #[cfg(not(core_only))]
 mod check_secondary_locks;
@@ -77,9 +78,9 @@ use crate::{Error, Result};
 use self::max_ts::MaxTs;
 pub(super) use self::max_ts::Scope;
 
-/// Where timestamps come from: the scheduler, in a cluster.
+/// A source of timestamps: the scheduler, in a cluster.
 pub trait Timestamps: Send + Sync + 'static {
-    /// One that is larger than all that were given out before the call.
+    /// Returns a timestamp above all that were issued before the call.
     fn take(&self) -> Pin<Box<dyn Future<Output = Result<u64>> + Send + '_>>;
 }
 
@@ -89,10 +90,10 @@ impl<F: Fn() -> u64 + Send + Sync + 'static> Timestamps for F {
     }
 }
 
-/// See the module. Clones share everything.
+/// The concurrency manager of a store: `max_ts` and the pending commits. Clones share them.
 #[derive(Clone, Default)]
 pub struct Concurrency {
-    /// Without them nothing is promised.
+    /// Without a source, every transaction uses two-phase commit.
     timestamps: Option<Arc<dyn Timestamps>>,
     state: Arc<Mutex<State>>,
     safe_point: SafePoint,
@@ -101,13 +102,13 @@ pub struct Concurrency {
 #[derive(Default)]
 struct State {
     max_ts: MaxTs,
-    /// The promises under way, by the encoded key, with the region that the key is written in.
-    under_way: BTreeMap<Bytes, (u64, u64)>,
+    /// The region id and `min_commit_ts` of each pending commit, by encoded key.
+    pending: BTreeMap<Bytes, (u64, u64)>,
     /// Term and version of the regions for which a timestamp was taken.
-    led: BTreeMap<u64, (u64, u64)>,
+    synced: BTreeMap<u64, (u64, u64)>,
 }
 
-/// A promise under way. It has left the list when this is dropped.
+/// A commit that is pending until this is dropped.
 pub(crate) struct PendingCommit {
     /// The transaction is committed at this timestamp or later.
     pub(crate) ts: u64,
@@ -126,8 +127,8 @@ impl Concurrency {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Refuses a timestamp that the scheduler cannot have given out yet. Readers would make all later promises as large, and nobody would see
-    /// what is committed until time has caught up.
+    /// Rejects a timestamp that the scheduler cannot have issued yet. A read at it would push all later commits into
+    /// the future, where no other reader sees them.
     pub(crate) async fn check(&self, ts: u64) -> Result<()> {
         let is_ahead = || !self.state().max_ts.is_plausible(ts);
         if self.timestamps.is_none() || !is_ahead() {
@@ -140,12 +141,13 @@ impl Concurrency {
         }
     }
 
-    /// The newest timestamp that this store has taken itself. A scheduler that was set back to an older state learns from it what was given out.
+    /// The newest timestamp that this store has taken itself. A scheduler that was restored from a backup resumes above
+    /// it.
     pub fn newest(&self) -> u64 {
         self.state().max_ts.taken()
     }
 
-    /// A timestamp behind all that were given out.
+    /// Takes a timestamp from the scheduler.
     pub(crate) async fn new_timestamp(&self) -> Result<u64> {
         let Some(timestamps) = &self.timestamps else {
             return Err(Error::Engine { message: "no timestamp source is configured".to_owned() });
@@ -156,13 +158,13 @@ impl Concurrency {
         Ok(ts)
     }
 
-    /// The store has taken this timestamp, now or before its last start. Never pass a timestamp from a request.
+    /// Records a timestamp that the store has taken, possibly before a restart. Never pass one from a request.
     pub fn took(&self, ts: u64) {
         self.state().max_ts.took(ts);
     }
 
-    /// The reader's step, for `keys`, or for all keys of the region that it `covers` if none are named. Returns those whose latches it has to
-    /// wait for.
+    /// Registers a read of `keys`, or without keys of all that it `covers` in the region. Returns the keys whose
+    /// latches the reader must wait for.
     pub(crate) fn read(
         &self,
         scope: Scope,
@@ -173,19 +175,19 @@ impl Concurrency {
     ) -> Vec<Bytes> {
         let mut state = self.state();
         state.max_ts.read_at(scope, ts);
-        let is_visible = |(region, promised): &(u64, u64)| *region == region_id && *promised <= ts;
-        if state.under_way.is_empty() {
+        let is_visible = |(region, min_commit_ts): &(u64, u64)| *region == region_id && *min_commit_ts <= ts;
+        if state.pending.is_empty() {
             Vec::new()
         } else if keys.is_empty() {
-            let found = state.under_way.iter().filter(|(key, promise)| is_visible(promise) && covers(key));
+            let found = state.pending.iter().filter(|(key, commit)| is_visible(commit) && covers(key));
             found.map(|(key, _)| key.clone()).collect()
         } else {
-            keys.iter().filter(|key| state.under_way.get(*key).is_some_and(is_visible)).cloned().collect()
+            keys.iter().filter(|key| state.pending.get(*key).is_some_and(is_visible)).cloned().collect()
         }
     }
 
-    /// The reader's step for a region that this store leads, and somebody reads at `ts` elsewhere. False if he has to wait: this is to be asked again
-    /// until it is true, when the storage has what was promised.
+    /// Registers a follower's read at `ts` in a region that this store leads. Returns false while the read must wait
+    /// for pending commits; call it again until it returns true.
     pub fn read_on_replica(&self, region: &Region, ts: u64) -> bool {
         self.read(Scope::of(region.region_epoch), ts, region.id, &[], |_| true).is_empty()
     }
@@ -195,8 +197,8 @@ impl Concurrency {
         self.read(Scope::Store, ts, region_id, &[], |_| true).is_empty()
     }
 
-    /// The step of a prewrite whose snapshot of `term` was taken, and whose keys are latched. `least` is what the transaction itself
-    /// demands. `None` if nothing can be promised here.
+    /// Chooses a `min_commit_ts` of at least `least` for a prewrite that has its latches and a snapshot of `term`.
+    /// `None` if it must use two-phase commit.
     pub(crate) async fn begin_commit(
         &self,
         ctx: &Context,
@@ -207,16 +209,17 @@ impl Concurrency {
         if self.timestamps.is_none() {
             return Ok(None);
         }
-        let leads = (term, ctx.region_epoch.unwrap_or_default().version);
-        let is_current = |state: &State| state.led.get(&ctx.region_id) == Some(&leads) && state.max_ts.is_known();
+        let leadership = (term, ctx.region_epoch.unwrap_or_default().version);
+        let is_current =
+            |state: &State| state.synced.get(&ctx.region_id) == Some(&leadership) && state.max_ts.is_known();
         if !is_current(&self.state()) {
             self.new_timestamp().await?;
-            self.state().led.insert(ctx.region_id, leads);
+            self.state().synced.insert(ctx.region_id, leadership);
         }
         let mut state = self.state();
         let Some(max_ts) = state.max_ts.get(Scope::of(ctx.region_epoch)) else { return Ok(None) };
         let ts = least.max(max_ts + 1);
-        state.under_way.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
+        state.pending.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
         Ok(Some(PendingCommit { ts, keys: keys.to_vec(), concurrency: self.clone() }))
     }
 }
@@ -225,7 +228,7 @@ impl Drop for PendingCommit {
     fn drop(&mut self) {
         let mut state = self.concurrency.state();
         for key in &self.keys {
-            state.under_way.remove(key);
+            state.pending.remove(key);
         }
     }
 }

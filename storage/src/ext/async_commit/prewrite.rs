@@ -1,11 +1,11 @@
-//! Prewrites whose answer says when the transaction is committed: async commit and one-phase commit.
+//! Prewrites whose response determines the commit timestamp.
 //!
-//! - **Async commit**: the transaction is committed as soon as all its keys are locked, at the largest of their least commit timestamps. The
-//!   primary key's lock names the other keys, so that whoever comes upon a lock can find out.
-//! - **One-phase commit**: all keys are in one request, so the versions are written at once and there never are locks.
+//! - **Async commit**: the transaction is committed once all its keys are locked, at their highest `min_commit_ts`. The
+//!   primary lock lists the secondaries, so that any client can determine the outcome.
+//! - **One-phase commit**: one request has all keys, and writes versions instead of locks.
 //!
-//! Either falls back to two phases if the client's `max_commit_ts` would be exceeded, or the store cannot promise anything. Then both
-//! timestamps in the answer are 0: the official Go client takes anything else for an error.
+//! Both fall back to two-phase commit if the store cannot choose a timestamp within the client's `max_commit_ts`. Both
+//! timestamps in the response are then 0: the official Go client takes anything else for an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{Break, Continue};
@@ -19,8 +19,8 @@ use crate::txn::commands::prewrite_all;
 use crate::txn::decide;
 use crate::{Cf, Modify, Reader, Result};
 
-/// The least commit timestamp that the transaction accepts, if the client asks for a promise. A shared lock
-/// gets none: two of its holders could be given the same commit timestamp.
+/// The lowest commit timestamp that the transaction accepts, if the store may choose one. It may not for a shared lock,
+/// whose holders could get the same commit timestamp.
 pub(crate) fn requested_min_commit_ts(request: &PrewriteRequest) -> Option<u64> {
     let newest = request.start_version.max(request.for_update_ts);
     let is_wanted = request.use_async_commit || request.try_one_pc;
@@ -87,19 +87,19 @@ fn finish<R: Reader>(
         return Ok(None);
     }
     let one_pc_commit_ts = newest.unwrap_or(request.min_commit_ts);
-    let changes = commit_at_once(txn, locks, one_pc_commit_ts);
+    let changes = commit_one_phase(txn, locks, one_pc_commit_ts);
     Ok(Some((PrewriteResponse { one_pc_commit_ts, ..Default::default() }, changes)))
 }
 
-/// Whether the request has all keys of the transaction, as far as it tells. Part of a transaction must not be committed.
+/// Whether the request has all keys that it says the transaction has. Part of a transaction must not be committed.
 fn is_whole(request: &PrewriteRequest) -> bool {
     let keys: BTreeSet<_> = request.mutations.iter().map(|mutation| &mutation.key).collect();
     keys.contains(&request.primary_lock) && request.secondaries.iter().all(|key| keys.contains(key))
 }
 
-/// Nobody has seen the locks yet, so their versions are written in their place.
-fn commit_at_once<R: Reader>(mut txn: MvccTxn<'_, R>, locks: Vec<(Key, Lock)>, commit_ts: u64) -> Vec<Modify> {
-    // An optimistic transaction had no locks before, which need to be removed.
+/// Replaces the locks, which no reader has seen, by their versions.
+fn commit_one_phase<R: Reader>(mut txn: MvccTxn<'_, R>, locks: Vec<(Key, Lock)>, commit_ts: u64) -> Vec<Modify> {
+    // Only a pessimistic transaction has earlier locks to remove.
     let was_locked = |lock: &Lock| lock.for_update_ts != 0;
     let removed: BTreeSet<_> =
         locks.iter().filter(|(_, lock)| was_locked(lock)).map(|(key, _)| key.encoded().clone()).collect();

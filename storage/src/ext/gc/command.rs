@@ -9,7 +9,7 @@ use crate::kv::{AnyStorage, ReadFrom};
 use crate::txn::{TxnStore, key_error, yield_now};
 use crate::{Modify, Result};
 
-/// `KvGC`. Stores remove by themselves what lies behind the safe point, as soon as they may. A client that asks for it has them do so now.
+/// Stores sweep by themselves. This request only makes one do so now.
 impl RegionCommand for GcRequest {
     type Response = GcResponse;
 
@@ -18,7 +18,8 @@ impl RegionCommand for GcRequest {
     }
 
     async fn run<S: AnyStorage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
-        let ((known, _), shared) = (store.ext.safe_point.told_and_suspected(ctx), store.ext.safe_point.shared_in(ctx));
+        let ((known, _), shared) =
+            (store.ext.safe_point.published_and_suspected(ctx), store.ext.safe_point.shared_in(ctx));
         if self.safe_point > known {
             return Err(key_error::abort(format!(
                 "cannot run GC up to timestamp {}: this store's GC safe point is {known}",
@@ -36,7 +37,7 @@ impl RegionCommand for GcRequest {
 }
 
 impl<S: AnyStorage> TxnStore<S> {
-    /// The safe point that readers are held to.
+    /// The safe point against which requests are checked.
     pub fn safe_point(&self) -> &SafePoint {
         &self.ext.safe_point
     }
@@ -49,10 +50,10 @@ impl<S: AnyStorage> TxnStore<S> {
         self.ext.safe_point.check(ctx, Some(ts))
     }
 
-    /// Removes some of what nobody reads since `safe_point`, from the encoded key `from` on. [`Swept::next`] says where to go on.
+    /// Removes one batch of garbage, from the encoded key `from` on. [`Swept::next`] is where to continue.
     ///
     /// # Errors
-    /// Those of the storage. What was removed before stays removed.
+    /// Those of the storage. Earlier batches stay removed.
     pub async fn sweep(&self, ctx: &Context, from: &[u8], safe_point: u64) -> Result<Swept> {
         let region = self.storage.reader(ctx, ReadFrom::Leader).await?;
         let Some(range) = region.clamp(from, b"") else { return Ok(Swept::default()) };

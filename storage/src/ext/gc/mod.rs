@@ -1,14 +1,14 @@
-//! Garbage collection: the safe point as this store knows it, and the removal of what lies behind it.
+//! Garbage collection (GC): the safe point as this store knows it, and the removal of older versions.
 //!
-//! The safe point is the scheduler's, and only grows. A store first refuses what is older, and removes something later, when all stores have had
-//! the time to learn of it: one that does not know it yet may lead the region next. A store that cannot ask for long suspects the worst, and asks
-//! its clients to wait where it might miss something.
+//! The scheduler owns the safe point, which never decreases. A store rejects older requests at once, but removes
+//! versions only when all stores have had time to learn it, because any of them may lead the region next. A store that
+//! cannot reach the scheduler assumes that the safe point has advanced, and makes the affected clients retry.
 //!
 //! Each keyspace has its own safe point, and a request is checked against that of its region's keyspace. A keyspace
 //! that the scheduler has not listed yet had the safe point 0 at the last poll, so nothing is removed from it.
 //!
 //! A sweep's write [names its safe point](marked_safe_point), so that a replica rejects older reads from the moment at
-//! which it applies the deletions, whatever the scheduler has told it.
+//! which it applies the deletions, whatever the scheduler has reported.
 
 #[cfg(not(core_only))]
 mod command;
@@ -49,18 +49,17 @@ pub fn marked_safe_point(change: &Modify) -> Option<u64> {
     (swept_key.len() % 9 == 8).then(|| u64::from_be_bytes(*safe_point))
 }
 
-/// The timestamps from which on everything can be read: one for API V1 data, and one for each keyspace. Clones share
-/// them.
+/// The oldest readable timestamps: one for API V1 data, and one for each keyspace. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct SafePoint(Arc<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// As the scheduler has told it.
-    told: AtomicU64,
-    /// Where it may be by now; 0 while the scheduler tells it.
+    /// The safe point that the scheduler has published.
+    published: AtomicU64,
+    /// An upper bound while the scheduler is unreachable; otherwise 0.
     suspected: AtomicU64,
-    /// An earlier one, of which all stores know by now.
+    /// An earlier safe point, which all stores know by now.
     shared: AtomicU64,
     keyspaces: RwLock<Keyspaces>,
 }
@@ -68,7 +67,7 @@ struct Known {
 /// The same three timestamps for the keyspaces.
 #[derive(Debug, Default)]
 struct Keyspaces {
-    told: BTreeMap<u32, u64>,
+    published: BTreeMap<u32, u64>,
     suspected: u64,
     shared: BTreeMap<u32, u64>,
 }
@@ -76,19 +75,19 @@ struct Keyspaces {
 impl SafePoint {
     /// The safe point of API V1 data; 0 = nothing was removed yet.
     pub fn get(&self) -> u64 {
-        self.0.told.load(Ordering::Acquire)
+        self.0.published.load(Ordering::Acquire)
     }
 
-    /// The scheduler has told the safe point of API V1 data. It never goes back.
+    /// Records the published safe point of API V1 data. It never decreases.
     pub fn advance(&self, ts: u64) {
-        self.0.told.fetch_max(ts, Ordering::AcqRel);
+        self.0.published.fetch_max(ts, Ordering::AcqRel);
         self.0.suspected.store(0, Ordering::Release);
     }
 
-    /// The scheduler has listed the safe points of *all* keyspaces, by id. None goes back.
+    /// Records the published safe points of *all* keyspaces, by id. None decreases.
     pub fn advance_keyspaces(&self, safe_points: &BTreeMap<u32, u64>) {
         self.change_keyspaces(|keyspaces| {
-            raise(&mut keyspaces.told, safe_points);
+            raise(&mut keyspaces.published, safe_points);
             keyspaces.suspected = 0;
         });
     }
@@ -96,12 +95,12 @@ impl SafePoint {
     /// Rejects requests below `ts` in a keyspace, or in API V1 data. The scheduler's safe point may still be higher.
     pub fn reject_below(&self, keyspace: Option<u32>, ts: u64) {
         match keyspace {
-            None => _ = self.0.told.fetch_max(ts, Ordering::AcqRel),
-            Some(id) => self.change_keyspaces(|keyspaces| raise(&mut keyspaces.told, &[(id, ts)].into())),
+            None => _ = self.0.published.fetch_max(ts, Ordering::AcqRel),
+            Some(id) => self.change_keyspaces(|keyspaces| raise(&mut keyspaces.published, &[(id, ts)].into())),
         }
     }
 
-    /// The scheduler cannot be asked. Until it can, this is how far others may have removed something, in any keyspace.
+    /// Assumes, until the scheduler is reachable again, that any safe point may have advanced to `ts`.
     pub fn suspect(&self, ts: u64) {
         self.0.suspected.store(ts, Ordering::Release);
         self.change_keyspaces(|keyspaces| keyspaces.suspected = ts);
@@ -127,22 +126,22 @@ impl SafePoint {
 
     /// Rejects a request that may miss a version. Call it after taking the snapshot: that has whatever is removed
     /// later, and has verified the epoch in `ctx`.
-    pub(crate) fn check(&self, ctx: &Context, as_of: Option<u64>) -> Result<()> {
-        let Some(ts) = as_of else { return Ok(()) };
-        match self.told_and_suspected(ctx) {
-            (told, _) if ts < told => Err(too_old(ts, told)),
+    pub(crate) fn check(&self, ctx: &Context, start_ts: Option<u64>) -> Result<()> {
+        let Some(ts) = start_ts else { return Ok(()) };
+        match self.published_and_suspected(ctx) {
+            (published, _) if ts < published => Err(too_old(ts, published)),
             (_, suspected) if ts < suspected => Err(perhaps_too_old(ts)),
             _ => Ok(()),
         }
     }
 
-    fn told_and_suspected(&self, ctx: &Context) -> (u64, u64) {
+    fn published_and_suspected(&self, ctx: &Context) -> (u64, u64) {
         let Some(id) = keyspace::of_context(ctx) else {
             // In this order: `advance` ends the suspicion only after it has raised the safe point.
             let suspected = self.0.suspected.load(Ordering::Acquire);
             return (self.get(), suspected);
         };
-        self.read_keyspaces(|keyspaces| (keyspaces.told.get(&id).copied().unwrap_or(0), keyspaces.suspected))
+        self.read_keyspaces(|keyspaces| (keyspaces.published.get(&id).copied().unwrap_or(0), keyspaces.suspected))
     }
 
     fn read_keyspaces<T>(&self, read: impl FnOnce(&Keyspaces) -> T) -> T {
@@ -161,16 +160,17 @@ fn raise(known: &mut BTreeMap<u32, u64>, safe_points: &BTreeMap<u32, u64>) {
 }
 
 /// The request's timestamp is older than the GC safe point. The message starts like that of the official Go client.
-fn too_old(as_of: u64, safe_point: u64) -> Error {
+fn too_old(start_ts: u64, safe_point: u64) -> Error {
     key_error::abort(format!(
-        "GC life time is shorter than transaction duration: timestamp {as_of} is older than the GC safe point \
+        "GC life time is shorter than transaction duration: timestamp {start_ts} is older than the GC safe point \
          {safe_point}"
     ))
 }
 
 /// The store does not know the GC safe point yet. The client retries.
-fn perhaps_too_old(as_of: u64) -> Error {
+fn perhaps_too_old(start_ts: u64) -> Error {
     Error::server_is_busy(format!(
-        "this store cannot get the GC safe point from the scheduler; versions at timestamp {as_of} may have been deleted"
+        "this store cannot get the GC safe point from the scheduler; versions at timestamp {start_ts} may have \
+         been deleted"
     ))
 }

@@ -1,15 +1,14 @@
-//! What nobody can read any more: of the versions of a key up to the *safe point* only the newest one is seen by readers, who all read at or
-//! behind it.
+//! Finds garbage. All reads are at or above the safe point, so of a key's versions up to it only the newest is visible.
 //!
-//! | record up to the safe point | what becomes of it |
+//! | record at or below the safe point | result |
 //! |---|---|
-//! | the newest version | stays |
-//! | the newest version, if it says that the key was removed | goes, behind all older ones |
-//! | an older version | goes, with its value |
-//! | a rollback, or a lock that was committed | goes |
-//! | a rollback exactly at the safe point | stays, because that transaction may still send writes |
+//! | the newest version, if a put | kept |
+//! | the newest version, if a delete | removed, after all older ones |
+//! | an older version | removed, with its value |
+//! | a record of kind `Rollback` or `Lock` | removed |
+//! | a rollback exactly at the safe point | kept, because that transaction may still send writes |
 //!
-//! What is garbage once stays garbage, and no command depends on it. So removing it needs no latches, and it may be removed twice.
+//! Garbage stays garbage, and no command depends on it, so its removal needs no latches and is idempotent.
 //!
 //! Invariant: every transaction that began below the safe point is resolved at all of its keys. GC resolves them before
 //! it advances the safe point, because a transaction's outcome is deleted with the record at its primary key.
@@ -21,13 +20,13 @@ use bytes::Bytes;
 use crate::mvcc::{Key, Write, WriteKind, split_versioned};
 use crate::{Cf, Cursor, Modify, Reader, Result};
 
-/// Bytes of records that one sweep looks at, as long as it is between two keys.
-const PASSED: usize = 256 << 10;
+/// A sweep ends after the key with which it has scanned this many bytes.
+const MAX_SCANNED: usize = 256 << 10;
 
-/// Bytes of keys that one sweep removes: what goes into one write.
-const REMOVED: usize = 256 << 10;
+/// The bytes of keys that one sweep, and so one write, removes.
+const MAX_REMOVED: usize = 256 << 10;
 
-/// Versions behind the safe point that are passed one by one before a seek is cheaper.
+/// The number of cursor steps above the safe point after which a seek is cheaper.
 const STEPS: usize = 8;
 
 /// What a sweep has found.
@@ -37,7 +36,7 @@ pub struct Swept {
     pub changes: Vec<Modify>,
     /// Where the next sweep begins, if this one has not come to the end.
     pub next: Option<Bytes>,
-    /// Bytes that were looked at.
+    /// The bytes that were scanned.
     pub passed: usize,
     /// Records that are removed.
     pub removed: usize,
@@ -47,7 +46,7 @@ pub struct Swept {
     removed_bytes: usize,
 }
 
-/// Looks for garbage among the versions in `[lower, upper)`; an empty `upper` is unbounded. Stops after a while.
+/// Finds one batch of garbage in `[lower, upper)`; an empty `upper` is unbounded.
 ///
 /// # Errors
 /// The engine's errors, [`Error::Corrupted`](crate::Error::Corrupted).
@@ -57,7 +56,7 @@ pub fn sweep<R: Reader>(reader: &R, (lower, upper): (&[u8], &[u8]), safe_point: 
     cursor.seek_to_first();
     while cursor.valid() {
         let key = Key::from_encoded(split_versioned(cursor.key())?.0);
-        if swept.passed >= PASSED || !sweep_key(&mut cursor, &key, safe_point, &mut swept)? {
+        if swept.passed >= MAX_SCANNED || !sweep_key(&mut cursor, &key, safe_point, &mut swept)? {
             swept.next = Some(key.encoded().clone());
             return Ok(swept);
         }
@@ -68,7 +67,7 @@ pub fn sweep<R: Reader>(reader: &R, (lower, upper): (&[u8], &[u8]), safe_point: 
 
 /// Moves past a key. False if it has more garbage than fits.
 fn sweep_key<C: Cursor>(cursor: &mut C, key: &Key, safe_point: u64, swept: &mut Swept) -> Result<bool> {
-    // Records that stay; whether one of them is the newest version up to the safe point; a record to remove when all older ones are gone.
+    // The number of kept records; whether the visible version was found; a delete to remove after all older records.
     let (mut left, mut has_version, mut removal) = (0, false, None);
     while cursor.valid() && cursor.key().starts_with(key.encoded()) {
         let (_, ts) = split_versioned(cursor.key())?;
@@ -85,7 +84,7 @@ fn sweep_key<C: Cursor>(cursor: &mut C, key: &Key, safe_point: u64, swept: &mut 
             left += 1;
             has_version = matches!(write.kind(), WriteKind::Put | WriteKind::Delete);
             swept.leaves_garbage |= write.kind() != WriteKind::Put;
-        } else if swept.removed_bytes >= REMOVED {
+        } else if swept.removed_bytes >= MAX_REMOVED {
             return Ok(false);
         } else {
             match write.kind() {

@@ -8,9 +8,9 @@
 //! | API V1 | runs | reads find nothing, deletes remove nothing, other writes are rejected |
 //! | API V2 | is rejected | runs |
 //!
-//! Raw commands get this from the storage adapter [`RawKeys`], transactional ones from [`run`] and [`run_on_region`]. The
-//! store's own maintenance calls [`TxnStore`](crate::txn::TxnStore) directly, and sees all regions. The module has no
-//! state.
+//! Raw commands get this from the storage adapter [`RawKeys`], transactional ones from [`run`] and [`run_on_region`].
+//! The store's own maintenance calls [`TxnStore`](crate::txn::TxnStore) directly, and sees all regions. The module has
+//! no state.
 //!
 //! Invariant: a request is hidden from data, or rejected for its API version, only after the storage has accepted its
 //! epoch. A client with a stale epoch therefore gets a region error, and retries.

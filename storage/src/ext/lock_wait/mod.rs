@@ -1,26 +1,26 @@
-//! Requests that wait for the locks of other transactions.
+//! Wait queues for requests that another transaction's lock blocks.
 //!
-//! A request that is refused because of a lock enters the queue of the key while it still has its latches; whoever removes the lock needs
-//! them, so nobody sleeps through that.
+//! A blocked request joins the key's queue while it holds its latches. Removing the lock needs them too, so no wake-up
+//! is lost.
 //!
-//! Most locks end with a commit, and then nobody in the queue has any use for the key as it was: the clients have to come again, with a
-//! newer `for_update_ts`. If all were told so when the key is free, whoever has just had the lock would be back before them, again and
-//! again. So:
+//! Most locks end with a commit, after which every waiter must retry with a newer `for_update_ts`. If all learned that
+//! only when the key is free, the previous holder would return first and starve them. So:
 //!
-//! 1. When a commit is about to be written, the oldest transaction in the queue is told of the conflict. By the time that the key is free its
-//!    client is on its way back, ahead of everybody else.
-//! 2. When a lock is gone, the oldest transaction that can use the key tries again.
-//! 3. If there is none, the oldest one tries after `WAKE_UP_DELAY`: the client that was told to come may be gone. Whoever was called and leaves
-//!    calls the next in the same way.
+//! 1. When a commit is about to be written, the oldest waiter gets its write conflict. Its retry is then ahead of all
+//!    others when the key is free.
+//! 2. When a lock is removed, the oldest waiter without a conflict retries.
+//! 3. If there is none, the oldest retries after `WAKE_UP_DELAY`, because the notified client may be gone. A woken
+//!    waiter that leaves wakes the next in the same way.
 //!
-//! Nobody is overtaken for long by this, whether clients keep their transaction after a conflict or begin a new one.
+//! This is fair whether clients keep their transaction after a conflict or start a new one.
 //!
-//! Whoever takes the lock next is waited for by all who stay in the queue. If they wait for each other, the youngest gives up ([`crate::ext::lock_wait::wait_graph`]).
+//! The remaining waiters wait for the next holder. In a deadlock the youngest transaction is aborted ([`wait_graph`]).
 //!
-//! A request waits for every holder of a shared lock. Shared requests wait while an exclusive one does, and retry together when none is left.
-//! Between two requests of a writer, its reservation holds them back (`reservations.rs`).
+//! A request waits for every holder of a shared lock. Shared requests wait while an exclusive one does, and retry
+//! together when none is left. Between two requests of a writer, its reservation holds them back
+//! (`shared_locks/reservations.rs`).
 //!
-//! Waiting parks no thread: a request is a future, and time comes through a [`Timer`].
+//! Waiting blocks no thread: a request is a future, and time comes from a [`Timer`].
 
 pub(super) mod retry;
 pub mod wait_graph;
@@ -43,7 +43,7 @@ use crate::ext::shared_locks::reservations::Reservations;
 use crate::mvcc::{Key, LockRecord, Write, WriteKind, split_versioned};
 use crate::{Cf, Modify};
 
-/// Milliseconds for which the key is left to the client that was told to come.
+/// The milliseconds for which a free key is left to the client that got its conflict first.
 pub(crate) const WAKE_UP_DELAY: u64 = 20;
 
 /// The longest `resource_group_tag` that a wait keeps, in bytes.
@@ -52,14 +52,13 @@ const LONGEST_TAG: usize = 1024;
 /// A future that ends when time has passed.
 pub type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Lets time pass.
+/// A source of timeouts.
 pub trait Timer: Send + Sync + 'static {
     /// Ends after this many milliseconds.
     fn sleep(&self, millis: u64) -> Sleep;
 }
 
-/// Is called whenever a wait has begun or ended, and must not block. Whoever looks for the deadlocks of a whole cluster takes that for a sign
-/// to ask for [`LockWaits::all`] again.
+/// Called when a wait begins or ends; must not block. The cluster's deadlock detection then reads [`LockWaits::all`].
 pub type OnChange = Arc<dyn Fn() + Send + Sync>;
 
 /// The queues of one store. Clones share everything.
@@ -73,36 +72,36 @@ pub struct LockWaits {
 #[derive(Default)]
 struct State {
     /// The waiting requests by encoded key, the oldest transaction first.
-    queues: BTreeMap<Bytes, BTreeMap<Place, Waiting>>,
+    queues: BTreeMap<Bytes, BTreeMap<Position, Entry>>,
     last: u64,
     /// Finds the deadlocks within this store.
     graph: WaitGraph,
 }
 
-/// The start of the transaction, and a number of the request.
-type Place = (u64, u64);
+/// The transaction's `start_ts`, and the request's sequence number.
+type Position = (u64, u64);
 
-struct Waiting {
+struct Entry {
     /// Its transaction, key and tag.
     request: WaitForEntry,
     /// The transactions that hold the key.
     owners: Vec<u64>,
     is_shared: bool,
-    seen: u64,
-    call: Call,
+    for_update_ts: u64,
+    signal: Signal,
     waker: Option<Waker>,
 }
 
-/// What a waiting request is told.
+/// The signal that a waiter has received.
 #[derive(Clone)]
-enum Call {
+enum Signal {
     Wait,
     Now,
     /// After the delay.
     Soon,
-    /// The key is about to be written, too late for the request to have seen it.
+    /// The key is being committed after the request's `for_update_ts`.
     Conflict(Written),
-    /// There is nothing to wait for: all of these wait for each other.
+    /// The request is the victim of this cycle.
     Deadlock(Vec<WaitForEntry>),
 }
 
@@ -114,7 +113,7 @@ pub(crate) struct Written {
 }
 
 /// How a wait ends.
-pub(crate) enum Turn {
+pub(crate) enum WaitOutcome {
     /// The request has to try again.
     Again,
     TimedOut,
@@ -123,7 +122,7 @@ pub(crate) enum Turn {
 }
 
 impl LockWaits {
-    /// Queues whose changes are made known.
+    /// Creates queues that report their changes.
     pub fn new(on_change: OnChange) -> Self {
         Self { on_change: Some(on_change), ..Self::default() }
     }
@@ -143,19 +142,19 @@ impl LockWaits {
         self.state().graph.waits().cloned().collect()
     }
 
-    /// Somebody has found a deadlock between stores, for which the last wait of `circle` has to end. Its request is given up, if it still waits.
-    pub fn deadlock(&self, circle: Vec<WaitForEntry>) {
-        let Some(last) = circle.last() else { return };
+    /// Aborts the last wait of a `cycle` that spans stores, if its request still waits.
+    pub fn deadlock(&self, cycle: Vec<WaitForEntry>) {
+        let Some(last) = cycle.last() else { return };
         let mut state = self.state();
         for waiting in state.waiting(Key::new(&last.key).encoded()).filter(|waiting| waiting.has(last)) {
-            waiting.call(Call::Deadlock(circle.clone()));
+            waiting.signal(Signal::Deadlock(cycle.clone()));
         }
     }
 
-    /// A request of the transaction `txn` waits for `lock`. It must hold the latch of the key.
+    /// Enqueues a request that waits for `lock`. It must hold the latch of the key.
     pub(crate) fn enter(
         &self,
-        WaitPolicy { start_ts: txn, for_update_ts: seen, .. }: WaitPolicy,
+        WaitPolicy { start_ts: txn, for_update_ts, .. }: WaitPolicy,
         lock: &LockInfo,
         is_shared: bool,
         tag: &[u8],
@@ -170,15 +169,15 @@ impl LockWaits {
         let is_reserved = is_shared && self.reservations.oldest_writer(&lock.key).is_some();
         let mut state = self.state();
         // If the writer does not come back, nothing else would wake this request.
-        let call = if is_reserved && !state.has_exclusive_waiter(&key) { Call::Soon } else { Call::Wait };
+        let signal = if is_reserved && !state.has_exclusive_waiter(&key) { Signal::Soon } else { Signal::Wait };
         state.last += 1;
-        let place = (txn, state.last);
-        let waiting = Waiting { request, owners: owners.clone(), is_shared, seen, call, waker: None };
-        state.queues.entry(key.clone()).or_default().insert(place, waiting);
-        owners.into_iter().for_each(|owner| state.wait_for(&key, place, owner));
+        let position = (txn, state.last);
+        let waiting = Entry { request, owners: owners.clone(), is_shared, for_update_ts, signal, waker: None };
+        state.queues.entry(key.clone()).or_default().insert(position, waiting);
+        owners.into_iter().for_each(|owner| state.wait_for(&key, position, owner));
         drop(state);
         self.changed();
-        Waiter { waits: self.clone(), key, place, blocker: lock.lock_version, calls_next: true }
+        Waiter { waits: self.clone(), key, position, blocker: lock.lock_version, wakes_next: true }
     }
 
     /// Whether a request for an exclusive lock waits for the key.
@@ -186,7 +185,8 @@ impl LockWaits {
         self.state().has_exclusive_waiter(key.encoded())
     }
 
-    /// What has to be dropped when `changes` have taken effect. Their keys are latched: nobody enters the queues until then.
+    /// Returns a guard to drop when `changes` have taken effect. Their keys are latched, so no request joins their
+    /// queues until then.
     pub(crate) fn release(&self, changes: &[Modify]) -> Release {
         let (mut state, mut keys) = (self.state(), BTreeMap::new());
         let changes = if state.queues.is_empty() { &[] } else { changes };
@@ -214,7 +214,7 @@ impl LockWaits {
         for (key, written) in commits {
             // A shared lock is only free after its last holder.
             if let Some(commit_ts) = keys.get_mut(&key) {
-                state.invite(&key, written);
+                state.report_conflict(&key, written);
                 *commit_ts = written.commit_ts.max(*commit_ts);
             }
         }
@@ -227,18 +227,18 @@ impl LockWaits {
 }
 
 impl State {
-    /// Notes that a request waits for `owner`, unless it has been told to stop. Ends the waits that have to end for it.
-    fn wait_for(&mut self, key: &[u8], place: Place, owner: u64) {
-        let waiting = self.queues.get(key).and_then(|queue| queue.get(&place));
+    /// Adds the edge from a request that still waits to `owner`, and aborts the victims of the cycles that it closes.
+    fn wait_for(&mut self, key: &[u8], position: Position, owner: u64) {
+        let waiting = self.queues.get(key).and_then(|queue| queue.get(&position));
         let Some(wait) = waiting.filter(|waiting| waiting.is_open()).map(|waiting| waiting.edge(owner)) else { return };
-        for Victim { source, circle } in self.graph.add(place.1, wait) {
-            let victim = circle.last().expect("invariant: a deadlock cycle is not empty");
+        for Victim { source, circle: cycle } in self.graph.add(position.1, wait) {
+            let victim = cycle.last().expect("invariant: a deadlock cycle is not empty");
             let queue = self.queues.get_mut(Key::new(&victim.key).encoded());
             let waiting = queue.and_then(|queue| queue.get_mut(&(victim.txn, source)));
-            // Who has been called already tries again, and finds out by itself.
+            // A request that was already woken detects the deadlock when it retries.
             if let Some(waiting) = waiting.filter(|waiting| waiting.is_open()) {
                 waiting.owners.iter().for_each(|owner| self.graph.remove(source, &waiting.edge(*owner)));
-                waiting.call(Call::Deadlock(circle));
+                waiting.signal(Signal::Deadlock(cycle));
             }
         }
     }
@@ -248,7 +248,7 @@ impl State {
         let owners: Vec<u64> = record.holders().iter().map(|lock| lock.start_ts).collect();
         let is_new = self.change_owners(key, &owners);
         if is_new && record.is_shared() {
-            self.call_shared(key);
+            self.wake_shared(key);
         }
         is_new
     }
@@ -257,20 +257,20 @@ impl State {
     fn change_owners(&mut self, key: &[u8], owners: &[u64]) -> bool {
         let (mut added, mut is_new) = (Vec::new(), false);
         let queue = self.queues.get_mut(key).into_iter().flatten();
-        for (place, waiting) in queue.filter(|(_, waiting)| waiting.is_open() && waiting.owners != owners) {
+        for (position, waiting) in queue.filter(|(_, waiting)| waiting.is_open() && waiting.owners != owners) {
             // Both lists are sorted.
             let before = std::mem::replace(&mut waiting.owners, owners.to_vec());
             for gone in before.iter().filter(|owner| owners.binary_search(owner).is_err()) {
-                self.graph.remove(place.1, &waiting.edge(*gone));
+                self.graph.remove(position.1, &waiting.edge(*gone));
             }
             let new = owners.iter().filter(|owner| before.binary_search(owner).is_err());
-            added.extend(new.map(|owner| (*place, *owner)));
-            if owners.contains(&place.0) {
-                waiting.call(Call::Now); // the request has come twice
+            added.extend(new.map(|owner| (*position, *owner)));
+            if owners.contains(&position.0) {
+                waiting.signal(Signal::Now); // the request has come twice
             }
             is_new = true;
         }
-        added.into_iter().for_each(|(place, owner)| self.wait_for(key, place, owner));
+        added.into_iter().for_each(|(position, owner)| self.wait_for(key, position, owner));
         is_new
     }
 
@@ -279,36 +279,38 @@ impl State {
     }
 
     /// If only shared requests wait for a locked key, they all try to join its holders.
-    fn call_shared(&mut self, key: &[u8]) {
+    fn wake_shared(&mut self, key: &[u8]) {
         if !self.has_exclusive_waiter(key) {
-            self.waiting(key).filter(|waiting| !waiting.owners.is_empty()).for_each(|waiting| waiting.call(Call::Now));
+            self.waiting(key)
+                .filter(|waiting| !waiting.owners.is_empty())
+                .for_each(|waiting| waiting.signal(Signal::Now));
         }
     }
 
-    /// The oldest transaction that has not seen what is about to be written is told so.
-    fn invite(&mut self, key: &[u8], written: Written) {
-        if let Some(waiting) = self.waiting(key).find(|waiting| waiting.seen < written.commit_ts) {
-            waiting.call(Call::Conflict(written));
+    /// Reports a commit to the oldest waiter that conflicts with it.
+    fn report_conflict(&mut self, key: &[u8], written: Written) {
+        if let Some(waiting) = self.waiting(key).find(|waiting| waiting.for_update_ts < written.commit_ts) {
+            waiting.signal(Signal::Conflict(written));
         }
     }
 
-    /// The key is free, and was last written at `commit_ts`.
-    fn call_next(&mut self, key: &[u8], commit_ts: u64) {
-        if let Some(waiting) = self.waiting(key).find(|waiting| waiting.seen >= commit_ts) {
-            waiting.call(Call::Now);
+    /// Wakes the next waiter of a free key that was last written at `commit_ts`.
+    fn wake_next(&mut self, key: &[u8], commit_ts: u64) {
+        if let Some(waiting) = self.waiting(key).find(|waiting| waiting.for_update_ts >= commit_ts) {
+            waiting.signal(Signal::Now);
         } else if let Some(waiting) = self.waiting(key).next() {
-            waiting.call(Call::Soon);
+            waiting.signal(Signal::Soon);
         }
     }
 
-    /// Who waits for a key and has not been told to stop, the oldest first.
-    fn waiting(&mut self, key: &[u8]) -> impl Iterator<Item = &mut Waiting> {
+    /// The requests that still wait for a key, oldest first.
+    fn waiting(&mut self, key: &[u8]) -> impl Iterator<Item = &mut Entry> {
         let queue = self.queues.get_mut(key).into_iter().flat_map(BTreeMap::values_mut);
         queue.filter(|waiting| waiting.is_open())
     }
 }
 
-impl Waiting {
+impl Entry {
     /// Its edge to `owner` in the wait-for graph.
     fn edge(&self, owner: u64) -> WaitForEntry {
         WaitForEntry { wait_for_txn: owner, ..self.request.clone() }
@@ -318,18 +320,18 @@ impl Waiting {
         self.request.txn == edge.txn && self.owners.contains(&edge.wait_for_txn)
     }
 
-    /// Whether it has not been told to stop.
+    /// Whether it still waits.
     fn is_open(&self) -> bool {
-        matches!(self.call, Call::Wait | Call::Soon)
+        matches!(self.signal, Signal::Wait | Signal::Soon)
     }
 
-    fn call(&mut self, call: Call) {
-        self.call = call;
+    fn signal(&mut self, signal: Signal) {
+        self.signal = signal;
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 }
 
-/// Locks that are about to be removed. Who waits for them is called when this is dropped.
+/// Locks that are being removed. Dropping this wakes their waiters.
 pub(crate) struct Release {
     waits: LockWaits,
     /// With the timestamps at which they were written, or 0.
@@ -340,27 +342,27 @@ impl Drop for Release {
     fn drop(&mut self) {
         if !self.keys.is_empty() {
             let mut state = self.waits.state();
-            self.keys.iter().for_each(|(key, commit_ts)| state.call_next(key, *commit_ts));
+            self.keys.iter().for_each(|(key, commit_ts)| state.wake_next(key, *commit_ts));
         }
     }
 }
 
-/// A place in a queue, until this is dropped.
+/// A position in a queue, until this is dropped.
 pub(crate) struct Waiter {
     waits: LockWaits,
     key: Bytes,
-    place: Place,
+    position: Position,
     /// The transaction whose lock it met.
     pub(crate) blocker: u64,
-    /// If it was called and leaves, the next one is called after a while.
-    calls_next: bool,
+    /// Whether it passes a wake-up on to the next waiter when it leaves.
+    wakes_next: bool,
 }
 
 impl Waiter {
-    /// Gives its place up for a new one of the same request. If that is for the same key, the key is locked again, and there is nobody to
-    /// call.
-    pub(crate) fn make_way(mut self, next: &Self) {
-        self.calls_next = self.key != next.key;
+    /// Leaves the queue for `next`, a new wait of the same request. If that is for the same key, the key is locked
+    /// again and no waiter is woken.
+    pub(crate) fn replace_with(mut self, next: &Self) {
+        self.wakes_next = self.key != next.key;
     }
 
     /// The user's key.
@@ -368,36 +370,39 @@ impl Waiter {
         Key::from_encoded(&self.key).to_user().expect("invariant: it was encoded here")
     }
 
-    /// Whether the key had no lock when the request was called.
+    /// Whether the key had no lock when the request was woken.
     pub(crate) fn is_key_free(&self) -> bool {
-        self.waits.state().queues[&self.key][&self.place].owners.is_empty()
+        self.waits.state().queues[&self.key][&self.position].owners.is_empty()
     }
 
-    /// Waits to be called, until `limit`.
-    pub(crate) async fn turn(&self, timer: &dyn Timer, limit: &mut Sleep) -> Turn {
+    /// Waits for a signal, until `limit`.
+    pub(crate) async fn wait(&self, timer: &dyn Timer, limit: &mut Sleep) -> WaitOutcome {
         let mut delay = None;
-        let turn = poll_fn(|context| {
-            let is_called = match self.hear(context.waker()) {
-                Call::Deadlock(circle) => return Poll::Ready(Turn::Deadlock(circle)),
-                Call::Conflict(written) => return Poll::Ready(Turn::Conflict(written)),
-                Call::Now => true,
-                Call::Soon => delay.get_or_insert_with(|| timer.sleep(WAKE_UP_DELAY)).as_mut().poll(context).is_ready(),
-                Call::Wait => false,
+        let wait = poll_fn(|context| {
+            let is_woken = match self.poll_signal(context.waker()) {
+                Signal::Deadlock(cycle) => return Poll::Ready(WaitOutcome::Deadlock(cycle)),
+                Signal::Conflict(written) => return Poll::Ready(WaitOutcome::Conflict(written)),
+                Signal::Now => true,
+                Signal::Soon => {
+                    delay.get_or_insert_with(|| timer.sleep(WAKE_UP_DELAY)).as_mut().poll(context).is_ready()
+                }
+                Signal::Wait => false,
             };
-            match is_called {
-                true => Poll::Ready(Turn::Again),
-                false => limit.as_mut().poll(context).map(|()| Turn::TimedOut),
+            match is_woken {
+                true => Poll::Ready(WaitOutcome::Again),
+                false => limit.as_mut().poll(context).map(|()| WaitOutcome::TimedOut),
             }
         });
-        turn.await
+        wait.await
     }
 
-    fn hear(&self, waker: &Waker) -> Call {
+    fn poll_signal(&self, waker: &Waker) -> Signal {
         let mut state = self.waits.state();
         let queue = state.queues.get_mut(&self.key);
-        let waiting = queue.and_then(|queue| queue.get_mut(&self.place)).expect("invariant: a waiter is in its queue");
+        let waiting =
+            queue.and_then(|queue| queue.get_mut(&self.position)).expect("invariant: a waiter is in its queue");
         waiting.waker = Some(waker.clone());
-        waiting.call.clone()
+        waiting.signal.clone()
     }
 }
 
@@ -405,16 +410,16 @@ impl Drop for Waiter {
     fn drop(&mut self) {
         let mut state = self.waits.state();
         let queue = state.queues.get_mut(&self.key).expect("invariant: a waiter is in its queue");
-        let left = queue.remove(&self.place).expect("invariant: a waiter is in its queue");
+        let left = queue.remove(&self.position).expect("invariant: a waiter is in its queue");
         if queue.is_empty() {
             state.queues.remove(&self.key);
         }
-        left.owners.iter().for_each(|owner| state.graph.remove(self.place.1, &left.edge(*owner)));
+        left.owners.iter().for_each(|owner| state.graph.remove(self.position.1, &left.edge(*owner)));
         if !left.is_shared {
-            state.call_shared(&self.key);
+            state.wake_shared(&self.key);
         }
-        if self.calls_next && matches!(left.call, Call::Now | Call::Soon) {
-            state.call_next(&self.key, u64::MAX);
+        if self.wakes_next && matches!(left.signal, Signal::Now | Signal::Soon) {
+            state.wake_next(&self.key, u64::MAX);
         }
         drop(state);
         self.waits.changed();

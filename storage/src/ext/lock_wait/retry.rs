@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proto::deadlock::WaitForEntry;
 use proto::kvrpcpb::{Context, Deadlock, KeyError, LockInfo, write_conflict::Reason};
 
-use super::{LockWaits, Sleep, Timer, Turn, WAKE_UP_DELAY, Waiter, Written};
+use super::{LockWaits, Sleep, Timer, WAKE_UP_DELAY, WaitOutcome, Waiter, Written};
 use crate::ext::shared_locks::reservations;
 use crate::ext::{Extensions, WaitPolicy};
 use crate::kv::AnyStorage;
@@ -29,7 +29,7 @@ impl<S: AnyStorage> TxnStore<S> {
 pub(crate) fn before_first_attempt<'a>(ext: &'a Extensions, ctx: &'a Context, plan: &'a Plan) -> Option<Retries<'a>> {
     let (policy, timer) = (plan.ext.wait?, ext.timer.as_deref()?);
     let limit = timer.sleep(policy.timeout_ms);
-    Some(Retries { waits: &ext.waits, ctx, plan, policy, timer, limit, place: None })
+    Some(Retries { waits: &ext.waits, ctx, plan, policy, timer, limit, position: None })
 }
 
 /// The state of a waiting command between its attempts.
@@ -40,7 +40,7 @@ pub(crate) struct Retries<'a> {
     policy: WaitPolicy,
     timer: &'a dyn Timer,
     limit: Sleep,
-    place: Option<Waiter>,
+    position: Option<Waiter>,
 }
 
 impl Retries<'_> {
@@ -81,37 +81,37 @@ impl Retries<'_> {
     /// Waits after an attempt, and returns whether to make another.
     async fn wait(&mut self, waiter: Option<Waiter>, has_yielded: bool) -> Result<bool> {
         match waiter {
-            Some(waiter) => self.turn(waiter).await,
+            Some(waiter) => self.wait_in_queue(waiter).await,
             None => Ok(has_yielded && self.pause().await),
         }
     }
 
-    /// Waits for its turn in a queue. Returns whether to try again: false if its time is over.
+    /// Waits in a queue. Returns whether to try again: false if the request has timed out.
     ///
     /// # Errors
-    /// Another attempt would be of no use: a conflict, or a deadlock.
-    async fn turn(&mut self, waiter: Waiter) -> Result<bool> {
-        if let Some(before) = self.place.take() {
-            before.make_way(&waiter);
+    /// A write conflict or a deadlock.
+    async fn wait_in_queue(&mut self, waiter: Waiter) -> Result<bool> {
+        if let Some(before) = self.position.take() {
+            before.replace_with(&waiter);
         }
-        match waiter.turn(self.timer, &mut self.limit).await {
-            Turn::Again if self.policy.reports_wake_up && waiter.is_key_free() => {
+        match waiter.wait(self.timer, &mut self.limit).await {
+            WaitOutcome::Again if self.policy.reports_wake_up && waiter.is_key_free() => {
                 let released = Written { start_ts: waiter.blocker, commit_ts: 0 };
                 return Err(retry_conflict(self.policy.start_ts, waiter.key(), released));
             }
-            Turn::Again => self.place = Some(waiter),
-            Turn::TimedOut => return Ok(false),
-            Turn::Conflict(written) => {
+            WaitOutcome::Again => self.position = Some(waiter),
+            WaitOutcome::TimedOut => return Ok(false),
+            WaitOutcome::Conflict(written) => {
                 return Err(retry_conflict(self.policy.start_ts, waiter.key(), written));
             }
-            Turn::Deadlock(circle) => return Err(deadlock(circle)),
+            WaitOutcome::Deadlock(cycle) => return Err(deadlock(cycle)),
         }
         Ok(true)
     }
 
     /// Waits briefly outside any queue. Returns whether to try again: false if the request has timed out.
     async fn pause(&mut self) -> bool {
-        self.place = None;
+        self.position = None;
         let mut delay = self.timer.sleep(WAKE_UP_DELAY);
         poll_fn(|context| match self.limit.as_mut().poll(context) {
             Poll::Ready(()) => Poll::Ready(false),
@@ -121,17 +121,17 @@ impl Retries<'_> {
     }
 }
 
-/// The transaction's wait would close a cycle. `circle` ends with that wait. The wait before it is for the
+/// The transaction's wait would close a cycle. `cycle` ends with that wait. The wait before it is for the
 /// `deadlock_key`, which this transaction holds: if the current statement locked it, client-go retries only that.
-fn deadlock(mut circle: Vec<WaitForEntry>) -> Error {
-    circle.iter_mut().for_each(|wait| wait.key_hash = farmhash::fingerprint64(&wait.key));
-    let [wanted, held] = [0, 1].map(|back| circle.iter().nth_back(back).cloned().unwrap_or_default());
+fn deadlock(mut cycle: Vec<WaitForEntry>) -> Error {
+    cycle.iter_mut().for_each(|wait| wait.key_hash = farmhash::fingerprint64(&wait.key));
+    let [wanted, held] = [0, 1].map(|back| cycle.iter().nth_back(back).cloned().unwrap_or_default());
     let deadlock = Deadlock {
         lock_ts: wanted.wait_for_txn,
         lock_key: wanted.key,
         deadlock_key: held.key,
         deadlock_key_hash: held.key_hash,
-        wait_chain: circle,
+        wait_chain: cycle,
     };
     key_error::reject(KeyError { deadlock: Some(deadlock), ..Default::default() })
 }

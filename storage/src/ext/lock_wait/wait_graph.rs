@@ -1,7 +1,6 @@
-//! Who waits for whom, and whether that goes round in a circle. Pure: whoever has all the waits of a cluster finds all its deadlocks.
+//! The wait-for graph, whose cycles are deadlocks. It does no I/O, and serves one store or a whole cluster.
 //!
-//! Of the transactions in a circle the youngest gives up, whoever has closed it. So the oldest of all never does, and gets through, however quickly
-//! the others come back.
+//! The victim of a cycle is its youngest transaction, whichever closed it, so the oldest always makes progress.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +10,25 @@ use proto::deadlock::WaitForEntry;
 /// The waits of transactions.
 #[derive(Debug, Default)]
 pub struct WaitGraph {
-    /// By waiting transaction, awaited transaction, key, and who has told of it.
-    waits: BTreeMap<Place, WaitForEntry>,
-    /// Bytes that they take, by who has told of them.
+    /// By waiting transaction, awaited transaction, key and source.
+    waits: BTreeMap<EdgeKey, WaitForEntry>,
+    /// The bytes of each source's waits.
     sizes: BTreeMap<u64, usize>,
 }
 
-type Place = (u64, u64, Bytes, u64);
+type EdgeKey = (u64, u64, Bytes, u64);
 
-/// A wait that has to end, because it is part of a circle.
+/// A wait that must be aborted to break a cycle.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Victim {
-    /// Who has told of it.
+    /// The source that reported it.
     pub source: u64,
-    /// All waits of the circle, each for the transaction of the next one. The last is the one that has to end.
+    /// The waits of the cycle, each for the transaction of the next. The last is the victim.
     pub circle: Vec<WaitForEntry>,
 }
 
 impl WaitGraph {
-    /// Takes a wait in that `source` tells of. Returns what has to end for it, and is forgotten: a wait for each circle that it closes, maybe
-    /// itself.
+    /// Adds a wait that `source` reports. Removes and returns a victim for each cycle that it closes, possibly itself.
     pub fn add(&mut self, source: u64, wait: WaitForEntry) -> Vec<Victim> {
         let mut victims = Vec::new();
         self.insert(source, wait.clone());
@@ -38,9 +36,9 @@ impl WaitGraph {
             let mut circle: Vec<(u64, WaitForEntry)> = circle.into_iter().chain([(source, wait.clone())]).collect();
             let youngest = (0..circle.len()).max_by_key(|index| circle[*index].1.txn).unwrap_or_default();
             circle.rotate_left(youngest + 1);
-            let (told_by, given_up) = &circle[circle.len() - 1];
-            let (source, is_itself) = (*told_by, given_up.txn == wait.txn);
-            self.remove(source, given_up);
+            let (reporter, victim) = &circle[circle.len() - 1];
+            let (source, is_itself) = (*reporter, victim.txn == wait.txn);
+            self.remove(source, victim);
             victims.push(Victim { source, circle: circle.into_iter().map(|(_, wait)| wait).collect() });
             if is_itself {
                 break;
@@ -49,9 +47,9 @@ impl WaitGraph {
         victims
     }
 
-    /// The wait is over.
+    /// Removes a wait.
     pub fn remove(&mut self, source: u64, wait: &WaitForEntry) {
-        if let Some(known) = self.waits.remove(&place(source, wait)) {
+        if let Some(known) = self.waits.remove(&edge_key(source, wait)) {
             let size = self.sizes.entry(source).or_default();
             *size -= size_of_wait(&known);
             if *size == 0 {
@@ -61,14 +59,14 @@ impl WaitGraph {
     }
 
     fn insert(&mut self, source: u64, wait: WaitForEntry) {
-        // It may have been told of with other words.
+        // An earlier report of it may have another size.
         self.remove(source, &wait);
         *self.sizes.entry(source).or_default() += size_of_wait(&wait);
-        self.waits.insert(place(source, &wait), wait);
+        self.waits.insert(edge_key(source, &wait), wait);
     }
 
-    /// Takes a wait in as [`add`](Self::add) does, unless there would be more than `most` bytes. Nobody takes more of them than he leaves free, so one
-    /// who tells of everything he can think of leaves room for others.
+    /// Like [`add`](Self::add), within a total of `most` bytes. A source may use no more than it leaves free, so that
+    /// it cannot crowd out the others.
     pub fn add_within(&mut self, most: usize, source: u64, wait: WaitForEntry) -> Vec<Victim> {
         let (all, own) = (self.sizes.values().sum::<usize>(), self.sizes.get(&source).copied().unwrap_or_default());
         match all + own + 2 * size_of_wait(&wait) <= most {
@@ -77,9 +75,9 @@ impl WaitGraph {
         }
     }
 
-    /// Nothing is known any more of what `source` has told.
+    /// Removes all waits of `source`.
     pub fn forget(&mut self, source: u64) {
-        self.waits.retain(|(_, _, _, told_by), _| *told_by != source);
+        self.waits.retain(|(_, _, _, reporter), _| *reporter != source);
         self.sizes.remove(&source);
     }
 
@@ -88,13 +86,13 @@ impl WaitGraph {
         self.waits.values()
     }
 
-    /// The waits that lead from one transaction to another, with who has told of them. None are needed if they are the same.
+    /// The waits that lead from one transaction to another, with their sources. Empty if the two are the same.
     fn path(&self, from: u64, to: u64) -> Option<Vec<(u64, WaitForEntry)>> {
-        let (mut open, mut came_by) = (vec![from], BTreeMap::<u64, (u64, &WaitForEntry)>::new());
+        let (mut open, mut parents) = (vec![from], BTreeMap::<u64, (u64, &WaitForEntry)>::new());
         while let Some(txn) = open.pop() {
             if txn == to {
                 let mut path: Vec<(u64, WaitForEntry)> = Vec::new();
-                while let Some((source, wait)) = came_by.get(&path.last().map_or(to, |(_, wait)| wait.txn)) {
+                while let Some((source, wait)) = parents.get(&path.last().map_or(to, |(_, wait)| wait.txn)) {
                     path.push((*source, (*wait).clone()));
                 }
                 path.reverse();
@@ -102,8 +100,8 @@ impl WaitGraph {
             }
             let waits = self.waits.range((txn, 0, Bytes::new(), 0)..).take_while(|(_, wait)| wait.txn == txn);
             for ((_, awaited, _, source), wait) in waits {
-                if *awaited != from && !came_by.contains_key(awaited) {
-                    came_by.insert(*awaited, (*source, wait));
+                if *awaited != from && !parents.contains_key(awaited) {
+                    parents.insert(*awaited, (*source, wait));
                     open.push(*awaited);
                 }
             }
@@ -112,13 +110,13 @@ impl WaitGraph {
     }
 }
 
-fn place(source: u64, wait: &WaitForEntry) -> Place {
+fn edge_key(source: u64, wait: &WaitForEntry) -> EdgeKey {
     (wait.txn, wait.wait_for_txn, wait.key.clone(), source)
 }
 
 /// Bytes that a wait takes.
 fn size_of_wait(wait: &WaitForEntry) -> usize {
-    size_of::<(Place, WaitForEntry)>() + wait.key.len() + wait.resource_group_tag.len()
+    size_of::<(EdgeKey, WaitForEntry)>() + wait.key.len() + wait.resource_group_tag.len()
 }
 
 #[cfg(test)]
@@ -182,9 +180,9 @@ mod tests {
                     for (index, wait) in circle.iter().enumerate() {
                         prop_assert_eq!(wait.wait_for_txn, circle[(index + 1) % circle.len()].txn);
                     }
-                    let given_up = circle.last().expect("a circle has waits");
-                    prop_assert!(circle.iter().all(|wait| wait.txn <= given_up.txn));
-                    prop_assert!(!graph.waits().any(|wait| wait == given_up));
+                    let victim = circle.last().expect("a circle has waits");
+                    prop_assert!(circle.iter().all(|wait| wait.txn <= victim.txn));
+                    prop_assert!(!graph.waits().any(|wait| wait == victim));
                 }
                 let open: Vec<_> = graph.waits().cloned().collect();
                 prop_assert!(open.iter().all(|wait| !reaches(&graph, wait.wait_for_txn, wait.txn)));

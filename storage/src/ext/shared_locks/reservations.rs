@@ -1,7 +1,8 @@
 //! Reservations keep new holders away from a shared lock until a waiting writer has had its turn.
 //!
 //! A writer's wait consists of several requests: each times out, or is woken with a write conflict, and the client
-//! sends the next. Its place in the [queue](crate::ext::lock_wait) ends with each request; its reservation bridges the gap.
+//! sends the next. Its place in the [queue](crate::ext::lock_wait) ends with each request; its reservation bridges the
+//! gap.
 //!
 //! Owner: the store's `LockWaits`. Reservations affect only fairness, so they are not replicated.
 //!

@@ -60,7 +60,7 @@ pub(crate) fn own_lock<R: Reader>(
     txn: &MvccTxn<'_, R>,
     key: &Key,
 ) -> Result<Option<Lock>> {
-    Ok(txn.lock(key)?.filter(|lock| lock.start_ts == request.lock_ts && !is_from_before(lock, request)))
+    Ok(txn.lock(key)?.filter(|lock| lock.start_ts == request.lock_ts && !has_stale_primary(lock, request)))
 }
 
 /// Earlier releases stored secondaries that no store can lock or check. Such a transaction is never committed by its
@@ -73,7 +73,7 @@ fn resolvable(lock: Lock) -> Lock {
 }
 
 /// Whether the lock was taken as a secondary, when the transaction still had another primary.
-fn is_from_before(lock: &Lock, request: &CheckTxnStatusRequest) -> bool {
+fn has_stale_primary(lock: &Lock, request: &CheckTxnStatusRequest) -> bool {
     request.verify_is_primary
         && !request.resolving_pessimistic_lock
         && lock.is_pessimistic()

@@ -1,4 +1,4 @@
-//! `TxnHeartBeat`: the client of a long transaction is alive, so nobody may roll it back yet.
+//! `TxnHeartBeat`: extends the TTL of a long transaction's primary lock, so that other clients do not roll it back.
 //!
 //! A pipelined transaction also raises its `min_commit_ts`, so that readers pass its primary without pushing it.
 

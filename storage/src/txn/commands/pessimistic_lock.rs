@@ -1,12 +1,10 @@
-//! `PessimisticLock` and `PessimisticRollback`: a transaction that takes its keys before it knows what to write to them.
+//! `PessimisticLock` and `PessimisticRollback`: a transaction locks keys before it knows what to write to them.
 //!
-//! The lock is taken as of `for_update_ts`, later than the start: the transaction may write what it has seen by then. Who comes upon a lock of
-//! another transaction waits for it ([`lock_waits`](crate::ext::lock_wait)), and is refused when its time is over.
+//! The lock is acquired as of `for_update_ts`, which may be later than `start_ts`. A commit after that is a write
+//! conflict, and the client retries with a newer `for_update_ts`. In the mode `ForceLock` it gets the lock anyway, with
+//! the newest value and its commit timestamp.
 //!
-//! If the key has been written since `for_update_ts` the client has to look again, with a newer one. In the mode `ForceLock` it gets the lock
-//! and the newest value all the same, and is told of which time they are.
-//!
-//! A `SharedPessimisticLock` mutation makes the transaction one of the key's holders (`txn/shared_locks.rs`).
+//! Waiting for another transaction's lock, and sharing a lock, are [extensions](crate::ext).
 
 use std::collections::BTreeSet;
 
@@ -55,7 +53,7 @@ impl TxnCommand for PessimisticLockRequest {
         unsupported::check_pessimistic_lock(self)
     }
 
-    /// All keys are locked, or none. Values are told only to who asks for them; the official Rust client accepts no others.
+    /// Locks all keys or none. Returns values only on request, because the official Rust client rejects others.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PessimisticLockResponse> {
         if self.start_version == 0 {
             return Err(key_error::abort("start_ts must not be 0"));
@@ -82,7 +80,7 @@ impl TxnCommand for PessimisticLockRequest {
     }
 }
 
-/// Whether the lock is taken even if the key has been written since. Clients ask for that with single keys only.
+/// Whether the lock is acquired despite a write conflict. Clients request that for single keys only.
 pub(crate) fn is_forced(request: &PessimisticLockRequest) -> bool {
     request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock && request.mutations.len() == 1
 }
@@ -108,7 +106,7 @@ fn result(as_of: u64, for_update_ts: u64, value: Option<Bytes>) -> PessimisticLo
     }
 }
 
-/// Locks one key. Returns the timestamp as of which that is, and the value at that time.
+/// Locks one key. Returns the lock's `for_update_ts`, and the value at that timestamp.
 fn lock<R: Reader>(
     txn: &mut MvccTxn<'_, R>,
     request: &PessimisticLockRequest,
@@ -124,7 +122,7 @@ fn lock<R: Reader>(
         own => own,
     };
     let as_of = match &own {
-        // A forced request that comes again.
+        // The retry of a forced request.
         Some(own) if is_forced(request) => request.for_update_ts.max(own.for_update_ts),
         Some(_) => request.for_update_ts,
         None => check_newer(txn, request, &key, &mutation.key)?,
@@ -163,8 +161,7 @@ fn lock<R: Reader>(
     Ok((as_of, value))
 }
 
-/// Has the key been written since `for_update_ts`, or the transaction been rolled back here? Returns the timestamp as of which the key can be
-/// locked.
+/// Fails on a write conflict, or if the transaction has ended on the key. Returns the `for_update_ts` for its lock.
 fn check_newer<R: Reader>(
     txn: &MvccTxn<'_, R>,
     request: &PessimisticLockRequest,
@@ -209,7 +206,7 @@ impl TxnCommand for PessimisticRollbackRequest {
         }
     }
 
-    /// Removes the locks that are as old as the request or older. The transaction goes on, so nothing is recorded.
+    /// Removes the locks. The transaction continues, so no rollback record is written.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PessimisticRollbackResponse> {
         let mut txn = input.txn(self.start_version);
         for user_key in self.keys.iter().collect::<BTreeSet<_>>() {

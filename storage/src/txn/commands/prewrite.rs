@@ -96,7 +96,7 @@ pub(crate) fn prewrite_all<R: Reader>(
     }
 }
 
-/// The answer if the transaction is committed at one of the request's keys, and so at all of them: the request has come late, or again.
+/// The response to a delayed or repeated request, if the transaction is committed on one of its keys.
 fn committed_before<R: Reader>(request: &PrewriteRequest, txn: &MvccTxn<'_, R>) -> Result<Option<PrewriteResponse>> {
     for mutation in &request.mutations {
         if let Some(TxnOutcome::Committed(ts)) = decide::outcome(txn, &Key::new(&mutation.key))? {
@@ -110,7 +110,7 @@ fn committed_before<R: Reader>(request: &PrewriteRequest, txn: &MvccTxn<'_, R>) 
 
 fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, quota: &dyn MemoryQuota) -> Result<Locked> {
     check_for_update(txn, request)?;
-    let (mut locked, wants_promise) = (Locked::default(), request.use_async_commit || request.try_one_pc);
+    let (mut locked, skips_commit) = (Locked::default(), request.use_async_commit || request.try_one_pc);
     // A failed assertion may only be the result of another key's conflict, so it is reported last.
     let mut failed_assertion = None;
     for (mutation, action) in last_of_each_key(request) {
@@ -124,7 +124,7 @@ fn lock_all<R: Reader>(txn: &mut MvccTxn<'_, R>, request: &PrewriteRequest, quot
             return Err(key_error::lock_lost(txn.start_ts(), mutation.key.clone()));
         }
         hooks::before_prewrite_key(txn, &key, &mutation)?;
-        if wants_promise && action == PessimisticAction::DoPessimisticCheck {
+        if skips_commit && action == PessimisticAction::DoPessimisticCheck {
             locked.has_lost_locks |= txn.lock(&key)?.is_none();
         }
         match prewrite(txn, request, mutation, action) {
@@ -295,8 +295,8 @@ fn put_lock_and_value<R: Reader>(
     };
     let own = own.unwrap_or_default();
     // A commit timestamp that the store chooses must be above the lock's `for_update_ts`, even if the request omits it.
-    let is_promised = request.use_async_commit || request.try_one_pc;
-    let seen = if is_promised { own.for_update_ts + 1 } else { 0 };
+    let skips_commit = request.use_async_commit || request.try_one_pc;
+    let seen = if skips_commit { own.for_update_ts + 1 } else { 0 };
     let mut lock = Lock {
         kind: kind as i32,
         primary: request.primary_lock.clone(),

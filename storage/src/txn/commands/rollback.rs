@@ -28,7 +28,7 @@ impl TxnCommand for BatchRollbackRequest {
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<BatchRollbackResponse> {
-        // lab:begin 4C rollback::execute  hint="the transaction is rolled back on every key; if it has committed any of them, the command fails with refusals::abort and changes nothing"
+        // lab:begin 4C rollback::execute  hint="the transaction is rolled back on every key; if it has committed any of them, the command fails with key_error::abort and changes nothing"
         let mut txn = input.txn(self.start_version);
         for user_key in self.keys.into_iter().collect::<BTreeSet<_>>() {
             if let TxnOutcome::Committed(commit_ts) = decide::roll_back(&mut txn, &Key::new(&user_key))? {

@@ -60,7 +60,7 @@ impl Pairs for ScanRequest {
         if self.sample_step > 1 {
             return sample(self, Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?, input);
         }
-        // lab:begin 4C scan::pairs  hint="the scanner's first self.limit rows, each charged to input.room; a locked key is a pair with an error, and counts towards the limit"
+        // lab:begin 4C scan::pairs  hint="the scanner's first self.limit rows, each charged to input.quota; a locked key is a pair with an error, and counts towards the limit"
         let mut scanner = Scanner::new(&input.region.reader, &view, range, self.reverse, self.key_only)?;
         let mut pairs = Vec::with_capacity(ROWS.min(self.limit as usize));
         while pairs.len() < self.limit as usize

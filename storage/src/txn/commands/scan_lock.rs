@@ -1,4 +1,4 @@
-//! `ScanLock`: the locks of old transactions, for whoever cleans up behind them.
+//! `ScanLock`: lists the locks of old transactions, so that a client can resolve them.
 
 use std::ops::Bound;
 
@@ -24,7 +24,7 @@ impl TxnCommand for ScanLockRequest {
     /// Lists each holder of a shared lock like an exclusive lock. Clients continue after the last key, so all its
     /// holders are listed even if they exceed the limit.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanLockResponse> {
-        // No limit is one, too.
+        // 0 means no limit.
         let limit = if self.limit == 0 { usize::MAX } else { self.limit as usize };
         let mut locks = Vec::new();
         visit_locks((input.region, input.locks), (&self.start_key, &self.end_key), |key, lock| {
@@ -38,8 +38,8 @@ impl TxnCommand for ScanLockRequest {
     }
 }
 
-/// Shows the locks in a range of users' keys, with those that are only in memory, until `visit` says false. An empty end is unbounded.
-/// It shows every holder of a shared lock, and stops only between two keys.
+/// Visits the stored and in-memory locks in a range of user keys, until `visit` returns false. An empty end is
+/// unbounded. It visits every holder of a shared lock, and stops only between two keys.
 pub(crate) fn visit_locks<R: Reader>(
     (region, in_memory): (&RegionReader<R>, &LockRecords),
     (start, end): (&[u8], &[u8]),
@@ -61,11 +61,11 @@ pub(crate) fn visit_locks<R: Reader>(
             (None, None) => return cursor.status(),
         };
         let is_stored = stored == Some(key);
-        let (key, mut goes_on) = (Key::from_encoded(key), true);
+        let (key, mut continues) = (Key::from_encoded(key), true);
         for lock in LockRecord::parse(record)?.holders() {
-            goes_on &= visit(&key, lock)?;
+            continues &= visit(&key, lock)?;
         }
-        if !goes_on {
+        if !continues {
             return Ok(());
         }
         if is_stored {
