@@ -67,7 +67,7 @@ pub(super) struct Sizes {
     pub past: usize,
 }
 
-/// See the module's documentation.
+/// The multi-version key store.
 #[derive(Debug, PartialEq)]
 pub(super) struct History {
     versions: BTreeMap<Bytes, Vec<Version>>,
@@ -127,7 +127,7 @@ impl History {
         self.sizes
     }
 
-    /// Has the open request made the keys larger?
+    /// Whether the open changes have increased the size of the current keys.
     pub(super) fn has_grown(&self) -> bool {
         self.sizes.live > self.sealed_sizes.live
     }
@@ -228,7 +228,7 @@ impl History {
         (events, from.max(self.revision + 1))
     }
 
-    /// What nobody can read any more who reads at `revision` or later, and follows changes from it on.
+    /// The versions that no read or watch at `revision` or later needs.
     pub(super) fn obsolete(&self, revision: i64) -> Vec<Position> {
         let is_obsolete = |(position, key): &(&Position, &Bytes)| {
             let versions = self.versions.get(*key).map_or(&[][..], Vec::as_slice);

@@ -1,7 +1,7 @@
-//! Leases: promises to keep some keys for a time, which their owners renew.
+//! Leases: keys that are deleted unless a client renews them in time.
 //!
-//! A lease is on disk, its end is not: only who leads counts time, and begins anew when it takes over. So a lease may
-//! last longer than promised, and never ends early.
+//! A lease is persisted, but its deadline is not: a new leader restarts every TTL. So a lease may expire late, but
+//! never early.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +53,7 @@ impl Leases {
         self.0.get(&id)
     }
 
-    /// Promises the whole time again. Returns it in seconds.
+    /// Restarts a lease's TTL, and returns it in seconds.
     pub(super) fn renew(&mut self, id: i64, now_ms: u64) -> Option<i64> {
         let lease = self.0.get_mut(&id)?;
         lease.renew(now_ms);

@@ -1,17 +1,17 @@
-//! A small etcd: keys with revisions, leases and watches, for the SQL layers that elect their owners here and tell each
-//! other of new schemas.
+//! The etcd-compatible API: keys with revisions, leases and watches. SQL layers use it to elect owners and to announce
+//! schema changes.
 //!
-//! Revisions, versions and refusals are etcd's, so that its clients work unchanged. It is part of the scheduler's state
-//! and independent of the rest: it has records of its own, and is loaded and used by itself.
+//! Revisions, versions and errors are etcd's, so that its clients work unchanged. It is a state machine of its own,
+//! which shares only the engine with the rest of the scheduler.
 //!
 //! - `history.rs`: the keys with their versions, all of them in memory;
 //! - `transaction.rs`: what a request reads and changes;
-//! - `leases.rs`, `watch.rs`: these;
+//! - `leases.rs`, `watch.rs`: leases and watches;
 //! - `backlog.rs`: compacted changes that running watches may not have read yet;
 //! - `serializable.rs`: serializable reads on any member.
 //!
-//! A change is made in memory, written, and only then sealed; if it cannot be written it is taken back. Old versions
-//! are compacted as the history grows, so that memory and disk stay within [`MAX_BYTES`] and a little more.
+//! A change is made in memory, written, and then sealed as a revision; a failed write undoes it. Automatic compaction
+//! keeps memory and disk usage near [`MAX_BYTES`].
 
 mod backlog;
 mod history;
@@ -44,28 +44,28 @@ pub use self::watch::{News, Watch};
 
 /// Most bytes of a request.
 pub const MAX_REQUEST_BYTES: usize = 3 << 19;
-/// Most memory that the keys take. What they were before may take half as much again.
+/// The memory limit of the current keys. Old versions may take half as much again.
 pub const MAX_BYTES: usize = 64 << 20;
 /// The longest time to live of a lease, in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
-/// The shortest, which those get who ask for less.
+/// The shortest TTL. A shorter request is raised to it.
 const MIN_TTL: i64 = 2;
 const MAX_LEASES: usize = 100_000;
-/// As many revisions can be read and followed at least, unless they are large.
+/// The revisions that automatic compaction keeps, unless they are large.
 const KEPT_REVISIONS: i64 = 10_000;
 
-/// See the module's documentation. Times are milliseconds of a clock that never jumps.
+/// The keys and leases. Times are milliseconds of a monotonic clock.
 pub struct Etcd<E> {
     records: Records<E>,
     history: History,
     backlog: Backlog,
     leases: Leases,
-    /// Bytes of memory that an answer may take.
+    /// The memory limit of a response.
     largest_answer: usize,
 }
 
 impl<E: Engine> Etcd<E> {
-    /// Loads what is on disk. All leases begin anew.
+    /// Loads the state. Every lease gets its full TTL again.
     ///
     /// # Errors
     /// A disk that fails, or whose records cannot be read.
@@ -81,7 +81,7 @@ impl<E: Engine> Etcd<E> {
         Ok(Self { records, history, backlog: Backlog::new(compacted), leases, largest_answer: usize::MAX })
     }
 
-    /// From now on an answer takes no more than so many bytes of memory. A request that wants more is refused.
+    /// Sets the memory limit of a response. A request that needs more is rejected.
     pub fn limit_answers(&mut self, bytes: usize) {
         self.largest_answer = bytes;
     }
@@ -91,7 +91,7 @@ impl<E: Engine> Etcd<E> {
         self.history.revision()
     }
 
-    /// Bytes of memory that the keys take, and what they were before.
+    /// The memory used by the keys and their old versions.
     pub fn bytes(&self) -> (usize, usize) {
         let sizes = self.history.sizes();
         (sizes.live, sizes.past)
@@ -112,7 +112,7 @@ impl<E: Engine> Etcd<E> {
         self.change(request.encoded_len(), |transaction| transaction.delete_range(request))
     }
 
-    /// Compares, and does one thing or the other, all of it in one revision.
+    /// Runs a transaction: its comparisons select a branch, which takes effect in one revision.
     pub fn txn(&mut self, request: &TxnRequest) -> Result<TxnResponse> {
         transaction::check_comparisons(request)?;
         transaction::check(request)?;
@@ -205,12 +205,12 @@ impl<E: Engine> Etcd<E> {
         Watch::start(request, &self.history)
     }
 
-    /// What a watcher has not been told yet.
+    /// The events that a watch has not received yet.
     pub fn news(&self, watch: &mut Watch) -> News {
         watch.news(&self.history, &self.backlog)
     }
 
-    /// Promises to keep keys for some time. The caller has chosen an id that nobody has had.
+    /// Grants a lease. The caller chooses an unused id.
     pub fn grant(&mut self, request: &LeaseGrantRequest, now_ms: u64) -> Result<LeaseGrantResponse> {
         let (id, ttl) = (request.id, request.ttl.max(MIN_TTL));
         match id {
@@ -240,12 +240,12 @@ impl<E: Engine> Etcd<E> {
         Ok(LeaseRevokeResponse { header: header(self.revision()) })
     }
 
-    /// Leases whose time is over. Each is to be ended by [`Etcd::expire`].
+    /// The expired leases, each of which needs a call of [`Etcd::expire`].
     pub fn overdue(&self, now_ms: u64) -> Vec<i64> {
         self.leases.overdue(now_ms)
     }
 
-    /// Ends a lease whose time is over; its owner may have come back since it was [`Etcd::overdue`].
+    /// Revokes an expired lease, unless it was renewed after [`Etcd::overdue`] listed it.
     pub fn expire(&mut self, id: i64, now_ms: u64) -> Result<()> {
         match self.leases.get(id) {
             Some(lease) if lease.ends_at_ms <= now_ms => self.revoke(id).map(drop),
@@ -253,7 +253,7 @@ impl<E: Engine> Etcd<E> {
         }
     }
 
-    /// Promises a lease's whole time again. An answer without a time to live says that there is no such lease.
+    /// Renews a lease. A TTL of 0 in the response means that it does not exist.
     pub fn keep_alive(&mut self, id: i64, now_ms: u64) -> LeaseKeepAliveResponse {
         let ttl = self.leases.renew(id, now_ms).unwrap_or(0);
         LeaseKeepAliveResponse { header: header(self.revision()), id, ttl }

@@ -21,12 +21,12 @@ use crate::state::Error;
 
 /// Most comparisons of a transaction, and most operations in each of its branches.
 const MAX_OPERATIONS: usize = 128;
-/// Most of all that in a transaction and those inside of it.
+/// The limit for both together, including nested transactions.
 const MAX_NESTED: usize = 1024;
 
 type Result<T> = std::result::Result<T, Refusal>;
 
-/// A request at work. What it has changed stays open until its owner seals it, or takes it back.
+/// A request that is being executed. Its changes stay open until the caller seals or undoes them.
 pub(super) struct Transaction<'a> {
     pub history: &'a mut History,
     pub leases: &'a Leases,
@@ -34,7 +34,7 @@ pub(super) struct Transaction<'a> {
     pub room: usize,
 }
 
-/// Takes room for keys that are read.
+/// Charges read keys to the response's memory limit.
 fn take(room: &mut usize, found: &[KeyValue]) -> Result<()> {
     let bytes = found.iter().map(|kv| size_of::<KeyValue>() + kv.key.len() + kv.value.len()).sum();
     *room = room.checked_sub(bytes).ok_or(Refusal::TooManyAnswers)?;

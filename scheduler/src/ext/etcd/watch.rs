@@ -1,5 +1,4 @@
-//! Watches: whoever follows keys asks for what is new since the last time. The state remembers no watcher, and a slow
-//! one costs nothing.
+//! Watches. Each pulls the events after its last revision, so the state keeps nothing for a slow watcher.
 
 use std::ops::Bound;
 
@@ -11,14 +10,14 @@ use proto::etcdserverpb::{Event, WatchCreateRequest};
 use super::backlog::Backlog;
 use super::history::{History, Keys, keys};
 
-/// Bytes of events that are told at a time, at least; a revision is never told in parts.
+/// The size at which a batch of events ends. A revision is never divided.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// What somebody follows, and how far he has got.
+/// A watch's keys, filters and position.
 #[derive(Debug, Clone)]
 pub struct Watch {
     keys: Keys,
-    /// The first revision that he has not been told.
+    /// The first revision that it has not received.
     next: i64,
     /// It began before the history lost that revision, so it may read the backlog.
     is_running: bool,
@@ -27,18 +26,18 @@ pub struct Watch {
     previous: bool,
 }
 
-/// What a watcher is told.
+/// The result of polling a watch.
 #[derive(Debug, Clone, PartialEq)]
 pub enum News {
     /// What has happened, in order; none if nothing has, or nothing that passes the filters. [`Watch::is_up_to`] says
     /// whether that is all.
     Events(Vec<Event>),
-    /// Events that he has not been told are gone. The oldest that are left are of this revision.
+    /// Undelivered events were compacted. This is the oldest remaining revision.
     Compacted(i64),
 }
 
 impl Watch {
-    /// A watch that begins at a revision, or behind `now`.
+    /// A watch that starts at the requested revision, or after `now`.
     pub fn new(request: &WatchCreateRequest, now: i64) -> Self {
         let has = |filter: FilterType| request.filters.contains(&(filter as i32));
         // The smallest key there is.
@@ -53,12 +52,12 @@ impl Watch {
         }
     }
 
-    /// Can there be such keys at all?
+    /// Whether the key range is empty.
     pub fn is_empty(&self) -> bool {
         matches!(&self.keys, (Bound::Included(first), Bound::Excluded(end)) if first >= end)
     }
 
-    /// Has the watcher been told everything up to this revision?
+    /// Whether the watch has received all events up to this revision.
     pub fn is_up_to(&self, revision: i64) -> bool {
         self.next > revision
     }

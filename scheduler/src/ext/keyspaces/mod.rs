@@ -1,6 +1,6 @@
 //! The registry of keyspaces (API V2): their ids, names, states and configs.
 //!
-//! [`creation`] takes a new keyspace through its phases, and [`dispatch`] derives what its regions' leaders must do.
+//! `creation.rs` takes a new keyspace through its phases, and `dispatch.rs` derives what its regions' leaders must do.
 //!
 //! Invariants: a record is never deleted, so no id is used twice. A keyspace is visible only once both ranges are
 //! assigned. An id that a region's mark names always has an entry, even if the scheduler lost its records.

@@ -30,7 +30,7 @@ use crate::state::{Author, Cluster, Decision, Error, RegionInfo, Result};
 const MAX_RUNNING: usize = 32;
 /// The limit for aligning the replicas.
 const ALIGN_MS: u64 = 10 * 60 * 1000;
-/// The limit from the first step on. Stores need seconds, unless they refuse.
+/// The limit from the first dispatch of the merge on. Stores need seconds, unless they refuse.
 const MERGE_TIMEOUT_MS: u64 = 60_000;
 /// A step is repeated after this time without a heartbeat, because a store refuses silently.
 const RESEND_MS: u64 = 1_000;
@@ -60,7 +60,7 @@ pub struct Merge {
 
 #[derive(Clone, Copy, Debug)]
 struct Dispatched {
-    /// The source's version at the first step.
+    /// The source's version at the first dispatch.
     version: u64,
     first_ms: u64,
     last_ms: u64,
@@ -253,7 +253,7 @@ impl<E: Engine> Cluster<E> {
             }
             _ => Plan::Impossible("one of the regions no longer exists".to_owned()),
         };
-        // After a step only the stores decide the outcome.
+        // Once the merge is dispatched, only the stores decide the outcome.
         let plan = match plan {
             Plan::Impossible(reason) if dispatched.is_some() => Plan::Wait(reason),
             Plan::Move(_) if dispatched.is_some() => Plan::Wait("the replicas have moved apart".to_owned()),

@@ -1,8 +1,8 @@
-//! The memory of answers that are under way, and its bound.
+//! The memory quota of responses in flight.
 //!
-//! A few bytes of request ask for all keys, and a client that reads nothing leaves them here. So a large answer takes
-//! room from the moment that it is put together until its last byte has been written to the socket. A request that asks
-//! for more than is free is refused before it has changed anything.
+//! A small request can read all keys, and the response stays in memory if the client does not read it. So a large
+//! response holds quota until its last byte is written to the socket. A request that needs more than is free is
+//! rejected before it changes anything.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use tonic::codegen::http;
 
 /// Bytes of all large answers: three times everything that there is to read.
 const ROOM: usize = 3 * crate::ext::etcd::MAX_BYTES;
-/// Answers up to this size take no room, so they always find some.
+/// Responses up to this size need no quota, and are never rejected.
 const SMALL: usize = 64 << 10;
 
-/// See the module.
+/// The quota that all responses share.
 pub(super) struct AnswerMemory(Arc<Semaphore>);
 
 impl Default for AnswerMemory {
@@ -44,13 +44,13 @@ impl AnswerMemory {
     }
 }
 
-/// The room of one answer, free again when the last clone is dropped. Travels in the extensions of the response.
+/// One response's reservation, released with its last clone. It travels in the response's extensions.
 #[derive(Clone)]
 pub(super) struct Taken {
     _permit: Arc<OwnedSemaphorePermit>,
 }
 
-/// Ties the room of an answer, if it has any, to its bytes.
+/// Ties a response's reservation, if any, to its bytes.
 pub(super) fn follow(mut response: http::Response<Body>) -> http::Response<Body> {
     match response.extensions_mut().remove::<Taken>() {
         Some(taken) => response.map(|body| Body::new(Held { body, taken })),

@@ -16,7 +16,7 @@ use super::EtcdService;
 use crate::shell::node::Node;
 use crate::shell::streams::{Answers, serve};
 
-/// How often somebody looks for leases whose time is over.
+/// The interval between checks for expired leases.
 const LOOK: Duration = Duration::from_millis(500);
 
 #[tonic::async_trait]
@@ -63,8 +63,8 @@ fn on_keep_alive<E: Engine>(
     _: &mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) -> Result<LeaseKeepAliveResponse, Status> {
     let answer = node.with_etcd(|etcd, now_ms| Ok(etcd.keep_alive(request.id, now_ms)))?;
-    // Owners count from the answer. Who was held up since the first look may have a successor, which has ended the
-    // lease.
+    // Clients count the TTL from the response. If this scheduler has stalled since the first check, a new leader may
+    // have expired the lease.
     node.with_etcd(|_, _| Ok(()))?;
     Ok(node.complete(answer))
 }

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::EtcdService;
-use super::watch::{OUTGOING, take_room};
+use super::watch::{OUTGOING, reserve_memory};
 use crate::ext::etcd::{News, Watch};
 use crate::shell::node::Node;
 use crate::shell::streams::Answers;
@@ -67,7 +67,7 @@ impl<E: Engine> MetaStorage for EtcdService<E> {
         if watch.is_empty() {
             return Err(Status::invalid_argument("the range is empty: range_end must be greater than key"));
         }
-        let room = take_room(&self.0, &request).map_err(Status::resource_exhausted)?;
+        let room = reserve_memory(&self.0, &request).map_err(Status::resource_exhausted)?;
         let (responses, outgoing) = mpsc::channel(OUTGOING);
         let node = self.0.clone();
         tokio::spawn(async move {

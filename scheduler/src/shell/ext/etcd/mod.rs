@@ -57,7 +57,7 @@ pub(crate) struct EtcdState<E> {
     /// The newest revision, for those who follow keys.
     revision: published::Sender<i64>,
     /// Room for watches, in bytes.
-    watch_room: Arc<Semaphore>,
+    watch_quota: Arc<Semaphore>,
     answers: AnswerMemory,
 }
 
@@ -67,14 +67,14 @@ impl<E> Default for EtcdState<E> {
             loaded: Mutex::default(),
             local: Mutex::default(),
             revision: published::Sender::new(0),
-            watch_room: Arc::new(Semaphore::new(WATCH_BYTES)),
+            watch_quota: Arc::new(Semaphore::new(WATCH_BYTES)),
             answers: AnswerMemory::default(),
         }
     }
 }
 
 impl<E> EtcdState<E> {
-    /// Tells those who follow keys that there may be a new revision.
+    /// Notifies the watches of a new revision.
     fn tell(&self, revision: i64) {
         self.revision.send_if_modified(|known| std::mem::replace(known, revision) != revision);
     }
@@ -117,7 +117,7 @@ answers!(v3electionpb: CampaignResponse, LeaderResponse, ProclaimResponse, Resig
 answers!(v3lockpb: LockResponse, UnlockResponse);
 
 impl<E: Engine> Node<E> {
-    /// Carries something out on the small etcd, with the time for its leases.
+    /// Runs a call on the etcd state, with the time for its leases.
     ///
     /// # Errors
     /// As etcd's clients know them.

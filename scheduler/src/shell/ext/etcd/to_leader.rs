@@ -1,6 +1,5 @@
-//! Etcd's clients ask any member, and never look for the one that leads. So a scheduler that does not lead passes their
-//! calls and streams on, byte for byte, and those that come during an election wait for its outcome. `route.rs` names
-//! the exceptions.
+//! Forwards calls and streams to the leader, byte for byte, because etcd's clients call any member. During an election,
+//! calls wait for its outcome. `route.rs` names the exceptions.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -32,9 +31,9 @@ use crate::shell::node::Node;
 
 /// A call waits this long for somebody who leads. Elections take less.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Who was elected may not have heard of it, or who was killed is still taken for the leader.
+/// A new leader may not be ready yet, or a dead one may still be taken for the leader.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Marks what was passed on: that is answered here, or not at all.
+/// Marks a forwarded call, which is never forwarded again.
 const PASSED_ON: &str = "tinykv-passed-on";
 
 /// A service that the leader answers, whoever is asked.
@@ -133,17 +132,17 @@ async fn forward(mut channel: Channel, link: Arc<Checkout>, request: http::Reque
         link.disconnect();
         return lost().into_http();
     };
-    response.map(|body| Body::new(Passed { body, is_over: false, request_end: Some(request_end), _link: link }))
+    response.map(|body| Body::new(Forwarded { body, is_over: false, request_end: Some(request_end), _link: link }))
 }
 
-/// For clients whose leader has gone in the middle. What they have asked for may have been carried out.
+/// The error if the leader fails during a call. The request may have been applied.
 fn lost() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to connection lost")
 }
 
 /// The leader's answer. If it breaks off, its end is a status that tells clients to come again, and not a broken
 /// stream.
-struct Passed {
+struct Forwarded {
     body: Body,
     is_over: bool,
     /// Closes when the request's body is dropped.
@@ -151,7 +150,7 @@ struct Passed {
     _link: Arc<Checkout>,
 }
 
-impl Drop for Passed {
+impl Drop for Forwarded {
     /// The leader reads no requests while its responses are unread, and a request that waits for it never notices that
     /// its client has gone. Discarding the responses lets the call end and release its link.
     fn drop(&mut self) {
@@ -171,7 +170,7 @@ impl Drop for Passed {
     }
 }
 
-impl http_body::Body for Passed {
+impl http_body::Body for Forwarded {
     type Data = Bytes;
     type Error = Status;
 

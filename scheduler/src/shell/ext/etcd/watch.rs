@@ -1,7 +1,6 @@
 //! `etcdserverpb.Watch`: one task for each stream, with all its watches.
 //!
-//! Nothing is kept for a client that does not read: whenever there are new revisions, and the client has taken what it
-//! was sent, its watches are told what they have missed.
+//! Nothing is queued for a slow client: its watches read further events only when it has taken the previous ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +23,7 @@ use crate::shell::streams::Answers;
 
 /// Answers that gRPC has not taken yet.
 pub(super) const OUTGOING: usize = 4;
-/// Who wants to know how far he has got is told so often, if nothing else was told.
+/// The interval of progress notifications for idle watches that request them.
 const PROGRESS: Duration = Duration::from_secs(600);
 /// What a watch takes in memory beside its keys, roughly.
 const WATCH_BYTES: usize = 300;
@@ -50,20 +49,20 @@ impl<E: Engine> WatchService for EtcdService<E> {
 }
 
 /// One watch of a stream.
-struct Followed {
+struct Watcher {
     watch: Watch,
     /// As requested; 0 for a watch that began at its creation.
     start_revision: i64,
     /// Large answers come in parts.
     in_parts: bool,
-    /// It wants to know how far it has got.
+    /// It has requested progress notifications.
     wants_progress: bool,
-    /// It was told something since progress was told last.
+    /// It has received events since the last progress interval.
     was_told: bool,
     _room: OwnedSemaphorePermit,
 }
 
-impl Followed {
+impl Watcher {
     /// Whether the watch may be notified of progress up to `revision`. A client resumes after that revision, which must
     /// not take it to before its start.
     fn has_reached(&self, revision: i64) -> bool {
@@ -75,7 +74,7 @@ impl Followed {
 enum End {
     /// The client has gone.
     Left,
-    /// It should come again.
+    /// The client should reconnect.
     Broken(Status),
 }
 
@@ -87,7 +86,7 @@ impl From<Status> for End {
 
 struct Stream<E: Engine> {
     node: Arc<Node<E>>,
-    watches: BTreeMap<i64, Followed>,
+    watches: BTreeMap<i64, Watcher>,
     next_id: i64,
     answers: mpsc::Sender<Result<WatchResponse, Status>>,
 }
@@ -104,17 +103,17 @@ impl<E: Engine> Stream<E> {
             tokio::select! {
                 status = &mut deposed => return Err(status.into()),
                 () = answers.closed() => return Err(End::Left),
-                // Who has nothing more to ask still wants to hear.
+                // A client that has closed its side still receives events.
                 request = requests.message(), if listens => match request? {
                     Some(request) => asked |= self.on_request(request).await?,
                     None => listens = false,
                 },
                 _ = revisions.changed(), if !is_behind => {}
                 () = std::future::ready(()), if is_behind => {}
-                _ = progress.tick() => self.tell_progress().await?,
+                _ = progress.tick() => self.send_progress().await?,
             }
             let revision = *revisions.borrow_and_update();
-            is_behind = self.tell_news(revision).await?;
+            is_behind = self.send_events(revision).await?;
             if asked && self.watches.values().all(|followed| followed.has_reached(revision)) {
                 asked = false;
                 self.send(revision, WatchResponse { watch_id: NO_WATCH, ..WatchResponse::default() }).await?;
@@ -123,7 +122,7 @@ impl<E: Engine> Stream<E> {
         Ok(())
     }
 
-    /// Returns true if the client wants to know how far all its watches have got.
+    /// Returns true for a progress request.
     async fn on_request(&mut self, request: WatchRequest) -> Result<bool, End> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => self.create(&request).await?,
@@ -181,8 +180,8 @@ impl<E: Engine> Stream<E> {
             }
             id => id,
         };
-        let room = take_room(&self.node, request)?;
-        let followed = Followed {
+        let room = reserve_memory(&self.node, request)?;
+        let followed = Watcher {
             watch,
             start_revision: request.start_revision,
             in_parts: request.fragment,
@@ -194,8 +193,8 @@ impl<E: Engine> Stream<E> {
         Ok(id)
     }
 
-    /// Tells every watch something of what it has missed. Returns true if there may be more up to this revision.
-    async fn tell_news(&mut self, revision: i64) -> Result<bool, End> {
+    /// Sends each watch one batch of events. Returns true if there may be more up to this revision.
+    async fn send_events(&mut self, revision: i64) -> Result<bool, End> {
         let behind = self.watches.iter().filter(|(_, followed)| !followed.watch.is_up_to(revision));
         let behind: Vec<i64> = behind.map(|(id, _)| *id).collect();
         let mut is_behind = false;
@@ -224,8 +223,8 @@ impl<E: Engine> Stream<E> {
         Ok(is_behind)
     }
 
-    /// Tells those who want it how far they have got, if they have heard nothing for long.
-    async fn tell_progress(&mut self) -> Result<(), End> {
+    /// Sends progress notifications to the idle watches that have requested them.
+    async fn send_progress(&mut self) -> Result<(), End> {
         let revision = self.revision()?;
         let mut quiet = Vec::new();
         for (id, followed) in &mut self.watches {
@@ -248,12 +247,12 @@ impl<E: Engine> Stream<E> {
 }
 
 /// Reserves the memory of one watch.
-pub(super) fn take_room<E: Engine>(
+pub(super) fn reserve_memory<E: Engine>(
     node: &Node<E>,
     request: &WatchCreateRequest,
 ) -> Result<OwnedSemaphorePermit, &'static str> {
     let bytes = WATCH_BYTES + request.key.len() + request.range_end.len();
-    let room = node.etcd.watch_room.clone().try_acquire_many_owned(bytes as u32);
+    let room = node.etcd.watch_quota.clone().try_acquire_many_owned(bytes as u32);
     room.map_err(|_| "etcdserver: too many requests: the memory quota for watches is exhausted")
 }
 

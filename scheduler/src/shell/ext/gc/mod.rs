@@ -1,4 +1,4 @@
-//! The GC calls of `pdpb.PD`. [`crate::state`] decides what they do; this module finds their scope and caller, and
+//! The GC calls of `pdpb.PD`. [`crate::ext::gc`] decides what they do; this module finds their scope and caller, and
 //! rejects timestamps that the cluster has not reached.
 
 pub(crate) mod redaction;
