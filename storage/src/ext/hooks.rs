@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `TxnStore::new` | `on_start` |
 //! | each request | `check_request`, `before_first_attempt`, and after its attempts `on_error` |
-//! | each attempt, up to the snapshot | `before_latches`, `take_snapshot`, `after_snapshot` |
-//! | each attempt, after it | `before_execute`, `after_execute`, `before_write`, `storage_for` |
+//! | each attempt, up to the snapshot | `before_latches`, `take_snapshot`, `after_snapshot`, `load_locks` |
+//! | each attempt, after it | `before_execute`, `on_rejected` or `after_execute`, `before_write`, `storage_for` |
 //! | `Prewrite` | `before_prewrite`, `before_prewrite_key` |
 //! | `PessimisticLock` | `before_lock_key` |
 //! | `CheckTxnStatus` | `before_status_check` |
@@ -16,7 +16,7 @@
 
 use std::borrow::Cow;
 
-use proto::kvrpcpb::Context;
+use proto::kvrpcpb::{Context, LockInfo};
 
 pub(crate) use super::async_commit::prewrite::{before_prewrite, before_resolve_key};
 pub(crate) use super::async_commit::{PendingCommit, before_latches};
@@ -24,11 +24,12 @@ pub(crate) use super::async_commit::{PendingCommit, before_latches};
 pub(crate) use super::lock_wait::retry::before_first_attempt;
 pub(crate) use super::orphans::before_status_check;
 pub(crate) use super::shared_locks::{around_resolve_key, before_lock_key, before_prewrite_key};
+pub(crate) use super::whole_records::load_locks;
 use super::{Extensions, Options};
 #[cfg(not(core_only))]
 use super::{Replica, SharedState};
 use crate::kv::{AnyStorage, ReadFrom, Scope};
-use crate::mvcc::LockRecords;
+use crate::mvcc::{Key, LockRecords};
 use crate::txn::TxnStore;
 use crate::txn::command::{CommandKind, Input};
 use crate::txn::steps::Plan;
@@ -91,6 +92,24 @@ pub(crate) fn before_execute<R: Reader>(ext: &Extensions, plan: &Plan, input: &I
         &plan.ext.shared_keys,
         &ext.waits,
     )?;
+    Ok(())
+}
+
+/// Receives the lock that blocks a command, and whether it is shared, while the keys are still latched.
+pub(crate) type OnLocked<'a> = &'a mut (dyn FnMut(&LockInfo, bool) + Send);
+
+/// Calls `on_locked` if a command failed because of a lock.
+pub(crate) fn on_rejected<R: Reader>(
+    plan: &Plan,
+    input: &Input<'_, R>,
+    error: &Error,
+    on_locked: OnLocked<'_>,
+) -> Result<()> {
+    if let Error::Key(error) = error
+        && let Some(lock) = &error.locked
+    {
+        on_locked(lock, plan.kind.writes() && input.txn(0).shared_lock(&Key::new(&lock.key))?.is_some());
+    }
     Ok(())
 }
 

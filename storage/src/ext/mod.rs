@@ -11,9 +11,9 @@
 //! | `keyspace` | API V2 | wrappers around the storage and around `TxnStore` |
 //! | `lock_wait` | wait queues and deadlock detection | hooks |
 //! | `orphans` | rolling back abandoned transactions | a hook |
-//! | `pipelined` | write buffers kept as locks | its commands; `LockRecord` |
+//! | `pipelined` | write buffers kept as locks | its commands; `whole_records.rs` |
 //! | `rc_check_ts` | the isolation level `RCCheckTS` | hooks |
-//! | `shared_locks` | several holders of one lock | hooks; `LockRecord` |
+//! | `shared_locks` | several holders of one lock | hooks; `whole_records.rs` |
 //! | `stale_read` | reads without the leader | a hook |
 //!
 //! `hooks.rs` lists the calls that the core makes into them. They reach the Raft layer through [`Replica`].
@@ -46,6 +46,7 @@ mod replica;
 pub(crate) mod shared_locks;
 #[cfg(not(core_only))]
 pub mod stale_read;
+mod whole_records;
 
 pub(crate) use options::{Options, WaitPolicy};
 #[cfg(not(core_only))]

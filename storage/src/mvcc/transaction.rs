@@ -2,8 +2,6 @@
 //!
 //! Owner: the running command. Reads do not see the collected changes, so a command decides about each key once.
 
-mod whole_records;
-
 use bytes::Bytes;
 use prost::Message;
 
@@ -16,9 +14,9 @@ use crate::{Cf, Cursor, Error, Modify, Reader, Result};
 pub struct MvccTxn<'a, R> {
     reader: &'a R,
     /// Lock records that take precedence over those in the snapshot: in-memory locks, and those that are not plain.
-    locks: Option<&'a LockRecords>,
+    pub(crate) locks: Option<&'a LockRecords>,
     start_ts: u64,
-    changes: Vec<Modify>,
+    pub(crate) changes: Vec<Modify>,
 }
 
 impl<'a, R: Reader> MvccTxn<'a, R> {

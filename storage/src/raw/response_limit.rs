@@ -9,7 +9,7 @@ use super::MemoryQuota;
 use crate::{Error, Result};
 
 /// Limits the bytes of keys and values in one response. Create one for each request, and pass it to
-/// [`RawStore::with_quota`](super::RawStore::with_room).
+/// [`RawStore::with_quota`](super::RawStore::with_quota).
 pub struct ResponseLimit {
     max: usize,
     used: AtomicUsize,

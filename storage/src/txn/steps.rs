@@ -4,7 +4,7 @@
 //! Invariant: a command that writes holds its latches from before its snapshot until its write is decided.
 
 use bytes::Bytes;
-use proto::kvrpcpb::{Context, LockInfo};
+use proto::kvrpcpb::Context;
 
 use super::command::{CommandKind, Descriptor, Input, LockFilter, real_ts};
 use super::commands::visit_locks;
@@ -13,9 +13,9 @@ use super::{LONGEST_KEY, TxnStore};
 use crate::ext::hooks::{self, PendingCommit};
 use crate::ext::{Extensions, Options};
 use crate::kv::{AnyStorage, ReadFrom};
-use crate::mvcc::{Key, LockRecord, LockRecords};
+use crate::mvcc::{Key, LockRecords};
 use crate::raw::{Limits, MemoryQuota};
-use crate::{Cf, Error, Modify, Reader, RegionReader, Result};
+use crate::{Modify, Reader, RegionReader, Result};
 
 /// The most keys in one batch of a command that selects its locks.
 const BATCH_KEYS: usize = 256;
@@ -58,9 +58,6 @@ impl Plan {
 /// Whether a range read covers a user key.
 pub(crate) type Covers<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
-/// Receives the lock that blocks a command, and whether it is shared, while the keys are still latched.
-pub(crate) type OnLocked<'a> = &'a mut (dyn FnMut(&LockInfo, bool) + Send);
-
 /// The snapshot and the latches of one execution of a command.
 pub(super) struct Attempt<R> {
     region: RegionReader<R>,
@@ -73,21 +70,6 @@ impl<R: Reader> Attempt<R> {
     pub fn input<'a>(&'a self, ext: &'a Extensions, ctx: &'a Context, quota: &'a dyn MemoryQuota) -> Input<'a, R> {
         let min_commit_ts = self.pending.as_ref().map(|pending| pending.ts);
         Input { region: &self.region, locks: &self.locks, ctx, quota, min_commit_ts, orphans: Some(&ext.orphans) }
-    }
-
-    /// Adds the stored records of a writer's keys that hold more than one `Lock` can, so that its changes are merged
-    /// into them.
-    fn load_whole_records(&mut self, plan: &Plan) -> Result<()> {
-        for key in plan.keys.iter().filter(|_| plan.kind.writes()) {
-            if !self.locks.contains_key(key)
-                && let Some(stored) = self.region.reader.get(Cf::Lock, key)?
-                && !LockRecord::is_plain(&stored)
-            {
-                LockRecord::parse(&stored)?;
-                self.locks.insert(key.clone(), stored);
-            }
-        }
-        Ok(())
     }
 }
 
@@ -107,7 +89,7 @@ impl<S: AnyStorage> TxnStore<S> {
         let pending = hooks::after_snapshot(&self.ext, ctx, plan, region.term).await?;
         let mut attempt = Attempt { region, locks, pending, latches };
         check_keys(&attempt.region, ctx, &plan.keys)?;
-        attempt.load_whole_records(plan)?;
+        hooks::load_locks(&attempt.region.reader, &mut attempt.locks, plan)?;
         Ok(attempt)
     }
 
@@ -173,21 +155,6 @@ impl<S: AnyStorage> TxnStore<S> {
         keys.dedup(); // a shared lock may have several matching holders
         Ok((keys, rest))
     }
-}
-
-/// Calls `on_locked` if a command failed because of a lock.
-pub(super) fn report_lock<R: Reader>(
-    plan: &Plan,
-    input: &Input<'_, R>,
-    error: &Error,
-    on_locked: OnLocked<'_>,
-) -> Result<()> {
-    if let Error::Key(error) = error
-        && let Some(lock) = &error.locked
-    {
-        on_locked(lock, plan.kind.writes() && input.txn(0).shared_lock(&Key::new(&lock.key))?.is_some());
-    }
-    Ok(())
 }
 
 pub(super) fn check_keys<R: Reader>(region: &RegionReader<R>, ctx: &Context, keys: &[Bytes]) -> Result<()> {

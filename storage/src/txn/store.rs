@@ -7,7 +7,7 @@ use proto::kvrpcpb::Context;
 
 use super::command::{AnyCommand, Input, LockSelector};
 use super::latches::Latches;
-use super::steps::{OnLocked, Plan, check_keys, report_lock};
+use super::steps::{Plan, check_keys};
 use super::{TxnResponse, yield_now};
 use crate::ext::{Extensions, hooks};
 use crate::kv::AnyStorage;
@@ -88,13 +88,13 @@ impl<S: AnyStorage> TxnStore<S> {
         plan: &Plan,
         command: C,
         quota: &dyn MemoryQuota,
-        on_locked: OnLocked<'_>,
+        on_locked: hooks::OnLocked<'_>,
     ) -> Result<C::Response> {
         let attempt = self.begin(ctx, plan, &|key| (command.callbacks().covers)(&command, key)).await?;
         let input = attempt.input(&self.ext, ctx, quota);
         let executed = hooks::before_execute(&self.ext, plan, &input).and_then(|()| command.execute(&input));
         if let Err(error) = &executed {
-            report_lock(plan, &input, error, on_locked)?;
+            hooks::on_rejected(plan, &input, error, on_locked)?;
         }
         let (response, changes) = executed?;
         self.finish(ctx, plan, attempt, changes).await?;

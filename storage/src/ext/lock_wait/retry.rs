@@ -53,8 +53,8 @@ impl Retries<'_> {
     ) -> Result<C::Response> {
         let (ctx, plan) = (self.ctx, self.plan);
         let result = loop {
-            let (mut waiter, retries) = (None, &mut self);
-            let mut on_locked = |lock: &LockInfo, is_lock_shared| waiter = Some(retries.enqueue(lock, is_lock_shared));
+            let mut waiter = None;
+            let mut on_locked = |lock: &LockInfo, is_lock_shared| waiter = Some(self.enqueue(lock, is_lock_shared));
             let result = store.run_once(ctx, plan, command.clone(), quota, &mut on_locked).await;
             let has_yielded = result.as_ref().is_err_and(reservations::has_yielded);
             match self.wait(waiter, has_yielded).await {
