@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crossbeam_channel::unbounded;
 use slog::{Logger, o};
-use storage::{Engine, txn::in_memory_locks::InMemoryLocks};
+use storage::{Engine, ext::in_memory_locks::InMemoryLocks};
 
 use crate::{
     apply::ApplyWorker,
@@ -12,14 +12,13 @@ use crate::{
     config::{Config, Layout},
     env::{Engines, SchedulerLink, Transport},
     error::{Error, Result},
-    lease::Leases,
+    ext::{hooks, lease::Leases, liveness::LivingStores},
     log_writer::LogWriter,
     metrics::Metrics,
     peer::PeerContext,
     poller::{Downstream, PersistRoute, RaftPoller},
-    records::safe_points,
     snapshot::SnapshotStore,
-    store::{LivingStores, StoreMachine, bootstrap, load_peers},
+    store::{StoreMachine, bootstrap, load_peers},
     worker::Worker,
 };
 
@@ -60,7 +59,7 @@ pub fn build<E: Engine, T: Transport>(
     let leases = Arc::new(Leases::new(engines.kv.clone(), metrics.clone()));
     let locks = InMemoryLocks::new(config.lock_memory);
     let (router, ready) = Router::new(Box::new(machine), &config, metrics.clone(), leases.clone(), locks.clone());
-    safe_points::load(&engines.kv, router.concurrency())?;
+    hooks::before_load(&engines.kv, &router)?;
     let context = Arc::new(PeerContext {
         store_id: ident.store_id,
         engines: engines.clone(),

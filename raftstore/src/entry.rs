@@ -18,7 +18,7 @@ use proto::{
 };
 use storage::{Cf, CompareAndSwap, Modify};
 
-use crate::{assignment, command::Write, epoch::EpochRule, membership, merge, region::INITIAL_INDEX};
+use crate::{command::Write, epoch::EpochRule, ext::hooks, membership, region::INITIAL_INDEX};
 
 /// A command as it travels through the log.
 pub struct Command {
@@ -120,25 +120,15 @@ pub fn largest_id(admin: &AdminRequest) -> u64 {
     parts.chain(members.flat_map(|peer| [peer.id, peer.store_id])).max().unwrap_or(0)
 }
 
+#[allow(clippy::wildcard_enum_match_arm, reason = "the hook lists every command type")]
 fn rule_of(admin: &AdminRequest) -> Result<EpochRule, String> {
-    let is_whole = match admin.cmd_type() {
+    let is_complete = match admin.cmd_type() {
         AdminCmdType::CompactLog => admin.compact_log.is_some(),
         AdminCmdType::BatchSplit => admin.splits.is_some(),
         AdminCmdType::ChangePeer | AdminCmdType::ChangePeerV2 => true,
-        AdminCmdType::PrepareFlashback => admin.prepare_flashback.is_some(),
-        AdminCmdType::FinishFlashback => admin.finish_flashback.is_some(),
-        AdminCmdType::PrepareMerge | AdminCmdType::CommitMerge | AdminCmdType::RollbackMerge => {
-            merge::Step::of(admin).is_some()
-        }
-        AdminCmdType::InvalidAdmin => assignment::is_command(admin),
-        AdminCmdType::Split
-        | AdminCmdType::TransferLeader
-        | AdminCmdType::ComputeHash
-        | AdminCmdType::VerifyHash
-        | AdminCmdType::BatchSwitchWitness
-        | AdminCmdType::UpdateGcPeer => false,
+        _ => hooks::is_complete(admin),
     };
-    let rule = EpochRule::of_admin(admin).filter(|_| is_whole);
+    let rule = EpochRule::of_admin(admin).filter(|_| is_complete);
     rule.ok_or_else(|| format!("admin command {} cannot be applied", admin.cmd_type))
 }
 

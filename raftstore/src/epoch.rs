@@ -5,10 +5,9 @@
 //! | read, write | yes | no | nothing |
 //! | log compaction, leader transfer | no | no | nothing |
 //! | conf change | no | yes | conf_ver |
-//! | split, assignment to a keyspace | yes | yes | version |
-//! | `PrepareMerge` | yes | yes | both |
-//! | `CommitMerge`, `RollbackMerge` | yes | yes | version |
-//! | start and end of a flashback | yes | no | version |
+//! | split | yes | yes | version |
+//!
+//! The rows of the extensions' commands are in `ext/hooks/admin.rs`.
 //!
 //! Counters are compared for equality, so a request that is newer than the store is rejected too. A command is checked
 //! when it is proposed and again when it is applied. The second check decides. It has the same result on every replica,
@@ -22,7 +21,7 @@ use proto::{
     raft_cmdpb::{AdminCmdType, AdminRequest},
 };
 
-use crate::{assignment, error::Result, refusal::Refusal};
+use crate::{error::Result, ext::hooks, refusal::Refusal};
 
 /// A row of the table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,7 +42,6 @@ impl EpochRule {
         EpochRule { checks_version: true, checks_conf_ver: false, moves_version: false, moves_conf_ver: false };
 
     /// The row of an admin command; `None` for one that this version does not know.
-    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn of_admin(request: &AdminRequest) -> Option<EpochRule> {
         let nothing = EpochRule::default();
         let split = EpochRule { checks_version: true, checks_conf_ver: true, moves_version: true, ..nothing };
@@ -53,16 +51,7 @@ impl EpochRule {
                 Some(EpochRule { checks_conf_ver: true, moves_conf_ver: true, ..nothing })
             }
             AdminCmdType::Split | AdminCmdType::BatchSplit => Some(split),
-            AdminCmdType::PrepareMerge => Some(EpochRule { moves_conf_ver: true, ..split }),
-            AdminCmdType::CommitMerge | AdminCmdType::RollbackMerge => Some(split),
-            AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback => {
-                Some(EpochRule { checks_version: true, moves_version: true, ..nothing })
-            }
-            AdminCmdType::InvalidAdmin => assignment::is_command(request).then_some(split),
-            AdminCmdType::ComputeHash
-            | AdminCmdType::VerifyHash
-            | AdminCmdType::BatchSwitchWitness
-            | AdminCmdType::UpdateGcPeer => None,
+            _ => hooks::epoch_rule(request),
         }
     }
 

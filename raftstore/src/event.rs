@@ -4,7 +4,7 @@
 //! event to every component that keeps state about the region. `peer/events.rs` lists these components.
 //!
 //! ```text
-//! apply worker ─→ Applied { index, events } ─→ peer ─→ raft-core, the region map, the peer's state, the scheduler
+//! apply worker ─→ ApplyReport with events ────→ peer ─→ raft-core, the region map, the peer's state, the scheduler
 //!                                       leadership ┘ └→ subscribers
 //! ```
 //!
@@ -12,8 +12,8 @@
 //!
 //! - The index never decreases.
 //! - Each change starts from the region that the previous change produced.
-//! - [`What::Leads`] and [`What::Deposed`] alternate, with increasing terms. A leader's proposals follow its `Leads`.
-//!   They may also follow its `Deposed`, because committed entries are applied under any leader.
+//! - [`EventKind::BecameLeader`] and [`EventKind::SteppedDown`] alternate, with increasing terms. A leader's proposals follow its `BecameLeader`.
+//!   They may also follow its `SteppedDown`, because committed entries are applied under any leader.
 //!
 //! Writes produce events only in regions that have a subscription ([`Router::follow`](crate::Router::follow)).
 
@@ -23,11 +23,17 @@ use bytes::Bytes;
 use proto::{eraftpb::ConfChangeV2, metapb::Region, raft_serverpb::RaftTruncatedState};
 use storage::{Cf, Modify};
 
-use crate::snapshot::SnapshotId;
+use crate::{ext::ExtensionCause, snapshot::SnapshotId};
+
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::{Cause, Change, Event, Subscriber, What};
 
 /// Something that happened to a region.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Event {
+#[non_exhaustive]
+pub struct RegionEvent {
     /// The region.
     pub region_id: u64,
     /// Index of the entry that caused the event. For leadership events, the peer's applied index.
@@ -35,12 +41,20 @@ pub struct Event {
     /// Term of that entry. For leadership: the term that begins with it.
     pub term: u64,
     /// What happened.
-    pub what: What,
+    pub kind: EventKind,
 }
 
-/// See [`Event`].
+impl RegionEvent {
+    /// An event at a position of the region's log.
+    pub fn new(region_id: u64, index: u64, term: u64, kind: EventKind) -> Self {
+        Self { region_id, index, term, kind }
+    }
+}
+
+/// The kinds of [`RegionEvent`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+#[non_exhaustive]
+pub enum EventKind {
     /// An entry has written data.
     Written(Vec<DataChange>),
     /// Writes produce events from now on. A snapshot ends the subscription without a separate event.
@@ -51,18 +65,18 @@ pub enum What {
         after: u64,
     },
     /// The region has another range, other members, or other data.
-    Changed(Change),
+    Changed(RegionChange),
     /// The log begins after this entry.
     LogCompacted(RaftTruncatedState),
     /// The peer was destroyed with its data. This is the last event. Its index and term are zero if the peer missed the
     /// entry that removed it.
     Removed,
     /// This peer has become the leader.
-    Leads,
+    BecameLeader,
     /// This peer is no longer the leader.
-    Deposed,
+    SteppedDown,
     /// This peer has begun a leader transfer. An aborted transfer has no event.
-    HandsOver {
+    TransferStarted {
         /// The other peer.
         to: u64,
     },
@@ -70,66 +84,54 @@ pub enum What {
 
 /// A change of a region's metadata or of all its data.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Change {
+#[non_exhaustive]
+pub struct RegionChange {
     /// Why.
-    pub cause: Cause,
+    pub cause: ChangeCause,
     /// The region before the change. It has no peers if this peer was uninitialised.
     pub before: Arc<Region>,
     /// The region from now on.
     pub after: Arc<Region>,
 }
 
-impl Change {
-    /// Whether it is a `PrepareMerge`, the only command that raises both parts of the epoch.
-    pub fn freezes(&self) -> bool {
-        let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
-        matches!(self.cause, Cause::Split(_)) && conf_ver(&self.after) > conf_ver(&self.before)
+impl RegionChange {
+    /// A change from `before` to `after`.
+    pub fn new(cause: ChangeCause, before: Arc<Region>, after: Arc<Region>) -> Self {
+        Self { cause, before, after }
     }
 
-    /// Whether it is a `CommitMerge`, the only command that adds keys to a region.
-    pub fn absorbs(&self) -> bool {
-        let (before, after) = (&self.before, &self.after);
-        let ends_later = !before.end_key.is_empty() && (after.end_key.is_empty() || after.end_key > before.end_key);
-        matches!(self.cause, Cause::Split(_)) && (after.start_key < before.start_key || ends_later)
-    }
-
-    /// In a few words, for logs.
-    pub fn name(&self) -> &'static str {
-        let is_marked = proto::keyspace::of_region(&self.before) != proto::keyspace::of_region(&self.after);
+    /// The regions that now hold the keys, if the change invalidates what was known about the old range.
+    pub fn successors(&self) -> Option<&[Arc<Region>]> {
         match &self.cause {
-            _ if self.freezes() => "prepare merge",
-            _ if self.absorbs() => "merge",
-            Cause::Split(split) if split.parts.len() == 1 && !is_marked => "cancelled merge or assignment",
-            cause => cause.name(),
+            ChangeCause::Split(split) => Some(&split.parts),
+            ChangeCause::ConfChange(_) | ChangeCause::Snapshot(_) => None,
+            ChangeCause::Extension(cause) => cause.invalidates_range().then_some(std::slice::from_ref(&self.after)),
+        }
+    }
+
+    /// The cause in a few words, for logs.
+    pub fn name(&self) -> &'static str {
+        match &self.cause {
+            ChangeCause::Split(_) => "split",
+            ChangeCause::ConfChange(_) => "members",
+            ChangeCause::Snapshot(_) => "snapshot",
+            ChangeCause::Extension(cause) => cause.name(&self.after),
         }
     }
 }
 
-/// The cause of a [`Change`].
+/// The cause of a [`RegionChange`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum Cause {
-    /// It was split. An [assignment](crate::assignment) to a keyspace is a split into one part, and so is each step
-    /// of a [merge](crate::merge): see [`Change::freezes`] and [`Change::absorbs`].
+#[non_exhaustive]
+pub enum ChangeCause {
+    /// A split into two or more regions.
     Split(Split),
     /// A conf change after which this peer is still a member, in the form that Raft needs.
-    Members(ConfChangeV2),
+    ConfChange(ConfChangeV2),
     /// A snapshot has replaced its data, or a split has initialised an existing peer.
     Snapshot(SnapshotId),
-    /// A flashback started or ended.
-    Flashback,
-}
-
-impl Cause {
-    /// In a word, for logs.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Cause::Split(split) if split.parts.len() == 1 => "assignment",
-            Cause::Split(_) => "split",
-            Cause::Members(_) => "members",
-            Cause::Snapshot(_) => "snapshot",
-            Cause::Flashback => "flashback",
-        }
-    }
+    /// An extension's admin command.
+    Extension(ExtensionCause),
 }
 
 /// What a region was split into.
@@ -184,24 +186,24 @@ impl DataChange {
 }
 
 /// A component outside the peers that receives the events of a store's regions.
-pub trait Subscriber: Send + Sync {
+pub trait EventSubscriber: Send + Sync {
     /// Handles the next event of a region. It runs on the peer's thread, and must not block.
-    fn take(&self, event: &Event);
+    fn on_event(&self, event: &RegionEvent);
 }
 
 /// The subscribers of a store.
 #[derive(Default)]
-pub struct Subscribers(RwLock<Vec<Arc<dyn Subscriber>>>);
+pub struct Subscribers(RwLock<Vec<Arc<dyn EventSubscriber>>>);
 
 impl Subscribers {
     /// Adds a subscriber, which receives all later events.
-    pub fn add(&self, subscriber: Arc<dyn Subscriber>) {
+    pub fn subscribe(&self, subscriber: Arc<dyn EventSubscriber>) {
         self.0.write().expect("invariant: the lock is not poisoned").push(subscriber);
     }
 
     /// Gives an event to all of them.
-    pub(crate) fn tell(&self, event: &Event) {
+    pub(crate) fn notify(&self, event: &RegionEvent) {
         let subscribers = self.0.read().expect("invariant: the lock is not poisoned");
-        subscribers.iter().for_each(|subscriber| subscriber.take(event));
+        subscribers.iter().for_each(|subscriber| subscriber.on_event(event));
     }
 }

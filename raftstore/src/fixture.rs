@@ -16,19 +16,19 @@ use proto::{
 use slog::{Discard, Logger, o};
 use storage::{
     Cf, Cursor, Durability, Engine, MemEngine, Modify, Reader, WriteBatch, codec::encode_bytes,
-    txn::in_memory_locks::InMemoryLocks,
+    ext::in_memory_locks::InMemoryLocks,
 };
 
 use crate::{
     Config, Engines, Refusal, RegionCallback, Router, SchedulerLink, SplitIdsCallback, Write,
-    batch::ReadyMailbox,
-    lease::Leases,
+    batch::{Mail, ReadyMailbox},
+    ext::{lease::Leases, liveness::LivingStores},
     message::PeerMessage,
     metrics::Metrics,
     peer::{Peer, PeerContext},
     records::put_first_state,
     snapshot::{MemDir, SnapshotStore},
-    store::{LivingStores, StoreMachine},
+    store::StoreMachine,
 };
 
 /// The id of the region under test.
@@ -92,11 +92,17 @@ impl Fixture {
 
     /// Takes the messages that were delivered to the store's peers.
     pub fn delivered(&self) -> Vec<PeerMessage<EngineSnapshot>> {
+        let message = |mail| if let Mail::Message(message) = mail { Some(message) } else { None };
+        self.mail().into_iter().filter_map(message).collect()
+    }
+
+    /// Takes the messages and the apply worker's reports.
+    pub fn mail(&self) -> Vec<Mail<PeerMessage<EngineSnapshot>>> {
         let mut messages = Vec::new();
         for ready in self.ready.try_iter() {
             if let ReadyMailbox::Peer(mailbox) = ready {
                 let taken = mailbox.take().unwrap();
-                messages.extend(mailbox.drain());
+                messages.extend(mailbox.drain_mail());
                 assert!(!mailbox.release(taken.machine), "the mailbox was just drained");
             }
         }

@@ -34,45 +34,33 @@
 //! | [`membership`] | The effect of a conf change on a region, and its encoding in the log |
 //! | [`entry`] | The encoding of commands as log entries, and the check that an entry can be applied |
 //! | [`event`] | The ordered stream of a region's events, through which all components learn of changes |
-//! | [`expiry`] | Deletes expired raw keys through the log |
-//! | [`consistency`] | Compares the data of a region's replicas at one applied index |
-//! | [`disk`] | What a store accepts while disks are short of space |
-//! | [`lease`] | Leader leases, under which reads need no quorum |
 //! | [`epoch`] | Which part of the region epoch each command is checked against |
-//! | [`flashback`] | Which requests a region rejects during a flashback |
-//! | [`assignment`] | The command that assigns a region to a keyspace |
 //! | [`split`] | When and where a region is split |
-//! | [`merge`] | The commands that merge two regions |
 //! | [`raft_storage`] | The replicated storage that client commands run on; each command becomes a future |
 //! | [`store`] | The store's identity, bootstrap, and the loading of peers at startup |
 //! | [`build()`] | Constructs the stages and the queues between them |
+//!
+//! These modules are the core, which the course teaches. Every other feature is in [`ext`].
 
 pub mod apply;
-pub mod assignment;
 pub mod batch;
 pub mod build;
 pub mod command;
-mod compat;
+#[cfg(not(without_compat))]
+pub mod compat;
 pub mod config;
-pub mod consistency;
-pub mod disk;
 pub mod display;
 pub mod entry;
 pub mod env;
-mod envelope;
 pub mod epoch;
 pub mod error;
 pub mod event;
-pub mod expiry;
+pub mod ext;
 #[cfg(test)]
 mod fixture;
-pub mod flashback;
-pub mod health;
 pub mod keys;
-pub mod lease;
 pub mod log_writer;
 pub mod membership;
-pub mod merge;
 pub mod message;
 pub mod meta;
 pub mod metrics;
@@ -80,8 +68,8 @@ pub mod orders;
 pub mod peer;
 pub mod peer_storage;
 pub mod poller;
+#[cfg(not(core_only))]
 pub mod raft_storage;
-mod read_load;
 pub mod records;
 pub mod refusal;
 pub mod region;
@@ -103,5 +91,12 @@ pub use env::{
     Clock, Engines, KnownRegion, ProbeCallback, RegionCallback, SchedulerLink, SplitIds, SplitIdsCallback, Transport,
 };
 pub use error::{Error, Result};
+#[cfg(not(core_only))]
 pub use raft_storage::RaftStorage;
 pub use refusal::Refusal;
+// TEMPORARY
+pub use ext::{consistency, disk, health};
+
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::{assignment, expiry, flashback, lease, merge};

@@ -11,17 +11,18 @@ use prost::Message;
 use proto::raft_serverpb::RaftMessage;
 use storage::{Cf, Durability, Engine, WriteBatch};
 
-pub use crate::message::PersistTask;
 use crate::{
     batch::Router,
     env::{Engines, Transport},
     error::Result,
+    ext::hooks,
     keys,
     message::PeerMessage,
     metrics::Metrics,
     records::{clear_log, clear_region},
-    store::copy_uninitialized_vote,
 };
+
+pub use crate::message::PersistTask;
 
 /// The stage that persists `Ready`s.
 pub struct LogWriter<E: Engine, T: Transport> {
@@ -81,7 +82,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
     /// # Errors
     /// See [`LogWriter::round`].
     pub fn write(&mut self, tasks: Vec<PersistTask>) -> Result<()> {
-        self.router.disk_monitor().log_gauge.begin();
+        hooks::log_gauge(&self.router).begin();
         let (mut batch, mut kv) = (WriteBatch::new(), WriteBatch::new());
         let mut raft_states = BTreeMap::new();
         let mut persisted = BTreeMap::new();
@@ -107,7 +108,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
             }
             persisted.insert(task.region_id, task.ready);
             messages.extend(task.messages);
-            copy_uninitialized_vote(&mut kv, task.region_id, task.raft_state);
+            hooks::on_persist(&mut kv, task.region_id, task.raft_state);
         }
         for (region_id, state) in raft_states {
             batch.put(Cf::Default, keys::raft_state(region_id), state.encode_to_vec());
@@ -124,7 +125,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
     }
 
     fn announce(&mut self, messages: Vec<RaftMessage>, persisted: BTreeMap<u64, u64>) {
-        self.router.disk_monitor().log_gauge.end();
+        hooks::log_gauge(&self.router).end();
         for message in messages {
             self.transport.send(message);
         }

@@ -6,8 +6,6 @@
 //! Invariants: the ranges of a store's regions never overlap (S-DISJOINT), and both maps hold the same regions
 //! (S-META-AGREE). Regions are immutable values: a change replaces the old one.
 
-mod merges;
-
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Bound,
@@ -20,7 +18,11 @@ use storage::Features;
 
 use crate::{
     display,
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    ext::{
+        hooks,
+        state::{MetaExtensions, SharedExtensions},
+    },
     region::largest_id,
 };
 
@@ -32,12 +34,7 @@ const MAX_EARLY_VOTES: usize = 64;
 pub struct SharedMeta {
     map: Mutex<StoreMeta>,
     features: Features,
-    /// The stores that share a region with this one and are not heard.
-    unheard_stores: Mutex<Vec<u64>>,
-    pub(crate) last_tick: crate::health::LastTick,
-    pub(crate) read_load: crate::read_load::ReadLoad,
-    pub(crate) new_expiries: crate::expiry::NewExpiries,
-    pub(crate) disks: crate::disk::Disks,
+    pub(crate) ext: SharedExtensions,
 }
 
 impl SharedMeta {
@@ -50,36 +47,25 @@ impl SharedMeta {
     pub(crate) fn features(&self) -> &Features {
         &self.features
     }
-
-    pub(crate) fn unheard_stores(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.unheard_stores.lock().expect("invariant: the lock is not poisoned")
-    }
 }
 
 /// The regions of one store, indexed by id and by start key.
 #[derive(Debug, Default)]
 pub struct StoreMeta {
-    regions: BTreeMap<u64, Arc<Region>>,
+    pub(crate) regions: BTreeMap<u64, Arc<Region>>,
     by_start: BTreeMap<Bytes, u64>,
     /// The regions of snapshots that are accepted but not yet restored.
-    reserved: BTreeMap<u64, Arc<Region>>,
+    pub(crate) reserved: BTreeMap<u64, Arc<Region>>,
     /// The peer id of each uninitialised peer, by region id. These regions have no range yet.
     uninitialized: BTreeMap<u64, u64>,
     /// The largest id seen on this store, apart from those in the maps above.
     largest_id: u64,
-    /// Regions whose replica on this store is corrupted or unavailable.
-    damaged: BTreeSet<u64>,
-    /// Oversized regions without a split key that this store leads.
-    unsplittable: BTreeSet<u64>,
     early_votes: VecDeque<RaftMessage>,
-    /// The target of each frozen region.
-    merge_targets: BTreeMap<u64, u64>,
-    /// The frozen regions that a snapshot absorbs, with the id of its region. They are no longer in `regions`.
-    absorbed: BTreeMap<u64, (Arc<Region>, u64)>,
+    pub(crate) ext: MetaExtensions,
 }
 
 /// Whether the ranges of two regions overlap.
-fn overlap(a: &Region, b: &Region) -> bool {
+pub(crate) fn overlap(a: &Region, b: &Region) -> bool {
     let starts_before_end = |a: &Region, b: &Region| b.end_key.is_empty() || a.start_key < b.end_key;
     starts_before_end(a, b) && starts_before_end(b, a)
 }
@@ -96,16 +82,21 @@ impl StoreMeta {
     }
 
     /// Updates the map for an event. For a split, returns the new regions that have an uninitialised peer here.
-    pub fn take(&mut self, event: &Event) -> BTreeSet<u64> {
-        match &event.what {
-            What::Changed(change) if change.absorbs() => {
-                self.remove_absorbed_by(&change.after);
-                self.put(change.after.clone());
+    pub fn on_event(&mut self, event: &RegionEvent) -> BTreeSet<u64> {
+        hooks::before_region_map_update(self, event);
+        match &event.kind {
+            EventKind::Changed(RegionChange { cause: ChangeCause::Split(split), .. }) => {
+                return self.split(split.taken());
             }
-            What::Changed(Change { cause: Cause::Split(split), .. }) => return self.split(split.taken()),
-            What::Changed(Change { cause: Cause::Members(_) | Cause::Flashback, after, .. }) => self.put(after.clone()),
-            What::Changed(Change { cause: Cause::Snapshot(_), after, .. }) => self.restored(after.clone()),
-            What::Removed => self.bury(event.region_id),
+            EventKind::Changed(RegionChange {
+                cause: ChangeCause::ConfChange(_) | ChangeCause::Extension(_),
+                after,
+                ..
+            }) => self.put(after.clone()),
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), after, .. }) => {
+                self.restored(after.clone())
+            }
+            EventKind::Removed => self.remove_destroyed(event.region_id),
             _ => {}
         }
         BTreeSet::new()
@@ -118,17 +109,6 @@ impl StoreMeta {
         from.filter_map(|(_, id)| self.region(*id))
             .skip_while(move |region| !region.end_key.is_empty() && region.end_key <= start)
             .take_while(move |region| end.is_empty() || region.start_key < end)
-    }
-
-    /// Finds a present or reserved region that is newer than `state`: the same region, or one that was split from it.
-    pub fn newer_than<'a>(&'a self, state: &'a Region) -> Option<&'a Region> {
-        let epoch = |region: &Region| region.region_epoch.unwrap_or_default();
-        let (version, conf_ver) = (epoch(state).version, epoch(state).conf_ver);
-        let here = self.overlapping(&state.start_key, &state.end_key);
-        let on_the_way = self.reserved.values().map(|region| &**region).filter(|region| overlap(region, state));
-        here.chain(on_the_way).find(move |region| {
-            epoch(region).version > version || region.id == state.id && epoch(region).conf_ver > conf_ver
-        })
     }
 
     /// Inserts a region, replacing any older version of it.
@@ -168,12 +148,10 @@ impl StoreMeta {
     }
 
     /// Removes every trace of a region whose peer has a tombstone on disk.
-    pub fn bury(&mut self, region_id: u64) {
+    pub fn remove_destroyed(&mut self, region_id: u64) {
         self.remove(region_id);
         self.release(region_id);
-        self.damaged.remove(&region_id);
-        self.merge_targets.remove(&region_id);
-        self.absorbed.remove(&region_id);
+        self.ext.on_destroyed(region_id);
         let peer = self.uninitialized.remove(&region_id);
         self.note_id(region_id.max(peer.unwrap_or_default()));
     }
@@ -223,54 +201,8 @@ impl StoreMeta {
     pub fn restored(&mut self, region: Arc<Region>) {
         self.reserved.remove(&region.id);
         self.uninitialized.remove(&region.id);
-        self.damaged.remove(&region.id);
+        self.ext.on_restored(region.id);
         self.put(region);
-    }
-
-    /// Marks a replica as unusable until it is replaced: its data is corrupted, or a snapshot could not be restored.
-    pub fn put_damaged(&mut self, region_id: u64) {
-        self.damaged.insert(region_id);
-    }
-
-    /// The regions whose replica here has to be replaced, by id.
-    pub fn damaged(&self) -> &BTreeSet<u64> {
-        &self.damaged
-    }
-
-    pub(crate) fn set_unsplittable(&mut self, region_id: u64, is_unsplittable: bool) {
-        match is_unsplittable {
-            true => self.unsplittable.insert(region_id),
-            false => self.unsplittable.remove(&region_id),
-        };
-    }
-
-    pub(crate) fn unsplittable(&self) -> &BTreeSet<u64> {
-        &self.unsplittable
-    }
-
-    /// The parts of `[start, end)` that no region of this store owns or has reserved. An empty `end` is unbounded.
-    pub fn free_parts(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
-        let mut taken: Vec<&Arc<Region>> = self.regions.values().chain(self.reserved.values()).collect();
-        taken.extend(self.absorbed.values().map(|(source, _)| source));
-        taken.sort_by(|a, b| a.start_key.cmp(&b.start_key));
-        let is_before = |key: &Bytes, end: &Bytes| end.is_empty() || key < end;
-        let (mut free, mut from) = (Vec::new(), start.clone());
-        for region in taken.into_iter().filter(|region| region.end_key.is_empty() || region.end_key > *start) {
-            if !is_before(&region.start_key, end) {
-                break;
-            }
-            if from < region.start_key {
-                free.push((from.clone(), region.start_key.clone()));
-            }
-            if region.end_key.is_empty() {
-                return free;
-            }
-            from = from.max(region.end_key.clone());
-        }
-        if is_before(&from, end) {
-            free.push((from, end.clone()));
-        }
-        free
     }
 
     /// Id of the uninitialised peer of a region.
@@ -442,8 +374,8 @@ mod tests {
         meta.put(region(1, "", "m"));
         meta.put_uninitialized(3, 12);
         assert_eq!(meta.largest_id(), 12);
-        meta.bury(3);
-        meta.bury(1);
+        meta.remove_destroyed(3);
+        meta.remove_destroyed(1);
         assert_eq!(meta.largest_id(), 12);
         meta.note_id(20);
         assert_eq!(meta.largest_id(), 20);

@@ -4,7 +4,6 @@
 //! what it wants with every report until it sees it done, so nobody waits for the answer.
 
 use proto::{
-    keyspace::ASSIGN_POLICY,
     pdpb::{ChangePeer, RegionHeartbeatResponse},
     raft_cmdpb::{
         AdminCmdType, AdminRequest, BatchSplitRequest, ChangePeerRequest, ChangePeerV2Request, SplitRequest,
@@ -12,7 +11,7 @@ use proto::{
     },
 };
 
-use crate::{assignment, command::RequestHeader, merge};
+use crate::{command::RequestHeader, ext::hooks};
 
 /// The command that an answer orders; `None` if it orders nothing.
 pub fn command_of(answer: RegionHeartbeatResponse) -> Option<(RequestHeader, AdminRequest)> {
@@ -25,13 +24,11 @@ pub fn command_of(answer: RegionHeartbeatResponse) -> Option<(RequestHeader, Adm
     let request = if let Some(transfer) = answer.transfer_leader {
         let transfer_leader = Some(TransferLeaderRequest { peer: transfer.peer, peers: transfer.peers });
         AdminRequest { cmd_type: AdminCmdType::TransferLeader as i32, transfer_leader, ..Default::default() }
-    } else if let Some(order) = answer.merge {
-        merge::prepare(order.target?)
+    } else if let Some(request) = hooks::command_of(&answer) {
+        request
     } else if let Some(change) = answer.change_peer {
         let change_peer = Some(change_of(change));
         AdminRequest { cmd_type: AdminCmdType::ChangePeer as i32, change_peer, ..Default::default() }
-    } else if answer.split_region.as_ref().is_some_and(|split| split.policy == ASSIGN_POLICY) {
-        assignment::command()
     } else if let Some(split) = answer.split_region {
         // Without keys it is cut in the middle.
         let requests = split.keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() });
@@ -78,9 +75,10 @@ mod tests {
         let split_region = Some(SplitRegion { keys: vec!["k".into()], ..Default::default() });
         let (_, request) = command_of(RegionHeartbeatResponse { split_region, ..answer.clone() }).unwrap();
         assert_eq!(request.splits.unwrap().requests[0].split_key, "k");
-        let split_region = Some(SplitRegion { policy: ASSIGN_POLICY, ..Default::default() });
+        let split_region =
+            Some(SplitRegion { policy: proto::extpb::CheckPolicyExt::Assign as i32, ..Default::default() });
         let (_, request) = command_of(RegionHeartbeatResponse { split_region, ..answer.clone() }).unwrap();
-        assert_eq!(request, assignment::command());
+        assert_eq!(request, crate::ext::keyspace::command());
         let change_peer_v2 = Some(ChangePeerV2 { changes: vec![change(3), change(4)] });
         let (_, request) = command_of(RegionHeartbeatResponse { change_peer_v2, ..answer }).unwrap();
         assert_eq!(request.change_peer_v2.unwrap().changes.len(), 2);

@@ -13,10 +13,10 @@ use crossbeam_channel::{Receiver, Sender};
 use storage::Engine;
 
 use crate::{
-    batch::{ReadyMailbox, Router, StoreHandler, Taken},
-    disk::{DiskState, Queues},
+    batch::{Mail, ReadyMailbox, Router, StoreHandler, Taken},
     env::{SchedulerLink, Transport},
     error::Result,
+    ext::hooks,
     log_writer::LogWriter,
     message::{ApplyWork, PeerMessage, PersistTask, StoreMessage, Task},
     peer::{Effects, Peer, PeerContext, SplitQuestion},
@@ -55,12 +55,12 @@ pub enum Round {
 
 /// See the module.
 pub struct RaftPoller<E: Engine, T: Transport> {
-    context: Arc<PeerContext<E>>,
-    router: Router<E>,
+    pub(crate) context: Arc<PeerContext<E>>,
+    pub(crate) router: Router<E>,
     ready: Receiver<ReadyMailbox<E>>,
     transport: T,
-    persist: PersistRoute<E, T>,
-    downstream: Downstream<E>,
+    pub(crate) persist: PersistRoute<E, T>,
+    pub(crate) downstream: Downstream<E>,
     scheduler: Arc<dyn SchedulerLink>,
     write_tasks: Vec<PersistTask>,
     /// Peers of this round.
@@ -168,7 +168,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
 
     fn handle_store(&mut self, taken: &mut Taken<Box<dyn StoreHandler<E>>, StoreMessage>) -> Result<()> {
         if taken.mailbox.take_tick().is_some() {
-            self.tick_disk_monitor();
+            hooks::before_store_tick(self);
             let mut messages = Vec::new();
             let collect_snapshots = taken.machine.on_tick(&self.router, &mut messages);
             messages.into_iter().for_each(|message| self.transport.send(message));
@@ -178,26 +178,12 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             }
         }
         for _ in 0..self.context.config.messages_per_round {
-            let Some(message) = taken.mailbox.pop() else { break };
+            let Some(Mail::Message(message)) = taken.mailbox.pop_mail() else { break };
             if let Some(answer) = taken.machine.on_message(message, &self.router, &self.context)? {
                 self.transport.send(answer);
             }
         }
         Ok(())
-    }
-
-    fn tick_disk_monitor(&self) {
-        let log = match &self.persist {
-            PersistRoute::Stage(queue) => Some(queue),
-            PersistRoute::Inline(_) => None,
-        };
-        let queues = Queues { log, apply: &self.downstream.apply };
-        // A write that fails stops the store, which could otherwise still serve reads.
-        let may_probe = self.router.disk().state() != DiskState::Full;
-        if self.router.disk_monitor().tick(&queues, may_probe, &self.context.logger) {
-            // Wakes the hibernating leaders that can now transfer leadership.
-            self.router.tell_all(|| PeerMessage::Neighbour { store_id: self.context.store_id, lives: true });
-        }
     }
 
     fn handle_peer(&mut self, taken: &mut Taken<Peer<E>, PeerMessage<E::Snapshot>>) -> Result<()> {
@@ -206,20 +192,22 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             taken.machine.on_tick(missed, &mut effects);
         }
         for _ in 0..self.context.config.messages_per_round {
-            let Some(message) = taken.mailbox.pop() else { break };
-            taken.machine.on_message(message, &mut effects)?;
+            match taken.mailbox.pop_mail() {
+                Some(Mail::Message(message)) => taken.machine.on_message(message, &mut effects)?,
+                Some(Mail::Applied(report)) => taken.machine.on_applied(report, &mut effects)?,
+                None => break,
+            }
         }
         taken.machine.finish_round(&mut effects)?;
-        taken.mailbox.set_crowded(taken.machine.is_crowded());
-        self.router.set_asleep(taken.machine.region_id(), &taken.mailbox, taken.machine.is_asleep());
-        self.carry_out(effects);
-        if let Some(command) = taken.machine.take_command_for_target() {
-            self.router.admin(*command);
-        }
+        taken.mailbox.set_prefers_batching(taken.machine.prefers_batching());
+        hooks::before_effects(&taken.machine, &self.router, &taken.mailbox);
+        self.dispatch(effects);
+        hooks::after_effects(&mut taken.machine, &self.router);
         Ok(())
     }
 
-    fn carry_out(&mut self, effects: Effects<E>) {
+    /// Passes the effects of a peer to the stages that execute them.
+    fn dispatch(&mut self, effects: Effects<E>) {
         for message in effects.messages {
             self.transport.send(message);
         }

@@ -8,13 +8,15 @@ use std::sync::Arc;
 
 use futures_channel::oneshot;
 use proto::{errorpb, kvrpcpb, metapb};
-use storage::ext::{Replica, SharedState};
-use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
-use storage::{CasOutcome, CompareAndSwap, Engine, Error, Modify, RegionReader, Result};
+use storage::{
+    CasOutcome, CompareAndSwap, Engine, Error, Modify, RegionReader, Result,
+    ext::{Replica, SharedState},
+    kv::{KvStorage, ReadFrom, Scope, WriteGuard},
+};
 
 use crate::{
-    AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand, flashback,
-    lease::View,
+    AdminCommand, ReadCommand, Refusal, RegionSnapshot, RequestHeader, Router, Write, WriteCommand,
+    ext::{flashback, lease::View},
 };
 
 /// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that the client looks up the
@@ -103,7 +105,7 @@ impl<E: Engine> KvStorage for RaftStorage<E> {
     async fn reader(&self, ctx: &kvrpcpb::Context, from: ReadFrom) -> Result<RegionReader<E::Snapshot>> {
         let send = |command| match from {
             ReadFrom::Replica { ts } if ctx.replica_read => self.router.read_replica(command, ts),
-            _ => self.router.read_after_a_round(command),
+            _ => self.router.read_index(command),
         };
         self.read(ctx, send).await
     }

@@ -1,8 +1,5 @@
 //! Reads and writes raftstore's own records. [`keys`] lists where they are stored.
 
-pub mod recovery;
-pub mod safe_points;
-
 use bytes::Bytes;
 use prost::Message;
 use proto::{
@@ -140,3 +137,6 @@ pub(crate) fn clear_region(batch: &mut WriteBatch, region_id: u64) {
     batch.delete(Cf::Default, keys::raft_state(region_id));
     clear_log(batch, region_id);
 }
+
+// TEMPORARY
+pub use crate::ext::recovery::scheduler as recovery;

@@ -6,24 +6,14 @@ use proto::{
     eraftpb::{ConfChangeV2, Entry},
     raft_cmdpb::{
         AdminCmdType, AdminRequest, AdminResponse, BatchSplitResponse, ChangePeerResponse, ChangePeerV2Response,
-        CompactLogRequest, CompactLogResponse, FinishFlashbackResponse, PrepareFlashbackResponse,
+        CompactLogRequest, CompactLogResponse,
     },
-    raft_serverpb::{PeerState, RaftTruncatedState},
+    raft_serverpb::RaftTruncatedState,
 };
 use storage::Engine;
 
 use super::{ApplyRegion, ApplyWorker, execute::corrupted};
-use crate::{
-    assignment,
-    consistency::is_marker,
-    error::Result,
-    event::{Cause, Change, What},
-    flashback,
-    membership::changes_of,
-    merge,
-    records::put_region,
-    refusal::Refusal,
-};
+use crate::{error::Result, event::EventKind, ext::hooks, membership::changes_of, refusal::Refusal};
 
 impl<E: Engine> ApplyWorker<E> {
     /// Executes an admin command whose epoch was checked.
@@ -39,18 +29,12 @@ impl<E: Engine> ApplyWorker<E> {
         request: AdminRequest,
         raft: Option<ConfChangeV2>,
     ) -> Result<Result<AdminResponse, Refusal>> {
-        if !merge::allows(region.prepared_at, &request) {
-            return Ok(Err(merge::frozen(region.region.id)));
-        }
-        if assignment::is_command(&request) {
-            return self.assign(region, entry);
+        if let Some(outcome) = hooks::apply_admin(self, region, entry, &request)? {
+            return Ok(outcome);
         }
         let mut response = AdminResponse { cmd_type: request.cmd_type, ..Default::default() };
-        if let Some(step) = merge::Step::of(&request) {
-            return Ok(self.merge(region, entry, step)?.map(|()| response));
-        }
         if let (Some(changes), Some(raft)) = (changes_of(&request), raft) {
-            let after = match self.change_members(region, entry, changes, raft) {
+            let after = match self.apply_conf_change(region, entry, changes, raft) {
                 Ok(after) => Some((*after).clone()),
                 Err(refused) => return Ok(Err(refused)),
             };
@@ -62,26 +46,16 @@ impl<E: Engine> ApplyWorker<E> {
         }
         match (request.cmd_type(), request.compact_log, &request.splits) {
             (AdminCmdType::CompactLog, Some(compact), _) => {
-                match is_marker(&compact) {
-                    true => self.reach_marker(region, entry.index, compact.compact_term)?,
-                    false => compact_log(region, entry, &compact),
-                }
+                compact_log(region, entry, &compact);
                 response.compact_log = Some(CompactLogResponse {});
             }
             (AdminCmdType::BatchSplit, _, Some(split)) => {
-                self.check_new_ids(&region.region, split)?;
-                match self.split(region, entry, split)? {
-                    Ok(parts) => {
-                        let regions = parts.iter().map(|part| (**part).clone()).collect();
-                        response.splits = Some(BatchSplitResponse { regions });
-                    }
+                let regions = match hooks::split_parts(&region.region, entry.term, split) {
+                    Ok(parts) => parts,
                     Err(refused) => return Ok(Err(refused)),
-                }
-            }
-            (AdminCmdType::PrepareFlashback | AdminCmdType::FinishFlashback, ..) => {
-                self.close_or_open(region, entry, &request);
-                response.prepare_flashback = request.prepare_flashback.map(|_| PrepareFlashbackResponse {});
-                response.finish_flashback = request.finish_flashback.map(|_| FinishFlashbackResponse {});
+                };
+                self.split(region, entry, regions.iter().cloned().map(Arc::new).collect())?;
+                response.splits = Some(BatchSplitResponse { regions });
             }
             (cmd_type, _, _) => {
                 let what = format!("admin command {} cannot be applied", cmd_type.as_str_name());
@@ -89,16 +63,6 @@ impl<E: Engine> ApplyWorker<E> {
             }
         }
         Ok(Ok(response))
-    }
-
-    /// Starts or ends a flashback. The region state is synced, so that the epoch never decreases after a crash.
-    fn close_or_open(&mut self, region: &mut ApplyRegion, entry: &Entry, request: &AdminRequest) {
-        let before = region.region.clone();
-        let after = Arc::new(flashback::region_after(&before, request));
-        put_region(&mut self.batch, &after, PeerState::Normal);
-        self.must_sync = true;
-        region.region = after.clone();
-        region.tell(entry, What::Changed(Change { cause: Cause::Flashback, before, after }));
     }
 }
 
@@ -113,6 +77,6 @@ fn compact_log(region: &mut ApplyRegion, entry: &Entry, request: &CompactLogRequ
     }
     let truncated = RaftTruncatedState { index: request.compact_index, term: request.compact_term };
     region.state.truncated_state = Some(truncated);
-    region.tell(entry, What::LogCompacted(truncated));
+    region.emit(entry, EventKind::LogCompacted(truncated));
     // lab:end
 }

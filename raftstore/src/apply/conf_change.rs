@@ -19,9 +19,9 @@ use storage::Engine;
 use super::{ApplyRegion, ApplyWorker};
 use crate::{
     error::Result,
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
     membership::region_after,
-    message::{Applied, DestroyTask},
+    message::{ApplyReport, DestroyTask},
     records::{put_region, put_tombstone, region_state},
     refusal::Refusal,
     split::Growth,
@@ -29,14 +29,14 @@ use crate::{
 
 impl<E: Engine> ApplyWorker<E> {
     /// Applies a conf change whose epoch was checked. Returns the new region.
-    pub(super) fn change_members(
+    pub(super) fn apply_conf_change(
         &mut self,
         region: &mut ApplyRegion,
         entry: &Entry,
         changes: &[ChangePeerRequest],
         raft: ConfChangeV2,
     ) -> Result<Arc<Region>, Refusal> {
-        // lab:begin 3B apply::change_members  hint="region.region is the new region; if this peer remains, the batch has its state, must be synced, and an event is recorded; if not, only removed_by is set"
+        // lab:begin 3B apply::apply_conf_change was=apply::change_members  hint="region.region is the new region; if this peer remains, the batch has its state, must be synced, and an event is recorded; if not, only removed_by is set"
         let before = region.region.clone();
         let after = Arc::new(region_after(&before, changes)?);
         region.region = after.clone();
@@ -49,8 +49,8 @@ impl<E: Engine> ApplyWorker<E> {
         }
         put_region(&mut self.batch, &after, PeerState::Normal);
         self.must_sync = true;
-        let cause = Cause::Members(ConfChangeV2 { context: Default::default(), ..raft });
-        region.tell(entry, What::Changed(Change { cause, before, after: after.clone() }));
+        let cause = ChangeCause::ConfChange(ConfChangeV2 { context: Default::default(), ..raft });
+        region.emit(entry, EventKind::Changed(RegionChange { cause, before, after: after.clone() }));
         Ok(after)
         // lab:end
     }
@@ -63,10 +63,10 @@ impl<E: Engine> ApplyWorker<E> {
         let record = region_state(&self.kv, id)?;
         match record.as_ref().map(RegionLocalState::state) {
             Some(PeerState::Normal) => {
-                let known = self.take(id)?.filter(|known| known.peer.id == peer.id);
+                let known = self.take_region(id)?.filter(|known| known.peer.id == peer.id);
                 let known = known
                     .unwrap_or_else(|| panic!("invariant S-TOMB: peer {} is not the peer of region {id}", peer.id));
-                self.bury(known, (0, 0))
+                self.destroy_loaded(known, (0, 0))
             }
             // The peer has applied its own removal in the meantime.
             Some(PeerState::Tombstone) if is_tombstone_of(record.as_ref(), &peer) => Ok(()),
@@ -75,27 +75,33 @@ impl<E: Engine> ApplyWorker<E> {
                 let restored = record.and_then(|record| record.region).unwrap_or_default();
                 self.regions.remove(&id);
                 put_tombstone(&mut self.batch, &region, peer, (0, 0));
-                self.end(&restored, peer, (0, 0), Vec::new())
+                self.write_tombstone(&restored, peer, (0, 0), Vec::new())
             }
             // The peer was never initialised, so it has no data.
-            _ => self.end(&region, peer, (0, 0), Vec::new()),
+            _ => self.write_tombstone(&region, peer, (0, 0), Vec::new()),
         }
         // lab:end
     }
 
     /// Destroys a region's peer durably. The peer receives the region's pending events with the report.
-    pub(super) fn bury(&mut self, region: ApplyRegion, removed_by: (u64, u64)) -> Result<()> {
-        self.end(&region.region, region.peer, removed_by, region.events)
+    pub(crate) fn destroy_loaded(&mut self, region: ApplyRegion, removed_by: (u64, u64)) -> Result<()> {
+        self.write_tombstone(&region.region, region.peer, removed_by, region.events)
     }
 
-    fn end(&mut self, region: &Region, peer: Peer, removed_by: (u64, u64), mut events: Vec<Event>) -> Result<()> {
-        // lab:begin 3B apply::end  hint="the tombstone is durable, after all earlier writes of the batch; self.buried has the peer's report, whose events end with Removed"
+    fn write_tombstone(
+        &mut self,
+        region: &Region,
+        peer: Peer,
+        removed_by: (u64, u64),
+        mut events: Vec<RegionEvent>,
+    ) -> Result<()> {
+        // lab:begin 3B apply::write_tombstone was=apply::end  hint="the tombstone is durable, after all earlier writes of the batch; self.destroyed has the peer's report, whose events end with Removed"
         put_tombstone(&mut self.batch, region, peer, removed_by);
         self.must_sync = true;
         let (index, term) = removed_by;
-        events.push(Event { region_id: region.id, index, term, what: What::Removed });
+        events.push(RegionEvent { region_id: region.id, index, term, kind: EventKind::Removed });
         self.flush()?;
-        self.buried.push((region.id, Applied { index, events, growth: Growth::default() }));
+        self.destroyed.push((region.id, ApplyReport { index, events, growth: Growth::default() }));
         Ok(())
         // lab:end
     }

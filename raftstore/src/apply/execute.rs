@@ -9,8 +9,8 @@ use crate::{
     command::Write,
     entry::{self, Body, Command},
     error::{Error, Result},
-    event::Interest,
-    records::{put_apply_state, safe_points},
+    ext::hooks,
+    records::put_apply_state,
     refusal::Refusal,
 };
 
@@ -47,13 +47,10 @@ impl<E: Engine> ApplyWorker<E> {
                 command.rule.assert_moved(&before, &after, region.region.id);
                 Ok(Ok(Outcome::Changed(Box::new(response))))
             }
-            Body::Write(write) if region.interest == Interest::Nothing => {
-                Ok(Ok(Outcome::Written(self.execute_write(region, write)?)))
-            }
             Body::Write(write) => {
-                let from = self.begin_followed(region, &write)?;
+                let batch_start = hooks::before_apply_write(self, region, &write)?;
                 let outcome = self.execute_write(region, write)?;
-                self.tell_writes(region, entry, from)?;
+                hooks::after_apply_write(self, region, entry, batch_start)?;
                 Ok(Ok(Outcome::Written(outcome)))
             }
         }
@@ -61,7 +58,6 @@ impl<E: Engine> ApplyWorker<E> {
 
     fn execute_write(&mut self, region: &mut ApplyRegion, write: Write) -> Result<Option<CasOutcome>> {
         if let Write::Changes(changes) = &write {
-            safe_points::put_swept(&mut self.batch, self.router.concurrency(), &region.region, changes);
             changes.iter().for_each(|change| region.growth.change(change));
         }
         // lab:begin 2B apply::execute_write  hint="plain changes are in self.batch and the result is None; a compare-and-swap returns its outcome; data never reaches the engine without its applied index"

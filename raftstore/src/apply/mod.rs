@@ -5,23 +5,17 @@
 //! synced: after a crash, the entries are replayed from the Raft log.
 //!
 //! A round writes the batch, then responds to the clients (S-ANSWER), and then notifies the peers.
-//!
-//! If an entry's outcome depends on corrupted data, this replica stops before that entry until it is replaced.
 
 mod admin;
-mod assignment;
 mod conf_change;
-mod consistency;
 mod execute;
-mod follow;
-mod merge;
 mod snapshot;
 mod split;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
 };
 
@@ -36,52 +30,48 @@ use slog::Logger;
 use storage::{CasOutcome, Cf, Durability, Engine, WriteBatch};
 
 use crate::{
-    batch::Router,
+    batch::{Mail, Router},
     command::{AdminCallback, WriteCallback},
-    disk::{Gauge, PROBE_REGION},
     error::{Error, Result},
-    event::{Event, Interest, What},
+    event::{EventKind, RegionEvent},
+    ext::{disk::Gauge, hooks, state::ApplyExtensions},
     keys,
-    message::{Applied, ApplyTask, ApplyWork, PeerMessage, Proposal, Task, Waiting},
+    message::{ApplyReport, ApplyTask, ApplyWork, Proposal, Task, Waiting},
     metrics::Metrics,
     records::{put_apply_state, read, region_state},
     refusal::Refusal,
     region::peer_on_store,
     split::Growth,
-    store::aside,
 };
 
 /// The limit on tasks in one round, which bounds the time that clients wait for the batch.
 const TASKS_PER_ROUND: usize = 256;
 
 /// The apply worker's state for one region.
-struct ApplyRegion {
-    region: Arc<Region>,
+pub(crate) struct ApplyRegion {
+    pub(crate) region: Arc<Region>,
     /// The peer on this store.
-    peer: Peer,
-    state: RaftApplyState,
+    pub(crate) peer: Peer,
+    pub(crate) state: RaftApplyState,
     /// The events since the last report to the peer.
-    events: Vec<Event>,
-    /// Which data changes subscribers want as events.
-    interest: Interest,
-    growth: Growth,
+    pub(crate) events: Vec<RegionEvent>,
+    pub(crate) growth: Growth,
     /// The other regions of the last split, for the `EpochNotMatch` response to a stale request.
-    split_off: Vec<Arc<Region>>,
+    pub(crate) split_off: Vec<Arc<Region>>,
     /// Term of the last entry that was applied since the region was loaded.
-    term: Option<u64>,
-    changed: bool,
-    /// The next entry depends on corrupted data, so nothing more is applied.
-    damaged: bool,
+    pub(crate) term: Option<u64>,
+    pub(crate) changed: bool,
+    /// Whether an extension has stopped this replica before its next entry.
+    pub(crate) is_halted: bool,
     /// Index and term of the entry that has removed this peer. Nothing is applied after it.
-    removed_by: Option<(u64, u64)>,
-    /// The index of the entry that has frozen the region for a merge.
-    prepared_at: Option<u64>,
+    pub(crate) removed_by: Option<(u64, u64)>,
+    pub(crate) ext: ApplyExtensions,
 }
 
 impl ApplyRegion {
     /// Records an event of this entry, which the peer receives after the batch is written.
-    fn tell(&mut self, entry: &Entry, what: What) {
-        self.events.push(Event { region_id: self.region.id, index: entry.index, term: entry.term, what });
+    pub(crate) fn emit(&mut self, entry: &Entry, kind: EventKind) {
+        self.events.push(RegionEvent { region_id: self.region.id, index: entry.index, term: entry.term, kind });
     }
 }
 
@@ -94,30 +84,30 @@ enum Outcome {
 }
 
 /// A response that waits until the batch is written.
-enum Answer {
+enum Response {
     Write(WriteCallback, Result<Option<CasOutcome>, Refusal>),
     Admin(AdminCallback, Result<Box<AdminResponse>, Refusal>),
 }
 
 /// The stage that applies committed entries.
 pub struct ApplyWorker<E: Engine> {
-    store_id: u64,
-    kv: E,
-    router: Router<E>,
+    pub(crate) store_id: u64,
+    pub(crate) kv: E,
+    pub(crate) router: Router<E>,
     tasks: Receiver<ApplyWork>,
     background: Sender<Task<E::Snapshot>>,
-    regions: BTreeMap<u64, ApplyRegion>,
+    pub(crate) regions: BTreeMap<u64, ApplyRegion>,
     /// The regions with entries in this round. A round never visits the others, of which there may be 100,000.
     worked_on: BTreeSet<u64>,
-    batch: WriteBatch,
+    pub(crate) batch: WriteBatch,
     /// Whether the next write of the batch must be synced.
-    must_sync: bool,
-    answers: Vec<Answer>,
+    pub(crate) must_sync: bool,
+    responses: Vec<Response>,
     /// The final reports to the peers that were removed in this round, by region id.
-    buried: Vec<(u64, Applied)>,
+    pub(crate) destroyed: Vec<(u64, ApplyReport)>,
     gauge: Arc<Gauge>,
-    metrics: Arc<Metrics>,
-    logger: Logger,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) logger: Logger,
 }
 
 impl<E: Engine> ApplyWorker<E> {
@@ -133,7 +123,7 @@ impl<E: Engine> ApplyWorker<E> {
         ApplyWorker {
             store_id,
             kv,
-            gauge: router.disk_monitor().add_apply_gauge(),
+            gauge: hooks::apply_gauge(&router),
             metrics: router.metrics().clone(),
             router,
             tasks,
@@ -142,8 +132,8 @@ impl<E: Engine> ApplyWorker<E> {
             worked_on: BTreeSet::new(),
             batch: WriteBatch::new(),
             must_sync: false,
-            answers: Vec::new(),
-            buried: Vec::new(),
+            responses: Vec::new(),
+            destroyed: Vec::new(),
             logger,
         }
     }
@@ -170,8 +160,8 @@ impl<E: Engine> ApplyWorker<E> {
         let done = self.apply_waiting(first);
         self.gauge.end();
         if done.is_err() {
-            // The engine now falls behind the log, so lease reads must stop.
-            self.router.leases().stop();
+            // The engine now falls behind the log, so it must not be read any more.
+            hooks::on_store_stop(&self.router);
         }
         done
     }
@@ -191,46 +181,47 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     fn work(&mut self, work: ApplyWork) -> Result<()> {
+        let Some(work) = hooks::on_apply_work(self, work)? else { return Ok(()) };
         match work {
             ApplyWork::Entries(task) => self.apply(task),
             ApplyWork::Snapshot(request) => self.start_snapshot(request),
-            ApplyWork::Reload(PROBE_REGION) => {
-                self.batch.delete(Cf::Raft, keys::apply_state(PROBE_REGION));
-                Ok(())
-            }
             ApplyWork::Reload(region_id) => {
                 self.regions.remove(&region_id);
                 Ok(())
             }
-            ApplyWork::Follow { region_id, interest } => self.follow(region_id, interest),
-            ApplyWork::SetAside { ranges, .. } => {
-                self.flush()?;
-                aside::copy_aside(&self.kv, &ranges, &self.metrics, &self.logger).map(drop)
-            }
             ApplyWork::Destroy(task) => {
                 // The batch may hold a split that has just given this peer its range and data.
                 self.flush()?;
-                if self.destroy_source(task.region.id)? { Ok(()) } else { self.destroy(task) }
+                if hooks::intercept_destroy(self, task.region.id)? { Ok(()) } else { self.destroy(task) }
             }
+            _ => unreachable!("the extensions take their own tasks"),
         }
     }
 
     fn apply(&mut self, task: ApplyTask) -> Result<()> {
         let ApplyTask { region_id, peer_id, entries, proposals } = task;
-        let Some(mut region) = self.take(region_id)?.filter(|region| region.peer.id == peer_id) else {
+        let Some(mut region) = self.take_region(region_id)?.filter(|region| region.peer.id == peer_id) else {
             // The task belongs to a removed peer.
             proposals.into_iter().for_each(|p| p.waiting.refuse(Refusal::OutcomeUnknown { region_id }));
             return Ok(());
         };
         let last = entries.last().map_or(region.state.applied_index, |entry| entry.index);
-        self.apply_entries(&mut region, entries, proposals)?;
+        let mut proposals = VecDeque::from(proposals);
+        if !region.is_halted
+            && let Err(error) = self.apply_entries(&mut region, entries, &mut proposals)
+        {
+            hooks::on_apply_error(self, &mut region, error, &mut proposals)?;
+        }
+        if region.is_halted {
+            proposals.into_iter().for_each(|p| p.waiting.refuse(Refusal::OutcomeUnknown { region_id }));
+        }
         assert!(
-            region.state.applied_index == last || region.damaged || region.removed_by.is_some(),
+            region.state.applied_index == last || region.is_halted || region.removed_by.is_some(),
             "invariant R-APPLY-ORDER: region {region_id}: applied entries up to index {last}, but the applied index is {}",
             region.state.applied_index
         );
         match region.removed_by {
-            Some(entry) => self.bury(region, entry),
+            Some(entry) => self.destroy_loaded(region, entry),
             None => {
                 self.regions.insert(region_id, region);
                 self.worked_on.insert(region_id);
@@ -241,7 +232,7 @@ impl<E: Engine> ApplyWorker<E> {
 
     /// Removes a region from `self.regions`, or loads it from the engine. The caller must put it back unless it
     /// destroys the peer. Returns `None` for a tombstone.
-    fn take(&mut self, region_id: u64) -> Result<Option<ApplyRegion>> {
+    pub(crate) fn take_region(&mut self, region_id: u64) -> Result<Option<ApplyRegion>> {
         match self.regions.remove(&region_id) {
             Some(region) => Ok(Some(region)),
             None => self.load(region_id),
@@ -255,6 +246,7 @@ impl<E: Engine> ApplyWorker<E> {
             return Ok(None);
         }
         let state = read(&self.kv, Cf::Raft, &keys::apply_state(region_id))?.ok_or_else(|| missing("apply state"))?;
+        let ext = ApplyExtensions::load(&local);
         let region = local.region.ok_or_else(|| missing("region in its region state"))?;
         let peer = *peer_on_store(&region, self.store_id).ok_or_else(|| missing("peer on this store"))?;
         Ok(Some(ApplyRegion {
@@ -262,24 +254,25 @@ impl<E: Engine> ApplyWorker<E> {
             peer,
             state,
             events: Vec::new(),
-            interest: Interest::default(),
             growth: Growth::default(),
             split_off: Vec::new(),
             term: None,
             changed: false,
-            damaged: false,
+            is_halted: false,
             removed_by: None,
-            prepared_at: local.merge_state.map(|merge| merge.commit),
+            ext,
         }))
     }
 
-    fn apply_entries(&mut self, region: &mut ApplyRegion, entries: Vec<Entry>, proposals: Vec<Proposal>) -> Result<()> {
+    /// Applies committed entries. After an error, the caller handles the proposals that are left.
+    fn apply_entries(
+        &mut self,
+        region: &mut ApplyRegion,
+        entries: Vec<Entry>,
+        proposals: &mut VecDeque<Proposal>,
+    ) -> Result<()> {
         // lab:begin 2B apply::apply_entries  hint="each entry is executed in order, advances the applied index, marks the region as changed, and its outcome goes to its proposal. Project 3B adds: nothing is applied after the peer's removal"
-        let mut proposals = proposals.into_iter().peekable();
         for entry in entries {
-            if region.damaged {
-                break;
-            }
             let expected = region.state.applied_index + 1;
             assert!(
                 entry.index == expected,
@@ -287,32 +280,26 @@ impl<E: Engine> ApplyWorker<E> {
                 region.region.id,
                 entry.index
             );
-            let waiting = proposals.next_if(|p| p.index == entry.index).map_or(Waiting::Nobody, |p| p.waiting);
-            let outcome = match self.execute(region, &entry) {
-                Err(Error::Damaged { region_id, reason }) => {
-                    waiting.refuse(Refusal::OutcomeUnknown { region_id });
-                    region.damaged = true;
-                    self.router.damaged(region_id, region.peer.id, reason);
-                    break;
-                }
-                outcome => outcome?,
-            };
+            let outcome = self.execute(region, &entry)?;
+            let is_proposed_here = proposals.front().is_some_and(|p| p.index == entry.index);
+            let proposal = if is_proposed_here { proposals.pop_front() } else { None };
+            let waiting = proposal.map_or(Waiting::Nobody, |p| p.waiting);
             region.state.applied_index = entry.index;
             region.changed = true;
             self.metrics.entries_applied.inc();
-            self.answer(waiting, outcome);
+            self.queue_response(waiting, outcome);
             if region.removed_by.is_some() {
                 break;
             }
         }
         let region_id = region.region.id;
-        proposals.for_each(|proposal| proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id }));
+        proposals.drain(..).for_each(|proposal| proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id }));
         Ok(())
         // lab:end
     }
 
     /// Queues the responses for an entry's outcome. They are sent after the batch is written.
-    fn answer(&mut self, waiting: Waiting, outcome: Result<Outcome, Refusal>) {
+    fn queue_response(&mut self, waiting: Waiting, outcome: Result<Outcome, Refusal>) {
         if let Err(refusal) = &outcome {
             assert!(
                 refusal.is_deterministic(),
@@ -322,17 +309,17 @@ impl<E: Engine> ApplyWorker<E> {
         match (waiting, outcome) {
             (Waiting::Nobody, _) => {}
             (Waiting::Writes(callbacks), Ok(Outcome::Written(swapped))) => {
-                let answers = callbacks.into_iter().map(|callback| Answer::Write(callback, Ok(swapped.clone())));
-                self.answers.extend(answers);
+                let responses = callbacks.into_iter().map(|callback| Response::Write(callback, Ok(swapped.clone())));
+                self.responses.extend(responses);
             }
             (Waiting::Writes(callbacks), Err(refusal)) => {
-                let answers = callbacks.into_iter().map(|callback| Answer::Write(callback, Err(refusal.clone())));
-                self.answers.extend(answers);
+                let responses = callbacks.into_iter().map(|callback| Response::Write(callback, Err(refusal.clone())));
+                self.responses.extend(responses);
             }
             (Waiting::Admin(callback), Ok(Outcome::Changed(response))) => {
-                self.answers.push(Answer::Admin(callback, Ok(response)));
+                self.responses.push(Response::Admin(callback, Ok(response)));
             }
-            (Waiting::Admin(callback), Err(refusal)) => self.answers.push(Answer::Admin(callback, Err(refusal))),
+            (Waiting::Admin(callback), Err(refusal)) => self.responses.push(Response::Admin(callback, Err(refusal))),
             (Waiting::Writes(_), Ok(Outcome::Changed(_))) | (Waiting::Admin(_), Ok(Outcome::Written(_))) => {
                 panic!(
                     "invariant S-CB-ONCE: the applied entry is not the kind of command proposed at its index and term"
@@ -342,7 +329,7 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     /// Writes the batch together with the changed apply states, and then responds to the clients.
-    fn flush(&mut self) -> Result<()> {
+    pub(crate) fn flush(&mut self) -> Result<()> {
         for region in self.worked_on.iter().filter_map(|id| self.regions.get(id)).filter(|r| r.changed) {
             put_apply_state(&mut self.batch, region.region.id, &region.state);
         }
@@ -352,26 +339,26 @@ impl<E: Engine> ApplyWorker<E> {
             self.must_sync = false;
             self.metrics.apply_batches.inc();
         }
-        for answer in self.answers.drain(..) {
-            match answer {
-                Answer::Write(callback, result) => callback(result),
-                Answer::Admin(callback, result) => callback(result.map(|response| *response)),
+        for response in self.responses.drain(..) {
+            match response {
+                Response::Write(callback, result) => callback(result),
+                Response::Admin(callback, result) => callback(result.map(|response| *response)),
             }
         }
         Ok(())
     }
 
     fn report(&mut self) {
-        for (id, applied) in self.buried.drain(..) {
+        for (id, applied) in self.destroyed.drain(..) {
             // Delivery fails only if the peer is gone, which is harmless here and below.
-            let _ = self.router.deliver(id, PeerMessage::Applied(applied));
+            let _ = self.router.deliver_mail(id, Mail::Applied(applied));
         }
         while let Some(id) = self.worked_on.pop_first() {
             let Some(region) = self.regions.get_mut(&id).filter(|r| r.changed) else { continue };
             region.changed = false;
             let (events, growth) = (std::mem::take(&mut region.events), std::mem::take(&mut region.growth));
-            let applied = Applied { index: region.state.applied_index, events, growth };
-            let _ = self.router.deliver(id, PeerMessage::Applied(applied));
+            let applied = ApplyReport { index: region.state.applied_index, events, growth };
+            let _ = self.router.deliver_mail(id, Mail::Applied(applied));
         }
     }
 }

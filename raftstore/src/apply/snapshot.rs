@@ -7,6 +7,7 @@ use storage::Engine;
 use super::ApplyWorker;
 use crate::{
     error::Result,
+    ext::hooks,
     message::{GenerateTask, PeerMessage, SnapshotRequest, Task},
 };
 
@@ -17,13 +18,13 @@ impl<E: Engine> ApplyWorker<E> {
             self.metrics.snapshots_cancelled.inc();
             return Ok(());
         }
-        if self.is_frozen(region_id)? {
+        if !hooks::may_generate_snapshot(self, region_id)? {
             let _ = self.router.deliver(region_id, PeerMessage::SnapshotGenerated { ticket, snapshot: None });
             return Ok(());
         }
         // lab:begin 2C apply::start_snapshot  hint="a GenerateTask gets an engine snapshot, a region, an index and a term that all describe the last applied entry; if the term is unknown, the peer is told that there is no snapshot"
         self.flush()?;
-        let Some(region) = self.take(region_id)? else { return Ok(()) };
+        let Some(region) = self.take_region(region_id)? else { return Ok(()) };
         let index = region.state.applied_index;
         // Only the peer knows the term of an entry that was applied before the region was loaded.
         let term = region.term.or_else(|| (index == applied && term > 0).then_some(term));

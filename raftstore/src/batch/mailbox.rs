@@ -17,13 +17,23 @@ use std::{
     },
 };
 
+use crate::message::ApplyReport;
+
 /// The mailbox is full; the message comes back.
 pub struct Full<M>(pub M);
+
+/// An item in a mailbox.
+pub(crate) enum Mail<M> {
+    /// A message from the public interface.
+    Message(M),
+    /// A report of the apply worker to a peer.
+    Applied(ApplyReport),
+}
 
 /// Queue and resting place of a state machine `F` with messages `M`.
 pub struct Mailbox<F, M> {
     /// No channel: a store has very many mailboxes, and those are large even when they are empty.
-    queue: Mutex<VecDeque<M>>,
+    queue: Mutex<VecDeque<Mail<M>>>,
     /// Messages in the queue. Kept apart from it so that one load tells it.
     length: AtomicUsize,
     capacity: usize,
@@ -33,10 +43,12 @@ pub struct Mailbox<F, M> {
     /// The machine is gone for good: nobody will handle what is in the queue.
     closed: AtomicBool,
     /// What arrives should gather. A hint: nothing depends on when others see it.
-    crowded: AtomicBool,
+    prefers_batching: AtomicBool,
     /// The machine needs no ticks. Changed by whoever has it.
     asleep: AtomicBool,
     machine: Mutex<Option<Box<F>>>,
+    #[cfg(not(without_compat))]
+    pub(crate) released_report: Option<fn(ApplyReport) -> M>,
 }
 
 /// A state machine that a poller has taken out of its mailbox.
@@ -57,9 +69,11 @@ impl<F, M> Mailbox<F, M> {
             notified: AtomicBool::new(false),
             ticks_due: AtomicU64::new(0),
             closed: AtomicBool::new(false),
-            crowded: AtomicBool::new(false),
+            prefers_batching: AtomicBool::new(false),
             asleep: AtomicBool::new(false),
             machine: Mutex::new(Some(machine)),
+            #[cfg(not(without_compat))]
+            released_report: None,
         }
     }
 
@@ -74,11 +88,15 @@ impl<F, M> Mailbox<F, M> {
 
     /// Queues a message that must not be lost. Only for messages whose number is bounded by work that was handed out.
     pub fn push(&self, message: M) {
-        self.length.fetch_add(1, Ordering::SeqCst);
-        self.queue().push_back(message);
+        self.push_mail(Mail::Message(message));
     }
 
-    fn queue(&self) -> MutexGuard<'_, VecDeque<M>> {
+    pub(crate) fn push_mail(&self, mail: Mail<M>) {
+        self.length.fetch_add(1, Ordering::SeqCst);
+        self.queue().push_back(mail);
+    }
+
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Mail<M>>> {
         self.queue.lock().expect("invariant: the lock is not poisoned")
     }
 
@@ -93,13 +111,13 @@ impl<F, M> Mailbox<F, M> {
     }
 
     /// Notes whether what arrives should gather before it is handled.
-    pub fn set_crowded(&self, crowded: bool) {
-        self.crowded.store(crowded, Ordering::Relaxed);
+    pub fn set_prefers_batching(&self, prefers_batching: bool) {
+        self.prefers_batching.store(prefers_batching, Ordering::Relaxed);
     }
 
     /// Should what arrives gather before it is handled?
-    pub fn is_crowded(&self) -> bool {
-        self.crowded.load(Ordering::Relaxed)
+    pub fn prefers_batching(&self) -> bool {
+        self.prefers_batching.load(Ordering::Relaxed)
     }
 
     /// Notes whether the machine needs no ticks. Returns whether that is news.
@@ -118,7 +136,7 @@ impl<F, M> Mailbox<F, M> {
     }
 
     /// The next message.
-    pub fn pop(&self) -> Option<M> {
+    pub(crate) fn pop_mail(&self) -> Option<Mail<M>> {
         let message = self.queue().pop_front()?;
         self.length.fetch_sub(1, Ordering::Relaxed);
         Some(message)
@@ -135,10 +153,10 @@ impl<F, M> Mailbox<F, M> {
     }
 
     /// Takes out everything. Waits for a sender that has counted its message and not queued it yet: it is about to.
-    pub fn drain(&self) -> Vec<M> {
+    pub(crate) fn drain_mail(&self) -> Vec<Mail<M>> {
         let mut messages = Vec::new();
         while self.length.load(Ordering::SeqCst) > 0 {
-            match self.pop() {
+            match self.pop_mail() {
                 Some(message) => messages.push(message),
                 None => std::hint::spin_loop(),
             }
@@ -176,13 +194,18 @@ impl<F, M> Mailbox<F, M> {
 mod tests {
     use super::*;
 
+    fn pop(mailbox: &Mailbox<(), u32>) -> Option<u32> {
+        let Mail::Message(message) = mailbox.pop_mail()? else { panic!("no report was sent") };
+        Some(message)
+    }
+
     #[test]
     fn a_full_mailbox_gives_the_message_back_and_takes_what_must_not_be_lost() {
         let mailbox = Mailbox::new(Box::new(()), 1);
         assert!(mailbox.try_push(1).is_ok());
         assert!(matches!(mailbox.try_push(2), Err(Full(2))));
         mailbox.push(3);
-        assert_eq!((mailbox.pop(), mailbox.pop(), mailbox.pop()), (Some(1), Some(3), None));
+        assert_eq!((pop(&mailbox), pop(&mailbox), pop(&mailbox)), (Some(1), Some(3), None));
         assert!(mailbox.try_push(4).is_ok());
     }
 
@@ -193,12 +216,12 @@ mod tests {
         assert!(mailbox.claim() && !mailbox.claim());
         let taken = mailbox.take().unwrap();
         assert!(mailbox.take().is_none());
-        assert_eq!(mailbox.pop(), Some(1));
+        assert_eq!(pop(&mailbox), Some(1));
         mailbox.push(2);
         assert!(!mailbox.claim(), "the poller has not let go yet");
         assert!(mailbox.release(taken.machine), "the poller has to queue it again");
         let taken = mailbox.take().unwrap();
-        assert_eq!(mailbox.pop(), Some(2));
+        assert_eq!(pop(&mailbox), Some(2));
         assert!(!mailbox.release(taken.machine));
         assert!(mailbox.claim());
     }

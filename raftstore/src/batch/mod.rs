@@ -5,10 +5,12 @@
 //! time and needs no lock of its own, and a thousand idle regions cost nothing.
 
 mod mailbox;
-mod round;
 mod router;
 
+pub(crate) use mailbox::Mail;
 pub use mailbox::{Full, Mailbox, Taken};
-/// The former name of [`ReadyMailbox`].
-pub use router::ReadyMailbox as Ready;
 pub use router::{PeerMailbox, ReadyMailbox, Router, Shortcut, StoreHandler};
+
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::Ready;

@@ -4,32 +4,22 @@
 
 use std::{
     collections::BTreeMap,
-    ops::Bound,
     sync::{Arc, Mutex, OnceLock, RwLock},
 };
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use proto::raft_serverpb::RaftMessage;
-use raft_core::Role;
-use storage::{
-    Engine, Features, space,
-    txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
-};
+use storage::{Engine, Features, ext::in_memory_locks::InMemoryLocks};
 
-use super::{
-    mailbox::{Full, Mailbox},
-    round::Round,
-};
+use super::{Full, Mail, Mailbox};
 use crate::{
-    command::{AdminCommand, ReadCommand, RequestHeader, WriteCommand},
+    command::{AdminCommand, ReadCommand, WriteCommand},
     config::Config,
-    consistency::Checks,
-    disk::{DiskMonitor, LocalDisk},
     env::KnownRegion,
     error::Result,
-    event::{Interest, Subscribers},
-    lease::Leases,
-    message::{HandedOver, PeerMessage, StoreMessage},
+    event::Subscribers,
+    ext::{hooks, lease::Leases, state::RouterExtensions},
+    message::{PeerMessage, StoreMessage},
     meta::SharedMeta,
     metrics::Metrics,
     peer::{Peer, PeerContext, PeerStatus},
@@ -90,7 +80,6 @@ struct Shared<E: Engine> {
     peers: RwLock<BTreeMap<u64, Arc<PeerMailbox<E>>>>,
     /// Those of them that get every tick.
     awake: Mutex<BTreeMap<u64, Arc<PeerMailbox<E>>>>,
-    round: Mutex<Round>,
     store: Arc<StoreMailbox<E>>,
     ready: Sender<ReadyMailbox<E>>,
     shortcut: OnceLock<Box<dyn Shortcut<E>>>,
@@ -99,10 +88,7 @@ struct Shared<E: Engine> {
     metrics: Arc<Metrics>,
     meta: Arc<SharedMeta>,
     subscribers: Arc<Subscribers>,
-    leases: Arc<Leases<E>>,
-    locks: InMemoryLocks,
-    concurrency: Concurrency,
-    checks: Checks<E::Snapshot>,
+    ext: RouterExtensions<E>,
 }
 
 /// Way to the peers of a store. Cheap to clone.
@@ -130,7 +116,6 @@ impl<E: Engine> Router<E> {
         let shared = Shared {
             peers: RwLock::new(BTreeMap::new()),
             awake: Mutex::new(BTreeMap::new()),
-            round: Mutex::new(Round::new(config.region_heartbeat_ticks)),
             store: Arc::new(Mailbox::new(Box::new(store), capacity)),
             ready,
             shortcut: OnceLock::new(),
@@ -139,10 +124,7 @@ impl<E: Engine> Router<E> {
             metrics,
             meta: Arc::default(),
             subscribers: Arc::default(),
-            leases,
-            locks,
-            concurrency: Concurrency::default(),
-            checks: Checks::new(),
+            ext: RouterExtensions::new(config, leases, locks),
         };
         (Router { shared: Arc::new(shared) }, receiver)
     }
@@ -150,7 +132,10 @@ impl<E: Engine> Router<E> {
     /// Adds a peer. A second one for the same region breaks the rule of one peer a store and region.
     pub fn register(&self, peer: Box<Peer<E>>) {
         let region_id = peer.region_id();
-        let mailbox = Arc::new(Mailbox::new(peer, self.shared.capacity));
+        let mailbox = Mailbox::new(peer, self.shared.capacity);
+        #[cfg(not(without_compat))]
+        let mailbox = mailbox.with_released_reports();
+        let mailbox = Arc::new(mailbox);
         self.awake().insert(region_id, mailbox.clone());
         let before = self.peers_mut().insert(region_id, mailbox);
         assert!(before.is_none(), "invariant S-META-AGREE: region {region_id} has two peers on one store");
@@ -181,7 +166,8 @@ impl<E: Engine> Router<E> {
 
     /// Refuses what is in a closed mailbox.
     fn empty(&self, region_id: u64, mailbox: &PeerMailbox<E>) {
-        for message in mailbox.drain() {
+        for mail in mailbox.drain_mail() {
+            let Mail::Message(message) = mail else { continue };
             if matches!(message, PeerMessage::Raft(_) | PeerMessage::Snapshot(_)) {
                 self.shared.metrics.messages_dropped.inc();
             }
@@ -204,71 +190,12 @@ impl<E: Engine> Router<E> {
         &self.shared.subscribers
     }
 
-    /// What can be read here without asking anybody.
-    pub fn leases(&self) -> &Leases<E> {
-        &self.shared.leases
-    }
-
-    /// The locks that only leaders of this store have.
-    pub fn locks(&self) -> &InMemoryLocks {
-        &self.shared.locks
-    }
-
-    /// What transactions on this store have to know of readers elsewhere.
-    pub fn concurrency(&self) -> &Concurrency {
-        &self.shared.concurrency
-    }
-
-    /// The consistency checks that wait for their markers.
-    pub fn checks(&self) -> &Checks<E::Snapshot> {
-        &self.shared.checks
-    }
-
     /// The features that the cluster has enabled.
     pub fn features(&self) -> &Features {
         self.shared.meta.features()
     }
 
-    /// This store's disk, to which the driver reports the free space.
-    pub fn disk(&self) -> &Arc<LocalDisk> {
-        &self.shared.meta.disks.local
-    }
-
-    /// Tells whether this store's disk is slow or hung.
-    pub fn disk_monitor(&self) -> &DiskMonitor {
-        &self.shared.meta.disks.monitor
-    }
-
-    /// Checks that a region has disk space for a write. A request that is not for the leader of the region's current
-    /// version passes, so that the peer redirects it.
-    pub(crate) fn check_space(&self, header: &RequestHeader, adds_data: impl FnOnce() -> bool) -> storage::Result<()> {
-        let disks = &self.shared.meta.disks;
-        if !disks.is_any_short() {
-            return Ok(());
-        }
-        let is_addressee = |status: &&PeerStatus| {
-            status.role == Role::Leader
-                && status.region.region_epoch.unwrap_or_default().version <= header.epoch.version
-        };
-        let leader = self.statuses_mut().get(&header.region_id).filter(is_addressee).cloned();
-        leader.map_or(Ok(()), |leader| disks.check_write(&leader.region, &leader.peer, adds_data()))
-    }
-
-    /// The stores that share a region with this one, and from which no Raft messages have arrived lately.
-    pub fn unheard_stores(&self) -> Vec<u64> {
-        self.shared.meta.unheard_stores().clone()
-    }
-
-    /// Has the subscribers told of the data that is written to a region. [`What::Followed`](crate::event::What::Followed) says from where on; if a
-    /// snapshot comes first, ask again.
-    ///
-    /// # Errors
-    /// [`Refusal::RegionNotFound`].
-    pub fn follow(&self, region_id: u64, interest: Interest) -> Result<(), Refusal> {
-        self.deliver(region_id, PeerMessage::Follow(interest))
-    }
-
-    fn peers(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
+    pub(crate) fn peers(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
         self.shared.peers.read().expect("invariant: the lock is not poisoned")
     }
 
@@ -276,17 +203,8 @@ impl<E: Engine> Router<E> {
         self.shared.peers.write().expect("invariant: the lock is not poisoned")
     }
 
-    fn awake(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
+    pub(crate) fn awake(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<PeerMailbox<E>>>> {
         self.shared.awake.lock().expect("invariant: the lock is not poisoned")
-    }
-
-    /// Notes whether a peer sleeps. Called by the poller that has it.
-    pub fn set_asleep(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, asleep: bool) {
-        match (mailbox.set_asleep(asleep), asleep) {
-            (false, _) => {}
-            (true, true) => drop(self.awake().remove(&region_id)),
-            (true, false) => drop(self.awake().insert(region_id, mailbox.clone())),
-        }
     }
 
     fn mailbox(&self, region_id: u64) -> Option<Arc<PeerMailbox<E>>> {
@@ -308,7 +226,7 @@ impl<E: Engine> Router<E> {
         }
         let ready = ReadyMailbox::Peer(mailbox.clone());
         let left = match self.shared.shortcut.get() {
-            Some(shortcut) if !mailbox.is_crowded() => shortcut.handle(ready),
+            Some(shortcut) if !mailbox.prefers_batching() => shortcut.handle(ready),
             _ => Some(ready),
         };
         if let Some(ready) = left {
@@ -331,7 +249,7 @@ impl<E: Engine> Router<E> {
         };
         let mut together = Vec::with_capacity(mailboxes.len().min(MOST_TOGETHER));
         for mailbox in mailboxes.into_iter().filter(|mailbox| mailbox.claim()) {
-            match mailbox.is_crowded() || together.len() == MOST_TOGETHER {
+            match mailbox.prefers_batching() || together.len() == MOST_TOGETHER {
                 true => self.requeue(ReadyMailbox::Peer(mailbox)),
                 false => together.push(ReadyMailbox::Peer(mailbox)),
             }
@@ -361,30 +279,24 @@ impl<E: Engine> Router<E> {
     /// A lack of disk space is [`Refusal::ServerIsBusy`], and only raw values count as new data.
     /// [`RaftStorage`](crate::RaftStorage) also classifies the writes of transactions, and returns `DiskFull`.
     pub fn write(&self, command: WriteCommand) {
-        let ctx = || space::classified(&Default::default(), false);
-        if let Err(error) = self.check_space(&command.header, || command.write.adds_data(&ctx())) {
+        if let Err(refusal) = hooks::admit_write(self, &command) {
             self.shared.metrics.commands_refused.inc();
-            return (command.callback)(Err(Refusal::ServerIsBusy { reason: error.to_string() }));
+            return (command.callback)(Err(refusal));
         }
         self.send_command(command.header.region_id, PeerMessage::Write(command));
     }
 
     /// Reads from a region; its callback gets every answer, also that of a refusal. Under a lease it is called at once, on the calling thread.
     pub fn read(&self, command: ReadCommand<E::Snapshot>) {
-        match self.shared.leases.read(&command.header) {
+        match hooks::read_locally(self, &command.header) {
             Some(view) => (command.callback)(Ok(view)),
-            None => self.read_after_a_round(command),
+            None => self.read_index(command),
         }
     }
 
     /// The same for a read that no lease allows: a quorum has to confirm the leader first.
-    pub fn read_after_a_round(&self, command: ReadCommand<E::Snapshot>) {
+    pub fn read_index(&self, command: ReadCommand<E::Snapshot>) {
         self.send_command(command.header.region_id, PeerMessage::Read(command));
-    }
-
-    /// The same for a client who takes any replica. If it is one of a transaction, `ts` is the timestamp at which that reads.
-    pub fn read_replica(&self, command: ReadCommand<E::Snapshot>, ts: u64) {
-        self.send_command(command.header.region_id, PeerMessage::ReplicaRead { command, ts });
     }
 
     /// Proposes a change of a region itself; its callback gets every answer, also that of a refusal.
@@ -392,7 +304,7 @@ impl<E: Engine> Router<E> {
         self.send_command(command.header.region_id, PeerMessage::Admin(Box::new(command)));
     }
 
-    fn send_command(&self, region_id: u64, message: PeerMessage<E::Snapshot>) {
+    pub(crate) fn send_command(&self, region_id: u64, message: PeerMessage<E::Snapshot>) {
         let Some(mailbox) = self.mailbox(region_id) else {
             self.shared.metrics.commands_refused.inc();
             return message.refuse(Refusal::RegionNotFound { region_id });
@@ -467,22 +379,14 @@ impl<E: Engine> Router<E> {
     /// # Errors
     /// [`Refusal::RegionNotFound`] if the region is gone; its work no longer matters then.
     pub fn deliver(&self, region_id: u64, message: PeerMessage<E::Snapshot>) -> Result<(), Refusal> {
+        self.deliver_mail(region_id, Mail::Message(message))
+    }
+
+    pub(crate) fn deliver_mail(&self, region_id: u64, mail: Mail<PeerMessage<E::Snapshot>>) -> Result<(), Refusal> {
         let mailbox = self.mailbox(region_id).ok_or(Refusal::RegionNotFound { region_id })?;
-        mailbox.push(message);
+        mailbox.push_mail(mail);
         self.notify(region_id, &mailbox);
         Ok(())
-    }
-
-    /// Asks the peer of a region to let somebody else lead, because this store is about to stop. `done` is called when it does not lead any more and
-    /// owes no client an answer; dropped if the region is gone.
-    pub fn hand_over(&self, region_id: u64, done: HandedOver) {
-        let _ = self.deliver(region_id, PeerMessage::HandOver(done));
-    }
-
-    /// Tells a region that data of its peer `peer_id` (0: of whichever is here) cannot be read: another replica has to serve it.
-    pub fn damaged(&self, region_id: u64, peer_id: u64, reason: String) {
-        // A region that is gone meanwhile no longer cares.
-        let _ = self.deliver(region_id, PeerMessage::Damaged { peer_id, reason });
     }
 
     /// Tells a region how sending a snapshot to one of its peers went. Has to be called once for each snapshot that was handed to
@@ -507,7 +411,7 @@ impl<E: Engine> Router<E> {
     }
 
     /// Tells all regions something that none of them may miss.
-    pub(crate) fn tell_all(&self, message: impl Fn() -> PeerMessage<E::Snapshot>) {
+    pub(crate) fn broadcast(&self, message: impl Fn() -> PeerMessage<E::Snapshot>) {
         for mailbox in self.peers().values() {
             mailbox.push(message());
             self.notify_by_queue(mailbox);
@@ -519,23 +423,9 @@ impl<E: Engine> Router<E> {
         self.shared.store.set_tick_due();
         self.notify_store();
         let mut due: Vec<_> = self.awake().values().cloned().collect();
-        self.add_hibernating_turns(&mut due);
+        hooks::on_router_tick(self, &mut due);
         due.iter().for_each(|mailbox| mailbox.set_tick_due());
         self.notify_together(due);
-    }
-
-    /// Adds the hibernating peers whose turn it is in this tick.
-    fn add_hibernating_turns(&self, due: &mut Vec<Arc<PeerMailbox<E>>>) {
-        let (peers, mut round) = (self.peers(), self.shared.round.lock());
-        let round = round.as_mut().expect("invariant: the lock is not poisoned");
-        let count = round.next(peers.len() as u64) as usize;
-        let turn = (Bound::Excluded(round.last), Bound::Unbounded);
-        for (region_id, mailbox) in peers.range(turn).take(count) {
-            round.last = *region_id;
-            if mailbox.is_asleep() {
-                due.push(mailbox.clone());
-            }
-        }
     }
 
     /// Asks `pollers` pollers to stop once they have come to this point of the ready queue.
@@ -547,7 +437,7 @@ impl<E: Engine> Router<E> {
 
     /// Lets go of all peers, and with them of the callbacks that still wait. Only after the pollers have stopped.
     pub fn clear(&self) {
-        self.shared.leases.stop();
+        hooks::on_store_stop(self);
         self.awake().clear();
         self.peers_mut().clear();
     }
@@ -555,11 +445,6 @@ impl<E: Engine> Router<E> {
     /// Ids of the regions that have a peer here, in order.
     pub fn region_ids(&self) -> Vec<u64> {
         self.peers().keys().copied().collect()
-    }
-
-    /// The regions that this store leads which exceed a size limit and have no possible split key, in order.
-    pub fn unsplittable_regions(&self) -> Vec<u64> {
-        self.shared.meta.lock().unsplittable().iter().copied().collect()
     }
 
     /// What the peers last published about themselves, ordered by region id. At most one tick old.
@@ -572,8 +457,12 @@ impl<E: Engine> Router<E> {
         self.statuses_mut().insert(status.region.id, status);
     }
 
-    fn statuses_mut(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, PeerStatus>> {
+    pub(crate) fn statuses_mut(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, PeerStatus>> {
         self.shared.statuses.lock().expect("invariant: the lock is not poisoned")
+    }
+
+    pub(crate) fn ext(&self) -> &RouterExtensions<E> {
+        &self.shared.ext
     }
 
     /// Counters of the store.

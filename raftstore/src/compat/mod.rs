@@ -1,9 +1,36 @@
-//! Methods that an earlier release had, kept so that its callers still compile. Nothing in this crate uses them.
+//! The paths, types and methods of earlier releases, kept so that their callers still compile. Do not use them.
+
+#![allow(deprecated)]
+
+mod event;
+mod snapshot;
+
+use std::collections::BTreeSet;
 
 use proto::errorpb;
 use storage::Engine;
 
-use crate::{Error, Refusal, Router, message::PeerMessage};
+pub use self::{
+    event::{Applied, Cause, Change, Event, Subscriber, What},
+    snapshot::Origin,
+};
+use crate::{
+    Error, ReadCommand, Refusal, Router, batch::Mailbox, message::PeerMessage, meta::StoreMeta, peer::Peer,
+    split::RegionSize,
+};
+pub use crate::{
+    batch::ReadyMailbox as Ready,
+    ext::{
+        exact_split::{self as exact, check_region_exactly},
+        expiry, flashback, keyspace as assignment, lease,
+        liveness::LivingStores,
+        merge,
+        recovery::{
+            begin_new_log, check_new_log, losses_known, mark_unavailable as give_up, quarantine as aside,
+            with_unseen_version,
+        },
+    },
+};
 
 impl<E: Engine> Router<E> {
     /// The former name of [`Router::deliver`].
@@ -13,6 +40,11 @@ impl<E: Engine> Router<E> {
     #[deprecated(note = "renamed to `deliver`")]
     pub fn report(&self, region_id: u64, message: PeerMessage<E::Snapshot>) -> Result<(), Refusal> {
         self.deliver(region_id, message)
+    }
+
+    #[deprecated(note = "renamed to `read_index`")]
+    pub fn read_after_a_round(&self, command: ReadCommand<E::Snapshot>) {
+        self.read_index(command);
     }
 }
 
@@ -43,5 +75,58 @@ impl Error {
     #[deprecated(note = "request errors are `Refusal`s; use `Refusal::to_region_error`")]
     pub fn to_region_error(&self) -> Option<errorpb::Error> {
         None
+    }
+}
+
+impl<E: Engine> Peer<E> {
+    #[deprecated(note = "renamed to `prefers_batching`")]
+    pub fn is_crowded(&self) -> bool {
+        self.prefers_batching()
+    }
+}
+
+impl<F, M> Mailbox<F, M> {
+    #[deprecated(note = "renamed to `prefers_batching`")]
+    pub fn is_crowded(&self) -> bool {
+        self.prefers_batching()
+    }
+
+    #[deprecated(note = "renamed to `set_prefers_batching`")]
+    pub fn set_crowded(&self, crowded: bool) {
+        self.set_prefers_batching(crowded);
+    }
+}
+
+impl StoreMeta {
+    #[deprecated(note = "renamed to `on_event`")]
+    pub fn take(&mut self, event: &Event) -> BTreeSet<u64> {
+        self.on_event(&event.clone().into())
+    }
+
+    #[deprecated(note = "renamed to `remove_destroyed`")]
+    pub fn bury(&mut self, region_id: u64) {
+        self.remove_destroyed(region_id);
+    }
+}
+
+impl RegionSize {
+    #[deprecated(note = "renamed to `begin_scan`")]
+    pub fn begin_walk(&mut self) -> u64 {
+        self.begin_scan()
+    }
+
+    #[deprecated(note = "renamed to `is_scanning`")]
+    pub fn is_walking(&self) -> bool {
+        self.is_scanning()
+    }
+
+    #[deprecated(note = "renamed to `end_scan`")]
+    pub fn end_walk(&mut self, bytes: u64, keys: u64) {
+        self.end_scan(bytes, keys);
+    }
+
+    #[deprecated(note = "renamed to `abandon_scan`")]
+    pub fn abandon_walk(&mut self) {
+        self.abandon_scan();
     }
 }

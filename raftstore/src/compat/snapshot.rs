@@ -8,11 +8,13 @@ use prost::Message;
 use proto::raft_serverpb::SnapshotMeta;
 use storage::Cf;
 
-use super::{
-    SnapshotId, SnapshotStore,
-    files::{RECEIVED, stem},
+use crate::{
+    error::{Error, Result},
+    snapshot::{
+        SnapshotId, SnapshotStore,
+        files::{RECEIVED, stem},
+    },
 };
-use crate::error::{Error, Result};
 
 /// Where a snapshot's files come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

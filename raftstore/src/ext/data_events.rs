@@ -6,27 +6,31 @@
 use proto::eraftpb::Entry;
 use storage::{Cf, Engine, Modify};
 
-use super::{ApplyRegion, ApplyWorker};
 use crate::{
+    apply::{ApplyRegion, ApplyWorker},
+    batch::Router,
     command::Write,
     error::{Error, Result},
-    event::{DataChange, Interest, What},
+    event::{DataChange, EventKind, Interest},
+    message::{ApplyWork, PeerMessage},
+    peer::{Effects, Peer},
     records::put_apply_state,
+    refusal::Refusal,
 };
 
 impl<E: Engine> ApplyWorker<E> {
     /// Somebody wants to know more of the data from now on, or less.
-    pub(super) fn follow(&mut self, region_id: u64, interest: Interest) -> Result<()> {
-        if let Some(mut region) = self.take(region_id)? {
-            region.interest = interest;
+    pub(crate) fn follow(&mut self, region_id: u64, interest: Interest) -> Result<()> {
+        if let Some(mut region) = self.take_region(region_id)? {
+            region.ext.interest = interest;
             self.regions.insert(region_id, region);
         }
         Ok(())
     }
 
     /// Returns where in the batch the changes of the next entry will begin. A compare-and-swap begins a new batch anyway.
-    pub(super) fn begin_followed(&mut self, region: &ApplyRegion, write: &Write) -> Result<usize> {
-        if region.interest == Interest::Replaced || matches!(write, Write::CompareAndSwap(_)) {
+    pub(crate) fn begin_followed(&mut self, region: &ApplyRegion, write: &Write) -> Result<usize> {
+        if region.ext.interest == Interest::Replaced || matches!(write, Write::CompareAndSwap(_)) {
             put_apply_state(&mut self.batch, region.region.id, &region.state);
             self.flush()?;
         }
@@ -34,18 +38,18 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     /// Tells what the entry has written, which is all that the batch holds behind `from`.
-    pub(super) fn tell_writes(&mut self, region: &mut ApplyRegion, entry: &Entry, from: usize) -> Result<()> {
-        let what = match self.writes(region, from) {
-            Ok(writes) => What::Written(writes),
+    pub(crate) fn emit_writes(&mut self, region: &mut ApplyRegion, entry: &Entry, from: usize) -> Result<()> {
+        let kind = match self.writes(region, from) {
+            Ok(writes) => EventKind::Written(writes),
             // The entry itself needs nothing of what was there.
             Err(Error::Damaged { region_id, reason }) => {
                 self.router.damaged(region_id, region.peer.id, reason);
-                region.interest = Interest::Nothing;
-                What::Followed { interest: Interest::Nothing, after: entry.index - 1 }
+                region.ext.interest = Interest::Nothing;
+                EventKind::Followed { interest: Interest::Nothing, after: entry.index - 1 }
             }
             Err(other) => return Err(other),
         };
-        region.tell(entry, what);
+        region.emit(entry, kind);
         Ok(())
     }
 
@@ -55,7 +59,9 @@ impl<E: Engine> ApplyWorker<E> {
         // A sweep also writes the store's GC safe point, which is not data of the region.
         for op in own.iter().filter(|op| op.cf() != Cf::Raft) {
             let replaced = match op {
-                Modify::Put { cf, key, .. } | Modify::Delete { cf, key } if region.interest == Interest::Replaced => {
+                Modify::Put { cf, key, .. } | Modify::Delete { cf, key }
+                    if region.ext.interest == Interest::Replaced =>
+                {
                     match writes.iter().rev().find_map(|earlier| earlier.value_at(*cf, key)) {
                         Some(value) => value.cloned(),
                         None => self.kv.get(*cf, key).map_err(|error| Error::from_data_of(region.region.id, error))?,
@@ -66,5 +72,27 @@ impl<E: Engine> ApplyWorker<E> {
             writes.push(DataChange { op: op.clone(), replaced });
         }
         Ok(writes)
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// Has the subscribers told of the data that is written to a region. [`EventKind::Followed`](crate::event::EventKind::Followed) says from where on; if a
+    /// snapshot comes first, ask again.
+    ///
+    /// # Errors
+    /// [`Refusal::RegionNotFound`].
+    pub fn follow(&self, region_id: u64, interest: Interest) -> Result<(), Refusal> {
+        self.deliver(region_id, PeerMessage::Follow(interest))
+    }
+}
+
+impl<E: Engine> Peer<E> {
+    /// Starts a subscription to the region's writes, unless a pending snapshot would end it at once.
+    pub(crate) fn on_follow(&mut self, interest: Interest, effects: &mut Effects<E>) -> Result<()> {
+        if !self.is_initialized() || self.node.raft.pending_snapshot().is_some() {
+            return Ok(());
+        }
+        effects.apply.push(ApplyWork::Follow { region_id: self.region.id, interest });
+        self.on_event(self.local_event(EventKind::Followed { interest, after: self.node.raft.applying() }), effects)
     }
 }

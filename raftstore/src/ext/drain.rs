@@ -8,12 +8,16 @@
 use slog::debug;
 use storage::Engine;
 
-use super::Peer;
-use crate::{message::HandedOver, refusal::Refusal};
+use crate::{
+    batch::Router,
+    message::{HandedOver, PeerMessage},
+    peer::Peer,
+    refusal::Refusal,
+};
 
 /// Who waits for the end of this peer's leadership.
 #[derive(Default)]
-pub(super) struct HandOver {
+pub(crate) struct Drain {
     waiting: Vec<HandedOver>,
     /// Somebody else was told to lead, and has to be heard of before it is over.
     begun: bool,
@@ -21,7 +25,7 @@ pub(super) struct HandOver {
     tried: u64,
 }
 
-impl HandOver {
+impl Drain {
     fn is_waited_for(&self) -> bool {
         !self.waiting.is_empty()
     }
@@ -29,51 +33,59 @@ impl HandOver {
 
 impl<E: Engine> Peer<E> {
     /// The store is about to stop.
-    pub(super) fn on_hand_over(&mut self, done: HandedOver) {
-        self.hand_over.waiting.push(done);
-        self.continue_hand_over();
+    pub(crate) fn on_drain(&mut self, done: HandedOver) {
+        self.ext.drain.waiting.push(done);
+        self.continue_drain();
     }
 
     /// Tells somebody to lead, unless somebody was told already. Called with every tick.
-    pub(super) fn continue_hand_over(&mut self) {
-        if !self.has_to_hand_over() || !self.is_leader() || self.node.raft.transfer_target().is_some() {
+    pub(crate) fn continue_drain(&mut self) {
+        if !self.must_drain() || !self.is_leader() || self.node.raft.transfer_target().is_some() {
             return;
         }
         let Some(to) = self.best_successor(&self.region) else { return };
         match self.try_successor(to) {
-            Ok(()) => self.hand_over.begun = true,
+            Ok(()) => self.ext.drain.begun = true,
             Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error),
         }
     }
 
     /// Starts a transfer, and remembers the target so that the next attempt prefers another one.
-    pub(super) fn try_successor(&mut self, to: u64) -> Result<(), Refusal> {
-        self.hand_over.tried = to;
+    pub(crate) fn try_successor(&mut self, to: u64) -> Result<(), Refusal> {
+        self.ext.drain.tried = to;
         // What is here already gets into the log before it closes.
         self.propose_waiting_writes();
         self.begin_transfer(to)
     }
 
-    pub(super) fn has_to_hand_over(&self) -> bool {
-        self.damaged || self.hand_over.is_waited_for()
+    pub(crate) fn must_drain(&self) -> bool {
+        self.ext.is_corrupted || self.ext.drain.is_waited_for()
     }
 
     /// Was this member told to lead, and does not?
-    pub(super) fn was_tried(&self, id: u64) -> bool {
-        self.hand_over.tried == id
+    pub(crate) fn was_tried(&self, id: u64) -> bool {
+        self.ext.drain.tried == id
     }
 
     /// Tells whoever waits, once it is over or there is nobody to hand over to.
-    pub(super) fn finish_hand_over(&mut self) {
-        if !self.hand_over.is_waited_for() {
+    pub(crate) fn finish_drain(&mut self) {
+        if !self.ext.drain.is_waited_for() {
             return;
         }
         let over = match self.is_leader() {
             true => self.best_successor(&self.region).is_none(),
-            false => self.proposals.waiting_clients() == 0 && (self.leadership.leader_id != 0 || !self.hand_over.begun),
+            false => self.proposals.waiting_clients() == 0 && (self.leadership.leader_id != 0 || !self.ext.drain.begun),
         };
         if over {
-            std::mem::take(&mut self.hand_over).waiting.into_iter().for_each(|done| done());
+            std::mem::take(&mut self.ext.drain).waiting.into_iter().for_each(|done| done());
         }
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// Asks the peer of a region to let somebody else lead, because this store is about to stop. `done` is called when it does not lead any more and
+    /// owes no client an answer; dropped if the region is gone.
+    pub fn hand_over(&self, region_id: u64, done: HandedOver) {
+        let _ = self.deliver(region_id, PeerMessage::HandOver(done));
     }
 }

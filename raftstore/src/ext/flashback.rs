@@ -9,12 +9,27 @@
 //!
 //! Stale reads go on. They are as of a time before the region was closed, and whatever a flashback writes is younger.
 
-use proto::{
-    metapb::{Region, RegionEpoch},
-    raft_cmdpb::{AdminCmdType, AdminRequest, FinishFlashbackRequest, PrepareFlashbackRequest},
-};
+use std::sync::Arc;
 
-use crate::{error::Result, refusal::Refusal};
+use proto::{
+    eraftpb::Entry,
+    metapb::{Region, RegionEpoch},
+    raft_cmdpb::{
+        AdminCmdType, AdminRequest, AdminResponse, FinishFlashbackRequest, FinishFlashbackResponse,
+        PrepareFlashbackRequest, PrepareFlashbackResponse,
+    },
+    raft_serverpb::PeerState,
+};
+use storage::Engine;
+
+use super::ExtensionCause;
+use crate::{
+    apply::{ApplyRegion, ApplyWorker},
+    error::Result,
+    event::{ChangeCause, EventKind, RegionChange},
+    records::put_region,
+    refusal::Refusal,
+};
 
 /// Is the region open to the flashback that began at `start_ts`, or, if that is 0, to everybody?
 /// [`proto::flashback::ANY`] always passes.
@@ -28,15 +43,6 @@ pub fn check(region: &Region, start_ts: u64) -> Result<(), Refusal> {
         (true, present) if present != start_ts => Err(Refusal::FlashbackInProgress { region_id, start_ts: present }),
         (false, _) if start_ts != 0 => Err(Refusal::FlashbackNotPrepared { region_id }),
         _ => Ok(()),
-    }
-}
-
-/// Drops the verdict of [`check`] from a peer's admission of a read. The peer's region may lag behind a command whose
-/// client already has the response, so only the region in the read's snapshot decides.
-pub(crate) fn defer(admitted: Result<(), Refusal>) -> Result<(), Refusal> {
-    match admitted {
-        Err(Refusal::FlashbackInProgress { .. } | Refusal::FlashbackNotPrepared { .. }) => Ok(()),
-        admitted => admitted,
     }
 }
 
@@ -64,6 +70,36 @@ pub fn region_after(region: &Region, request: &AdminRequest) -> Region {
         is_in_flashback: request.prepare_flashback.is_some(),
         flashback_start_ts: request.prepare_flashback.map_or(0, |prepare| prepare.start_ts),
         ..region.clone()
+    }
+}
+
+impl<E: Engine> ApplyWorker<E> {
+    /// Starts or ends a flashback. The region state is synced, so that the epoch never decreases after a crash.
+    pub(crate) fn apply_flashback(
+        &mut self,
+        region: &mut ApplyRegion,
+        entry: &Entry,
+        request: &AdminRequest,
+    ) -> AdminResponse {
+        let before = region.region.clone();
+        let after = Arc::new(region_after(&before, request));
+        put_region(&mut self.batch, &after, PeerState::Normal);
+        self.must_sync = true;
+        region.region = after.clone();
+        region.emit(
+            entry,
+            EventKind::Changed(RegionChange {
+                cause: ChangeCause::Extension(ExtensionCause::Flashback),
+                before,
+                after,
+            }),
+        );
+        AdminResponse {
+            cmd_type: request.cmd_type,
+            prepare_flashback: request.prepare_flashback.map(|_| PrepareFlashbackResponse {}),
+            finish_flashback: request.finish_flashback.map(|_| FinishFlashbackResponse {}),
+            ..Default::default()
+        }
     }
 }
 

@@ -3,27 +3,14 @@
 //! Owner: the driver's reporting task. Invariant: a report only reads what the peers have published, so it wakes no
 //! hibernating region and is not blocked by a hung disk.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::collections::BTreeMap;
 
 use proto::healthpb::{self, StoreHealth};
 use raft_core::Role;
 use storage::Engine;
 
-use crate::{batch::Router, disk::DiskCondition, region::has_quorum_without};
-
-/// Shows that the store has ticked since the last report, and which regions were frozen for a merge then.
-#[derive(Debug, Default)]
-pub(crate) struct LastTick(Mutex<Option<Vec<u64>>>);
-
-impl LastTick {
-    pub(crate) fn publish(&self, frozen: Vec<u64>) {
-        *self.0.lock().expect("invariant: the lock is not poisoned") = Some(frozen);
-    }
-
-    fn take(&self) -> Option<Vec<u64>> {
-        self.0.lock().expect("invariant: the lock is not poisoned").take()
-    }
-}
+use super::disk::DiskCondition;
+use crate::{batch::Router, region::has_quorum_without};
 
 /// Builds the reports of one store.
 #[derive(Debug)]
@@ -41,7 +28,7 @@ impl HealthReporter {
 
     /// The next report. The driver asks for one every second.
     pub fn report<E: Engine>(&mut self, router: &Router<E>) -> StoreHealth {
-        let (unheard, disks) = (router.unheard_stores(), &router.meta().disks);
+        let (unheard, disks) = (router.unheard_stores(), &router.meta().ext.disks);
         let applied_before = std::mem::take(&mut self.applied);
         let mut report = StoreHealth { store_id: self.store_id, ..Default::default() };
         report.set_disk(match disks.monitor.condition() {
@@ -50,7 +37,7 @@ impl HealthReporter {
             DiskCondition::Hung => healthpb::DiskCondition::Hung,
         });
         // While the pollers are blocked, the published statuses prove nothing.
-        let Some(frozen) = router.meta().last_tick.take() else { return report };
+        let Some(frozen) = router.meta().ext.last_tick.take() else { return report };
         for leader in router.statuses().into_iter().filter(|status| status.role == Role::Leader) {
             let (region, id) = (&leader.region, leader.region.id);
             self.applied.insert(id, leader.applied);

@@ -7,23 +7,37 @@
 //!
 //! Invariant S-KEYSPACE: a region is marked only while it is empty, and its mark never changes.
 
-use proto::{
-    keyspace::{self, ASSIGN_COMMAND},
-    metapb::{Region, RegionEpoch},
-    raft_cmdpb::AdminRequest,
-};
-use storage::{Cf, Cursor, Reader};
+use std::sync::Arc;
 
-use crate::{error::Result, flashback, refusal::Refusal, split::with_unseen_version};
+use proto::{
+    EpochVersion,
+    eraftpb::Entry,
+    extpb::AdminCmdTypeExt,
+    keyspace,
+    metapb::{Region, RegionEpoch},
+    raft_cmdpb::{AdminRequest, AdminResponse, BatchSplitResponse},
+    raft_serverpb::PeerState,
+};
+use storage::{Cf, Cursor, Engine, Reader};
+
+use super::{ExtensionCause, flashback, recovery::with_unseen_version};
+use crate::{
+    apply::{ApplyRegion, ApplyWorker},
+    error::{Error, Result},
+    event::{ChangeCause, EventKind, RegionChange},
+    peer::Peer,
+    records::{put_apply_state, put_region},
+    refusal::Refusal,
+};
 
 /// The command. The region's range determines the keyspace.
 pub fn command() -> AdminRequest {
-    AdminRequest { cmd_type: ASSIGN_COMMAND, ..Default::default() }
+    AdminRequest { cmd_type: AdminCmdTypeExt::AssignKeyspace as i32, ..Default::default() }
 }
 
 /// Whether a request is this command, whose number `AdminCmdType` does not have.
 pub fn is_command(request: &AdminRequest) -> bool {
-    request.cmd_type == ASSIGN_COMMAND
+    request.cmd_type == AdminCmdTypeExt::AssignKeyspace as i32
 }
 
 /// The keyspace that a region can be assigned to.
@@ -45,7 +59,7 @@ pub fn keyspace_for(region: &Region) -> Result<u32, Refusal> {
 pub fn region_after(region: &Region, term: u64, keyspace: Option<u32>) -> Region {
     let epoch = with_unseen_version(region, term).region_epoch.unwrap_or_default();
     let next = epoch.version + 1;
-    let version = keyspace.map_or(next, |id| keyspace::marked_version(next, id));
+    let version = keyspace.map_or(next, |id| EpochVersion::new(next).with_keyspace(id).get());
     Region { region_epoch: Some(RegionEpoch { version, ..epoch }), ..region.clone() }
 }
 
@@ -62,4 +76,39 @@ pub(crate) fn is_empty(reader: &impl Reader, region: &Region) -> storage::Result
         cursor.status()?;
     }
     Ok(true)
+}
+
+impl<E: Engine> ApplyWorker<E> {
+    /// Executes the command on a region whose epoch was checked.
+    pub(crate) fn assign(&mut self, region: &mut ApplyRegion, entry: &Entry) -> Result<Result<AdminResponse, Refusal>> {
+        let before = region.region.clone();
+        let keyspace = match keyspace_for(&before) {
+            Ok(keyspace) => keyspace,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        // The check reads the engine, which must hold all earlier entries, together with their apply state.
+        put_apply_state(&mut self.batch, before.id, &region.state);
+        self.flush()?;
+        let is_empty = is_empty(&self.kv, &before).map_err(|error| Error::from_data_of(before.id, error))?;
+        let after = Arc::new(region_after(&before, entry.term, is_empty.then_some(keyspace)));
+        put_region(&mut self.batch, &after, PeerState::Normal);
+        self.must_sync = true; // the epoch must not decrease after a crash
+        region.region = after.clone();
+        let splits = Some(BatchSplitResponse { regions: vec![(*after).clone()] });
+        let cause = ChangeCause::Extension(ExtensionCause::AssignKeyspace);
+        region.emit(entry, EventKind::Changed(RegionChange { cause, before, after }));
+        Ok(Ok(AdminResponse { cmd_type: AdminCmdTypeExt::AssignKeyspace as i32, splits, ..Default::default() }))
+    }
+}
+
+impl<E: Engine> Peer<E> {
+    /// Returns the command if the region can be assigned, and if every member of the cluster can apply it.
+    pub(crate) fn check_assignment(&self) -> Result<AdminRequest, Refusal> {
+        keyspace_for(&self.region)?;
+        match self.context.meta.features().require_format(proto::format::SECOND, "keyspaces") {
+            Ok(()) => Ok(command()),
+            // The scheduler's order shows that the format is raised, and this store will learn it soon.
+            Err(error) => Err(Refusal::ServerIsBusy { reason: error.to_string() }),
+        }
+    }
 }

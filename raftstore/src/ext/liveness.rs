@@ -11,25 +11,23 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use proto::{
+    extpb::Envelope,
     metapb::Peer,
     raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
 };
 use storage::Engine;
 
-use super::Contact;
-use crate::{
-    batch::Router,
-    config::Config,
+use super::{
     disk::{DiskCondition, DiskState, LatencyReport},
-    envelope::Envelope,
-    message::PeerMessage,
+    partition::contact::Contact,
 };
+use crate::{batch::Router, config::Config, message::PeerMessage, meta::SharedMeta};
 
 /// The stores that are heard. A peer looks before it relies on one, and is told of every later change.
 #[derive(Debug, Default)]
@@ -74,7 +72,7 @@ struct Heard {
 }
 
 /// What a store knows of the others.
-pub(super) struct Neighbours {
+pub(crate) struct Neighbours {
     store_id: u64,
     /// Ticks between two messages.
     pause: u64,
@@ -87,18 +85,18 @@ pub(super) struct Neighbours {
 }
 
 impl Neighbours {
-    pub(super) fn new(store_id: u64, config: &Config, living: Arc<LivingStores>) -> Self {
+    pub(crate) fn new(store_id: u64, config: &Config, living: Arc<LivingStores>) -> Self {
         let (pause, patience) = (config.heartbeat_ticks as u64, 2 * config.election_ticks as u64);
         Neighbours { store_id, pause, patience, members: BTreeSet::new(), heard: BTreeMap::new(), living }
     }
 
     /// Whose regions this store has part in. It may be told late: until then nobody relies on hearing a new one.
-    pub(super) fn set_members(&mut self, members: BTreeSet<u64>) {
+    pub(crate) fn set_members(&mut self, members: BTreeSet<u64>) {
         self.members = members;
     }
 
     /// Records the contact of this or another store. Notifies the peers if a hibernating leader may now have a store to transfer leadership to.
-    pub(super) fn set_contact<E: Engine>(&self, store_id: u64, contact: Contact, router: &Router<E>) {
+    pub(crate) fn set_contact<E: Engine>(&self, store_id: u64, contact: Contact, router: &Router<E>) {
         if self.living.contacts().insert(store_id, contact) == Some(contact) {
             return;
         }
@@ -107,17 +105,17 @@ impl Neighbours {
         }
         // That store's leaders may not hear this one, and then hibernate on. Their followers wake, and elect another leader if they must.
         if contact == Contact::CutOff && self.living.contact(self.store_id) == Contact::Connected {
-            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
+            router.broadcast(|| PeerMessage::Neighbour { store_id, lives: false });
         }
         let is_relevant = store_id == self.store_id || contact == Contact::Connected;
         let has_target = self.living.contacts().values().any(|other| *other == Contact::Connected);
         if is_relevant && has_target && self.living.is_cut_off() {
-            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: true });
+            router.broadcast(|| PeerMessage::Neighbour { store_id, lives: true });
         }
     }
 
     /// One tick: finds out who is silent, and returns what is to be sent.
-    pub(super) fn tick<E: Engine>(&mut self, now: u64, router: &Router<E>) -> Vec<RaftMessage> {
+    pub(crate) fn tick<E: Engine>(&mut self, now: u64, router: &Router<E>) -> Vec<RaftMessage> {
         let patience = self.patience;
         let is_silent = |heard: &Heard| heard.at + patience <= now;
         let silent = self.heard.iter().filter(|(_, heard)| is_silent(heard)).map(|(store_id, _)| *store_id);
@@ -126,8 +124,8 @@ impl Neighbours {
             self.living.lock().remove(&store_id);
             router.disk_monitor().record(store_id, None);
             self.living.contacts().remove(&store_id);
-            router.meta().disks.record(store_id, None);
-            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
+            router.meta().ext.disks.record(store_id, None);
+            router.broadcast(|| PeerMessage::Neighbour { store_id, lives: false });
         }
         let unheard = self.members.iter().filter(|id| **id != self.store_id && !self.heard.contains_key(id));
         *router.meta().unheard_stores() = unheard.copied().collect();
@@ -135,41 +133,38 @@ impl Neighbours {
         let pause = |store_id| if self.heard.contains_key(store_id) { self.pause } else { patience };
         let others: BTreeSet<&u64> = self.members.iter().chain(self.heard.keys()).collect();
         let others = others.into_iter().filter(|to| **to != self.store_id && now.is_multiple_of(pause(to)));
-        others.map(|to| self.sign_of_life(*to, now, router.disk().state(), router.disk_monitor().report())).collect()
+        others.map(|to| self.ping(*to, now, router.disk().state(), router.disk_monitor().report())).collect()
     }
 
-    fn sign_of_life(&self, to: u64, count: u64, disk: DiskState, latency: LatencyReport) -> RaftMessage {
+    fn ping(&self, to: u64, count: u64, disk: DiskState, latency: LatencyReport) -> RaftMessage {
         let peer = |store_id| Some(Peer { store_id, ..Default::default() });
         let extra_msg =
             Some(ExtraMessage { r#type: ExtraMessageType::MsgStoreAlive as i32, index: count, ..Default::default() });
-        let contact = self.living.contact(self.store_id) as u32;
-        let envelope = Envelope {
-            contact,
-            disk: disk as u32,
-            disk_condition: latency.condition as u32,
-            is_disk_suspect: latency.is_suspect,
-            disk_latency_ticks: latency.ticks,
-            ..Envelope::default()
-        };
+        let mut envelope = Envelope::default();
+        envelope.contact = self.living.contact(self.store_id) as u32;
+        envelope.disk = disk as u32;
+        envelope.disk_condition = latency.condition as u32;
+        envelope.is_disk_suspect = latency.is_suspect;
+        envelope.disk_latency_ticks = latency.ticks;
         let extra_ctx = envelope.to_bytes();
         RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
 
     /// Another store lives.
-    pub(super) fn hear<E: Engine>(&mut self, message: &RaftMessage, now: u64, router: &Router<E>) {
+    pub(crate) fn hear<E: Engine>(&mut self, message: &RaftMessage, now: u64, router: &Router<E>) {
         let (Some(from), Some(sign)) = (&message.from_peer, &message.extra_msg) else { return };
         let store_id = from.store_id;
         let before = self.heard.insert(store_id, Heard { count: sign.index, at: now });
         if before.as_ref().is_some_and(|before| sign.index < before.count) {
-            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: false });
+            router.broadcast(|| PeerMessage::Neighbour { store_id, lives: false });
         }
         if before.is_none() {
             self.living.lock().insert(store_id);
-            router.tell_all(|| PeerMessage::Neighbour { store_id, lives: true });
+            router.broadcast(|| PeerMessage::Neighbour { store_id, lives: true });
         }
         if store_id != self.store_id {
             let envelope = Envelope::of(message);
-            router.meta().disks.record(store_id, Some(DiskState::from_wire(envelope.disk)));
+            router.meta().ext.disks.record(store_id, Some(DiskState::from_wire(envelope.disk)));
             self.set_contact(store_id, Contact::from_wire(envelope.contact), router);
             let latency = LatencyReport {
                 condition: DiskCondition::from_wire(envelope.disk_condition),
@@ -182,6 +177,33 @@ impl Neighbours {
 }
 
 /// Is this a sign of life of a store, and no message for a region?
-pub(super) fn is_sign_of_life(message: &RaftMessage) -> bool {
+pub(crate) fn is_liveness_ping(message: &RaftMessage) -> bool {
     message.extra_msg.as_ref().is_some_and(|extra| extra.r#type() == ExtraMessageType::MsgStoreAlive)
+}
+
+impl<E: Engine> Router<E> {
+    /// The stores that share a region with this one, and from which no Raft messages have arrived lately.
+    pub fn unheard_stores(&self) -> Vec<u64> {
+        self.meta().unheard_stores().clone()
+    }
+}
+
+impl SharedMeta {
+    pub(crate) fn unheard_stores(&self) -> MutexGuard<'_, Vec<u64>> {
+        self.ext.unheard_stores.lock().expect("invariant: the lock is not poisoned")
+    }
+}
+
+/// Shows that the store has ticked since the last health report, and which regions were frozen for a merge then.
+#[derive(Debug, Default)]
+pub(crate) struct LastTick(Mutex<Option<Vec<u64>>>);
+
+impl LastTick {
+    pub(crate) fn publish(&self, frozen: Vec<u64>) {
+        *self.0.lock().expect("invariant: the lock is not poisoned") = Some(frozen);
+    }
+
+    pub(crate) fn take(&self) -> Option<Vec<u64>> {
+        self.0.lock().expect("invariant: the lock is not poisoned").take()
+    }
 }

@@ -1,35 +1,37 @@
-//! The locks that only this leader has ([`storage::txn::in_memory_locks`]), as far as its peer decides about them.
+//! The locks that only this leader has ([`storage::ext::in_memory_locks`]), as far as its peer decides about them.
 //!
 //! They begin and end with the leadership. Before somebody else may lead any of their keys, by a transfer or a split, they go into the log, and all
 //! later ones do as well until it is over. What is written to a lock in the meantime comes behind them in the log, or is refused.
 
-use storage::Engine;
+use storage::{Engine, ext::in_memory_locks::InMemoryLocks};
 
-use super::Peer;
 use crate::{
+    batch::Router,
     command::Write,
     epoch::EpochRule,
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    peer::Peer,
 };
 
 impl<E: Engine> Peer<E> {
-    /// See [`Peer::take`]. When the version of the region moves, the locks from before are in the engine.
-    pub(super) fn tell_locks(&mut self, event: &Event) {
+    /// See [`Peer::on_event`]. When the version of the region moves, the locks from before are in the engine.
+    pub(crate) fn update_memory_locks(&mut self, event: &RegionEvent) {
         let (region_id, is_leader) = (self.region.id, self.is_leader());
-        match &event.what {
-            What::Leads => {}
-            What::Changed(Change { cause: Cause::Split(_) | Cause::Flashback, .. }) if is_leader => {}
-            What::Deposed | What::Removed => return self.context.locks.end(region_id),
+        match &event.kind {
+            EventKind::BecameLeader => {}
+            EventKind::Changed(RegionChange { cause: ChangeCause::Split(_) | ChangeCause::Extension(_), .. })
+                if is_leader => {}
+            EventKind::SteppedDown | EventKind::Removed => return self.context.locks.end(region_id),
             _ => return,
         }
         let version = self.region.region_epoch.unwrap_or_default().version;
         self.context.locks.lead(region_id, self.leadership.term, version);
-        self.are_locks_logged = false;
+        self.ext.are_locks_logged = false;
     }
 
     /// Puts the locks into the log. From now on that is where they belong.
-    pub(super) fn log_locks(&mut self) {
-        self.are_locks_logged = true;
+    pub(crate) fn log_locks(&mut self) {
+        self.ext.are_locks_logged = true;
         let locks = self.context.locks.close(self.region.id, self.leadership.term);
         if !locks.is_empty() {
             self.context.metrics.locks_handed_over.add(locks.len() as u64);
@@ -38,13 +40,20 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Has nothing come of what the locks had to go into the log for? Called with every tick.
-    pub(super) fn keep_locks_again(&mut self) {
+    pub(crate) fn resume_memory_locks(&mut self) {
         let is_moving = self.node.raft.transfer_target().is_some()
             || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
-            || self.has_to_hand_over();
-        if self.are_locks_logged && !is_moving {
-            self.are_locks_logged = false;
+            || self.must_drain();
+        if self.ext.are_locks_logged && !is_moving {
+            self.ext.are_locks_logged = false;
             self.context.locks.open(self.region.id);
         }
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// The locks that only leaders of this store have.
+    pub fn locks(&self) -> &InMemoryLocks {
+        &self.ext().locks
     }
 }

@@ -15,7 +15,7 @@ use storage::Engine;
 
 use crate::{
     Router,
-    event::{Event, What},
+    event::{EventKind, RegionEvent},
 };
 
 /// The counters, by region id.
@@ -24,10 +24,12 @@ pub(crate) struct ReadLoad(ArcSwap<OrdMap<u64, Arc<AtomicU64>>>);
 
 impl ReadLoad {
     /// Creates or removes a region's counter when its leadership changes.
-    pub(crate) fn on_event(&self, event: &Event) {
-        match event.what {
-            What::Leads => drop(self.0.rcu(|counters| counters.update(event.region_id, Arc::default()))),
-            What::Deposed | What::Removed => drop(self.0.rcu(|counters| counters.without(&event.region_id))),
+    pub(crate) fn on_event(&self, event: &RegionEvent) {
+        match event.kind {
+            EventKind::BecameLeader => drop(self.0.rcu(|counters| counters.update(event.region_id, Arc::default()))),
+            EventKind::SteppedDown | EventKind::Removed => {
+                drop(self.0.rcu(|counters| counters.without(&event.region_id)))
+            }
             _ => {}
         }
     }
@@ -42,7 +44,7 @@ impl<E: Engine> Router<E> {
     /// Records that one read of a region has visited this many keys. A follower ignores it.
     pub fn count_keys_read(&self, region_id: u64, keys: u64) {
         if keys > 1
-            && let Some(counter) = self.meta().read_load.0.load().get(&region_id)
+            && let Some(counter) = self.meta().ext.read_load.0.load().get(&region_id)
         {
             counter.fetch_add(keys - 1, Ordering::Relaxed);
         }

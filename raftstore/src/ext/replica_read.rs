@@ -19,45 +19,30 @@
 //! # Details
 //!
 //! - A transaction that reads at a timestamp may not find out later that somebody was committed before it. The leader is told the timestamp, and sees to that
-//!   (`storage::txn::concurrency`).
+//!   (`storage::ext::async_commit`).
 //! - A question or its answer may be lost, so it is asked again. Its number comes from the clock: the answer to a question from before a restart
 //!   is not taken for one to a later question.
 //! - The epoch is checked in the snapshot alone: a follower may be behind the client, and is not when it has caught up.
 //! - While a snapshot of raft replaces the data there is nothing to be read.
 
-use bytes::Bytes;
 use proto::{eraftpb::Message, keyspace};
-use storage::Engine;
+use storage::{Engine, ext::async_commit::Concurrency};
 
-use super::Peer;
-use crate::{command::ReadCommand, command::RequestHeader, error::Result, refusal::Refusal};
+use crate::{
+    batch::Router,
+    command::{ReadCommand, RequestHeader},
+    error::Result,
+    message::PeerMessage,
+    peer::{Peer, read::ReadContext},
+    refusal::Refusal,
+};
 
 /// Questions of followers that may wait for promised commits. They ask again.
-const MAX_QUESTIONS: usize = 64;
-
-/// What a read round sends along, and gets back with the answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Question {
-    /// The round.
-    pub(super) round: u64,
-    /// The newest timestamp at which somebody reads; 0 if nobody does.
-    pub(super) ts: u64,
-}
-
-impl Question {
-    pub(super) fn encode(self) -> Bytes {
-        [self.round.to_be_bytes(), self.ts.to_be_bytes()].concat().into()
-    }
-
-    pub(super) fn decode(context: &[u8]) -> Option<Self> {
-        let (round, ts) = context.split_first_chunk()?;
-        Some(Question { round: u64::from_be_bytes(*round), ts: u64::from_be_bytes(ts.try_into().ok()?) })
-    }
-}
+const MAX_DEFERRED: usize = 64;
 
 impl<E: Engine> Peer<E> {
     /// A client would like to read here, whoever leads.
-    pub(super) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
+    pub(crate) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
         match self.is_leader() {
             true => self.on_read(command),
             false => self.admit_read(self.check_replica(&command.header, ts), command, ts),
@@ -68,48 +53,60 @@ impl<E: Engine> Peer<E> {
         self.check_address(header)?;
         // The timestamp would raise the `max_ts` of the region's keyspace before the epoch is checked.
         let is_foreign = ts > 0 && keyspace::of_epoch(Some(header.epoch)) != keyspace::of_region(&self.region);
-        if self.damaged || is_foreign { Err(self.not_leader()) } else { Ok(()) }
+        if self.ext.is_corrupted || is_foreign { Err(self.not_leader()) } else { Ok(()) }
     }
 
     /// A follower asks its leader what its readers have to see.
-    pub(super) fn on_question(&mut self, message: Message) {
+    pub(crate) fn on_forwarded_read(&mut self, message: Message) {
         if !self.is_leader() {
             return;
         }
-        let question = message.entries.first().and_then(|entry| Question::decode(&entry.data));
+        let question = message.entries.first().and_then(|entry| ReadContext::decode(&entry.data));
         let ts = question.map_or(0, |question| question.ts);
         if ts > 0 && !self.context.concurrency.read_on_replica(&self.region, ts) {
-            if self.reads.questions.len() < MAX_QUESTIONS {
-                self.reads.questions.push(message);
+            if self.ext.deferred_reads.len() < MAX_DEFERRED {
+                self.ext.deferred_reads.push(message);
             }
             return;
         }
         self.step(message);
-        match self.lease.allows(&self.context.leases) {
+        match self.ext.lease.allows(&self.context.leases) {
             true => self.node.confirm_forwarded_reads(),
             // A round of the leader's own opens one.
-            false => self.reads.ask_anyway(),
+            false => self.reads.force_round(),
         }
     }
 
     /// Looks at the questions again that had to wait.
-    pub(super) fn answer_questions(&mut self) {
-        for question in std::mem::take(&mut self.reads.questions) {
-            self.on_question(question);
+    pub(crate) fn retry_forwarded_reads(&mut self) {
+        for question in std::mem::take(&mut self.ext.deferred_reads) {
+            self.on_forwarded_read(question);
+        }
+    }
+
+    /// What a follower has asked its leader may be lost. Called with every tick.
+    pub(crate) fn resend_read_index(&mut self) {
+        let (now, patience) = (self.ticks.now(), self.context.config.heartbeat_ticks as u64);
+        if self.is_leader() {
+            return;
+        }
+        let unanswered = self.reads.rounds.iter_mut().filter(|round| round.index.is_none());
+        for round in unanswered.filter(|round| round.sent + patience <= now) {
+            round.sent = now;
+            // Without a leader it is lost once more.
+            let _ = self.node.forward_read(round.question.encode());
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl<E: Engine> Router<E> {
+    /// What transactions on this store have to know of readers elsewhere.
+    pub fn concurrency(&self) -> &Concurrency {
+        &self.ext().concurrency
+    }
 
-    #[test]
-    fn a_question_comes_back_as_it_was_sent() {
-        let question = Question { round: 7, ts: u64::MAX - 1 };
-        assert_eq!(Question::decode(&question.encode()), Some(question));
-        for strange in [&[][..], &[0; 8], &[0; 17]] {
-            assert_eq!(Question::decode(strange), None);
-        }
+    /// The same for a client who takes any replica. If it is one of a transaction, `ts` is the timestamp at which that reads.
+    pub fn read_replica(&self, command: ReadCommand<E::Snapshot>, ts: u64) {
+        self.send_command(command.header.region_id, PeerMessage::ReplicaRead { command, ts });
     }
 }

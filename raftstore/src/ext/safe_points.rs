@@ -19,10 +19,10 @@ use proto::{
 };
 use storage::{
     Cf, Cursor, Durability, Engine, Modify, Reader, WriteBatch,
-    txn::{concurrency::Concurrency, gc::marked_safe_point},
+    ext::{async_commit::Concurrency, gc::marked_safe_point},
 };
 
-use crate::{Error, Result, Router, keys};
+use crate::{Error, Result, Router, keys, records};
 
 impl<E: Engine> Router<E> {
     /// The GC state on this store's disk.
@@ -58,8 +58,8 @@ impl<E: Engine> Router<E> {
 }
 
 /// The GC state in a KV engine.
-pub(super) fn read<R: Reader>(kv: &R) -> Result<GcState> {
-    let state: GcState = super::read(kv, Cf::Raft, keys::GC_STATE)?.unwrap_or_default();
+pub(crate) fn read<R: Reader>(kv: &R) -> Result<GcState> {
+    let state: GcState = records::read(kv, Cf::Raft, keys::GC_STATE)?.unwrap_or_default();
     let stored = scan(kv, &[keys::SAFE_POINT], &[keys::SAFE_POINT + 1])?;
     Ok(GcState { safe_points: highest(stored).into_values().collect(), ..state })
 }
@@ -91,7 +91,7 @@ pub(crate) fn put_received(batch: &mut WriteBatch, concurrency: &Concurrency, sn
 }
 
 /// The highest safe points of each keyspace that has any.
-pub(super) fn highest(safe_points: impl IntoIterator<Item = SafePoint>) -> BTreeMap<u32, SafePoint> {
+pub(crate) fn highest(safe_points: impl IntoIterator<Item = SafePoint>) -> BTreeMap<u32, SafePoint> {
     let mut highest = BTreeMap::new();
     for next in safe_points.into_iter().filter(|next| next.resolved.max(next.requested) > 0) {
         let known = highest.entry(next.keyspace_id).or_insert(next);

@@ -8,7 +8,7 @@ use proto::{
 
 use crate::{
     command::{AdminCallback, WriteCallback},
-    event::{Event, Interest},
+    event::{Interest, RegionEvent},
     refusal::Refusal,
     snapshot::Ticket,
     split::Growth,
@@ -60,7 +60,7 @@ pub enum ApplyWork {
     Entries(ApplyTask),
     /// Start generating a snapshot of the entries applied so far.
     Snapshot(SnapshotRequest),
-    /// Discard the cached state of this region, because a snapshot has replaced its data. Region 0 probes the disk.
+    /// Discard the cached state of this region, because a snapshot has replaced its data.
     Reload(u64),
     /// Start emitting events for the writes to a region.
     Follow {
@@ -143,11 +143,11 @@ pub struct ApplyTask {
 
 /// What the apply worker has done for one region in one round.
 #[derive(Clone, Debug)]
-pub struct Applied {
+pub(crate) struct ApplyReport {
     /// All entries up to this index are applied.
     pub index: u64,
     /// The region's events since the last report, in order. Their changes are already in the engine.
-    pub events: Vec<Event>,
+    pub events: Vec<RegionEvent>,
     /// What the entries since the last report did to the size of the region.
     pub growth: Growth,
 }

@@ -17,9 +17,15 @@ use crate::{
     split::{Checked, CutPolicy},
 };
 
-pub use apply::{Applied, ApplyTask, ApplyWork, DestroyTask, Proposal, SnapshotRequest, Waiting};
+pub(crate) use apply::ApplyReport;
+pub use apply::{ApplyTask, ApplyWork, DestroyTask, Proposal, SnapshotRequest, Waiting};
 pub use background::{GenerateTask, LogGcTask, SplitCheckTask, Task};
 pub use persist::PersistTask;
+
+#[cfg(not(without_compat))]
+#[allow(deprecated)]
+#[doc(no_inline)]
+pub use crate::compat::Applied;
 
 /// Called when a peer has handed over its leadership; dropped without a call if the peer is gone.
 pub type HandedOver = Box<dyn FnOnce() + Send>;
@@ -48,7 +54,9 @@ pub enum PeerMessage<S> {
         /// Number of the last of them.
         ready: u64,
     },
-    /// From the apply worker.
+    /// A report of the apply worker in its released form.
+    #[cfg(not(without_compat))]
+    #[allow(deprecated)]
     Applied(Applied),
     /// From a background worker: the log entries before this index are deleted.
     LogDeleted {
@@ -126,10 +134,11 @@ impl<S> PeerMessage<S> {
             PeerMessage::Write(command) => (command.callback)(Err(reason)),
             PeerMessage::Read(command) | PeerMessage::ReplicaRead { command, .. } => (command.callback)(Err(reason)),
             PeerMessage::Admin(command) => (command.callback)(Err(reason)),
+            #[cfg(not(without_compat))]
+            PeerMessage::Applied(_) => {}
             PeerMessage::Raft(_)
             | PeerMessage::Snapshot(_)
             | PeerMessage::Persisted { .. }
-            | PeerMessage::Applied(_)
             | PeerMessage::LogDeleted { .. }
             | PeerMessage::SplitChecked(_)
             | PeerMessage::SplitIds { .. }

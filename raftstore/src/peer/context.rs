@@ -6,7 +6,7 @@ use proto::{metapb, raft_serverpb::RaftMessage};
 use slog::Logger;
 use storage::{
     Engine,
-    txn::{concurrency::Concurrency, in_memory_locks::InMemoryLocks},
+    ext::{async_commit::Concurrency, in_memory_locks::InMemoryLocks},
 };
 
 use super::{Peer, PeerStatus, SplitQuestion};
@@ -14,11 +14,10 @@ use crate::{
     config::Config,
     env::{Engines, SchedulerLink},
     event::Subscribers,
-    lease::Leases,
+    ext::{lease::Leases, liveness::LivingStores},
     message::{ApplyWork, PersistTask, Task},
     meta::SharedMeta,
     metrics::Metrics,
-    store::LivingStores,
 };
 
 /// The work that a peer requests in one round. The poller passes it to the other stages.

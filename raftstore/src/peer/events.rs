@@ -1,27 +1,21 @@
 //! Distributes a region's events ([`crate::event`]).
 //!
-//! Every event passes through `Peer::take`, which gives it to these components in order:
+//! Every event passes through `Peer::on_event`, which gives it to these components in order:
 //!
 //! | Component | Its state | Handler |
 //! |---|---|---|
-//! | raft-core | configuration, applied index, first index | `Peer::tell_raft` |
-//! | region map | the ranges of all regions | [`StoreMeta::take`](crate::meta::StoreMeta::take) |
-//! | peer | its region and its role | `Peer::tell_peer` |
+//! | raft-core | configuration, applied index, first index | `Peer::update_raft` |
+//! | region map | the ranges of all regions | [`StoreMeta::on_event`](crate::meta::StoreMeta::on_event) |
+//! | peer | its region and its role | `Peer::update_region` |
 //! | new peers | the other parts of a split | `Peer::start_parts`, in `split.rs` |
-//! | new peers | which members are lost | `Peer::pass_losses_on`, in `lost_majority.rs` |
-//! | splits | the region's size, pending splits | `Splits::take` |
-//! | merges | whether the region is frozen | `Peer::tell_merge`, in `merge.rs` |
-//! | proposals | pending writes and epoch changes | `Proposals::take` |
-//! | reads | pending reads | `ReadQueue::take` |
-//! | lease | whether reads may skip ReadIndex | `LeaseHolder::take` |
-//! | in-memory locks | locks that are not in the log | `Peer::tell_locks`, in `locks.rs` |
-//! | log GC | which entries can be deleted | `LogGc::take` |
-//! | unsplittable regions | whether the store lists this one | `Peer::tell_unsplittable`, in `unsplittable.rs` |
-//! | destruction | what remains to be deleted | `Peer::tell_end`, in `destroy.rs` |
-//! | reporting | heartbeats, status, metrics | `Peer::report`, in `status.rs` |
-//! | subscribers | their own | [`Subscriber::take`](crate::event::Subscriber::take) |
-//!
-//! A new component gets its own file and a call in `Peer::take`.
+//! | splits | the region's size, pending splits | `Splits::on_event` |
+//! | proposals | pending writes and epoch changes | `Proposals::on_event` |
+//! | reads | pending reads | `ReadQueue::on_event` |
+//! | extensions | their own | `hooks::on_event` |
+//! | log GC | which entries can be deleted | `LogGc::on_event` |
+//! | destruction | what remains to be deleted | `Peer::on_peer_removed`, in `destroy.rs` |
+//! | reporting | heartbeats, status, metrics | `Peer::report`, in `report/` |
+//! | subscribers | their own | [`EventSubscriber::on_event`](crate::event::EventSubscriber::on_event) |
 
 use std::collections::BTreeSet;
 
@@ -30,21 +24,22 @@ use storage::Engine;
 use super::{Effects, Peer};
 use crate::{
     error::Result,
-    event::{Cause, Change, Event, Interest, What},
-    message::{Applied, ApplyWork},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    ext::hooks,
+    message::ApplyReport,
     region::peer_on_store,
 };
 
 impl<E: Engine> Peer<E> {
     /// Handles a report from the apply worker.
-    pub(super) fn on_applied(&mut self, applied: Applied, effects: &mut Effects<E>) -> Result<()> {
-        self.splits.grow(applied.growth);
+    pub(crate) fn on_applied(&mut self, applied: ApplyReport, effects: &mut Effects<E>) -> Result<()> {
+        hooks::before_applied(self, &applied);
+        self.splits.size.grow(applied.growth);
         self.traffic.write(applied.growth.keys_written());
-        self.node.show_applied(applied.index);
+        self.node.advance_visible_to(applied.index);
         let has_events = !applied.events.is_empty();
-        self.context.meta.new_expiries.note(self.region.id, applied.growth.earliest_expiry);
         for event in applied.events {
-            self.take(event, effects)?;
+            self.on_event(event, effects)?;
         }
         if self.is_serving() {
             self.node.advance_apply_to(applied.index);
@@ -52,99 +47,85 @@ impl<E: Engine> Peer<E> {
                 self.assert_configuration();
             }
             self.proposals.changes.applied_to(applied.index);
-            self.extend_lease_by_writes(applied.index);
-            self.hurry_changes();
+            hooks::on_applied(self, applied.index);
+            self.update_commit_broadcast();
             self.leave_joint();
-            self.remove_gone();
+            hooks::after_applied(self);
         }
         Ok(())
-    }
-
-    /// Starts a subscription to the region's writes, unless a pending snapshot would end it at once.
-    pub(super) fn on_follow(&mut self, interest: Interest, effects: &mut Effects<E>) -> Result<()> {
-        if !self.is_initialized() || self.node.raft.pending_snapshot().is_some() {
-            return Ok(());
-        }
-        effects.apply.push(ApplyWork::Follow { region_id: self.region.id, interest });
-        self.take(self.happened(What::Followed { interest, after: self.node.raft.handed_over() }), effects)
     }
 
     /// An event that no entry caused, at the peer's current applied index and term.
-    pub(super) fn happened(&self, what: What) -> Event {
-        Event { region_id: self.region.id, index: self.applied_index(), term: self.leadership.term, what }
+    pub(crate) fn local_event(&self, kind: EventKind) -> RegionEvent {
+        RegionEvent { region_id: self.region.id, index: self.applied_index(), term: self.leadership.term, kind }
     }
 
     /// Passes the region's next event to every component.
-    pub(super) fn take(&mut self, mut event: Event, effects: &mut Effects<E>) -> Result<()> {
-        self.tell_raft(&event);
-        let uninitialized = self.tell_store(&mut event)?;
-        self.tell_peer(&event);
+    pub(crate) fn on_event(&mut self, mut event: RegionEvent, effects: &mut Effects<E>) -> Result<()> {
+        hooks::before_event(self, &event);
+        self.update_raft(&event);
+        let uninitialized = self.update_region_map(&mut event)?;
+        self.update_region(&event);
         let made = effects.created.len();
         self.start_parts(&event, &uninitialized, effects)?;
-        self.pass_losses_on(&mut effects.created[made..]);
         let not_leader = self.not_leader();
-        self.splits.take(&event, &not_leader);
-        self.tell_merge(&event)?;
-        self.proposals.take(&event, &not_leader, &self.context.metrics);
-        self.reads.take(&event, &not_leader);
-        self.lease.take(&event, &self.context.leases);
-        self.tell_locks(&event);
-        effects.tasks.extend(self.log_gc.take(&event));
-        self.tell_unsplittable(&event);
-        self.tell_end(&event, effects);
+        self.splits.on_event(&event, &not_leader);
+        self.proposals.on_event(&event, &not_leader, &self.context.metrics);
+        self.reads.on_event(&event, &not_leader);
+        hooks::on_event(self, &event, &mut effects.created[made..])?;
+        effects.tasks.extend(self.log_gc.on_event(&event));
+        self.on_peer_removed(&event, effects);
         self.report(&event, effects);
-        self.context.subscribers.tell(&event);
+        self.context.subscribers.notify(&event);
         Ok(())
     }
 
-    fn tell_raft(&mut self, event: &Event) {
-        match &event.what {
-            What::Changed(Change { cause: Cause::Members(change), after, .. }) => {
-                self.count_lost_in(after);
-                self.change_configuration(change);
+    fn update_raft(&mut self, event: &RegionEvent) {
+        match &event.kind {
+            EventKind::Changed(RegionChange { cause: ChangeCause::ConfChange(change), .. }) => {
+                self.change_configuration(change)
             }
-            What::Changed(Change { cause: Cause::Snapshot(id), .. }) => {
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), .. }) => {
                 self.node.mut_store().finish_restore(*id);
                 self.node.on_persisted(self.readies.persisted);
             }
-            What::Deposed => {
+            EventKind::SteppedDown => {
                 self.node.mut_store().cancel_generation();
                 self.node.set_skip_commit_broadcast(true);
             }
             _ => {}
         }
-        if event.what != What::Removed {
+        if event.kind != EventKind::Removed {
             self.node.advance_apply_to(event.index);
         }
-        if let What::LogCompacted(truncated) = event.what {
+        if let EventKind::LogCompacted(truncated) = event.kind {
             let count = self.node.mut_store().compact(truncated, event.index);
             self.context.metrics.entries_compacted.add(count);
         }
     }
 
     /// Returns the parts of a split that have an uninitialised peer here.
-    fn tell_store(&self, event: &mut Event) -> Result<BTreeSet<u64>> {
+    fn update_region_map(&self, event: &mut RegionEvent) -> Result<BTreeSet<u64>> {
         let mut meta = self.context.meta.lock();
-        if let What::Changed(Change { cause: Cause::Split(split), .. }) = &mut event.what {
-            self.skip_ended(split)?;
+        if let EventKind::Changed(RegionChange { cause: ChangeCause::Split(split), .. }) = &mut event.kind {
+            self.skip_destroyed(split)?;
         }
-        Ok(meta.take(event))
+        Ok(meta.on_event(event))
     }
 
-    fn tell_peer(&mut self, event: &Event) {
-        let What::Changed(change) = &event.what else { return };
+    fn update_region(&mut self, event: &RegionEvent) {
+        let EventKind::Changed(change) = &event.kind else { return };
         self.region = change.after.clone();
         self.peer = *peer_on_store(&self.region, self.context.store_id)
             .expect("invariant S-MEMBER: the changed region must contain this peer; its removal is a separate event");
-        if matches!(change.cause, Cause::Members(_)) {
+        if matches!(change.cause, ChangeCause::ConfChange(_)) {
             // A removed peer must stay addressable, so that it can learn of the commit.
             let removed =
                 change.before.peers.iter().filter(|before| self.region.peers.iter().all(|p| p.id != before.id));
-            self.membership.strangers.extend(removed.map(|peer| (peer.id, *peer)));
+            self.membership.peer_cache.extend(removed.map(|peer| (peer.id, *peer)));
         }
-        if matches!(change.cause, Cause::Snapshot(_)) {
-            self.membership.strangers.clear();
-            self.end_damage();
+        if matches!(change.cause, ChangeCause::Snapshot(_)) {
+            self.membership.peer_cache.clear();
         }
     }
 }

@@ -3,166 +3,95 @@
 //! Owner: the poller that took the peer out of its mailbox, so a peer needs no locks of its own. It sends and writes
 //! nothing itself. It collects its requests in [`Effects`], and the poller passes them to the other stages.
 //!
-//! | File | Responsibility |
+//! | Module | Operation |
 //! |---|---|
-//! | `context.rs` | State shared by a store's peers; [`Effects`] |
-//! | `create.rs` | Creating a peer |
-//! | `proposals.rs` | Pending writes and proposals |
-//! | `propose.rs` | Validating, batching and proposing writes |
-//! | `alone.rs` | Delaying a sole voter's election until the scheduler admits its store |
-//! | `admin.rs` | Validating and proposing admin commands |
-//! | `conf_change.rs` | Conf changes |
-//! | `quorum_probe.rs` | Checking that the quorum after a conf change responds |
-//! | `damage.rs` | Stepping back when the replica's data is corrupted |
-//! | `disk.rs` | Replication and merges while a disk is full |
-//! | `events.rs` | Distributing the region's events |
-//! | `expiry.rs` | Proposing the deletion of expired keys |
-//! | `destroy.rs` | Detecting the peer's removal, and destroying it |
-//! | `lost_majority.rs` | Continuing after most replicas are permanently lost |
-//! | `log_gc.rs` | Log compaction |
+//! | `request.rs` | The checks that every request passes |
+//! | `write/` | Batching and proposing writes, and tracking their callbacks |
 //! | `read.rs` | ReadIndex reads |
-//! | `replica_read.rs` | Follower reads |
-//! | `lease.rs` | The leader lease |
-//! | `grants.rs` | The lease length when followers have other settings |
-//! | `locks.rs` | In-memory pessimistic locks |
-//! | `sleep.rs` | Hibernation |
+//! | `admin/` | Log compaction, conf changes, leader transfers and splits |
+//! | `raft/` | Receiving Raft messages, and turning each `Ready` into effects |
 //! | `snapshot.rs` | Requesting, accepting and restoring snapshots |
-//! | `ready.rs` | Turning each `Ready` into effects |
-//! | `split.rs` | Splits |
-//! | `merge.rs`, `merge_target.rs` | Merges, as the source and as the target |
-//! | `unsplittable.rs` | Oversized regions without a split key |
-//! | `transfer.rs` | Leader transfer |
-//! | `hand_over.rs` | Transferring leadership before the store shuts down |
-//! | `cut_off.rs` | Transferring leadership while the store cannot reach the scheduler |
-//! | `slow_disk.rs` | Avoiding leadership while the store's disk is slow or hung |
-//! | `redirects.rs` | Taking over from a leader that clients cannot reach |
-//! | `ticks.rs` | Periodic work |
+//! | `events.rs` | Handling the apply worker's reports |
+//! | `lifecycle/` | Creating a peer, detecting its removal, and destroying it |
+//! | `report/` | Region heartbeats and the peer's status |
+//! | `context.rs`, `ticks.rs` | State shared by a store's peers, [`Effects`], and the schedule of periodic work |
+//!
+//! A call of `hooks::…` enters the [extensions](crate::ext). You can skip it when you follow an operation.
 
-mod admin;
-mod alone;
-mod backlog;
-mod conf_change;
+pub(crate) mod admin;
 mod context;
-mod create;
-mod cut_off;
-mod damage;
-mod destroy;
-mod disk;
 mod events;
-mod expiry;
-mod grants;
-mod hand_over;
-mod last_copies;
-mod lease;
-mod locks;
-mod log_gc;
-mod lost_majority;
-mod merge;
-mod merge_target;
-mod proposals;
-mod propose;
-mod quorum_probe;
-mod read;
-mod ready;
-mod redirects;
-mod replica_read;
-mod sleep;
-mod slow_disk;
+mod lifecycle;
+mod raft;
+pub(crate) mod read;
+mod report;
+mod request;
 mod snapshot;
-mod split;
-mod status;
 #[cfg(test)]
 mod tests;
 mod ticks;
-mod traffic;
-mod transfer;
-mod unsplittable;
+mod write;
 
 use std::sync::Arc;
 
-use proto::{
-    eraftpb::{self, MessageType},
-    metapb,
-    raft_serverpb::RaftMessage,
-};
+use proto::metapb;
 use raft_core::{RawNode, Role};
-use slog::{Logger, debug, error};
+use slog::Logger;
 use storage::Engine;
 
-pub use context::{Effects, PeerContext};
-pub(crate) use ready::is_initial;
-pub use split::SplitQuestion;
-pub use status::PeerStatus;
-pub use ticks::PeerTick;
-
 use self::{
-    destroy::Membership,
-    grants::ShortGrants,
-    hand_over::HandOver,
-    lease::LeaseHolder,
-    log_gc::LogGc,
-    lost_majority::Losses,
-    merge::Merges,
-    proposals::Proposals,
+    admin::{log_gc::LogGc, split::Splits},
+    lifecycle::destroy::Membership,
+    raft::{
+        backlog::Backlog,
+        ready::{Leadership, Readies},
+    },
     read::ReadQueue,
-    ready::{Leadership, Readies},
-    redirects::Redirects,
-    sleep::Sleep,
+    report::traffic::Traffic,
     snapshot::Snapshots,
-    split::Splits,
     ticks::Ticks,
-    traffic::Traffic,
+    write::proposals::Proposals,
 };
 use crate::{
-    command::RequestHeader, entry, epoch::EpochRule, error::Result, flashback, message::PeerMessage,
-    peer_storage::PeerStorage, refusal::Refusal, region, snapshot::ReceivedTables,
+    error::Result,
+    ext::{hooks, state::Extensions},
+    message::PeerMessage,
+    peer_storage::PeerStorage,
+    region,
 };
 
-/// The limit on remembered senders that are not in the region.
-const MAX_STRANGERS: usize = 16;
+pub use admin::split::SplitQuestion;
+pub use context::{Effects, PeerContext};
+pub(crate) use raft::ready::is_initial;
+pub use report::PeerStatus;
+pub use ticks::PeerTick;
 
 /// One replica of one region.
 pub struct Peer<E: Engine> {
-    context: Arc<PeerContext<E>>,
-    logger: Logger,
-    peer: metapb::Peer,
+    pub(crate) context: Arc<PeerContext<E>>,
+    pub(crate) logger: Logger,
+    pub(crate) peer: metapb::Peer,
     /// The region as of the last entry that the apply worker has reported.
-    region: Arc<metapb::Region>,
-    node: RawNode<PeerStorage<E>>,
-    leadership: Leadership,
-    readies: Readies,
-    backlog: backlog::Backlog,
-    proposals: Proposals,
-    reads: ReadQueue<E::Snapshot>,
-    lease: LeaseHolder,
-    short_grants: ShortGrants,
-    /// Whether all locks currently go to the log, including those that could stay in memory.
-    are_locks_logged: bool,
-    sleep: Sleep,
-    log_gc: LogGc,
-    splits: Splits,
-    merges: Merges,
-    snapshots: Snapshots,
-    membership: Membership,
-    losses: Losses,
-    hand_over: HandOver,
-    /// The earliest tick for the next transfer that a partition or a slow disk calls for.
-    next_escape: u64,
-    redirects: Redirects,
+    pub(crate) region: Arc<metapb::Region>,
+    pub(crate) node: RawNode<PeerStorage<E>>,
+    pub(crate) leadership: Leadership,
+    pub(crate) readies: Readies,
+    backlog: Backlog,
+    pub(crate) proposals: Proposals,
+    pub(crate) reads: ReadQueue<E::Snapshot>,
+    pub(crate) log_gc: LogGc,
+    pub(crate) splits: Splits,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) membership: Membership,
     /// The target of a failed transfer, until it sends a message.
     silent_successor: Option<u64>,
-    /// Whether some of the replica's data is corrupted.
-    damaged: bool,
-    /// The highest index that the peer has acknowledged and then turned out not to have.
-    acknowledged: u64,
     /// The peers that were last reported to the scheduler as lagging.
     lagging: Vec<u64>,
-    /// While a replica is full: for how many ticks each follower has not responded.
-    silent_ticks: Vec<(u64, u64)>,
-    traffic: Traffic,
-    ticks: Ticks,
-    /// The tick until which [`Peer::is_crowded`] is true.
-    crowded_until: u64,
+    pub(crate) traffic: Traffic,
+    pub(crate) ticks: Ticks,
+    /// The tick until which [`Peer::prefers_batching`] is true.
+    batching_until: u64,
+    pub(crate) ext: Extensions,
 }
 
 impl<E: Engine> Peer<E> {
@@ -206,7 +135,7 @@ impl<E: Engine> Peer<E> {
         self.proposals.waiting_clients()
     }
 
-    fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leadership.role == Role::Leader
     }
 
@@ -215,31 +144,25 @@ impl<E: Engine> Peer<E> {
     /// # Errors
     /// Those of the engines; they are fatal for the store.
     pub fn on_message(&mut self, message: PeerMessage<E::Snapshot>, effects: &mut Effects<E>) -> Result<()> {
-        self.stir(&message);
-        if matches!(message, PeerMessage::Write(_) | PeerMessage::Read(_)) && self.is_serving() {
-            self.note_client_request(effects);
-        }
+        hooks::before_message(self, &message, effects);
         match message {
-            PeerMessage::Applied(applied) => return self.on_applied(applied, effects),
-            PeerMessage::Persisted { ready } if !self.is_serving() => self.on_persisted_while_leaving(ready),
+            #[cfg(not(without_compat))]
+            PeerMessage::Applied(applied) => return self.on_applied(applied.into(), effects),
+            PeerMessage::Persisted { ready } if !self.is_serving() => self.on_persisted_after_stop(ready),
             late if !self.is_serving() => self.on_late_message(late),
             PeerMessage::Raft(message) => self.on_raft_message(*message, None, effects),
             PeerMessage::Snapshot(received) => self.on_raft_message(received.message, Some(received.tables), effects),
             PeerMessage::Write(command) => self.on_write(command),
             PeerMessage::Read(command) => self.on_read(command),
-            PeerMessage::ReplicaRead { command, ts } => self.on_replica_read(command, ts),
             PeerMessage::Admin(command) => self.on_admin(*command, effects),
             PeerMessage::Persisted { ready } => self.on_persisted(self.backlog.durable_with(ready)),
             PeerMessage::LogDeleted { to } => self.on_log_deleted(to, effects),
             PeerMessage::SplitChecked(checked) => self.on_split_checked(checked, effects),
             PeerMessage::SplitIds { question, ids } => {
-                let ids = self.only_new(question, ids);
+                let ids = self.check_allocated_ids(question, ids);
                 self.on_split_ids(question, ids);
             }
             PeerMessage::RegionKnown(known) => self.on_region_known(&known, effects),
-            PeerMessage::Follow(interest) => return self.on_follow(interest, effects),
-            PeerMessage::HandOver(done) => self.on_hand_over(done),
-            PeerMessage::Damaged { peer_id, reason } => self.on_damaged(peer_id, &reason),
             PeerMessage::SplitOff { region, campaign } => self.on_split_off(&region, campaign),
             PeerMessage::SnapshotGenerated { ticket, snapshot } => self.on_snapshot_generated(&ticket, snapshot),
             PeerMessage::SnapshotRestored { id, ok } => return self.on_snapshot_restored(id, ok, effects),
@@ -249,124 +172,25 @@ impl<E: Engine> Peer<E> {
                     self.node.report_unreachable(peer.id);
                 }
             }
-            PeerMessage::Neighbour { .. } => {} // only ends hibernation
+            other => return hooks::on_message(self, other, effects),
         }
         Ok(())
     }
 
-    fn on_raft_message(&mut self, message: RaftMessage, tables: Option<ReceivedTables>, effects: &mut Effects<E>) {
-        let Some(message) = self.judge_message(message, effects) else { return };
-        if let (Some(extra), Some(from)) = (&message.extra_msg, message.from_peer) {
-            if !self.on_merge_message(&message, extra) {
-                self.on_extra_message(from, extra, effects);
-            }
-            return;
-        }
-        if !self.admit_message(&message) {
-            return;
-        }
-        let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);
-        let Some(inner) = inner.filter(|inner| !self.is_out_of_order() && !self.drops_while_paused(inner)) else {
-            debug!(self.logger, "dropped a Raft message that this peer cannot handle");
-            return self.context.metrics.messages_dropped.inc();
-        };
-        match entry::check_all(inner) {
-            Ok(0) => {}
-            Ok(largest_id) => self.context.meta.lock().note_id(largest_id),
-            Err(what) => {
-                error!(self.logger, "rejected entries that this version cannot apply";
-                    "from" => crate::display::peer(message.from_peer.as_ref()), "reason" => what);
-                return self.context.metrics.messages_dropped.inc();
-            }
-        }
-        self.context.metrics.messages_received.inc();
-        self.note_leader(inner.msg_type(), inner.term);
-        self.silent_successor.take_if(|id| *id == inner.from);
-        self.remember_sender(&message);
-        self.record_grant(&message);
-        let Some(inner) = message.message else { return };
-        self.record_probe_response(&inner);
-        match (inner.msg_type(), tables) {
-            (MessageType::MsgSnapshot, Some(tables)) => self.on_snapshot_message(inner, tables),
-            // A snapshot message without its files is useless.
-            (MessageType::MsgSnapshot, None) => self.context.metrics.messages_dropped.inc(),
-            (MessageType::MsgReadIndex, _) => self.on_question(inner),
-            _ => self.step(inner),
-        }
-    }
-
-    /// Remembers a sender that is not in the region as this peer knows it, so that responses can be addressed.
-    fn remember_sender(&mut self, message: &RaftMessage) {
-        let Some(from) = message.from_peer.filter(|from| !self.region.peers.contains(from)) else { return };
-        if self.membership.strangers.len() >= MAX_STRANGERS {
-            self.membership.strangers.clear();
-        }
-        self.membership.strangers.insert(from.id, from);
-    }
-
-    pub(super) fn step(&mut self, mut message: eraftpb::Message) {
-        self.check_memory(&mut message);
-        if self.declines(&message) {
-            return debug!(self.logger, "corrupted replica ignored an election message"; "type" => message.msg_type().as_str_name());
-        }
-        self.reset_priority_for_transfer(&message);
-        if let Err(error) = self.node.step(message) {
-            debug!(self.logger, "rejected a Raft message"; "error" => %error);
-        }
-    }
-
-    fn on_persisted(&mut self, ready: u64) {
-        assert!(
-            ready <= self.readies.last,
-            "invariant R-PERSIST-ORDER: region {} peer {}: Ready {ready} is reported as persisted, but the last Ready was {}",
-            self.region.id,
-            self.peer.id,
-            self.readies.last
-        );
-        self.readies.persisted = self.readies.persisted.max(ready);
-        self.node.on_persisted(self.persisted_for_raft());
-    }
-
-    /// Handles one tick. A hibernating peer gets few of them.
+    /// Handles one tick.
     ///
-    /// An overloaded store has `missed` some ticks. Raft does not see them, so that overload starts no elections. They
-    /// do count towards hibernation and the work that precedes it, because only hibernation relieves a store whose
-    /// regions were all woken.
+    /// An overloaded store has `missed` some ticks. Raft does not see them, so that overload starts no elections, but
+    /// they count for the other periodic work.
     pub fn on_tick(&mut self, missed: u64, effects: &mut Effects<E>) {
-        if !self.is_serving() {
+        if !self.is_serving() || hooks::intercept_tick(self, effects) {
             return;
-        }
-        if self.is_asleep() {
-            return self.turn_over(effects);
         }
         for tick in self.ticks.advance(missed, &self.context.config) {
             match tick {
-                PeerTick::Raft if self.is_out_of_order() => self.ask_if_wanted(effects),
-                PeerTick::Raft => {
-                    if !self.has_forgotten() && !self.is_unknown_and_alone() && !self.waits_out_old_grants() {
-                        self.tick_raft(effects);
-                    }
-                    let applied = self.applied_index();
-                    self.node.mut_store().on_tick(applied);
-                    self.ask_again();
-                    self.expire_waiting_reads();
-                    self.expire_redirects();
-                    self.renew_lease();
-                    self.keep_locks_again();
-                    self.leave_joint();
-                    self.remove_gone();
-                    self.tick_merge();
-                    self.track_silent_followers();
-                    self.check_size_after_burst(effects);
-                    self.continue_hand_over();
-                    self.leave_if_cut_off();
-                    self.avoid_slow_disk();
-                    self.ask_if_wanted(effects);
-                    self.report_caught_up(effects);
-                    self.grow_tired(missed, effects);
-                }
+                PeerTick::Raft if self.restore_failed() => self.check_stale_peer(effects),
+                PeerTick::Raft => self.on_raft_tick(missed, effects),
                 PeerTick::RegionHeartbeat if self.is_leader() => {
-                    self.complain_of_damage();
+                    hooks::on_heartbeat_tick(self);
                     effects.heartbeats.push(self.heartbeat());
                 }
                 PeerTick::RegionHeartbeat => {}
@@ -377,91 +201,57 @@ impl<E: Engine> Peer<E> {
         effects.statuses.push(self.status());
     }
 
+    fn on_raft_tick(&mut self, missed: u64, effects: &mut Effects<E>) {
+        if hooks::may_tick_raft(self) {
+            self.tick_raft(effects);
+        }
+        let applied = self.applied_index();
+        self.node.mut_store().on_tick(applied);
+        hooks::on_tick(self);
+        self.expire_waiting_reads();
+        self.leave_joint();
+        self.check_size_after_burst(effects);
+        self.check_stale_peer(effects);
+        self.report_caught_up(effects);
+        hooks::after_tick(self, missed, effects);
+    }
+
     /// Ends the round: proposes the queued writes, handles every `Ready`, and serves the reads whose index is applied.
     ///
     /// # Errors
     /// Those of the engines; they are fatal for the store.
     pub fn finish_round(&mut self, effects: &mut Effects<E>) -> Result<()> {
         if self.is_serving() {
-            self.continue_merge(effects)?;
+            hooks::before_proposals(self, effects)?;
         }
         if !self.is_serving() {
             return Ok(());
         }
-        self.note_crowd();
+        self.update_batching();
         self.finish_probe();
         self.propose_waiting_writes();
-        self.end_lease_before_a_change();
-        self.answer_questions();
+        hooks::before_ready(self);
         self.start_read_round();
         self.handle_readies(effects)?;
-        self.hold_answers(effects);
+        self.hold_responses(effects);
         self.continue_restore(effects)?;
         self.request_snapshot(effects);
-        self.finish_hand_over();
-        self.answer_reads()
+        hooks::after_ready(self);
+        self.serve_reads()
     }
 
     /// Whether several clients were recently waiting at once. Their requests are then better batched, to share an
     /// entry, a message and a sync. This stays true for a tick, while the clients have their responses and send new
     /// requests.
-    pub fn is_crowded(&self) -> bool {
-        self.crowded_until > self.ticks.now()
+    pub fn prefers_batching(&self) -> bool {
+        self.batching_until > self.ticks.now()
     }
 
-    /// Updates [`Peer::is_crowded`]. While it is true, the clients are counted at most once per tick.
-    fn note_crowd(&mut self) {
+    /// Updates [`Peer::prefers_batching`]. While it is true, the clients are counted at most once per tick.
+    fn update_batching(&mut self) {
         let until = self.ticks.now() + 2;
-        if self.crowded_until < until && self.proposals.waiting_clients() + self.reads.waiting_readers() > 1 {
-            self.crowded_until = until;
+        if self.batching_until < until && self.proposals.waiting_clients() + self.reads.waiting_readers() > 1 {
+            self.batching_until = until;
         }
-    }
-
-    /// Checks that a request is addressed to this peer, and that the peer is initialised.
-    fn check_address(&self, header: &RequestHeader) -> Result<(), Refusal> {
-        if header.peer.store_id != 0 {
-            if header.peer.store_id != self.context.store_id {
-                return Err(Refusal::StoreNotMatch { request: header.peer.store_id, actual: self.context.store_id });
-            }
-            if header.peer.id != self.peer.id {
-                let (request, actual) = (header.peer.id, self.peer.id);
-                return Err(Refusal::MismatchPeerId { region_id: self.region.id, request, actual });
-            }
-        }
-        if !self.is_initialized() {
-            return Err(Refusal::RegionNotFound { region_id: self.region.id });
-        }
-        Ok(())
-    }
-
-    /// The checks that every request has to pass, in the order in which TiKV makes them.
-    fn check_header(&self, header: &RequestHeader, rule: EpochRule) -> Result<(), Refusal> {
-        self.check_address(header)?;
-        if !self.is_leader() {
-            return Err(self.not_leader());
-        }
-        if header.term != 0 && header.term != self.leadership.term {
-            return Err(Refusal::StaleCommand);
-        }
-        self.check_epoch(rule, &header.epoch)
-    }
-
-    /// The checks of [`Peer::check_header`] for a read or a write, and those for a merge and a flashback.
-    fn check_data_header(&self, header: &RequestHeader) -> Result<(), Refusal> {
-        self.check_header(header, EpochRule::DATA)?;
-        if self.is_frozen() {
-            // This error makes every client look the key up again.
-            return Err(Refusal::RegionNotFound { region_id: self.region.id });
-        }
-        flashback::check(&self.region, header.flashback)
-    }
-
-    fn check_epoch(&self, rule: EpochRule, sent: &metapb::RegionEpoch) -> Result<(), Refusal> {
-        rule.check(&self.region, sent).map_err(|_| Refusal::EpochNotMatch { current: self.current_regions() })
-    }
-
-    fn not_leader(&self) -> Refusal {
-        let leader = self.region.peers.iter().find(|p| p.id == self.leadership.leader_id && p.id != self.peer.id);
-        Refusal::NotLeader { region_id: self.region.id, leader: leader.copied().map(Box::new) }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads through ReadIndex: linearizable, without a log entry. Those that come here found no lease ([`crate::lease`]); the answer to a round is also
+//! Reads through ReadIndex: linearizable, without a log entry. Those that come here found no lease ([`crate::ext::lease`]); the answer to a round is also
 //! what opens and extends that. A follower asks its leader instead of a quorum (`replica_read.rs`); everything else is the same.
 //!
 //! Reads that wait together share one round: the leader notes its commit index, asks a quorum whether it still leads, and when
@@ -10,17 +10,18 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use proto::{eraftpb, metapb::Region};
+use bytes::Bytes;
+use proto::metapb::Region;
 use raft_core::ReadState;
 use storage::Engine;
 
-use super::{Peer, replica_read::Question};
+use super::Peer;
 use crate::{
     command::{ReadCommand, RegionSnapshot, RequestHeader},
     epoch::EpochRule,
     error::Result,
-    event::{Event, What},
-    flashback,
+    event::{EventKind, RegionEvent},
+    ext::hooks,
     records::region_in,
     refusal::Refusal,
 };
@@ -30,6 +31,26 @@ const MAX_ROUNDS: usize = 4;
 /// Reads of a region that may wait for a round.
 const MAX_WAITING: usize = 8192;
 
+/// What a read round sends along, and gets back with the answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ReadContext {
+    /// The round.
+    pub(crate) round: u64,
+    /// The newest timestamp at which somebody reads; 0 if nobody does.
+    pub(crate) ts: u64,
+}
+
+impl ReadContext {
+    pub(crate) fn encode(self) -> Bytes {
+        [self.round.to_be_bytes(), self.ts.to_be_bytes()].concat().into()
+    }
+
+    pub(crate) fn decode(context: &[u8]) -> Option<Self> {
+        let (round, ts) = context.split_first_chunk()?;
+        Some(ReadContext { round: u64::from_be_bytes(*round), ts: u64::from_be_bytes(ts.try_into().ok()?) })
+    }
+}
+
 struct Waiting<S> {
     command: ReadCommand<S>,
     /// The timestamp at which a transaction reads here, of whom another store has to hear that leads; or 0.
@@ -38,31 +59,29 @@ struct Waiting<S> {
     deadline: u64,
 }
 
-struct ReadRound<S> {
-    question: Question,
+pub(crate) struct ReadRound<S> {
+    pub(crate) question: ReadContext,
     /// Commit index that has to be applied first; unknown until a quorum has confirmed the leader.
-    index: Option<u64>,
+    pub(crate) index: Option<u64>,
     /// When a quorum was asked, by the store's clock. The word of another leader says nothing about a lease of this peer.
-    asked: Option<u64>,
+    pub(crate) asked: Option<u64>,
     /// The tick at which the question left last.
-    sent: u64,
+    pub(crate) sent: u64,
     reads: Vec<Waiting<S>>,
 }
 
 /// The reads of a peer.
-pub(super) struct ReadQueue<S> {
+pub(crate) struct ReadQueue<S> {
     waiting: Vec<Waiting<S>>,
-    rounds: VecDeque<ReadRound<S>>,
+    pub(crate) rounds: VecDeque<ReadRound<S>>,
     last_id: u64,
-    /// Of followers, while commits are under way that were promised to come before what is read there.
-    pub(super) questions: Vec<eraftpb::Message>,
     /// The next round takes place even if nobody waits for it.
-    ask_anyway: bool,
+    force_round: bool,
 }
 
 impl<S> Default for ReadQueue<S> {
     fn default() -> Self {
-        ReadQueue { waiting: Vec::new(), rounds: VecDeque::new(), last_id: 0, questions: Vec::new(), ask_anyway: false }
+        ReadQueue { waiting: Vec::new(), rounds: VecDeque::new(), last_id: 0, force_round: false }
     }
 }
 
@@ -72,15 +91,12 @@ impl<S> ReadQueue<S> {
         rounds.chain(std::mem::take(&mut self.waiting)).map(|waiting| waiting.command).collect()
     }
 
-    /// See [`Peer::take`]. `not_leader` is for everybody who reads from this peer.
-    pub(super) fn take(&mut self, event: &Event, not_leader: &Refusal) {
-        match event.what {
-            What::Deposed => {
-                self.questions.clear();
-                self.refuse(not_leader);
-            }
+    /// See [`Peer::on_event`]. `not_leader` is for everybody who reads from this peer.
+    pub(crate) fn on_event(&mut self, event: &RegionEvent, not_leader: &Refusal) {
+        match event.kind {
+            EventKind::SteppedDown => self.refuse(not_leader),
             // Whom it has asked as a follower does not lead any more.
-            What::Leads => {
+            EventKind::BecameLeader => {
                 let rounds = std::mem::take(&mut self.rounds).into_iter();
                 let (answered, lost) = rounds.partition::<VecDeque<_>, _>(|round| round.index.is_some());
                 self.rounds = answered;
@@ -91,24 +107,24 @@ impl<S> ReadQueue<S> {
     }
 
     /// The lease needs a round.
-    pub(super) fn ask_anyway(&mut self) {
-        self.ask_anyway = true;
+    pub(crate) fn force_round(&mut self) {
+        self.force_round = true;
     }
 
     /// Nobody reads from this peer any more.
-    pub(super) fn refuse(&mut self, refusal: &Refusal) {
+    pub(crate) fn refuse(&mut self, refusal: &Refusal) {
         for command in self.take_all() {
             (command.callback)(Err(refusal.clone()));
         }
     }
 
     /// Is nobody to be asked or answered?
-    pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.rounds.is_empty() && self.questions.is_empty() && !self.ask_anyway
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.rounds.is_empty() && !self.force_round
     }
 
     /// How many clients wait for an answer.
-    pub(super) fn waiting_readers(&self) -> usize {
+    pub(crate) fn waiting_readers(&self) -> usize {
         self.waiting.len() + self.rounds.iter().map(|r| r.reads.len()).sum::<usize>()
     }
 }
@@ -124,12 +140,13 @@ impl<E: Engine> Peer<E> {
         self.reads.rounds.iter().map(|round| (round.reads.len(), round.index))
     }
 
-    pub(super) fn on_read(&mut self, command: ReadCommand<E::Snapshot>) {
-        self.admit_read(flashback::defer(self.check_data_header(&command.header)), command, 0);
+    pub(crate) fn on_read(&mut self, command: ReadCommand<E::Snapshot>) {
+        let checked = self.check_header(&command.header, EpochRule::DATA).and_then(|()| hooks::check_request(self));
+        self.admit_read(checked, command, 0);
     }
 
     /// A read that was checked waits for the next round.
-    pub(super) fn admit_read(&mut self, checked: Result<(), Refusal>, command: ReadCommand<E::Snapshot>, ts: u64) {
+    pub(crate) fn admit_read(&mut self, checked: Result<(), Refusal>, command: ReadCommand<E::Snapshot>, ts: u64) {
         let admitted = checked.and_then(|()| match self.reads.waiting.len() {
             0..MAX_WAITING => Ok(()),
             _ => Err(Refusal::ServerIsBusy { reason: format!("too many pending reads in region {}", self.region.id) }),
@@ -147,16 +164,16 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Lets the waiting reads share one ReadIndex round, unless enough rounds are under way.
-    pub(super) fn start_read_round(&mut self) {
-        let asks_anyway = std::mem::take(&mut self.reads.ask_anyway);
-        if (self.reads.waiting.is_empty() && !asks_anyway) || self.reads.rounds.len() >= MAX_ROUNDS {
+    pub(crate) fn start_read_round(&mut self) {
+        let is_forced = std::mem::take(&mut self.reads.force_round);
+        if (self.reads.waiting.is_empty() && !is_forced) || self.reads.rounds.len() >= MAX_ROUNDS {
             return;
         }
         // Before the question leaves: what a quorum promises, it promises from when it gets that.
-        let now = self.context.leases.now();
+        let now = hooks::now(self);
         let id = now.max(self.reads.last_id + 1);
         let ts = self.reads.waiting.iter().map(|waiting| waiting.ts).max().unwrap_or_default();
-        let question = Question { round: id, ts };
+        let question = ReadContext { round: id, ts };
         if self.node.forward_read(question.encode()).is_err() {
             return; // no leader, or one that is not ready yet: the next role change or tick decides about them
         }
@@ -167,24 +184,10 @@ impl<E: Engine> Peer<E> {
         self.reads.rounds.push_back(ReadRound { question, index: None, asked, sent, reads });
     }
 
-    /// What a follower has asked its leader may be lost. Called with every tick.
-    pub(super) fn ask_again(&mut self) {
-        let (now, patience) = (self.ticks.now(), self.context.config.heartbeat_ticks as u64);
-        if self.is_leader() {
-            return;
-        }
-        let unanswered = self.reads.rounds.iter_mut().filter(|round| round.index.is_none());
-        for round in unanswered.filter(|round| round.sent + patience <= now) {
-            round.sent = now;
-            // Without a leader it is lost once more.
-            let _ = self.node.forward_read(round.question.encode());
-        }
-    }
-
     /// A quorum, or the leader itself, has confirmed that it leads, for the rounds of these contexts.
-    pub(super) fn on_read_states(&mut self, states: Vec<ReadState>) {
+    pub(crate) fn on_read_states(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let Some(Question { round: id, .. }) = Question::decode(&state.request_ctx) else { continue };
+            let Some(ReadContext { round: id, .. }) = ReadContext::decode(&state.request_ctx) else { continue };
             // A round answered out of order leaves the earlier ones as they are: their answers are still to come.
             if let Some(round) = self.reads.rounds.iter_mut().find(|r| r.question.round == id) {
                 round.index = Some(state.index);
@@ -193,7 +196,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Answers all rounds whose index is applied, from one snapshot.
-    pub(super) fn answer_reads(&mut self) -> Result<()> {
+    pub(crate) fn serve_reads(&mut self) -> Result<()> {
         let applied = self.applied_index();
         let can_answer = |round: &ReadRound<E::Snapshot>| round.index.is_some_and(|index| index <= applied);
         if !self.reads.rounds.iter().any(can_answer) {
@@ -203,7 +206,7 @@ impl<E: Engine> Peer<E> {
             std::mem::take(&mut self.reads.rounds).into_iter().partition(can_answer);
         self.reads.rounds = rest;
         if let Some(asked) = answered.iter().filter_map(|round| round.asked).max() {
-            self.extend_lease(asked);
+            hooks::on_read_confirmed(self, asked);
         }
         if answered.iter().all(|round| round.reads.is_empty()) {
             return Ok(());
@@ -234,11 +237,11 @@ impl<E: Engine> Peer<E> {
             true => Refusal::EpochNotMatch { current: self.current_regions() },
             false => error,
         })?;
-        flashback::check(region, header.flashback)
+        hooks::check_region(region, header)
     }
 
     /// Refuses the reads that have waited too long for a leader that is ready; on a follower also those for which one was asked in vain.
-    pub(super) fn expire_waiting_reads(&mut self) {
+    pub(crate) fn expire_waiting_reads(&mut self) {
         if self.reads.is_idle() {
             return;
         }
@@ -255,6 +258,20 @@ impl<E: Engine> Peer<E> {
         }
         for read in expired {
             (read.command.callback)(Err(refusal.clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_question_comes_back_as_it_was_sent() {
+        let question = ReadContext { round: 7, ts: u64::MAX - 1 };
+        assert_eq!(ReadContext::decode(&question.encode()), Some(question));
+        for strange in [&[][..], &[0; 8], &[0; 17]] {
+            assert_eq!(ReadContext::decode(strange), None);
         }
     }
 }

@@ -27,16 +27,16 @@ use storage::{Engine, WriteBatch};
 use super::{Effects, Peer};
 use crate::{
     error::Result,
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    ext::hooks,
     membership::conf_state as conf_state_of,
     message::{ApplyWork, SnapshotRequest, Task},
     records::put_applying,
-    region::given_away,
     snapshot::{ReceivedTables, RestoreTask, SnapshotId, Ticket, decode_data},
 };
 
 /// The source of the data of a snapshot that raft-core has accepted.
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// SST files from the leader.
     Received(ReceivedTables),
     /// The initial state of a region that a split created. Its data is already in the engine.
@@ -45,28 +45,28 @@ pub(super) enum Origin {
 
 /// The snapshot that a peer is receiving, if any.
 #[derive(Default)]
-pub(super) struct Snapshots {
+pub(crate) struct Snapshots {
     /// A snapshot that raft-core has accepted and not yet returned in a `Ready`.
-    pub(super) taken_in: Option<Origin>,
+    pub(crate) accepted: Option<Origin>,
     /// A snapshot from a `Ready` whose restore is not finished.
-    pub(super) restoring: Option<Restoring>,
+    pub(crate) restoring: Option<Restoring>,
 }
 
 impl Snapshots {
-    pub(super) fn is_idle(&self) -> bool {
-        self.taken_in.is_none() && self.restoring.is_none()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.accepted.is_none() && self.restoring.is_none()
     }
 }
 
 /// A restore in progress.
-pub(super) struct Restoring {
+pub(crate) struct Restoring {
     id: SnapshotId,
     region: Region,
     /// The `Ready` that carries it.
     ready: u64,
     stage: Stage,
     /// The responses that the leader gets when the restore is finished.
-    answers: Vec<RaftMessage>,
+    responses: Vec<RaftMessage>,
 }
 
 /// The progress of a restore.
@@ -81,12 +81,12 @@ enum Stage {
 
 impl<E: Engine> Peer<E> {
     /// Whether a restore has failed, which leaves the peer with neither its old state nor a new one.
-    pub(super) fn is_out_of_order(&self) -> bool {
+    pub(crate) fn restore_failed(&self) -> bool {
         self.snapshots.restoring.as_ref().is_some_and(|restoring| matches!(restoring.stage, Stage::Failed))
     }
 
     /// Passes raft-core's request for a snapshot to the apply worker, after the entries that are queued there.
-    pub(super) fn request_snapshot(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn request_snapshot(&mut self, effects: &mut Effects<E>) {
         let Some(ticket) = self.node.mut_store().take_up_generation() else { return };
         let applied = self.applied_index();
         let term = self.node.raft.log_term(applied).unwrap_or_default();
@@ -95,14 +95,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A worker has generated a snapshot, or has failed to.
-    pub(super) fn on_snapshot_generated(&mut self, ticket: &Ticket, snapshot: Option<Box<Snapshot>>) {
-        let index = snapshot.as_ref().map_or(0, |snapshot| SnapshotId::of(self.region.id, snapshot).index);
-        self.merges.last_snapshot = self.merges.last_snapshot.max(index);
+    pub(crate) fn on_snapshot_generated(&mut self, ticket: &Ticket, snapshot: Option<Box<Snapshot>>) {
+        hooks::on_snapshot_generated(self, snapshot.as_deref());
         self.node.mut_store().generated(ticket, snapshot);
     }
 
     /// Handles a completely received snapshot.
-    pub(super) fn on_snapshot_message(&mut self, message: eraftpb::Message, tables: ReceivedTables) {
+    pub(crate) fn on_snapshot_message(&mut self, message: eraftpb::Message, tables: ReceivedTables) {
         let Some(snapshot) = &message.snapshot else { return };
         let id = SnapshotId::of(self.region.id, snapshot);
         if id.index <= self.node.raft.committed() || self.snapshots.restoring.is_some() {
@@ -110,15 +109,17 @@ impl<E: Engine> Peer<E> {
             // Raft still responds, so that the leader learns this peer's commit index.
             return self.step(message);
         }
-        if self.node.raft.pending_snapshot().is_none() && self.make_room_for(snapshot) {
-            if self.accept(snapshot) && !self.context.meta.lock().has_reserved_absorbed_keys(self.region.id) {
+        if self.node.raft.pending_snapshot().is_none() && hooks::before_snapshot(self, snapshot) {
+            if self.accept(snapshot) && hooks::may_restore(self) {
                 self.step(message);
             }
             if self.node.raft.pending_snapshot() == Some((id.index, id.term)) {
-                self.snapshots.taken_in = Some(Origin::Received(tables));
+                self.snapshots.accepted = Some(Origin::Received(tables));
                 return;
             }
-            self.give_room_back();
+            let mut meta = self.context.meta.lock();
+            meta.release(self.region.id);
+            hooks::on_snapshot_rejected(&mut self.ext, &mut meta);
         }
         self.context.metrics.snapshots_refused.inc();
     }
@@ -131,7 +132,7 @@ impl<E: Engine> Peer<E> {
         let (theirs, ours) = (epoch(&region), epoch(&self.region));
         let reason = if region.id != self.region.id || !region.peers.iter().any(|peer| peer.id == self.peer.id) {
             Some("this peer is not a member of the snapshot's region".to_owned())
-        } else if !names_members(snapshot, &region) {
+        } else if !conf_state_matches(snapshot, &region) {
             Some("its Raft configuration does not match its region's peers".to_owned())
         } else if theirs.version < ours.version || theirs.conf_ver < ours.conf_ver {
             Some("its region epoch is stale".to_owned())
@@ -147,55 +148,54 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the next `Ready` may be taken. One with a snapshot waits until all earlier entries are applied.
-    pub(super) fn may_take_ready(&self) -> bool {
+    pub(crate) fn may_take_ready(&self) -> bool {
         let waits = self.node.raft.pending_snapshot().is_some() && self.snapshots.restoring.is_none();
-        self.node.has_ready() && !(waits && self.node.raft.applied() < self.node.raft.handed_over())
+        self.node.has_ready() && !(waits && self.node.raft.applied() < self.node.raft.applying())
     }
 
     /// Starts to restore the snapshot of a `Ready`. Returns the records that the KV engine needs before the log is
     /// deleted, or `None` if a split has already written the region's records.
-    pub(super) fn begin_restore(&mut self, snapshot: &Snapshot, ready: u64) -> Option<WriteBatch> {
+    pub(crate) fn begin_restore(&mut self, snapshot: &Snapshot, ready: u64) -> Option<WriteBatch> {
         let id = SnapshotId::of(self.region.id, snapshot);
         let region = decode_region(snapshot);
-        let source = self.snapshots.taken_in.take().expect("invariant R-SNAP-ONE: the snapshot was accepted first");
+        let source = self.snapshots.accepted.take().expect("invariant R-SNAP-ONE: the snapshot was accepted first");
         self.node.mut_store().begin_restore(id);
         let kv = matches!(source, Origin::Received(_)).then(|| {
             let mut kv = WriteBatch::new();
-            crate::records::safe_points::put_received(&mut kv, &self.context.concurrency, snapshot);
             put_applying(&mut kv, &region, (id.index, id.term), self.node.store().raft_state());
-            self.absorb_sources(&mut kv);
+            hooks::before_restore(self, snapshot, &mut kv);
             kv
         });
         self.snapshots.restoring =
-            Some(Restoring { id, region, ready, stage: Stage::Persisting(source), answers: Vec::new() });
+            Some(Restoring { id, region, ready, stage: Stage::Persisting(source), responses: Vec::new() });
         kv
     }
 
     /// Delays the response to a snapshot until it is restored. Later AppendEntries responses add nothing and are
     /// dropped.
-    pub(super) fn hold_answers(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn hold_responses(&mut self, effects: &mut Effects<E>) {
         let Some(restoring) = &mut self.snapshots.restoring else { return };
-        let is_answer = |message: &mut RaftMessage| {
+        let is_response = |message: &mut RaftMessage| {
             message.message.as_ref().is_some_and(|inner| inner.msg_type() == MessageType::MsgAppendResponse)
         };
-        effects.messages.retain_mut(|message| !is_answer(message));
+        effects.messages.retain_mut(|message| !is_response(message));
         for task in &mut effects.persist {
-            let answers = task.messages.extract_if(.., is_answer);
+            let responses = task.messages.extract_if(.., is_response);
             match task.ready == restoring.ready {
-                true => restoring.answers.extend(answers),
-                false => answers.for_each(drop),
+                true => restoring.responses.extend(responses),
+                false => responses.for_each(drop),
             }
         }
     }
 
     /// The last `Ready` that may be reported to raft-core as durable. It excludes a snapshot that is not yet restored.
-    pub(super) fn persisted_for_raft(&self) -> u64 {
+    pub(crate) fn persisted_for_raft(&self) -> u64 {
         let before = self.snapshots.restoring.as_ref().map_or(u64::MAX, |restoring| restoring.ready - 1);
         self.readies.persisted.min(before)
     }
 
     /// Starts to replace the data, once the records of [`Peer::begin_restore`] are durable.
-    pub(super) fn continue_restore(&mut self, effects: &mut Effects<E>) -> Result<()> {
+    pub(crate) fn continue_restore(&mut self, effects: &mut Effects<E>) -> Result<()> {
         let persisted = self.readies.persisted;
         let Some(restoring) = self.snapshots.restoring.as_mut().filter(|restoring| restoring.ready <= persisted) else {
             return Ok(());
@@ -217,15 +217,12 @@ impl<E: Engine> Peer<E> {
                     .lock()
                     .region(id.region_id)
                     .map(|held| (held.start_key.clone(), held.end_key.clone()));
-                let last_copies = match &old_range {
-                    Some(old) if self.node.has_lost_majority() => given_away(old, &region),
-                    _ => Vec::new(),
-                };
+                let last_copies = hooks::ranges_to_keep(self, old_range.as_ref(), &region);
                 let task = Box::new(RestoreTask { id, region, old_range, tables });
                 effects.tasks.push(Task::Restore { task, last_copies });
             }
             Origin::Split { campaign } => {
-                effects.messages.append(&mut restoring.answers);
+                effects.messages.append(&mut restoring.responses);
                 self.context.metrics.peers_adopted.inc();
                 self.finish_restore(effects)?;
                 if campaign {
@@ -237,11 +234,11 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A worker has replaced the data, or has failed to.
-    pub(super) fn on_snapshot_restored(&mut self, id: SnapshotId, ok: bool, effects: &mut Effects<E>) -> Result<()> {
+    pub(crate) fn on_snapshot_restored(&mut self, id: SnapshotId, ok: bool, effects: &mut Effects<E>) -> Result<()> {
         let Some(restoring) = &mut self.snapshots.restoring else { return Ok(()) };
         if !ok {
             restoring.stage = Stage::Failed;
-            self.context.meta.lock().put_damaged(id.region_id);
+            hooks::on_replica_unusable(&self.context, id.region_id);
             return Ok(());
         }
         assert!(
@@ -251,19 +248,19 @@ impl<E: Engine> Peer<E> {
             self.peer.id,
             restoring.id
         );
-        effects.messages.append(&mut restoring.answers);
+        effects.messages.append(&mut restoring.responses);
         self.context.metrics.snapshots_restored.inc();
         self.finish_restore(effects)
     }
 
     /// Updates the state in memory after the snapshot is restored on disk.
     fn finish_restore(&mut self, effects: &mut Effects<E>) -> Result<()> {
-        // lab:begin 2C peer::finish_restore  hint="the restore is no longer pending, Peer::take has handled a Changed event at the snapshot's index and term, and the apply worker will reload the region"
+        // lab:begin 2C peer::finish_restore  hint="the restore is no longer pending, Peer::on_event has handled a Changed event at the snapshot's index and term, and the apply worker will reload the region"
         let Some(Restoring { id, region, .. }) = self.snapshots.restoring.take() else { return Ok(()) };
         effects.apply.push(ApplyWork::Reload(id.region_id));
         let (before, after) = (self.region.clone(), Arc::new(region));
-        let what = What::Changed(Change { cause: Cause::Snapshot(id), before, after });
-        self.take(Event { region_id: id.region_id, index: id.index, term: id.term, what }, effects)?;
+        let kind = EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), before, after });
+        self.on_event(RegionEvent { region_id: id.region_id, index: id.index, term: id.term, kind }, effects)?;
         self.assert_configuration();
         Ok(())
         // lab:end
@@ -271,7 +268,7 @@ impl<E: Engine> Peer<E> {
 }
 
 /// Whether a snapshot's Raft configuration matches its region's peers.
-fn names_members(snapshot: &Snapshot, region: &Region) -> bool {
+fn conf_state_matches(snapshot: &Snapshot, region: &Region) -> bool {
     let conf_state = snapshot.metadata.as_ref().and_then(|metadata| metadata.conf_state.as_ref());
     conf_state.map(Configuration::from_conf_state) == Some(Configuration::from_conf_state(&conf_state_of(region)))
 }

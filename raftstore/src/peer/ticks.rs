@@ -33,24 +33,24 @@ impl PeerTick {
 
 /// The clock of one peer.
 #[derive(Debug)]
-pub(super) struct Ticks {
+pub(crate) struct Ticks {
     now: u64,
     /// Peers of different regions do the same thing at different ticks, so that a store does not do everything at once. Missed ticks are added to it.
     offset: u64,
 }
 
 impl Ticks {
-    pub(super) fn new(region_id: u64) -> Self {
+    pub(crate) fn new(region_id: u64) -> Self {
         Ticks { now: 0, offset: region_id }
     }
 
     /// Ticks since the peer was loaded.
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.now
     }
 
     /// One tick later. Returns what is due, or would have been in the `missed` ticks before it, each kind once.
-    pub(super) fn advance(&mut self, missed: u64, config: &Config) -> impl Iterator<Item = PeerTick> + use<> {
+    pub(crate) fn advance(&mut self, missed: u64, config: &Config) -> impl Iterator<Item = PeerTick> + use<> {
         self.now += 1;
         self.offset = self.offset.wrapping_add(missed);
         let count = self.now.wrapping_add(self.offset);

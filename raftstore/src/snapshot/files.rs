@@ -15,14 +15,14 @@ use super::{SnapshotDir, SnapshotId, tables::Tables};
 use crate::error::Result;
 
 /// What the names of snapshots that are made here begin with.
-pub(super) const GENERATED: &str = "gen";
+pub(crate) const GENERATED: &str = "gen";
 /// What the names of received snapshots begin with.
-pub(super) const RECEIVED: &str = "rev";
+pub(crate) const RECEIVED: &str = "rev";
 
 /// Where the files and the tables of a store's snapshots are.
-pub(super) struct Place {
-    pub(super) dir: Arc<dyn SnapshotDir>,
-    pub(super) tables: Arc<dyn Tables>,
+pub(crate) struct Place {
+    pub(crate) dir: Arc<dyn SnapshotDir>,
+    pub(crate) tables: Arc<dyn Tables>,
     /// Number of the next attempt.
     next: AtomicU64,
     /// Names without an owner.
@@ -30,18 +30,18 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub(super) fn new(dir: Arc<dyn SnapshotDir>, tables: Arc<dyn Tables>) -> Arc<Self> {
+    pub(crate) fn new(dir: Arc<dyn SnapshotDir>, tables: Arc<dyn Tables>) -> Arc<Self> {
         Arc::new(Place { dir, tables, next: AtomicU64::new(1), given_up: Mutex::default() })
     }
 
     /// A name for a new attempt.
-    pub(super) fn claim(self: &Arc<Self>, origin: &str, id: SnapshotId) -> OwnedFiles {
+    pub(crate) fn claim(self: &Arc<Self>, origin: &str, id: SnapshotId) -> OwnedFiles {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.own(format!("{origin}_{id}_{number}"))
     }
 
     /// Takes over what an earlier life of the store has left under a name.
-    pub(super) fn own(self: &Arc<Self>, name: String) -> OwnedFiles {
+    pub(crate) fn own(self: &Arc<Self>, name: String) -> OwnedFiles {
         OwnedFiles { place: self.clone(), name }
     }
 
@@ -50,13 +50,13 @@ impl Place {
     }
 
     /// What was given up so far.
-    pub(super) fn garbage(self: &Arc<Self>) -> Garbage {
+    pub(crate) fn garbage(self: &Arc<Self>) -> Garbage {
         Garbage { place: self.clone(), names: std::mem::take(&mut self.given_up()) }
     }
 
     /// Whatever has a name of ours. Nobody may own anything yet: this is for the start of a store. Later attempts have higher numbers, because a
     /// crash may bring back what is removed now.
-    pub(super) fn everything(self: &Arc<Self>) -> Result<Garbage> {
+    pub(crate) fn everything(self: &Arc<Self>) -> Result<Garbage> {
         let files = self.dir.list()?.into_iter().map(|file| stem(&file).to_owned());
         let mut names: Vec<String> = files.chain(self.tables.names()?).filter(|name| is_ours(name)).collect();
         names.sort();
@@ -81,7 +81,7 @@ impl Place {
 }
 
 /// The name to which a file belongs.
-pub(super) fn stem(file: &str) -> &str {
+pub(crate) fn stem(file: &str) -> &str {
     file.split_once('.').map_or(file, |(stem, _)| stem)
 }
 
@@ -91,29 +91,29 @@ fn is_ours(name: &str) -> bool {
 }
 
 /// The files and tables of one attempt; see the module.
-pub(super) struct OwnedFiles {
-    pub(super) place: Arc<Place>,
+pub(crate) struct OwnedFiles {
+    pub(crate) place: Arc<Place>,
     name: String,
 }
 
 impl OwnedFiles {
     /// What the tables are called.
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// What the file with the pairs of a column family is called.
-    pub(super) fn data_file(&self, cf: &str) -> String {
+    pub(crate) fn data_file(&self, cf: &str) -> String {
         format!("{}.{cf}.data", self.name)
     }
 
     /// What the file that says what there is is called, and what while it is being written.
-    pub(super) fn meta_file(&self) -> (String, String) {
+    pub(crate) fn meta_file(&self) -> (String, String) {
         (format!("{}.meta", self.name), format!("{}.tmp", self.name))
     }
 
     /// Lets go of them without giving them up. Nobody has them any more in this life of the store.
-    pub(super) fn leave(mut self) {
+    pub(crate) fn leave(mut self) {
         self.name.clear();
     }
 }
@@ -129,7 +129,7 @@ impl Drop for OwnedFiles {
 /// Files and tables without an owner, for somebody who has the time to remove them.
 pub struct Garbage {
     place: Arc<Place>,
-    pub(super) names: Vec<String>,
+    pub(crate) names: Vec<String>,
 }
 
 impl Garbage {

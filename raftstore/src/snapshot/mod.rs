@@ -26,9 +26,8 @@
 //! | `ticket.rs` | Cancelling a generation |
 //! | `recover.rs` | Finishing an interrupted restore at startup |
 
-mod compat;
 mod dir;
-mod files;
+pub(crate) mod files;
 mod mem;
 mod read;
 mod received;
@@ -47,7 +46,11 @@ use proto::{
     raft_serverpb::{RaftSnapshotData, SnapshotMeta},
 };
 
-pub use compat::Origin;
+use crate::{
+    error::{Error, Result},
+    region::has_keys,
+};
+
 pub use dir::{DurableFile, SnapshotDir};
 pub use files::Garbage;
 pub use mem::MemDir;
@@ -60,10 +63,9 @@ pub use store::SnapshotStore;
 pub use ticket::Ticket;
 pub use write::{SnapshotBuilder, SnapshotSink};
 
-use crate::{
-    error::{Error, Result},
-    region::has_keys,
-};
+#[cfg(not(without_compat))]
+#[doc(no_inline)]
+pub use crate::compat::Origin;
 
 /// Which snapshot: the state of a region with everything up to an entry applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

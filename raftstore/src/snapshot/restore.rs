@@ -57,7 +57,7 @@ fn replace_data<E: Engine>(kv: &E, task: &RestoreTask) -> Result<()> {
     if !removal.is_empty() {
         kv.write(removal, Durability::Buffered)?;
     }
-    take_in(kv, tables)?;
+    ingest(kv, tables)?;
     let mut batch = WriteBatch::new();
     put_region(&mut batch, region, PeerState::Normal);
     batch.delete(Cf::Raft, keys::snapshot_raft_state(id.region_id));
@@ -67,7 +67,7 @@ fn replace_data<E: Engine>(kv: &E, task: &RestoreTask) -> Result<()> {
 }
 
 /// Ingests the snapshot's SST files. If they are corrupted or missing, only this replica fails, not the store.
-fn take_in<E: Engine>(kv: &E, tables: &ReceivedTables) -> Result<()> {
+fn ingest<E: Engine>(kv: &E, tables: &ReceivedTables) -> Result<()> {
     match kv.ingest(tables.name(), tables.cfs()) {
         Err(storage::Error::Corrupted { message }) => Err(Error::Snapshot(message)),
         other => Ok(other?),

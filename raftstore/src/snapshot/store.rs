@@ -21,9 +21,8 @@ use proto::raft_serverpb::{RaftMessage, SnapshotCfFile, SnapshotMeta};
 use storage::{Cf, Engine};
 
 use super::{
-    Garbage, SnapshotBuilder, SnapshotDir, SnapshotId, SnapshotSink, SnapshotSource,
+    Garbage, ReceivedTables, SnapshotBuilder, SnapshotDir, SnapshotId, SnapshotSink, SnapshotSource,
     files::{GENERATED, OwnedFiles, Place, RECEIVED},
-    received::ReceivedTables,
 };
 use crate::error::{Error, Result};
 
@@ -43,7 +42,7 @@ struct Offer {
 /// See the module. Clones are handles to the same files.
 #[derive(Clone)]
 pub struct SnapshotStore {
-    pub(super) place: Arc<Place>,
+    pub(crate) place: Arc<Place>,
     offers: Arc<Mutex<BTreeMap<SnapshotId, Offer>>>,
 }
 
@@ -82,7 +81,7 @@ impl SnapshotStore {
         Ok(SnapshotSource::new(self.clone(), id, made))
     }
 
-    pub(super) fn open(&self, file: &str) -> Result<Box<dyn Read + Send>> {
+    pub(crate) fn open(&self, file: &str) -> Result<Box<dyn Read + Send>> {
         Ok(self.place.dir.open(file)?)
     }
 
@@ -125,7 +124,7 @@ impl SnapshotStore {
     }
 
     /// The column families of finished tables, if the meta file and all the tables that it names are in order.
-    pub(super) fn whole_tables(&self, name: &str, file: &str) -> Result<Option<Vec<Cf>>> {
+    pub(crate) fn whole_tables(&self, name: &str, file: &str) -> Result<Option<Vec<Cf>>> {
         let mut bytes = Vec::new();
         let read = self.place.dir.open(file).and_then(|mut file| file.read_to_end(&mut bytes));
         read.map_err(|error| {

@@ -304,6 +304,7 @@ fn a_start_removes_what_earlier_lives_have_left() {
 }
 
 #[test]
+#[cfg(not(without_compat))]
 #[allow(deprecated)]
 fn the_released_methods_find_a_snapshot_by_its_id() {
     let (from, disk) = (Disk::default().store(), Disk::default());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proto::metapb::Region;
 use storage::{Cf, Cursor, Reader};
 
-use super::bound::bound_between;
+use super::bound_between;
 use crate::error::Result;
 
 /// Limits on the size of regions.
@@ -100,7 +100,7 @@ fn cut_by_limits<R: Reader>(reader: &R, region: &Region, limits: &SplitLimits) -
     // lab:begin 3B split::cut_by_limits  hint="counts the pairs; only a region over a maximum gets cuts, one after each full part and at most max_cuts; the last is omitted if the last two parts fit into one region"
     let mut found = Checked::default();
     let (mut part, mut part_before) = (Part::default(), Part::default());
-    walk(reader, region, |before, key, bytes| {
+    scan(reader, region, |before, key, bytes| {
         let is_full = part.bytes >= limits.split_bytes || part.keys >= limits.split_keys;
         if is_full
             && found.cuts.len() < limits.max_cuts
@@ -127,13 +127,13 @@ fn cut_by_limits<R: Reader>(reader: &R, region: &Region, limits: &SplitLimits) -
 /// Chooses the split key that halves the bytes, or the nearest possible one before it.
 fn cut_in_half<R: Reader>(reader: &R, region: &Region) -> Result<Checked> {
     let mut found = Checked::default();
-    walk(reader, region, |_, _, bytes| {
+    scan(reader, region, |_, _, bytes| {
         found.bytes += bytes;
         found.keys += 1;
         true
     })?;
     let (mut passed, mut cut) = (0, None);
-    walk(reader, region, |before, key, bytes| {
+    scan(reader, region, |before, key, bytes| {
         if passed > 0
             && let Some(bound) = bound_between(before, key)
         {
@@ -149,7 +149,7 @@ fn cut_in_half<R: Reader>(reader: &R, region: &Region) -> Result<Checked> {
 
 /// Calls `visit` for each pair of the region, in key order across all column families. The arguments are the previous
 /// key (at first the region's start key), the key, and the pair's size. Stops when `visit` returns false.
-pub(super) fn walk<R: Reader>(
+pub(crate) fn scan<R: Reader>(
     reader: &R,
     region: &Region,
     mut visit: impl FnMut(&[u8], &[u8], u64) -> bool,

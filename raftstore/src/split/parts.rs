@@ -1,34 +1,12 @@
 //! The regions that result from a split. These functions are pure, so every replica computes the same parts.
 
 use proto::{
-    keyspace::plain_version,
     metapb::{Peer, Region, RegionEpoch},
     raft_cmdpb::BatchSplitRequest,
 };
-use raft_core::losses_before;
 
-use super::bound::check_split_keys;
+use super::check_split_keys;
 use crate::{error::Result, refusal::Refusal};
-
-/// A version offset that splits alone never reach.
-const VERSIONS_AHEAD: u64 = 1 << 20;
-
-/// More losses would take a version too close to the bits that hold a keyspace's mark.
-const MAX_LOSSES: u64 = plain_version(u64::MAX) / VERSIONS_AHEAD / 2;
-
-/// How many times the region or its ancestors had recovered from a lost majority, as of its last split.
-pub fn losses_known(region: &Region) -> u64 {
-    plain_version(region.region_epoch.unwrap_or_default().version) / VERSIONS_AHEAD
-}
-
-/// The region, with a version that it cannot have had before if it has ever recovered from a lost majority. The lost
-/// replicas may have split it, and clients must not confuse those parts with new ones of the same version.
-pub fn with_unseen_version(region: &Region, term: u64) -> Region {
-    let epoch = region.region_epoch.unwrap_or_default();
-    let mark = epoch.version - plain_version(epoch.version);
-    let version = epoch.version.max(mark + losses_before(term).min(MAX_LOSSES) * VERSIONS_AHEAD);
-    Region { region_epoch: Some(RegionEpoch { version, ..epoch }), ..region.clone() }
-}
 
 /// The parts of `region` in key order. The last one keeps the region's id if `right_derive` is set, and otherwise the
 /// first.
@@ -64,7 +42,7 @@ pub fn parts_of(region: &Region, request: &BatchSplitRequest) -> Result<Vec<Regi
 /// Checks that each new region has one id per peer, and that all new ids are unique and larger than the region's.
 ///
 /// A check against the store's other regions would differ between replicas and make them diverge. The leader makes that
-/// check before it proposes (`Peer::only_new`).
+/// check before it proposes (`Peer::check_allocated_ids`).
 fn check_ids(region: &Region, request: &BatchSplitRequest) -> Result<(), Refusal> {
     let refuse = |reason: String| Err(Refusal::AdminRefused { region_id: region.id, reason });
     let mut regions = vec![region.id];

@@ -6,10 +6,10 @@
 //!
 //! The log does not say how many bytes a delete or a range deletion removes, so removals also lead to a scan.
 
-use storage::{Cf, Modify, raw};
+use storage::{Cf, Modify};
 
 use super::SplitLimits;
-use crate::expiry::earlier;
+use crate::ext::state::GrowthExtensions;
 
 /// A region is scanned again only after the split size divided by this number has been written.
 const RECHECK_FRACTION: u64 = 16;
@@ -24,26 +24,21 @@ const MIN_BURST_BYTES: u64 = 16 << 20;
 /// What applied entries did to the size of a region, judged by the entries alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
-    pub(super) put_bytes: u64,
-    pub(super) put_keys: u64,
+    pub(crate) put_bytes: u64,
+    pub(crate) put_keys: u64,
     deleted_bytes: u64,
-    pub(super) deleted_keys: u64,
-    pub(super) deleted_ranges: u64,
+    pub(crate) deleted_keys: u64,
+    pub(crate) deleted_ranges: u64,
     /// The deleted keys that are locks. Every commit deletes some, and does not shrink the region.
     deleted_locks: u64,
-    /// The earliest expiry time of the raw values that were put.
-    pub(crate) earliest_expiry: Option<u64>,
+    pub(crate) ext: GrowthExtensions,
 }
 
 impl Growth {
     /// Records a change. The effect of a range deletion is unknown.
     pub fn change(&mut self, change: &Modify) {
+        self.ext.on_change(change);
         match change {
-            Modify::Put { cf: Cf::Raw, key, value } => {
-                self.put(key, value);
-                let expiry = raw::value::decode(value).ok().map(|(_, expiry)| expiry);
-                self.earliest_expiry = earlier(self.earliest_expiry, expiry.filter(|at| *at != raw::value::NEVER));
-            }
             Modify::Put { key, value, .. } => self.put(key, value),
             Modify::Delete { cf, key } => {
                 self.delete(key);
@@ -78,7 +73,7 @@ impl Growth {
         self.deleted_keys += later.deleted_keys;
         self.deleted_ranges += later.deleted_ranges;
         self.deleted_locks += later.deleted_locks;
-        self.earliest_expiry = earlier(self.earliest_expiry, later.earliest_expiry);
+        self.ext.add(later.ext);
     }
 }
 
@@ -89,9 +84,9 @@ pub struct RegionSize {
     checked: Option<(u64, u64)>,
     since: Growth,
     /// What was applied since the running scan began.
-    walk: Option<Growth>,
+    scan: Option<Growth>,
     /// The sequence number of the last scan that began.
-    walks: u64,
+    scans: u64,
     /// Split checks since the last write.
     idle_checks: u64,
     /// The bytes put since the last scan began, whatever its result.
@@ -106,44 +101,44 @@ impl RegionSize {
         if growth.keys_written() > 0 {
             self.idle_checks = 0;
         }
-        if let Some(during) = &mut self.walk {
+        if let Some(during) = &mut self.scan {
             during.add(growth);
         }
     }
 
     /// Records the start of a scan, and returns its number.
-    pub fn begin_walk(&mut self) -> u64 {
-        self.walk = Some(Growth::default());
+    pub fn begin_scan(&mut self) -> u64 {
+        self.scan = Some(Growth::default());
         self.unscanned_bytes = 0;
-        self.walks += 1;
-        self.walks
+        self.scans += 1;
+        self.scans
     }
 
     /// Whether this is the running scan. An earlier scan saw another range or other data.
-    pub fn is_current(&self, walk: u64) -> bool {
-        self.is_walking() && walk == self.walks
+    pub fn is_current(&self, scan: u64) -> bool {
+        self.is_scanning() && scan == self.scans
     }
 
     /// Whether a scan is running.
-    pub fn is_walking(&self) -> bool {
-        self.walk.is_some()
+    pub fn is_scanning(&self) -> bool {
+        self.scan.is_some()
     }
 
     /// Records the result of a scan. Writes during the scan are added again, so that the upper bound holds even if the
     /// scan missed them.
-    pub fn end_walk(&mut self, bytes: u64, keys: u64) {
+    pub fn end_scan(&mut self, bytes: u64, keys: u64) {
         self.checked = Some((bytes, keys));
-        self.since = self.walk.take().unwrap_or_default();
+        self.since = self.scan.take().unwrap_or_default();
     }
 
     /// Ends a scan without a result.
-    pub fn abandon_walk(&mut self) {
-        self.walk = None;
+    pub fn abandon_scan(&mut self) {
+        self.scan = None;
     }
 
     /// Forgets the size and any running scan, because the region's range or data was replaced.
     pub fn reset(&mut self) {
-        *self = RegionSize { walks: self.walks, ..RegionSize::default() };
+        *self = RegionSize { scans: self.scans, ..RegionSize::default() };
     }
 
     /// Whether a scan has measured the region.

@@ -295,7 +295,7 @@ fn the_middle_is_where_half_of_the_bytes_are() {
 fn sizes_follow_what_is_applied_and_are_never_below_zero() {
     let mut size = RegionSize::default();
     assert!(size.is_check_due(&limits(1_000, 500)), "nothing is known yet");
-    size.end_walk(100, 2);
+    size.end_scan(100, 2);
     let mut growth = Growth::default();
     growth.put(b"key", b"value");
     growth.put(b"key", b"value");
@@ -314,13 +314,13 @@ fn sizes_follow_what_is_applied_and_are_never_below_zero() {
 #[test]
 fn a_walk_that_the_region_has_outlived_tells_nothing() {
     let mut size = RegionSize::default();
-    let first = size.begin_walk();
+    let first = size.begin_scan();
     assert!(size.is_current(first));
     size.reset();
     assert!(!size.is_current(first));
-    let second = size.begin_walk();
+    let second = size.begin_scan();
     assert!(size.is_current(second) && !size.is_current(first));
-    size.end_walk(100, 2);
+    size.end_scan(100, 2);
     assert!(!size.is_current(second), "it has been heard");
     assert_eq!(size.bound(), Some((100, 2)));
 }
@@ -334,7 +334,7 @@ fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last_3
         growth
     };
     let mut size = RegionSize::default();
-    size.end_walk(900, 9);
+    size.end_scan(900, 9);
     size.grow(grown(100));
     assert!(!size.is_check_due(&limits), "it can be at the limit, not over it");
     // Deletes that may have hit nothing do not put the walk off.
@@ -344,21 +344,21 @@ fn a_walk_is_due_when_the_region_may_be_too_large_and_has_grown_since_the_last_3
     size.grow(grown(1));
     assert!(size.is_check_due(&limits));
     // A region that is too large and cannot be cut is not walked over again for nothing.
-    size.end_walk(5_000, 50);
+    size.end_scan(5_000, 50);
     assert!(!size.is_check_due(&limits));
     size.grow(grown(39));
     assert!(!size.is_check_due(&limits));
     size.grow(grown(1));
     assert!(size.is_check_due(&limits));
     // What was applied during the walk counts for the next one.
-    size.begin_walk();
+    size.begin_scan();
     size.grow(grown(60));
-    assert!(size.is_walking());
-    size.end_walk(990, 9);
-    assert!(!size.is_walking() && size.is_check_due(&limits));
+    assert!(size.is_scanning());
+    size.end_scan(990, 9);
+    assert!(!size.is_scanning() && size.is_check_due(&limits));
 
     let by_keys = SplitLimits { max_keys: 10, split_keys: 16, ..limits };
-    size.end_walk(1, 9);
+    size.end_scan(1, 9);
     size.grow(grown(0));
     assert!(!size.is_check_due(&by_keys));
     size.grow(grown(0));
@@ -383,7 +383,7 @@ fn a_split_check_is_due_exactly_at_its_thresholds_3b() {
         (tiny, (2_000, 200), (1, 1), true),
     ] {
         let (mut region, mut growth) = (RegionSize::default(), Growth::default());
-        region.end_walk(scanned.0, scanned.1);
+        region.end_scan(scanned.0, scanned.1);
         (0..puts).for_each(|_| growth.put(b"", &vec![0; size]));
         region.grow(growth);
         let case = format!("a scan found (bytes, keys) {scanned:?}, and {puts} puts of {size} bytes followed");

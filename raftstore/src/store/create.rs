@@ -3,7 +3,6 @@
 //! | Situation | The message |
 //! |---|---|
 //! | A peer was created in the meantime | is delivered to it |
-//! | The replica is unavailable ([`out_of_order`]) | is dropped, unless a newer peer replaces the replica |
 //! | It is for a destroyed peer, or an earlier one | may get a response from the [`Tombstone`] |
 //! | A split is about to create the peer | is buffered if it is a vote request, and otherwise dropped |
 //! | Another region of the store overlaps its range | likewise: the store is behind on a split |
@@ -14,16 +13,17 @@
 //! peer. Raft repeats dropped messages. The decision and the creation happen under the lock of the region map, like
 //! splits and snapshots (S-DISJOINT, S-META-AGREE).
 
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 use proto::raft_serverpb::{PeerState, RaftMessage, RegionLocalState};
 use slog::{debug, info};
 use storage::Engine;
 
-use super::{Tombstone, out_of_order};
+use super::Tombstone;
 use crate::{
     batch::Router,
     error::Result,
+    ext::hooks,
     peer::{Peer, PeerContext, is_initial},
     records::region_state,
     region::has_keys,
@@ -43,17 +43,8 @@ pub(super) fn on_raft_message<E: Engine>(
         router.raft_message(message);
         return Ok(None);
     }
-    if let Some(old) = record.take_if(|record| out_of_order::is_out_of_order(Some(record))) {
-        let to = message.to_peer.filter(|to| to.store_id == context.store_id).map_or(0, |to| to.id);
-        if !out_of_order::is_succeeded(&old, context.store_id, to) {
-            router.metrics().messages_dropped.inc();
-            return Ok(None);
-        }
-        record = out_of_order::end(old, context, &mut meta)?;
-    }
-    if let Some(response) = record.as_ref().and_then(Tombstone::of_state).and_then(|it| it.answer_stale_check(&message))
-    {
-        return Ok(Some(response));
+    if let ControlFlow::Break(response) = hooks::before_create_peer(&message, &mut record, context, &mut meta)? {
+        return Ok(response);
     }
     let is_full = meta.uninitialized_count() >= context.config.max_uninitialized_peers;
     if is_full && record.is_none() && meta.overlapping(&message.start_key, &message.end_key).next().is_none() {
@@ -62,15 +53,15 @@ pub(super) fn on_raft_message<E: Engine>(
     }
     // lab:begin 3B store::on_raft_message  hint="a late message gets the tombstone's response; on an overlap a vote is buffered and the rest dropped; else an initial message creates, counts and reaches an uninitialised peer"
     // A late message may overlap other regions if its sender missed a split. The tombstone must still respond.
-    let is_late = !is_for_younger(&message, record.as_ref());
-    let about_to_come = !is_late
+    let is_late = !is_for_newer_peer(&message, record.as_ref());
+    let awaits_split = !is_late
         && (meta.region(message.region_id).is_some()
             || meta.overlapping(&message.start_key, &message.end_key).next().is_some());
-    if about_to_come && is_vote(&message) {
+    if awaits_split && is_vote(&message) {
         meta.keep_early_vote(message);
         return Ok(None);
     }
-    let wanted = !about_to_come && may_create(&message, record.as_ref(), context.store_id);
+    let wanted = !awaits_split && may_create(&message, record.as_ref(), context.store_id);
     let Some(to) = message.to_peer.filter(|_| wanted) else {
         drop(meta);
         router.metrics().messages_dropped.inc();
@@ -101,12 +92,12 @@ fn may_create(message: &RaftMessage, record: Option<&RegionLocalState>, store_id
     let first = message.message.as_ref().is_some_and(is_initial);
     let for_us = message.to_peer.is_some_and(|to| to.store_id == store_id && to.id != 0);
     let allowed = record.is_none_or(|record| record.state() == PeerState::Tombstone);
-    first && for_us && allowed && has_keys(&message.start_key, &message.end_key) && is_for_younger(message, record)
+    first && for_us && allowed && has_keys(&message.start_key, &message.end_key) && is_for_newer_peer(message, record)
 }
 
 /// Whether a message is for a newer peer than the one destroyed here. True if there is no tombstone. Peer ids only
 /// increase, so a newer peer has a larger id.
-fn is_for_younger(message: &RaftMessage, record: Option<&RegionLocalState>) -> bool {
+fn is_for_newer_peer(message: &RaftMessage, record: Option<&RegionLocalState>) -> bool {
     let tombstone = record.filter(|record| record.state() == PeerState::Tombstone);
     let mut removed = tombstone.into_iter().flat_map(|tombstone| &tombstone.removed_records);
     removed.all(|removed| message.to_peer.is_some_and(|to| to.id > removed.id))

@@ -11,7 +11,7 @@
 use proto::{
     eraftpb::{Message, MessageType},
     metapb::{Peer, Region, RegionEpoch},
-    raft_serverpb::{ExtraMessageType, PeerState, RaftMessage, RegionLocalState},
+    raft_serverpb::{PeerState, RaftMessage, RegionLocalState},
 };
 
 /// A destroyed peer, and its last knowledge of the region.
@@ -43,16 +43,6 @@ impl Tombstone {
         let region = state.region.as_ref().filter(|_| state.state() == PeerState::Tombstone)?;
         let peer = state.removed_records.first().copied().unwrap_or_default();
         Some(Tombstone::new(region, peer, (state.removed_at_index, state.removed_at_term)))
-    }
-
-    /// Responds to a member's stale-peer check as to a pre-vote. After a majority loss a learner can lead and apply its
-    /// own removal, and no follower would request its vote. It is kept out of [`Tombstone::answer`], because that
-    /// exercise does not cover disaster recovery.
-    pub(super) fn answer_stale_check(&self, message: &RaftMessage) -> Option<RaftMessage> {
-        message.extra_msg.as_ref().filter(|extra| extra.r#type() == ExtraMessageType::MsgCheckStalePeer)?;
-        let (msg_type, term) = (MessageType::MsgRequestPreVote as i32, self.removed_by.1 + 1);
-        let pre_vote = Some(Message { msg_type, term, ..Default::default() });
-        self.answer(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
     }
 
     /// The response to a message for this region, if it needs one.
@@ -100,6 +90,8 @@ impl Tombstone {
 
 #[cfg(test)]
 mod tests {
+    use proto::raft_serverpb::ExtraMessageType;
+
     use super::*;
 
     /// Otherwise a member with a short election timeout stays ahead in terms, and no member with a better log is ever

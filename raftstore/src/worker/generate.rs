@@ -14,14 +14,14 @@ use storage::{Cf, Cursor, Engine, Reader};
 use super::Worker;
 use crate::{
     error::{Error, Result},
+    ext::hooks,
     membership::conf_state,
     message::{GenerateTask, PeerMessage},
-    records::safe_points,
     snapshot::SnapshotId,
 };
 
 /// The number of key-value pairs between two checks for cancellation.
-const PAIRS_BETWEEN_LOOKS: u64 = 256;
+const PAIRS_PER_CANCEL_CHECK: u64 = 256;
 
 impl<E: Engine> Worker<E> {
     /// Generates a snapshot and notifies the peer. A failure is not fatal, because Raft asks again.
@@ -38,9 +38,7 @@ impl<E: Engine> Worker<E> {
             Err(error) => {
                 self.router.metrics().snapshots_cancelled.inc();
                 warn!(self.logger, "did not generate a snapshot"; "region" => region_id, "index" => id.index, "error" => %error);
-                if let Error::Damaged { reason, .. } = Error::from_data_of(region_id, error) {
-                    self.router.damaged(region_id, 0, reason);
-                }
+                let _not_fatal = hooks::on_scan_error(&self.router, region_id, error);
                 None
             }
         };
@@ -57,7 +55,7 @@ impl<E: Engine> Worker<E> {
         let file_size = meta.cf_files.iter().map(|file| file.size).sum();
         let metadata =
             SnapshotMetadata { conf_state: Some(conf_state(&task.region)), index: task.index, term: task.term };
-        let extra = safe_points::for_snapshot(&task.snapshot, &task.region)?;
+        let extra = hooks::snapshot_extra(&task.snapshot, &task.region)?;
         let base =
             RaftSnapshotData { region: Some(task.region), file_size, meta: Some(meta), ..RaftSnapshotData::default() };
         Ok(Snapshot { data: Extended { base, extra }.encode_to_vec().into(), metadata: Some(metadata) })
@@ -72,7 +70,7 @@ impl<E: Engine> Worker<E> {
             let mut cursor = task.snapshot.passing_cursor(cf, Some(start), end)?;
             cursor.seek_to_first();
             while cursor.valid() {
-                if pairs % PAIRS_BETWEEN_LOOKS == 0 && task.ticket.is_cancelled() {
+                if pairs % PAIRS_PER_CANCEL_CHECK == 0 && task.ticket.is_cancelled() {
                     return Err(Error::Snapshot(format!("{id} was cancelled")));
                 }
                 pairs += 1;

@@ -6,7 +6,7 @@ use proto::{
     keyspace::{self, Mode, marked_version},
     metapb::Region,
 };
-use raftstore::{Refusal, assignment::command, flashback};
+use raftstore::{Refusal, assignment::command, ext::flashback};
 use storage::{Cf, Modify, codec::encode_bytes};
 
 use crate::{

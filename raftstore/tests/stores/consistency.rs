@@ -4,8 +4,10 @@ use futures_channel::oneshot::Receiver;
 use proto::metapb::Region;
 use raftstore::{
     Config,
-    consistency::{Comparison, Scan, Verdict, compare, marker},
-    flashback,
+    ext::{
+        consistency::{Comparison, Scan, Verdict, compare, marker},
+        flashback,
+    },
 };
 use storage::{Cf, Durability, Engine, MemEngine, Modify, WriteBatch};
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use raftstore::{
-    event::{Cause, DataChange, Event, Interest, Subscriber, What},
+    event::{ChangeCause, DataChange, EventKind, EventSubscriber, Interest, RegionEvent},
     store::Layout,
 };
 use storage::{Cf, Modify};
@@ -18,10 +18,10 @@ use crate::{
 
 /// Remembers what it is told.
 #[derive(Default)]
-struct Recorder(Mutex<Vec<Event>>);
+struct Recorder(Mutex<Vec<RegionEvent>>);
 
-impl Subscriber for Recorder {
-    fn take(&self, event: &Event) {
+impl EventSubscriber for Recorder {
+    fn on_event(&self, event: &RegionEvent) {
         self.0.lock().unwrap().push(event.clone());
     }
 }
@@ -29,27 +29,28 @@ impl Subscriber for Recorder {
 impl Recorder {
     fn on(cluster: &mut Cluster, store: u64) -> Arc<Self> {
         let recorder = Arc::new(Self::default());
-        cluster.store(store).parts.as_ref().unwrap().router.subscribers().add(recorder.clone());
+        cluster.store(store).parts.as_ref().unwrap().router.subscribers().subscribe(recorder.clone());
         recorder
     }
 
     /// What was told of a region since the last call.
-    fn take_all(&self, region: u64) -> Vec<Event> {
+    fn take_all(&self, region: u64) -> Vec<RegionEvent> {
         let events = std::mem::take(&mut *self.0.lock().unwrap());
         events.into_iter().filter(|event| event.region_id == region).collect()
     }
 }
 
-fn names(events: &[Event]) -> Vec<&'static str> {
-    let name = |event: &Event| match &event.what {
-        What::Written(_) => "written",
-        What::Followed { .. } => "followed",
-        What::Changed(change) => change.cause.name(),
-        What::LogCompacted(_) => "compacted",
-        What::Removed => "removed",
-        What::Leads => "leads",
-        What::Deposed => "deposed",
-        What::HandsOver { .. } => "hands over",
+fn names(events: &[RegionEvent]) -> Vec<&'static str> {
+    let name = |event: &RegionEvent| match &event.kind {
+        EventKind::Written(_) => "written",
+        EventKind::Followed { .. } => "followed",
+        EventKind::Changed(change) => change.name(),
+        EventKind::LogCompacted(_) => "compacted",
+        EventKind::Removed => "removed",
+        EventKind::BecameLeader => "leads",
+        EventKind::SteppedDown => "deposed",
+        EventKind::TransferStarted { .. } => "hands over",
+        other => panic!("unexpected event {other:?}"),
     };
     events.iter().map(name).collect()
 }
@@ -83,10 +84,10 @@ fn everything_that_becomes_of_a_region_is_told_in_the_order_of_its_log() {
     assert!(events.is_sorted_by_key(|event| event.index), "{events:?}");
     let mut before = Arc::new(region);
     for event in &events {
-        let What::Changed(change) = &event.what else { continue };
+        let EventKind::Changed(change) = &event.kind else { continue };
         assert_eq!(change.before, before, "S-STREAM: a change begins where the one before it has ended");
         before = change.after.clone();
-        if let Cause::Split(split) = &change.cause {
+        if let ChangeCause::Split(split) = &change.cause {
             assert!(split.parts.iter().map(|part| &**part).eq(&parts), "{split:?}");
         }
     }
@@ -115,8 +116,8 @@ fn who_follows_a_region_is_told_what_was_written_and_what_it_has_replaced() {
 
     let events = recorder.take_all(region);
     assert_eq!(names(&events), ["followed", "written", "followed", "written", "followed"]);
-    let writes = |event: &Event| match &event.what {
-        What::Written(writes) => writes.clone(),
+    let writes = |event: &RegionEvent| match &event.kind {
+        EventKind::Written(writes) => writes.clone(),
         other => panic!("{other:?}"),
     };
     let put = |key: &'static str, value: &'static str, replaced: Option<&'static str>| DataChange {

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use raftstore::{
     Config, RaftStorage, Refusal, Write,
-    expiry::{Expirer, deletion},
+    ext::expiry::{Expirer, deletion},
     records::applied_index,
 };
 use storage::{Cf, CompareAndSwap, Cursor, MemEngine, Modify, Reader, raw::value};

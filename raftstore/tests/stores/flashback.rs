@@ -1,7 +1,7 @@
 //! A region that is closed for a flashback: to whom, and for how long.
 
 use proto::{metapb::Region, raft_cmdpb::AdminResponse};
-use raftstore::{Refusal, RequestHeader, flashback::command, store::Layout};
+use raftstore::{Refusal, RequestHeader, ext::flashback::command, store::Layout};
 
 use crate::{
     common::{Cluster, put},

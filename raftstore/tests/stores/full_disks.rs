@@ -7,7 +7,9 @@ use std::{
 
 use proto::{kvrpcpb, metapb::Peer, raft_serverpb::PeerState};
 use raftstore::{Config, RaftStorage, Refusal};
-use storage::{Cf, Error, MemEngine, Modify, Reader, Storage};
+use storage::{Cf, Error, MemEngine, Modify, Reader};
+use storage::ext::Replica;
+use storage::kv::{AnyStorage, ReadFrom};
 
 use crate::{
     common::{Cluster, delete, put},
@@ -61,7 +63,7 @@ fn run<T>(cluster: &mut Cluster, request: impl Future<Output = T>) -> T {
 
 fn write(cluster: &mut Cluster, store: u64, change: Modify) -> storage::Result<()> {
     let (storage, ctx) = storage_of(cluster, store);
-    run(cluster, storage.write(&ctx, vec![change]))
+    run(cluster, storage.write(&ctx, vec![change], None))
 }
 
 /// Whether a put and a delete succeed. The only other result is `DiskFull`.
@@ -167,7 +169,7 @@ fn a_flashback_that_could_not_write_does_not_block_reads() {
     let (mut cluster, [leader, a, b]) = start(Config::default());
     set_free(&mut cluster, &[a, b], FULL);
     let (storage, ctx) = storage_of(&cluster, leader);
-    let result = run(&mut cluster, storage.close_to_others(&ctx, Some(7)));
+    let result = run(&mut cluster, storage.replica().set_flashback(&ctx, Some(7)));
     assert!(matches!(result, Err(Error::DiskFull { .. })), "{result:?}");
     assert_eq!(cluster.must_get("k"), None);
 }
@@ -279,6 +281,6 @@ fn a_follower_read_needs_no_disk_space() {
         set_free(&mut cluster, &[stores[position]], FULL);
         let (storage, ctx) = storage_of(&cluster, stores[1]);
         let ctx = kvrpcpb::Context { replica_read: true, ..ctx };
-        assert!(run(&mut cluster, storage.replica_reader(&ctx, 0)).is_ok());
+        assert!(run(&mut cluster, storage.reader(&ctx, ReadFrom::Replica { ts: 0 })).is_ok());
     }
 }

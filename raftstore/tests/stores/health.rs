@@ -1,7 +1,7 @@
 //! A store's health report confirms only the regions that serve.
 
 use proto::eraftpb::MessageType;
-use raftstore::{Config, Router, health::HealthReporter, store::Layout};
+use raftstore::{Config, Router, ext::health::HealthReporter, store::Layout};
 use storage::MemEngine;
 
 use crate::common::{Cluster, put};

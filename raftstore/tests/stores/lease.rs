@@ -8,7 +8,11 @@ use std::{
     time::Duration,
 };
 
-use raftstore::{Clock, Config, RequestHeader, flashback, lease::View, store::Layout};
+use raftstore::{
+    Clock, Config, RequestHeader,
+    ext::{flashback, lease::View},
+    store::Layout,
+};
 use storage::{Cf, MemEngine, Reader, engine::mem::MemFault};
 
 use crate::{

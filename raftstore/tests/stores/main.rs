@@ -33,6 +33,7 @@ mod partitions;
 mod pollers;
 mod quorum_probe;
 mod read_load;
+#[cfg(not(without_compat))]
 mod released_api;
 mod replica_read;
 mod restore;

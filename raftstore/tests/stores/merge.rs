@@ -17,7 +17,7 @@ use proto::{
 };
 use raftstore::{
     Config, RaftStorage, Refusal,
-    merge::{FROZEN, prepare},
+    ext::merge::{FROZEN, prepare},
     store::region_states,
 };
 use storage::{

@@ -5,7 +5,7 @@ use proto::{
     metapb::Peer,
     raft_serverpb::PeerState,
 };
-use raftstore::{Config, Refusal, merge::prepare};
+use raftstore::{Config, Refusal, ext::merge::prepare};
 use storage::{Cf, Reader};
 
 use crate::{

@@ -18,8 +18,8 @@ use proto::{
     raft_serverpb::{PeerState, RaftMessage},
 };
 use raftstore::{
-    Clock, Config, ReadCommand, Refusal, flashback,
-    merge::prepare,
+    Clock, Config, ReadCommand, Refusal,
+    ext::{flashback, merge::prepare},
     store::{give_up, region_states},
 };
 use storage::raw::Unlimited;

@@ -10,8 +10,8 @@ use proto::{
     raft_serverpb::{PeerState, RaftMessage},
 };
 use raftstore::{
-    assignment, flashback,
-    merge::prepare,
+    assignment,
+    ext::{flashback, merge::prepare},
     store::{
         bootstrap::read_ident,
         repair::{is_log_lost, reset_log},

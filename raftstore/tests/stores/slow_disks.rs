@@ -1,7 +1,7 @@
 //! Slow and hung disks: writes go on, leadership moves to faster stores, and it stays put if there are none.
 
 use proto::healthpb::DiskCondition;
-use raftstore::{Refusal, Router, health::HealthReporter, peer::PeerStatus, store::Layout};
+use raftstore::{Refusal, Router, ext::health::HealthReporter, peer::PeerStatus, store::Layout};
 use storage::MemEngine;
 
 use crate::{

@@ -59,20 +59,20 @@ fn start_with(layout: Layout, transport: &Direct) -> (Vec<RunningStore<MemEngine
         let parts =
             raftstore::build(settings, layout, engines, snapshots(), transport.clone(), reports, &logger()).unwrap();
         transport.routers.lock().unwrap().push(parts.router.clone());
-        running.push(raftstore::threads::start(parts, Duration::from_millis(2), &logger()).unwrap());
+        running.push(raftstore::threads::start(parts, Duration::from_millis(20), &logger()).unwrap());
     }
     (running, regions)
 }
 
 /// Tries the stores in turn until one of them, the leader, accepts.
 fn on_leader<T>(region: &Region, mut attempt: impl FnMut(RequestHeader, usize) -> Result<T, Refusal>) -> T {
-    for round in 0..10_000_000 {
+    for round in 0..60_000 {
         let peer = region.peers[round % region.peers.len()];
         let header =
             RequestHeader { region_id: region.id, epoch: region.region_epoch.unwrap(), peer, ..Default::default() };
         match attempt(header, peer.store_id as usize - 1) {
             Ok(value) => return value,
-            Err(error) if error.is_retryable() => std::thread::yield_now(),
+            Err(error) if error.is_retryable() => thread::park_timeout(Duration::from_millis(1)),
             Err(error) => panic!("{error}"),
         }
     }

@@ -9,7 +9,8 @@ use storage::{Cf, CompareAndSwap, Reader};
 use super::{Applier, TERM, task};
 use crate::{
     Error, Write,
-    event::What,
+    batch::Mail,
+    event::EventKind,
     fixture::{REGION, keys_in, no_op, raw_put, region},
     keys,
     message::{ApplyWork, PeerMessage, SnapshotRequest, Task, Waiting},
@@ -68,10 +69,10 @@ fn compact_log_takes_effect_only_between_the_truncated_index_and_its_own_2c() {
         let expected = RaftTruncatedState { index: truncated, term: TERM };
         let state: RaftApplyState = read(&applier.store.kv, Cf::Raft, &keys::apply_state(REGION)).unwrap().unwrap();
         assert_eq!(state.truncated_state, Some(expected), "{case}: wrong truncated state");
-        let events: Vec<What> = applier.events().into_iter().map(|event| event.what).collect();
+        let events: Vec<EventKind> = applier.events().into_iter().map(|event| event.kind).collect();
         assert_eq!(
             events,
-            Vec::from_iter(takes_effect.then_some(What::LogCompacted(expected))),
+            Vec::from_iter(takes_effect.then_some(EventKind::LogCompacted(expected))),
             "{case}: wrong events"
         );
     }
@@ -96,8 +97,7 @@ fn a_snapshot_includes_the_entries_that_are_still_in_the_batch_2c() {
     );
     assert_eq!(keys_in(&generate.snapshot, Cf::Raw), "d", "the engine snapshot must have the put of entry 6");
     assert_eq!(ticket.index(), Some(6), "the ticket must record the snapshot's index");
-    let is_reported =
-        applier.store.delivered().iter().any(|it| matches!(it, PeerMessage::Applied(it) if it.index == 6));
+    let is_reported = applier.store.mail().iter().any(|it| matches!(it, Mail::Applied(it) if it.index == 6));
     assert!(is_reported, "the peer never learns that entry 6 is applied; the region must return to self.regions");
 }
 

@@ -15,11 +15,13 @@ use storage::MemEngine;
 
 use super::ApplyWorker;
 use crate::{
-    Result, Write, entry,
-    event::Event,
+    Result, Write,
+    batch::Mail,
+    entry,
+    event::RegionEvent,
     fixture::{EngineSnapshot, Fixture, REGION, Responses, no_op},
     membership,
-    message::{ApplyTask, ApplyWork, PeerMessage, Proposal, Task, Waiting},
+    message::{ApplyTask, ApplyWork, Proposal, Task, Waiting},
     records::put_first_state,
 };
 
@@ -81,12 +83,12 @@ impl Applier {
     }
 
     /// Takes the events that the worker has reported to the peer.
-    fn events(&self) -> Vec<Event> {
+    fn events(&self) -> Vec<RegionEvent> {
         let events = |message| match message {
-            PeerMessage::Applied(applied) => applied.events,
+            Mail::Applied(applied) => applied.events,
             _ => Vec::new(),
         };
-        self.store.delivered().into_iter().flat_map(events).collect()
+        self.store.mail().into_iter().flat_map(events).collect()
     }
 }
 

@@ -9,7 +9,7 @@ use storage::{Cf, Reader, codec::encode_bytes};
 
 use super::{Applier, TERM, task};
 use crate::{
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
     fixture::{REGION, conf_change, epoch, keys_in, no_op, peer, raw_put, region, split},
     keys,
     message::{ApplyWork, DestroyTask, Waiting},
@@ -35,7 +35,7 @@ fn assert_destroyed(applier: &Applier, region: &Region, peer_id: u64, removed_by
     for cf in Cf::DATA {
         assert_eq!(keys_in(&kv, cf), remaining, "exactly the destroyed peer's keys must be deleted from {cf:?}");
     }
-    let removed = Event { region_id: REGION, index: removed_by.0, term: removed_by.1, what: What::Removed };
+    let removed = RegionEvent { region_id: REGION, index: removed_by.0, term: removed_by.1, kind: EventKind::Removed };
     assert_eq!(applier.events(), [removed], "the peer must get the event Removed, and no other");
 }
 
@@ -55,10 +55,15 @@ fn a_conf_change_is_durable_when_it_is_reported_3b() {
     let durable = region_in(&applier.store.durable_kv(), REGION).unwrap();
     assert_eq!(durable.as_ref(), Some(&promoted), "the new region must be synced with the entry that promotes peer 11");
     match &applier.events()[..] {
-        [Event { what: What::Changed(Change { cause: Cause::Members(_), before, after }), .. }] => {
+        [
+            RegionEvent {
+                kind: EventKind::Changed(RegionChange { cause: ChangeCause::ConfChange(_), before, after }),
+                ..
+            },
+        ] => {
             assert_eq!((&**before, &**after), (&learning, &promoted), "the event must have the old and the new region");
         }
-        other => panic!("expected one Changed event with Cause::Members, got {other:?}"),
+        other => panic!("expected one Changed event with ChangeCause::ConfChange, got {other:?}"),
     }
 
     applier
@@ -143,8 +148,10 @@ fn a_split_is_durable_and_skips_a_region_that_already_has_a_record_3b() {
     applier.apply([applier.admin(6, &parent, split(&[("g", 20), ("m", 30)]))]);
 
     let events = applier.events();
-    let [Event { what: What::Changed(Change { cause: Cause::Split(split), after, .. }), .. }] = &events[..] else {
-        panic!("expected one Changed event with Cause::Split, got {events:?}");
+    let [RegionEvent { kind: EventKind::Changed(RegionChange { cause: ChangeCause::Split(split), after, .. }), .. }] =
+        &events[..]
+    else {
+        panic!("expected one Changed event with ChangeCause::Split, got {events:?}");
     };
     let ids: Vec<u64> = split.parts.iter().map(|part| part.id).collect();
     assert_eq!(ids, [20, 30, REGION], "the event must have all parts in key order");

@@ -9,7 +9,9 @@
 //!
 //! Owner: the router holds the expected checks, in memory only. Invariant: a check changes no data.
 
+mod apply;
 mod scan;
+#[cfg(not(core_only))]
 mod verdict;
 
 use std::{
@@ -19,8 +21,12 @@ use std::{
 
 use futures_channel::oneshot;
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, CompactLogRequest};
+use storage::Engine;
+
+use crate::batch::Router;
 
 pub use scan::Scan;
+#[cfg(not(core_only))]
 pub use verdict::{Comparison, Verdict, compare};
 
 /// The command that marks a check's position in the log. `check_id` must not be 0.
@@ -64,5 +70,12 @@ impl<S> Checks<S> {
 
     fn lock(&self) -> MutexGuard<'_, Expected<S>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// The consistency checks that wait for their markers.
+    pub fn checks(&self) -> &Checks<E::Snapshot> {
+        &self.ext().checks
     }
 }

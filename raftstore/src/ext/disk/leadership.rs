@@ -13,23 +13,19 @@ use proto::{
 use raft_core::quorum::VoteResult;
 use storage::Engine;
 
-use super::{Peer, damage::LAST_CHOICE};
-use crate::{
-    disk::{DiskCondition, DiskMonitor},
-    message::Waiting,
-    refusal::Refusal,
-};
+use super::{DiskCondition, DiskMonitor};
+use crate::{ext::recovery::corruption::LOW_PRIORITY, message::Waiting, peer::Peer, refusal::Refusal};
 
 /// How many `Ready`s a follower queues for a hung disk.
 const MAX_HUNG_READIES: u64 = 64;
 
 impl<E: Engine> Peer<E> {
     fn disk_monitor(&self) -> &DiskMonitor {
-        &self.context.meta.disks.monitor
+        &self.context.meta.ext.disks.monitor
     }
 
     /// The condition of a member's disk.
-    pub(super) fn disk_condition_of(&self, peer_id: u64) -> DiskCondition {
+    pub(crate) fn disk_condition_of(&self, peer_id: u64) -> DiskCondition {
         match self.region.peers.iter().find(|peer| peer.id == peer_id) {
             Some(peer) if peer.id == self.peer.id => self.disk_monitor().condition(),
             Some(peer) => self.disk_monitor().condition_of(peer.store_id),
@@ -37,12 +33,12 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    pub(super) fn is_on_hung_disk(&self, peer_id: u64) -> bool {
+    pub(crate) fn is_on_hung_disk(&self, peer_id: u64) -> bool {
         self.disk_condition_of(peer_id) == DiskCondition::Hung
     }
 
     /// The voters that should take over from this leader because of its disk.
-    pub(super) fn faster_voters(&self) -> Vec<metapb::Peer> {
+    pub(crate) fn faster_voters(&self) -> Vec<metapb::Peer> {
         let stores = if self.is_leader() { self.disk_monitor().successors() } else { Vec::new() };
         if stores.is_empty() {
             return Vec::new();
@@ -58,12 +54,16 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Acts on the condition of this store's disk. Called at every tick.
-    pub(super) fn avoid_slow_disk(&mut self) {
+    pub(crate) fn avoid_slow_disk(&mut self) {
         let condition = self.disk_monitor().condition();
-        self.node.set_priority(if self.damaged || condition != DiskCondition::Healthy { LAST_CHOICE } else { 0 });
+        self.node.set_priority(if self.ext.is_corrupted || condition != DiskCondition::Healthy {
+            LOW_PRIORITY
+        } else {
+            0
+        });
         let mut targets = self.faster_voters();
         // A slow leader serves more than a partitioned or full one, which would not keep the leadership either.
-        let disks = &self.context.meta.disks;
+        let disks = &self.context.meta.ext.disks;
         let serves = |peer: &metapb::Peer| self.check_reachable(peer.id).is_ok() && disks.has_space_on(peer.store_id);
         if condition != DiskCondition::Hung || targets.iter().any(|peer| serves(peer) && !self.was_tried(peer.id)) {
             targets.retain(serves);
@@ -81,15 +81,15 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A leader that chooses this peer despite its disk has no better target, so the voters must not reject it.
-    pub(super) fn reset_priority_for_transfer(&mut self, message: &Message) {
-        if message.msg_type() == MessageType::MsgTimeoutNow && !self.damaged {
+    pub(crate) fn reset_priority_for_transfer(&mut self, message: &Message) {
+        if message.msg_type() == MessageType::MsgTimeoutNow && !self.ext.is_corrupted {
             self.node.set_priority(0);
         }
     }
 
     /// Whether Raft gets no ticks and no messages, as if the process were paused. Otherwise a follower would queue
     /// entries and responses for as long as its disk hangs. It first learns the leader, to redirect clients.
-    pub(super) fn is_paused_by_disk(&self) -> bool {
+    pub(crate) fn is_paused_by_disk(&self) -> bool {
         self.readies.in_flight() >= MAX_HUNG_READIES
             && self.disk_monitor().condition() == DiskCondition::Hung
             && !self.is_leader()
@@ -98,13 +98,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether a paused peer drops this message. It still follows a new leader, which costs one `Ready` per term.
-    pub(super) fn drops_while_paused(&self, message: &Message) -> bool {
+    pub(crate) fn drops_while_paused(&self, message: &Message) -> bool {
         self.is_paused_by_disk()
             && (message.msg_type() != MessageType::MsgHeartbeat || message.term <= self.leadership.term)
     }
 
     /// Rejects a requested transfer to a worse disk. The scheduler learns of it later than this store does.
-    pub(super) fn check_disk_of(&self, target: u64) -> Result<(), Refusal> {
+    pub(crate) fn check_disk_of(&self, target: u64) -> Result<(), Refusal> {
         if self.disk_condition_of(target) <= self.disk_monitor().condition() {
             return Ok(());
         }

@@ -16,8 +16,10 @@
 //!
 //! Owner: shared. Invariant: a leader that marks entries as required admits no writes, which bounds those entries.
 
+mod admission;
 mod detector;
 mod gauge;
+mod leadership;
 mod local;
 mod monitor;
 mod replicas;
@@ -27,5 +29,5 @@ pub(crate) use detector::LatencyReport;
 pub(crate) use gauge::Gauge;
 pub use local::{DiskState, LocalDisk};
 pub use monitor::DiskMonitor;
-pub(crate) use monitor::{PROBE_REGION, Queues};
+pub(crate) use monitor::is_probe;
 pub(crate) use replicas::Disks;

@@ -10,12 +10,22 @@ use std::sync::{
 
 use crossbeam_channel::Sender;
 use slog::{Logger, error, info, warn};
+use storage::{Cf, Engine};
 
-use super::{DiskCondition, Gauge, LatencyReport, detector::Detector, gauge::ReaderGauge};
-use crate::message::{ApplyWork, PersistTask};
+use super::{DiskCondition, DiskState, Gauge, LatencyReport, detector::Detector, gauge::ReaderGauge};
+use crate::{
+    apply::ApplyWorker,
+    batch::Router,
+    env::Transport,
+    keys,
+    message::{ApplyWork, PeerMessage, PersistTask},
+    poller::{PersistRoute, RaftPoller},
+};
 
 /// No region has this id. A probe deletes one of its keys, which reaches the disk and changes no data.
-pub(crate) const PROBE_REGION: u64 = 0;
+const PROBE_REGION: u64 = 0;
+/// The task that probes an apply worker. `ApplyWork` is released, and cannot get a variant for it.
+const APPLY_PROBE: ApplyWork = ApplyWork::Reload(PROBE_REGION);
 /// Ticks between two probes while some store is suspect, and otherwise.
 const PROBE_TICKS: u64 = 10;
 const IDLE_PROBE_TICKS: u64 = 100;
@@ -98,7 +108,7 @@ impl DiskMonitor {
         for ((gauge, wait), queue) in state.apply.iter_mut().zip(queues.apply) {
             *wait = gauge.sample(*wait, !queue.is_empty());
             if is_due && may_probe && *wait == 0 {
-                let _ = queue.send(ApplyWork::Reload(PROBE_REGION));
+                let _ = queue.send(APPLY_PROBE);
             }
         }
 
@@ -166,5 +176,39 @@ impl DiskMonitor {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("invariant: the lock is not poisoned")
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// Tells whether this store's disk is slow or hung.
+    pub fn disk_monitor(&self) -> &DiskMonitor {
+        &self.meta().ext.disks.monitor
+    }
+}
+
+impl<E: Engine, T: Transport> RaftPoller<E, T> {
+    pub(crate) fn tick_disk_monitor(&self) {
+        let log = match &self.persist {
+            PersistRoute::Stage(queue) => Some(queue),
+            PersistRoute::Inline(_) => None,
+        };
+        let queues = Queues { log, apply: &self.downstream.apply };
+        // A write that fails stops the store, which could otherwise still serve reads.
+        let may_probe = self.router.disk().state() != DiskState::Full;
+        if self.router.disk_monitor().tick(&queues, may_probe, &self.context.logger) {
+            // Wakes the hibernating leaders that can now transfer leadership.
+            self.router.broadcast(|| PeerMessage::Neighbour { store_id: self.context.store_id, lives: true });
+        }
+    }
+}
+
+/// Whether a task is the [`APPLY_PROBE`].
+pub(crate) fn is_probe(work: &ApplyWork) -> bool {
+    matches!(work, ApplyWork::Reload(PROBE_REGION))
+}
+
+impl<E: Engine> ApplyWorker<E> {
+    pub(crate) fn probe_disk(&mut self) {
+        self.batch.delete(Cf::Raft, keys::apply_state(PROBE_REGION));
     }
 }

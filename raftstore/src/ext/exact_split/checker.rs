@@ -10,11 +10,11 @@ use storage::{
     codec::{encode_bytes, is_encoded},
 };
 
-use super::{
-    checker::{Checked, CutPolicy, SplitLimits, check_region, walk},
-    exact::{separator, with_guards},
+use super::{separator, with_guards};
+use crate::{
+    error::Result,
+    split::{Checked, CutPolicy, SplitLimits, check_region, scan},
 };
-use crate::error::Result;
 
 /// Like [`check_region`], but also chooses split keys that are not encodings, together with their guards.
 ///
@@ -46,7 +46,7 @@ pub(crate) fn is_oversized(found: &Checked, limits: &SplitLimits) -> bool {
 fn cut_oversized<R: Reader>(reader: &R, region: &Region, limits: &SplitLimits, whole: &Checked) -> Result<Vec<Bytes>> {
     let (mut cuts, mut first_key) = (Vec::new(), None);
     let (mut rest, mut rest_at_cut) = (whole.clone(), whole.clone());
-    walk(reader, region, |before, key, bytes| {
+    scan(reader, region, |before, key, bytes| {
         let first_key = first_key.get_or_insert_with(|| key.to_vec());
         if rest_at_cut.bytes - rest.bytes >= limits.split_bytes || rest_at_cut.keys - rest.keys >= limits.split_keys {
             let cut = separator(before, key);
@@ -82,7 +82,7 @@ fn encoding_below(key: &[u8]) -> Option<Bytes> {
 /// at the middle, or the nearest one before it.
 fn middle<R: Reader>(reader: &R, region: &Region, found: &Checked) -> Result<Option<Bytes>> {
     let (mut passed, mut cut) = (0, None);
-    walk(reader, region, |before, key, bytes| {
+    scan(reader, region, |before, key, bytes| {
         let is_balanced = (found.bytes..=3 * found.bytes).contains(&(4 * passed));
         if let Some(encoding) = found.cuts.iter().find(|cut| is_balanced && before < &cut[..] && &cut[..] <= key) {
             cut = Some(encoding.clone());

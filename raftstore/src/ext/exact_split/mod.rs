@@ -6,6 +6,13 @@
 //! Invariants (S-SPLIT-KEY): no boundary lies inside a transactional key, and the boundaries of a keyspace's regions are
 //! encodings. A leader proposes an exact split only while the cluster allows it; applying one does not depend on that.
 
+mod checker;
+#[cfg(test)]
+mod tests;
+pub(super) mod unsplittable;
+
+pub use checker::check_region_exactly;
+
 use bytes::Bytes;
 use proto::{
     keyspace,
@@ -18,12 +25,16 @@ use storage::{
     mvcc::Key,
 };
 
-use super::bound::{bound_between, check_split_keys};
-use crate::{error::Result, refusal::Refusal, region::contains_key};
+use crate::{
+    error::Result,
+    refusal::Refusal,
+    region::contains_key,
+    split::{self, bound_between, check_split_keys},
+};
 
 /// A split key `b` with `before < b <= key`: an encoding if there is one, and otherwise the shortest prefix of `key`.
 /// Returns `None` if both belong to one transactional key.
-pub(super) fn separator(before: &[u8], key: &[u8]) -> Option<Bytes> {
+pub(crate) fn separator(before: &[u8], key: &[u8]) -> Option<Bytes> {
     let next_key = match Place::of(before) {
         Place::Gap { next_key } => next_key,
         Place::InsideKey { key } => [&key[..], &[0]].concat(),
@@ -39,7 +50,7 @@ pub(super) fn separator(before: &[u8], key: &[u8]) -> Option<Bytes> {
 }
 
 /// The split keys and those of their guards that are inside the region, in order.
-pub(super) fn with_guards(region: &Region, mut keys: Vec<Bytes>) -> Vec<Bytes> {
+pub(crate) fn with_guards(region: &Region, mut keys: Vec<Bytes>) -> Vec<Bytes> {
     let guards = keys.iter().flat_map(|key| match Place::of(key) {
         Place::Gap { next_key } => [boundary::below_gap(&next_key), Some(encode_bytes(&next_key).into())],
         Place::Encoding | Place::InsideKey { .. } => [None, None],
@@ -81,20 +92,20 @@ pub(crate) fn keys_to_propose(region: &Region, keys: Vec<Bytes>, exact_splits: b
     Ok(with_guards(region, keys))
 }
 
-/// [`super::parts_of`], extended to split keys that are not encodings.
+/// [`split::parts_of`], extended to split keys that are not encodings.
 ///
 /// # Errors
-/// Those of [`super::parts_of`], and [`Refusal::AdminRefused`] for a key that must never be a boundary.
+/// Those of [`split::parts_of`], and [`Refusal::AdminRefused`] for a key that must never be a boundary.
 pub fn parts_of(region: &Region, request: &BatchSplitRequest) -> Result<Vec<Region>, Refusal> {
     let keys = || request.requests.iter().map(|new| &new.split_key);
     if keys().all(|key| is_encoded(key)) {
-        return super::parts_of(region, request);
+        return split::parts_of(region, request);
     }
     check_boundaries(region, keys(), true)?;
     // Encoding preserves order, so the encoded range splits at the encoded keys in the same way.
     let encode = |new: &SplitRequest| SplitRequest { split_key: Key::bound(&new.split_key), ..new.clone() };
     let request = BatchSplitRequest { requests: request.requests.iter().map(encode).collect(), ..request.clone() };
-    let parts = super::parts_of(&map_bounds(region.clone(), Key::bound), &request)?;
+    let parts = split::parts_of(&map_bounds(region.clone(), Key::bound), &request)?;
     let decode = |bound: &[u8]| decode_bytes_exact(bound).map_or_else(|_| Bytes::new(), Bytes::from); // or unbounded
     Ok(parts.into_iter().map(|part| map_bounds(part, decode)).collect())
 }

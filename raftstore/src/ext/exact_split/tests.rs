@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proto::{
-    keyspace::{self, marked_version},
+    EpochVersion, keyspace,
     metapb::{Peer, Region, RegionEpoch},
     raft_cmdpb::{BatchSplitRequest, SplitRequest},
 };
@@ -12,11 +12,12 @@ use storage::{
     mvcc::Key,
 };
 
-use super::{
-    exact::{keys_to_propose, separator},
-    *,
+use super::{check_region_exactly, keys_to_propose, separator, unsplittable::Unsplittable};
+use crate::{
+    ext::recovery::{losses_known, with_unseen_version},
+    region::contains_key,
+    split::{Checked, CutPolicy, Growth, SplitLimits},
 };
-use crate::region::contains_key;
 
 const LIMITS: SplitLimits =
     SplitLimits { max_bytes: 4_500, split_bytes: 3_000, max_keys: 1 << 40, split_keys: 1 << 40, max_cuts: 10 };
@@ -57,7 +58,7 @@ fn split_fully(engine: &MemEngine, region: Region) -> Vec<Region> {
     if cuts.is_empty() {
         return vec![region];
     }
-    let parts = exact::parts_of(&Region { id: 1, peers: whole(1).peers, ..region }, &request(&cuts)).unwrap();
+    let parts = super::parts_of(&Region { id: 1, peers: whole(1).peers, ..region }, &request(&cuts)).unwrap();
     parts.into_iter().flat_map(|part| split_fully(engine, part)).collect()
 }
 
@@ -137,7 +138,7 @@ fn the_middle_is_exact_unless_an_encoding_is_near_it() {
     for (others, expected) in [(2, &[2, 49, 51, 0][..]), (40, &[40, 100])] {
         let keys = [numbered(b"a", others), numbered(b"session:", 100)].concat();
         let found = check_region_exactly(&engine(&keys, &[]), &whole(1), &LIMITS, CutPolicy::Half).unwrap();
-        assert_eq!(counts(&exact::parts_of(&whole(1), &request(&found.cuts)).unwrap(), &keys), expected);
+        assert_eq!(counts(&super::parts_of(&whole(1), &request(&found.cuts)).unwrap(), &keys), expected);
     }
 }
 
@@ -157,9 +158,9 @@ fn invalid_exact_keys_are_neither_proposed_nor_applied() {
         (&bounded, "session:7".into()),
         (&whole(1), Bytes::new()),
         (&whole(1), Key::new(b"k").at(5)),
-        (&whole(marked_version(1, 3)), key),
+        (&whole(EpochVersion::new(1).with_keyspace(3).get()), key),
     ] {
-        assert!(exact::parts_of(region, &request(std::slice::from_ref(&key))).is_err(), "{key:?}");
+        assert!(super::parts_of(region, &request(std::slice::from_ref(&key))).is_err(), "{key:?}");
         assert!(keys_to_propose(region, vec![key.clone()], true).is_err(), "{key:?}");
     }
 }
@@ -183,7 +184,7 @@ fn a_large_unsplittable_region_is_scanned_again_only_after_a_proportional_change
 
 #[test]
 fn a_lost_majority_neither_reads_nor_changes_the_mark() {
-    let marked = whole(marked_version(4, 9));
+    let marked = whole(EpochVersion::new(4).with_keyspace(9).get());
     assert_eq!((losses_known(&marked), with_unseen_version(&marked, 7)), (0, marked.clone()));
     let after = with_unseen_version(&marked, (3 << 20) + 7);
     assert_eq!((losses_known(&after), keyspace::of_region(&after)), (3, Some(9)));

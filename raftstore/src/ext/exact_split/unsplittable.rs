@@ -1,66 +1,128 @@
 //! Tracks whether the region is oversized and has no split key.
 //!
+//! Such a region can grow without limit, so a scan after every fixed amount of writes would take quadratic time in all.
+//! It is scanned again when it has changed by a fraction of its size.
+//!
 //! Invariant: [`Router::unsplittable_regions`](crate::Router::unsplittable_regions) lists the region while this peer
 //! leads it and the peer's last scan had that result.
 
+use std::collections::BTreeSet;
+
 use storage::{Engine, boundary::EXACT_SPLITS_ARE_OFF};
 
-use super::Peer;
+use super::checker::is_oversized;
 use crate::{
-    event::{Cause, Change, Event, What},
+    batch::Router,
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    meta::StoreMeta,
+    peer::Peer,
     refusal::Refusal,
-    split::{Checked, Unsplittable, is_oversized},
+    split::{Checked, Growth},
 };
 
+/// The region is scanned again when its size divided by this number has been written or deleted.
+const CHANGE_FRACTION: u64 = 4;
+
+/// A scan of fewer bytes is so cheap that it follows the usual schedule.
+const CHEAP_SCAN_BYTES: u64 = 1 << 20;
+
+/// The result of the last scan of such a region, and what happened since.
+#[derive(Debug)]
+pub(crate) struct Unsplittable {
+    bytes: u64,
+    keys: u64,
+    /// Whether the scan could choose exact split keys.
+    was_exact: bool,
+    since: Growth,
+}
+
+impl Unsplittable {
+    pub(crate) fn new(found: &Checked, was_exact: bool) -> Self {
+        Self { bytes: found.bytes, keys: found.keys, was_exact, since: Growth::default() }
+    }
+
+    pub(crate) fn grow(&mut self, growth: Growth) {
+        self.since.add(growth);
+    }
+
+    /// Whether exact splits have been allowed since the scan.
+    pub(crate) fn may_split_now(&self, exact_splits: bool) -> bool {
+        exact_splits && !self.was_exact
+    }
+
+    /// Whether the region has changed enough for another scan. `is_usually_due` is the rule for other regions.
+    pub(crate) fn has_changed(&self, is_usually_due: bool) -> bool {
+        let Growth { put_bytes, put_keys, deleted_keys, deleted_ranges, .. } = self.since;
+        let has_grown = match self.bytes < CHEAP_SCAN_BYTES {
+            true => is_usually_due,
+            false => put_bytes * CHANGE_FRACTION >= self.bytes || put_keys * CHANGE_FRACTION >= self.keys,
+        };
+        has_grown || deleted_ranges > 0 || deleted_keys * CHANGE_FRACTION >= self.keys
+    }
+}
+
 impl<E: Engine> Peer<E> {
-    pub(super) fn exact_splits(&self) -> bool {
+    pub(crate) fn exact_splits(&self) -> bool {
         self.context.meta.features().exact_splits()
     }
 
-    /// Whether the region should be scanned for its size.
-    pub(super) fn is_split_check_due(&self) -> bool {
-        let is_usually_due = self.splits.size.is_check_due(&self.context.config.split);
-        let has_changed = |last: &Unsplittable| self.awaits_exact_split() || last.has_changed(is_usually_due);
-        let has_shrunk = self.splits.size.is_shrink_check_due(&self.context.config.split);
-        self.splits.unsplittable.as_ref().map_or(is_usually_due || has_shrunk, has_changed)
-    }
-
     /// Whether the region could not be split, and exact splits have been allowed since.
-    pub(super) fn awaits_exact_split(&self) -> bool {
-        self.splits.unsplittable.as_ref().is_some_and(|last| last.may_split_now(self.exact_splits()))
+    pub(crate) fn awaits_exact_split(&self) -> bool {
+        self.ext.unsplittable.as_ref().is_some_and(|last| last.may_split_now(self.exact_splits()))
     }
 
     /// Records a scan that found no split key.
-    pub(super) fn note_no_split_key(&mut self, found: &Checked) {
-        let was_exact = self.splits.scan_began_exact && self.exact_splits();
+    pub(crate) fn note_no_split_key(&mut self, found: &Checked) {
+        let was_exact = self.ext.scan_began_exact && self.exact_splits();
         let is_oversized = is_oversized(found, &self.context.config.split);
-        self.splits.unsplittable = is_oversized.then(|| Unsplittable::new(found, was_exact));
+        self.ext.unsplittable = is_oversized.then(|| Unsplittable::new(found, was_exact));
         self.list_unsplittable(self.is_leader());
     }
 
-    /// See [`Peer::take`].
-    pub(super) fn tell_unsplittable(&mut self, event: &Event) {
-        match event.what {
-            What::Changed(Change { cause: Cause::Split(_) | Cause::Snapshot(_), .. }) | What::Removed => {
-                self.splits.unsplittable = None;
+    /// See [`Peer::on_event`].
+    pub(crate) fn update_unsplittable(&mut self, event: &RegionEvent) {
+        match &event.kind {
+            EventKind::Changed(change) if change.successors().is_some() => self.ext.unsplittable = None,
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) | EventKind::Removed => {
+                self.ext.unsplittable = None;
             }
-            What::Leads | What::Deposed => {}
+            EventKind::BecameLeader | EventKind::SteppedDown => {}
             _ => return,
         }
-        self.list_unsplittable(event.what == What::Leads);
+        self.list_unsplittable(event.kind == EventKind::BecameLeader);
     }
 
     fn list_unsplittable(&self, leads: bool) {
-        self.context.meta.lock().set_unsplittable(self.region.id, leads && self.splits.unsplittable.is_some());
+        self.context.meta.lock().set_unsplittable(self.region.id, leads && self.ext.unsplittable.is_some());
     }
 
     /// The response to a request to split in the middle, if the scan found no split key.
-    pub(super) fn no_split_key(&self, found: &Checked) -> Refusal {
+    pub(crate) fn no_split_key(&self, found: &Checked) -> Refusal {
         let cause = "the region has no possible split key";
         let is_exact_possible = found.keys > 1 && proto::keyspace::of_region(&self.region).is_none();
         self.admin_refused(match is_exact_possible && !self.exact_splits() {
             true => format!("{cause}: {EXACT_SPLITS_ARE_OFF}"),
             false => cause.to_owned(),
         })
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// The regions that this store leads which exceed a size limit and have no possible split key, in order.
+    pub fn unsplittable_regions(&self) -> Vec<u64> {
+        self.meta().lock().unsplittable().iter().copied().collect()
+    }
+}
+
+impl StoreMeta {
+    pub(crate) fn set_unsplittable(&mut self, region_id: u64, is_unsplittable: bool) {
+        match is_unsplittable {
+            true => self.ext.unsplittable.insert(region_id),
+            false => self.ext.unsplittable.remove(&region_id),
+        };
+    }
+
+    pub(crate) fn unsplittable(&self) -> &BTreeSet<u64> {
+        &self.ext.unsplittable
     }
 }

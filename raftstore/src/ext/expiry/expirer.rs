@@ -11,10 +11,13 @@ use std::{
 
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
-use storage::ext::Replica;
-use storage::kv::{AnyStorage, ReadFrom};
-use storage::raw::value;
-use storage::{Cf, Cursor, Engine, Error, Reader, RegionReader, Result, space};
+use storage::{
+    Cf, Cursor, Engine, Error, Reader, RegionReader, Result,
+    ext::Replica,
+    kv::{AnyStorage, ReadFrom},
+    raw::value,
+    space,
+};
 
 use super::{deletion, earlier};
 use crate::{Router, records::applied_index};
@@ -92,13 +95,13 @@ impl<E: Engine, S: AnyStorage> Expirer<E, S> {
 
     /// Like [`due`](Self::due), while the sweeps of the regions `running` continue.
     pub fn due_except(&self, now: u64, running: &BTreeSet<u64>) -> Vec<Sweep> {
-        let (mut scanned, new) = (std::mem::take(&mut *self.scanned()), self.router.meta().new_expiries.take());
+        let (mut scanned, new) = (std::mem::take(&mut *self.scanned()), self.router.meta().ext.new_expiries.take());
         let mut due = Vec::new();
         for status in self.router.statuses().into_iter().filter(|status| status.leader == Some(status.peer)) {
             let (region_id, region_epoch) = (status.region.id, status.region.region_epoch);
             if running.contains(&region_id) {
                 // Its sweep may have passed the new keys.
-                self.router.meta().new_expiries.note(region_id, new.get(&region_id).copied());
+                self.router.meta().ext.new_expiries.note(region_id, new.get(&region_id).copied());
                 continue;
             }
             let (term, version) = (status.term, region_epoch.unwrap_or_default().version);

@@ -7,7 +7,9 @@
 //!
 //! Invariant: a key is deleted only if its value at the delete's position in the log is the one that the scan saw.
 
+#[cfg(not(core_only))]
 mod expirer;
+mod propose;
 
 use std::{
     collections::BTreeMap,
@@ -15,8 +17,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use storage::{Cf, Modify};
+use storage::{Cf, Modify, raw};
 
+#[cfg(not(core_only))]
 pub use expirer::{Expirer, Progress, Sweep};
 
 /// The write that deletes those of the raw `keys` that no entry after `snapshot_index` writes. It fails with
@@ -56,4 +59,10 @@ impl NewExpiries {
     fn take(&self) -> BTreeMap<u64, u64> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
+}
+
+/// The expiry time of the raw value that a change puts, if it has one.
+pub(crate) fn expiry_of(change: &Modify) -> Option<u64> {
+    let Modify::Put { cf: Cf::Raw, value, .. } = change else { return None };
+    raw::value::decode(value).ok().map(|(_, expiry)| expiry).filter(|at| *at != raw::value::NEVER)
 }

@@ -1,15 +1,15 @@
-//! The leader's check before it proposes the deletion of expired keys; see [`crate::expiry`].
+//! The leader's check before it proposes the deletion of expired keys; see [`crate::ext::expiry`].
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use storage::{Cf, Engine, Modify};
 
-use super::Peer;
+use super::snapshot_index;
 use crate::{
     command::{Write, WriteCallback},
     entry::{self, Body},
-    expiry::snapshot_index,
+    peer::Peer,
     refusal::Refusal,
 };
 
@@ -17,9 +17,9 @@ use crate::{
 const MAX_CHECKED_BYTES: u64 = 16 << 20;
 
 impl<E: Engine> Peer<E> {
-    /// Proposes the deletes of an [`expiry::deletion`](crate::expiry::deletion) whose keys are unchanged. All earlier
+    /// Proposes the deletes of an [`expiry::deletion`](crate::ext::expiry::deletion) whose keys are unchanged. All earlier
     /// writes must be in the log.
-    pub(super) fn propose_expiry(&mut self, mut changes: Vec<Modify>, callback: WriteCallback) {
+    pub(crate) fn propose_expiry(&mut self, mut changes: Vec<Modify>, callback: WriteCallback) {
         let Some(written) = snapshot_index(&changes).and_then(|index| self.raw_keys_put_after(index)) else {
             let reason = format!("region {} has changed too much since the scan for expired keys", self.region.id);
             return callback(Err(Refusal::ServerIsBusy { reason }));

@@ -20,6 +20,8 @@
 //!
 //! A leader that sleeps goes on reporting its region to the scheduler, whose orders come with the answers.
 
+pub(super) mod round;
+
 use proto::{
     eraftpb::MessageType,
     metapb,
@@ -29,11 +31,14 @@ use raft_core::progress::ProgressState;
 use slog::debug;
 use storage::Engine;
 
-use super::{Effects, Peer};
-use crate::{membership::is_joint, message::PeerMessage};
+use crate::{
+    membership::is_joint,
+    message::PeerMessage,
+    peer::{Effects, Peer, admin::log_gc::ENTRIES_KEPT},
+};
 
 /// A member that sleeps asks its leader with every so manieth report that would be due.
-const TURNS_WITHOUT_QUESTION: u64 = 4;
+const TURNS_PER_LEADER_CHECK: u64 = 4;
 
 /// After a read, a region stays awake for one part in so many of `hibernate_ticks`. A read leaves no work behind, and
 /// waking costs less than a second of heartbeats.
@@ -41,7 +46,7 @@ const SHARE_AFTER_A_READ: u64 = 8;
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Sleep {
+pub(crate) struct Hibernation {
     asleep: bool,
     /// Ticks since the log last grew. Other use of the region only takes a part of them back.
     idle: u64,
@@ -50,7 +55,7 @@ pub(super) struct Sleep {
     /// Of a leader: the members that sleep already.
     agreed: Vec<u64>,
     /// Of a leader that sleeps: some member was away.
-    without_all: bool,
+    has_absent_member: bool,
     /// Of a member that sleeps: how often it had its turn.
     turns: u64,
     /// Of a member that sleeps: its leader has not answered yet.
@@ -60,17 +65,17 @@ pub(super) struct Sleep {
 impl<E: Engine> Peer<E> {
     /// Does it need no ticks? It gets one in each round, which on a store with few regions is when a report to the scheduler is due.
     pub fn is_asleep(&self) -> bool {
-        self.sleep.asleep && self.is_serving()
+        self.ext.hibernation.asleep && self.is_serving()
     }
 
     /// A message has come.
-    pub(super) fn stir(&mut self, message: &PeerMessage<E::Snapshot>) {
+    pub(crate) fn wake_on_message(&mut self, message: &PeerMessage<E::Snapshot>) {
         let wakes = match message {
-            PeerMessage::Raft(message) => !self.is_of_an_idle_region(message),
+            PeerMessage::Raft(message) => !self.is_idle_traffic(message),
             PeerMessage::Neighbour { .. } if !self.faster_voters().is_empty() => true,
             PeerMessage::Unreachable { .. } => false,
             PeerMessage::Neighbour { store_id, lives: true } => {
-                self.sleep.without_all && self.has_member_on(*store_id) || self.should_leave()
+                self.ext.hibernation.has_absent_member && self.has_member_on(*store_id) || self.is_cut_off_leader()
             }
             PeerMessage::Neighbour { store_id, lives: false } => self.leader_store() == Some(*store_id),
             _ => true,
@@ -80,7 +85,7 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    fn is_of_an_idle_region(&self, message: &RaftMessage) -> bool {
+    fn is_idle_traffic(&self, message: &RaftMessage) -> bool {
         match (&message.message, &message.extra_msg) {
             (Some(inner), _) => {
                 let kind = inner.msg_type();
@@ -103,9 +108,10 @@ impl<E: Engine> Peer<E> {
         leader.filter(|leader| leader.id != self.peer.id).map(|leader| leader.store_id)
     }
 
-    pub(super) fn wake(&mut self) {
-        let Sleep { asleep, idle, last_index, .. } = self.sleep;
-        self.sleep = Sleep { idle: idle.min(self.idle_after_a_read()), last_index, ..Sleep::default() };
+    pub(crate) fn wake(&mut self) {
+        let Hibernation { asleep, idle, last_index, .. } = self.ext.hibernation;
+        self.ext.hibernation =
+            Hibernation { idle: idle.min(self.idle_after_a_read()), last_index, ..Hibernation::default() };
         if asleep {
             debug!(self.logger, "woke from hibernation");
             self.context.metrics.peers_woken.inc();
@@ -120,49 +126,51 @@ impl<E: Engine> Peer<E> {
     }
 
     /// One tick of a peer that is awake. A leader asks the others to sleep when the time has come, and again after an election timeout.
-    pub(super) fn grow_tired(&mut self, missed: u64, effects: &mut Effects<E>) {
+    pub(crate) fn maybe_hibernate(&mut self, missed: u64, effects: &mut Effects<E>) {
         let (after, pause) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
         let last_index = self.node.raft.last_index();
-        if std::mem::replace(&mut self.sleep.last_index, last_index) != last_index {
-            self.sleep.idle = 0;
+        if std::mem::replace(&mut self.ext.hibernation.last_index, last_index) != last_index {
+            self.ext.hibernation.idle = 0;
         }
-        self.sleep.idle += 1;
+        self.ext.hibernation.idle += 1;
         // Missed ticks bring the first question nearer. After it the members need their time to answer.
-        self.sleep.idle += missed.min(after.saturating_sub(self.sleep.idle));
-        if self.lease.is_used() {
-            self.sleep.idle = self.sleep.idle.min(self.idle_after_a_read());
+        self.ext.hibernation.idle += missed.min(after.saturating_sub(self.ext.hibernation.idle));
+        if self.ext.lease.is_used() {
+            self.ext.hibernation.idle = self.ext.hibernation.idle.min(self.idle_after_a_read());
         }
-        let is_time = after > 0 && self.sleep.idle >= after && (self.sleep.idle - after).is_multiple_of(pause);
-        if !is_time || !self.is_leader() || !self.has_nothing_to_do() || !self.leads_in_peace() {
+        let is_time = after > 0
+            && self.ext.hibernation.idle >= after
+            && (self.ext.hibernation.idle - after).is_multiple_of(pause);
+        if !is_time || !self.is_leader() || !self.is_idle() || !self.is_idle_leader() {
             return;
         }
-        self.sleep.agreed.clear();
-        for member in self.others_that_live() {
+        self.ext.hibernation.agreed.clear();
+        for member in self.live_followers() {
             effects.messages.push(self.extra_message(member, ExtraMessageType::MsgHibernateRequest, last_index));
         }
-        self.sleep_if_all_do(effects);
+        self.hibernate_if_agreed(effects);
     }
 
-    fn others_that_live(&self) -> Vec<metapb::Peer> {
+    fn live_followers(&self) -> Vec<metapb::Peer> {
         let others = self.region.peers.iter().filter(|peer| peer.id != self.peer.id);
         others.filter(|peer| self.context.living.contains(peer.store_id)).copied().collect()
     }
 
-    fn sleep_if_all_do(&mut self, effects: &mut Effects<E>) {
-        let living = self.others_that_live();
+    fn hibernate_if_agreed(&mut self, effects: &mut Effects<E>) {
+        let living = self.live_followers();
         let voters = self.node.raft.tracker().voters();
-        let asleep = |id: u64| id == self.peer.id || self.sleep.agreed.contains(&id);
+        let asleep = |id: u64| id == self.peer.id || self.ext.hibernation.agreed.contains(&id);
         let asleep_voters = voters.ids().filter(|id| asleep(*id)).count();
         if living.iter().all(|member| asleep(member.id)) && 2 * asleep_voters > voters.ids().count() {
-            self.sleep.without_all = living.len() + 1 < self.region.peers.len();
-            self.lease.end(&self.context.leases);
-            self.fall_asleep(effects);
+            self.ext.hibernation.has_absent_member = living.len() + 1 < self.region.peers.len();
+            self.ext.lease.end(&self.context.leases);
+            self.hibernate(effects);
         }
     }
 
-    fn fall_asleep(&mut self, effects: &mut Effects<E>) {
-        self.sleep.asleep = true;
-        self.sleep.agreed = Vec::new();
+    fn hibernate(&mut self, effects: &mut Effects<E>) {
+        self.ext.hibernation.asleep = true;
+        self.ext.hibernation.agreed = Vec::new();
         debug!(self.logger, "hibernating"; "is_leader" => self.is_leader());
         self.context.metrics.peers_fallen_asleep.inc();
         let applied = self.applied_index();
@@ -174,7 +182,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Is the whole log applied and on disk, and does nobody wait for anything?
-    fn has_nothing_to_do(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let raft = &self.node.raft;
         let last = raft.last_index();
         self.is_initialized()
@@ -187,85 +195,73 @@ impl<E: Engine> Peer<E> {
             && self.proposals.waiting_clients() == 0
             && self.proposals.changes.is_empty()
             && self.reads.is_idle()
+            && self.ext.deferred_reads.is_empty()
             && !self.log_gc.is_deleting()
-            && !self.has_to_hand_over()
-            && !self.has_forgotten()
+            && !self.must_drain()
+            && !self.has_lost_entries()
             && !self.is_frozen()
-            && !self.should_leave()
+            && !self.is_cut_off_leader()
             && self.faster_voters().is_empty()
             && !self.awaits_redirected_clients()
     }
 
     /// Has a leader nothing to see to? Of members whose stores are dead it expects nothing.
-    fn leads_in_peace(&self) -> bool {
+    fn is_idle_leader(&self) -> bool {
         let tracker = self.node.raft.tracker();
         let last = self.node.raft.last_index();
         let has_all = |member: &metapb::Peer| {
             let progress = tracker.get(member.id);
             progress.is_some_and(|known| known.state == ProgressState::Replicate && known.matched == last)
         };
-        self.others_that_live().iter().all(has_all)
+        self.live_followers().iter().all(has_all)
             && self.node.raft.transfer_target().is_none()
             && !is_joint(&self.region)
             && !self.has_split_work()
             && !self.has_log_to_compact()
     }
 
-    pub(super) fn extra_message(&self, to: metapb::Peer, kind: ExtraMessageType, index: u64) -> RaftMessage {
-        RaftMessage {
-            region_id: self.region.id,
-            from_peer: Some(self.peer),
-            to_peer: Some(to),
-            region_epoch: self.region.region_epoch,
-            extra_msg: Some(ExtraMessage { r#type: kind as i32, index, ..Default::default() }),
-            ..Default::default()
-        }
-    }
-
     /// Something that Raft does not know.
-    pub(super) fn on_extra_message(&mut self, from: metapb::Peer, message: &ExtraMessage, effects: &mut Effects<E>) {
+    pub(crate) fn on_hibernation_message(
+        &mut self,
+        from: metapb::Peer,
+        message: &ExtraMessage,
+        effects: &mut Effects<E>,
+    ) {
         let last = self.node.raft.last_index();
         let is_of_leader = from.id == self.leadership.leader_id && !self.is_leader();
         match message.r#type() {
             ExtraMessageType::MsgHibernateRequest if is_of_leader && message.index == last => {
                 // The death of its store is what wakes this peer.
                 let hears_leader = self.leader_store().is_some_and(|store_id| self.context.living.contains(store_id));
-                let may_sleep = hears_leader && self.has_nothing_to_do();
-                if may_sleep && !self.sleep.asleep {
-                    self.fall_asleep(effects);
+                let may_hibernate = hears_leader && self.is_idle();
+                if may_hibernate && !self.ext.hibernation.asleep {
+                    self.hibernate(effects);
                 }
-                if may_sleep {
+                if may_hibernate {
                     effects.messages.push(self.extra_message(from, ExtraMessageType::MsgHibernateResponse, last));
                 }
             }
             ExtraMessageType::MsgHibernateResponse if self.is_leader() && message.index == last => {
-                let is_tired = self.sleep.idle >= self.context.config.hibernate_ticks && !self.sleep.asleep;
-                if is_tired && self.has_nothing_to_do() && self.leads_in_peace() {
-                    self.sleep.agreed.push(from.id);
-                    self.sleep_if_all_do(effects);
+                let is_due =
+                    self.ext.hibernation.idle >= self.context.config.hibernate_ticks && !self.ext.hibernation.asleep;
+                if is_due && self.is_idle() && self.is_idle_leader() {
+                    self.ext.hibernation.agreed.push(from.id);
+                    self.hibernate_if_agreed(effects);
                 }
             }
             ExtraMessageType::MsgCheckStalePeer if self.is_leader() => {
                 effects.messages.push(self.extra_message(from, ExtraMessageType::MsgCheckStalePeerResponse, last));
             }
             ExtraMessageType::MsgCheckStalePeerResponse if is_of_leader && message.index == last => {
-                self.sleep.asks = false;
+                self.ext.hibernation.asks = false;
             }
             ExtraMessageType::MsgCheckStalePeerResponse => self.wake(),
-            ExtraMessageType::MsgRegionWakeUp if is_of_leader => self.on_unreachable_leader(from),
-            ExtraMessageType::MsgRegionWakeUp if self.is_leader() && message.index == self.leadership.term => {
-                self.wake();
-                self.on_redirect_report(from, effects);
-            }
-            ExtraMessageType::MsgReplicaResponse => {
-                self.on_replica_told(from.store_id, message);
-            }
             _ => {}
         }
     }
 
     /// The tick that a peer gets while it sleeps.
-    pub(super) fn turn_over(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn tick_hibernated(&mut self, effects: &mut Effects<E>) {
         if self.is_leader() && self.awaits_exact_split() {
             self.wake();
         }
@@ -273,14 +269,32 @@ impl<E: Engine> Peer<E> {
             effects.heartbeats.push(self.heartbeat());
             return;
         }
-        if self.sleep.asks {
+        if self.ext.hibernation.asks {
             return self.wake();
         }
-        self.sleep.turns += 1;
+        self.ext.hibernation.turns += 1;
         let leader = self.region.peers.iter().find(|peer| peer.id == self.leadership.leader_id).copied();
-        if let Some(leader) = leader.filter(|_| self.sleep.turns.is_multiple_of(TURNS_WITHOUT_QUESTION)) {
-            self.sleep.asks = true;
+        if let Some(leader) = leader.filter(|_| self.ext.hibernation.turns.is_multiple_of(TURNS_PER_LEADER_CHECK)) {
+            self.ext.hibernation.asks = true;
             effects.messages.push(self.extra_message(leader, ExtraMessageType::MsgCheckStalePeer, 0));
         }
+    }
+
+    /// Whether the leader will compact its log even without further writes.
+    pub(crate) fn has_log_to_compact(&self) -> bool {
+        let (first, last) = (self.node.store().truncated().index + 1, self.node.raft.last_index());
+        let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
+        let free = members.min().unwrap_or_default().min(self.applied_index());
+        last + 1 - first > ENTRIES_KEPT && free > first
+    }
+
+    /// Whether a split or a size check is pending or due.
+    pub(crate) fn has_split_work(&self) -> bool {
+        let size = &self.splits.size;
+        if size.has_removals() && self.ext.unsplittable.is_none() {
+            return true;
+        }
+        // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its exercise.
+        self.splits.is_pending() || size.is_scanning() || !size.is_known() || self.is_split_check_due()
     }
 }

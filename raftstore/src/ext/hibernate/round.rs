@@ -2,33 +2,64 @@
 //!
 //! Owner: the router, for whoever ticks.
 
+use std::{ops::Bound, sync::Arc};
+
+use storage::Engine;
+
+use crate::batch::{PeerMailbox, Router};
+
 /// The most peers that have their turn in one tick. With more of them the round takes longer, and those that sleep cost no more.
 const TURNS_OF_A_TICK: u64 = 16;
 
 /// See the module.
-pub(super) struct Round {
+pub(crate) struct Round {
     /// How many ticks it takes at least.
     shortest: u64,
     /// How many this one takes.
     ticks: u64,
     now: u64,
     /// The region that was last.
-    pub(super) last: u64,
+    pub(crate) last: u64,
 }
 
 impl Round {
-    pub(super) fn new(shortest: u64) -> Self {
+    pub(crate) fn new(shortest: u64) -> Self {
         Round { shortest, ticks: shortest, now: 0, last: 0 }
     }
 
     /// How many of `count` peers have their turn in this tick.
-    pub(super) fn next(&mut self, count: u64) -> u64 {
+    pub(crate) fn next(&mut self, count: u64) -> u64 {
         if self.now == self.ticks {
             *self = Round { ticks: self.shortest.max(count.div_ceil(TURNS_OF_A_TICK)), ..Round::new(self.shortest) };
         }
         let now = self.now;
         self.now += 1;
         (now + 1) * count / self.ticks - now * count / self.ticks
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// Notes whether a peer sleeps. Called by the poller that has it.
+    pub fn set_asleep(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, asleep: bool) {
+        match (mailbox.set_asleep(asleep), asleep) {
+            (false, _) => {}
+            (true, true) => drop(self.awake().remove(&region_id)),
+            (true, false) => drop(self.awake().insert(region_id, mailbox.clone())),
+        }
+    }
+
+    /// Adds the hibernating peers whose turn it is in this tick.
+    pub(crate) fn add_hibernating_turns(&self, due: &mut Vec<Arc<PeerMailbox<E>>>) {
+        let (peers, mut round) = (self.peers(), self.ext().round.lock());
+        let round = round.as_mut().expect("invariant: the lock is not poisoned");
+        let count = round.next(peers.len() as u64) as usize;
+        let turn = (Bound::Excluded(round.last), Bound::Unbounded);
+        for (region_id, mailbox) in peers.range(turn).take(count) {
+            round.last = *region_id;
+            if mailbox.is_asleep() {
+                due.push(mailbox.clone());
+            }
+        }
     }
 }
 

@@ -7,15 +7,14 @@
 //! - A lease that starts at time `t` is no longer than any grant received at or after `t`. The quorum that confirmed it is among those responses.
 //! - A restarted peer neither votes nor campaigns until the longest grant that any settings allow has expired.
 
-use proto::{eraftpb::MessageType, raft_serverpb::RaftMessage};
+use proto::{eraftpb::MessageType, extpb::Envelope, raft_serverpb::RaftMessage};
 use storage::Engine;
 
-use super::Peer;
-use crate::envelope::Envelope;
+use crate::peer::Peer;
 
 /// The recent grants that were shorter than this store's own lease, as length and time of arrival. Both increase along the list.
 #[derive(Default)]
-pub(super) struct ShortGrants(Vec<(u64, u64)>);
+pub(crate) struct ShortGrants(Vec<(u64, u64)>);
 
 impl ShortGrants {
     fn record(&mut self, length: u64, now: u64, own_length: u64) {
@@ -31,30 +30,30 @@ impl ShortGrants {
 }
 
 /// Whether a message of this type can count towards the quorum that confirms a lease.
-pub(super) fn carries_grant(kind: MessageType) -> bool {
+pub(crate) fn carries_grant(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse)
 }
 
 impl<E: Engine> Peer<E> {
     /// Records the grant of a response. Must run before Raft counts the response.
-    pub(super) fn record_grant(&mut self, message: &RaftMessage) {
+    pub(crate) fn record_grant(&mut self, message: &RaftMessage) {
         if !message.message.as_ref().is_some_and(|inner| carries_grant(inner.msg_type())) {
             return;
         }
         let (granted, leases) = (Envelope::of(message).lease_nanos, &self.context.leases);
         if granted < leases.length() {
-            self.short_grants.record(granted, leases.now(), leases.length());
+            self.ext.short_grants.record(granted, leases.now(), leases.length());
         }
     }
 
     /// When a lease ends that a quorum confirmed for a request sent at `start`. `None` if there is no lease.
-    pub(super) fn lease_end(&self, start: u64) -> Option<u64> {
-        let length = self.short_grants.shortest_since(start).unwrap_or(self.context.leases.length());
+    pub(crate) fn lease_end(&self, start: u64) -> Option<u64> {
+        let length = self.ext.short_grants.shortest_since(start).unwrap_or(self.context.leases.length());
         (length > 0).then_some(start + length)
     }
 
     /// Whether Raft's clock is paused because a lease granted before the restart may still be valid.
-    pub(super) fn waits_out_old_grants(&self) -> bool {
+    pub(crate) fn waits_out_old_grants(&self) -> bool {
         self.ticks.now() <= self.context.leases.restart_delay_ticks()
             && self.node.raft.config().may_have_followed
             && !self.is_leader()

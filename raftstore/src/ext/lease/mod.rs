@@ -32,6 +32,9 @@
 //! Clocks may differ, but not by more than [`Config::max_clock_drift`](crate::Config::max_clock_drift). A clock that jumps ahead ends leases early,
 //! which is harmless.
 
+pub(super) mod grants;
+pub(super) mod holder;
+
 use std::{
     sync::{
         Arc, OnceLock,
@@ -43,17 +46,17 @@ use std::{
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use imbl::OrdMap;
-use proto::metapb;
+use proto::{extpb::Envelope, metapb};
 use storage::Engine;
 
+use super::flashback;
 use crate::{
+    batch::Router,
     command::{RegionSnapshot, RequestHeader},
     config::Config,
     env::Clock,
-    envelope::Envelope,
     epoch::EpochRule,
     error::Result,
-    flashback,
     metrics::Metrics,
     records::region_in,
     refusal::Refusal,
@@ -210,7 +213,9 @@ impl<E: Engine> Leases<E> {
     pub fn start(&self, clock: Arc<dyn Clock>, length: Duration) {
         if !length.is_zero() {
             let length = length.as_nanos() as u64;
-            let grant = Envelope { lease_nanos: length, ..Envelope::default() }.to_bytes();
+            let mut envelope = Envelope::default();
+            envelope.lease_nanos = length;
+            let grant = envelope.to_bytes();
             let _ = self.timing.set(Timing { clock, length, grant });
         }
     }
@@ -335,5 +340,12 @@ impl<E: Engine> Leases<E> {
         self.metrics.reads_under_lease.inc();
         self.metrics.reads_served.inc();
         Some(RegionSnapshot { snapshot, region: lease.region.clone(), term: lease.term })
+    }
+}
+
+impl<E: Engine> Router<E> {
+    /// What can be read here without asking anybody.
+    pub fn leases(&self) -> &Leases<E> {
+        &self.ext().leases
     }
 }

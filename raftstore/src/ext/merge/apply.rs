@@ -1,4 +1,4 @@
-//! Applies the commands of a merge ([`crate::merge`]), and destroys the source's peer.
+//! Applies the commands of a merge ([`crate::ext::merge`]), and destroys the source's peer.
 //!
 //! Each command is one synced batch. `CommitMerge` writes the target's new range and the source's tombstone together,
 //! so after any crash each key belongs to exactly one region.
@@ -12,15 +12,17 @@ use proto::{
     metapb::Region,
     raft_serverpb::{MergeState, PeerState, RegionLocalState},
 };
-use storage::{Cf, Engine};
+use storage::{Cf, Durability, Engine, WriteBatch};
 
-use super::{ApplyRegion, ApplyWorker};
+use super::Step;
 use crate::{
+    apply::{ApplyRegion, ApplyWorker},
     error::{Error, Result},
-    event::{Cause, Change, Event, Split, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
+    ext::{ExtensionCause, merge},
     keys,
-    merge::{self, Step},
-    message::Applied,
+    message::ApplyReport,
+    peer::PeerContext,
     records::{put_region, region_state},
     refusal::Refusal,
     split::Growth,
@@ -28,7 +30,7 @@ use crate::{
 
 impl<E: Engine> ApplyWorker<E> {
     /// Executes a step on a region whose epoch was checked.
-    pub(super) fn merge(
+    pub(crate) fn merge(
         &mut self,
         region: &mut ApplyRegion,
         entry: &Entry,
@@ -42,7 +44,7 @@ impl<E: Engine> ApplyWorker<E> {
             Step::Prepare(target) => {
                 let state = MergeState { target: Some(target.clone()), commit: entry.index, ..Default::default() };
                 merge::put_frozen(&mut self.batch, &after, &state);
-                region.prepared_at = Some(entry.index);
+                region.ext.prepared_at = Some(entry.index);
             }
             Step::Commit(source, prepared_at) => {
                 let frozen = self.frozen_source(after.id, source, prepared_at)?;
@@ -52,13 +54,17 @@ impl<E: Engine> ApplyWorker<E> {
             }
             Step::Rollback(_) => {
                 put_region(&mut self.batch, &after, PeerState::Normal);
-                region.prepared_at = None;
+                region.ext.prepared_at = None;
             }
         }
         self.must_sync = true;
         let before = std::mem::replace(&mut region.region, after.clone());
-        let cause = Cause::Split(Split { parts: vec![after.clone()], skipped: Vec::new() });
-        region.tell(entry, What::Changed(Change { cause, before, after }));
+        let cause = ChangeCause::Extension(match step {
+            Step::Prepare(_) => ExtensionCause::PrepareMerge,
+            Step::Commit(..) => ExtensionCause::CommitMerge,
+            Step::Rollback(_) => ExtensionCause::RollbackMerge,
+        });
+        region.emit(entry, EventKind::Changed(RegionChange { cause, before, after }));
         Ok(Ok(()))
     }
 
@@ -78,27 +84,27 @@ impl<E: Engine> ApplyWorker<E> {
     }
 
     /// Whether a region is the frozen source of a merge.
-    pub(super) fn is_frozen(&self, region_id: u64) -> Result<bool> {
+    pub(crate) fn is_frozen(&self, region_id: u64) -> Result<bool> {
         Ok(match self.regions.get(&region_id) {
-            Some(region) => region.prepared_at.is_some(),
+            Some(region) => region.ext.prepared_at.is_some(),
             None => region_state(&self.kv, region_id)?.is_some_and(|record| record.merge_state.is_some()),
         })
     }
 
     /// Destroys a region's peer if it is the source of a merge. Returns false for any other.
-    pub(super) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
+    pub(crate) fn destroy_source(&mut self, region_id: u64) -> Result<bool> {
         let Some(record) = region_state(&self.kv, region_id)? else { return Ok(false) };
         match record.state() {
             PeerState::Tombstone if merge::is_absorbed(&record) => {
                 self.regions.remove(&region_id);
                 self.batch.delete(Cf::Raft, keys::apply_state(region_id));
                 self.flush()?;
-                let events = vec![Event { region_id, index: 0, term: 0, what: What::Removed }];
-                self.buried.push((region_id, Applied { index: 0, events, growth: Growth::default() }));
+                let events = vec![RegionEvent { region_id, index: 0, term: 0, kind: EventKind::Removed }];
+                self.destroyed.push((region_id, ApplyReport { index: 0, events, growth: Growth::default() }));
             }
             PeerState::Merging => {
-                let frozen = self.take(region_id)?.expect("invariant: only a tombstone cannot be loaded");
-                self.bury(frozen, (0, 0))?;
+                let frozen = self.take_region(region_id)?.expect("invariant: only a tombstone cannot be loaded");
+                self.destroy_loaded(frozen, (0, 0))?;
             }
             PeerState::Normal | PeerState::Applying | PeerState::Unavailable | PeerState::Tombstone => {
                 return Ok(false);
@@ -106,4 +112,15 @@ impl<E: Engine> ApplyWorker<E> {
         }
         Ok(true)
     }
+}
+
+/// Finishes the destruction of a region that its target had absorbed before a crash.
+pub(crate) fn delete_apply_state<E: Engine>(context: &PeerContext<E>, region_id: u64) -> Result<()> {
+    let (kv, key) = (&context.engines.kv, keys::apply_state(region_id));
+    if kv.get(Cf::Raft, &key)?.is_some() {
+        let mut batch = WriteBatch::new();
+        batch.delete(Cf::Raft, key);
+        kv.write(batch, Durability::Buffered)?;
+    }
+    Ok(())
 }

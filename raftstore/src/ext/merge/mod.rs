@@ -8,8 +8,14 @@
 //!
 //! The target's log alone decides the outcome (invariant S-MERGE). `docs/internals/merges.md` has the argument.
 
+pub(super) mod apply;
+mod meta;
+pub(super) mod source;
+mod target;
+
 use prost::Message;
 use proto::{
+    extpb::ExtraMessageTypeExt,
     merge::{joined, obstacle},
     metapb::{Peer, Region, RegionEpoch},
     raft_cmdpb::{AdminCmdType, AdminRequest, CommitMergeRequest, PrepareMergeRequest, RollbackMergeRequest},
@@ -17,10 +23,11 @@ use proto::{
 };
 use storage::{Cf, WriteBatch};
 
-use crate::{env::KnownRegion, error::Result, keys, refusal::Refusal, split::with_unseen_version};
+use super::recovery::with_unseen_version;
+use crate::{env::KnownRegion, error::Result, keys, refusal::Refusal};
 
 /// The `ExtraMessage.type` with which a replica tells the others that it is frozen at `index`.
-pub const FROZEN: i32 = 103;
+pub const FROZEN: i32 = ExtraMessageTypeExt::MsgFrozen as i32;
 
 /// The command that freezes a region, to merge it into `target`.
 pub fn prepare(target: Region) -> AdminRequest {

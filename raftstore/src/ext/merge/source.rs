@@ -1,4 +1,4 @@
-//! The source's side of a merge ([`crate::merge`]): freezing, and driving the merge to its end.
+//! The source's side of a merge ([`crate::ext::merge`]): freezing, and driving the merge to its end.
 //!
 //! Every frozen replica takes part, whether or not it leads. It tells the other replicas that it is frozen, and watches
 //! the target's record on its own store:
@@ -24,14 +24,15 @@ use raft_core::{losses_before, progress::ProgressState, quorum::VoteResult};
 use slog::info;
 use storage::Engine;
 
-use super::{Effects, Peer};
+use super::FROZEN;
 use crate::{
     command::{AdminCommand, RequestHeader},
     env::KnownRegion,
     error::Result,
-    event::{Cause, Event, What},
-    merge::{self, FROZEN},
+    event::{ChangeCause, EventKind, RegionEvent},
+    ext::{ExtensionCause, merge},
     message::Waiting,
+    peer::{Effects, Peer},
     records::{region_in, region_state},
     refusal::Refusal,
     region::{has_quorum_without, peer_on_store},
@@ -44,14 +45,14 @@ const PATIENCE: u64 = 4;
 
 /// A peer's state for merges.
 #[derive(Default)]
-pub(super) struct Merges {
+pub(crate) struct Merges {
     frozen: Option<Box<Frozen>>,
     /// The highest index up to which this peer has proposed to compact the log.
-    pub(super) compacting_to: u64,
+    pub(crate) compacting_to: u64,
     /// The highest index of a snapshot that this peer has generated. Its receiver's log begins after it.
-    pub(super) last_snapshot: u64,
+    pub(crate) last_snapshot: u64,
     /// The records of the sources that an accepted snapshot absorbs, until the restore begins.
-    pub(super) absorbed: Vec<RegionLocalState>,
+    pub(crate) absorbed: Vec<RegionLocalState>,
     /// A command for the target on this store.
     for_target: Option<Box<AdminCommand>>,
 }
@@ -74,20 +75,20 @@ struct Frozen {
 impl<E: Engine> Peer<E> {
     /// Whether the region is the frozen source of a merge, and so serves no requests.
     pub fn is_frozen(&self) -> bool {
-        self.merges.frozen.is_some()
+        self.ext.merges.frozen.is_some()
     }
 
-    pub(super) fn prepared_at(&self) -> Option<u64> {
-        self.merges.frozen.as_ref().map(|frozen| frozen.prepared_at)
+    pub(crate) fn prepared_at(&self) -> Option<u64> {
+        self.ext.merges.frozen.as_ref().map(|frozen| frozen.prepared_at)
     }
 
     /// The command that the poller has to pass to another region.
     pub(crate) fn take_command_for_target(&mut self) -> Option<Box<AdminCommand>> {
-        self.merges.for_target.take()
+        self.ext.merges.for_target.take()
     }
 
     /// Checks that a merge into `target` is likely to succeed, and that no replica will need a snapshot during it.
-    pub(super) fn check_merge(&self, target: &Region) -> Result<(), Refusal> {
+    pub(crate) fn check_merge(&self, target: &Region) -> Result<(), Refusal> {
         let busy = |reason: &str| {
             Err(Refusal::ServerIsBusy { reason: format!("region {} cannot merge yet: {reason}", self.region.id) })
         };
@@ -104,29 +105,37 @@ impl<E: Engine> Peer<E> {
         // Any replica may lead next, so each must reach the start of every other's log. Earlier leaders' compactions
         // and snapshots precede the entries of this term.
         let raft = &self.node.raft;
-        let needed = self.merges.compacting_to.max(self.node.store().truncated().index);
-        let reaches_all_logs =
-            |index: u64| index >= needed.max(self.merges.last_snapshot) && raft.log_term(index) == Some(raft.term());
+        let needed = self.ext.merges.compacting_to.max(self.node.store().truncated().index);
+        let reaches_all_logs = |index: u64| {
+            index >= needed.max(self.ext.merges.last_snapshot) && raft.log_term(index) == Some(raft.term())
+        };
         let is_caught_up = |member: &metapb::Peer| {
             let progress = raft.tracker().get(member.id);
             self.context.living.contains(member.store_id)
                 && progress.is_some_and(|it| it.state == ProgressState::Replicate && reaches_all_logs(it.matched))
         };
         let mut others = self.region.peers.iter().filter(|member| member.id != self.peer.id);
-        if self.damaged || raft.log_term(self.applied_index()) != Some(raft.term()) || !others.all(is_caught_up) {
+        if self.ext.is_corrupted
+            || raft.log_term(self.applied_index()) != Some(raft.term())
+            || !others.all(is_caught_up)
+        {
             return busy("a replica is down, corrupted or behind");
         }
         Ok(())
     }
 
-    /// Handles an event; see [`Peer::take`].
-    pub(super) fn tell_merge(&mut self, event: &Event) -> Result<()> {
-        let What::Changed(change) = &event.what else { return Ok(()) };
-        if change.freezes() {
+    /// Handles an event; see [`Peer::on_event`].
+    pub(crate) fn update_merge(&mut self, event: &RegionEvent) -> Result<()> {
+        let EventKind::Changed(change) = &event.kind else { return Ok(()) };
+        if change.cause == ChangeCause::Extension(ExtensionCause::PrepareMerge) {
             let record = region_state(&self.context.engines.kv, self.region.id)?;
             let state = record.and_then(|record| record.merge_state).filter(|state| state.commit == event.index);
             self.freeze(state.unwrap_or(MergeState { commit: event.index, ..Default::default() }));
-        } else if matches!(change.cause, Cause::Split(_) | Cause::Snapshot(_)) && self.merges.frozen.take().is_some() {
+        } else if matches!(
+            change.cause,
+            ChangeCause::Extension(ExtensionCause::RollbackMerge) | ChangeCause::Snapshot(_)
+        ) && self.ext.merges.frozen.take().is_some()
+        {
             info!(self.logger, "the merge was rolled back");
             self.context.meta.lock().set_merge_target(self.region.id, None);
         }
@@ -139,13 +148,13 @@ impl<E: Engine> Peer<E> {
         info!(self.logger, "frozen for a merge"; "target" => target_id, "index" => prepared_at);
         self.context.meta.lock().set_merge_target(self.region.id, target_id);
         let (since, confirmed, votes) = (self.ticks.now(), BTreeSet::from([self.peer.id]), BTreeSet::new());
-        self.merges.frozen = Some(Box::new(Frozen { prepared_at, target, since, confirmed, votes, is_due: true }));
+        self.ext.merges.frozen = Some(Box::new(Frozen { prepared_at, target, since, confirmed, votes, is_due: true }));
     }
 
-    /// Handles a message about a merge. Returns false for any other.
-    pub(super) fn on_merge_message(&mut self, envelope: &RaftMessage, message: &ExtraMessage) -> bool {
+    /// Handles a message about a merge, and ignores others.
+    pub(crate) fn on_merge_message(&mut self, envelope: &RaftMessage, message: &ExtraMessage) {
         let from = envelope.from_peer.filter(|from| self.region.peers.contains(from));
-        match (message.r#type, from, &mut self.merges.frozen) {
+        match (message.r#type, from, &mut self.ext.merges.frozen) {
             (FROZEN | WANTS_ROLLBACK, Some(from), Some(frozen)) if message.index == frozen.prepared_at => {
                 frozen.is_due |= frozen.confirmed.insert(from.id);
                 frozen.is_due |= message.r#type == WANTS_ROLLBACK && frozen.votes.insert(from.id);
@@ -156,22 +165,20 @@ impl<E: Engine> Peer<E> {
                     self.propose_admin(merge::rollback(0), Waiting::Nobody);
                 }
             }
-            (FROZEN | WANTS_ROLLBACK, ..) => {}
-            _ => return false,
+            _ => {}
         }
-        true
     }
 
     /// Repeats the current step as often as Raft's heartbeats, because messages may be lost.
-    pub(super) fn tick_merge(&mut self) {
-        if let Some(frozen) = &mut self.merges.frozen {
+    pub(crate) fn tick_merge(&mut self) {
+        if let Some(frozen) = &mut self.ext.merges.frozen {
             frozen.is_due |= self.ticks.now().is_multiple_of(self.context.config.heartbeat_ticks as u64);
         }
     }
 
     /// Takes the next step, if one is due.
-    pub(super) fn continue_merge(&mut self, effects: &mut Effects<E>) -> Result<()> {
-        let Some(frozen) = self.merges.frozen.as_mut().filter(|frozen| frozen.is_due) else { return Ok(()) };
+    pub(crate) fn continue_merge(&mut self, effects: &mut Effects<E>) -> Result<()> {
+        let Some(frozen) = self.ext.merges.frozen.as_mut().filter(|frozen| frozen.is_due) else { return Ok(()) };
         frozen.is_due = false;
         let (prepared_at, Some(target)) = (frozen.prepared_at, frozen.target.clone()) else { return Ok(()) };
         // One snapshot, because a commit changes both records.
@@ -179,7 +186,7 @@ impl<E: Engine> Peer<E> {
         let own = region_state(&kv, self.region.id)?.unwrap_or_default();
         // Until the target has replaced this region in the map, its removal would open a gap there.
         if merge::is_absorbed(&own) && self.context.meta.lock().region(self.region.id).is_none() {
-            self.leave("its region was merged", effects);
+            self.start_destroy("its region was merged", effects);
         }
         if own.state() != PeerState::Merging {
             return Ok(());
@@ -195,7 +202,7 @@ impl<E: Engine> Peer<E> {
             effects.messages.extend(self.to_other_stores(&self.region, kind, prepared_at));
         }
 
-        let frozen = self.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
+        let frozen = self.ext.merges.frozen.as_mut().expect("invariant: the peer is still frozen");
         frozen.votes.extend(wants_rollback.then_some(self.peer.id));
         let is_late = self.ticks.now() >= frozen.since + PATIENCE * self.context.config.election_ticks as u64;
         // A store that votes may lack the target, which could then still commit the merge.
@@ -228,7 +235,7 @@ impl<E: Engine> Peer<E> {
     fn ask_target(&mut self, target: &Region, request: AdminRequest) {
         let epoch = target.region_epoch.unwrap_or_default();
         let header = RequestHeader { region_id: target.id, epoch, ..Default::default() };
-        self.merges.for_target = Some(Box::new(AdminCommand { header, request, callback: Box::new(drop) }));
+        self.ext.merges.for_target = Some(Box::new(AdminCommand { header, request, callback: Box::new(drop) }));
     }
 
     /// A message from a region's peer on this store to each of its other peers.
@@ -246,11 +253,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the scheduler's response shows that the region was merged away, and this store will not need its data.
-    pub(super) fn is_left_behind(&self, known: &KnownRegion) -> bool {
+    pub(crate) fn is_left_behind(&self, known: &KnownRegion) -> bool {
         if !self.is_initialized() || !merge::is_merged_away(&self.region, known) {
             return false;
         }
-        let Some(target) = self.merges.frozen.as_ref().and_then(|frozen| frozen.target.as_ref()) else { return true };
+        let Some(target) = self.ext.merges.frozen.as_ref().and_then(|frozen| frozen.target.as_ref()) else {
+            return true;
+        };
         // If an heir has lost its majority, this may be the last replica of its keys, and the region then reopens.
         let is_lost = |member: &metapb::Peer| known.removed_stores.contains(&member.store_id);
         if known.heirs.iter().any(|heir| !has_quorum_without(heir, is_lost)) {
@@ -264,6 +273,19 @@ impl<E: Engine> Peer<E> {
         let is_damaged = self.context.meta.lock().damaged().contains(&target.id);
         let has_moved_on = TargetHere::of(of_target, target, self.context.store_id) == TargetHere::MovedOn;
         own.state() == PeerState::Merging && (is_damaged || has_moved_on)
+    }
+
+    /// An uninitialised peer has no range from which the scheduler could tell that its region was merged away. The
+    /// tombstones of the peers that once wrote to it can.
+    pub(crate) fn ask_senders_if_unknown(&self, known: &KnownRegion, effects: &mut Effects<E>) {
+        if self.is_initialized() || known.region.region_epoch.is_some() {
+            return;
+        }
+        let region_epoch = Some(metapb::RegionEpoch { conf_ver: self.known_conf_ver(), version: 0 });
+        for sender in self.membership.peer_cache.values() {
+            let question = self.extra_message(*sender, ExtraMessageType::MsgCheckStalePeer, 0);
+            effects.messages.push(RaftMessage { region_epoch, ..question });
+        }
     }
 }
 

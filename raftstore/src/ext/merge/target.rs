@@ -1,4 +1,4 @@
-//! The target's side of a merge, for a replica that is behind ([`crate::merge`]).
+//! The target's side of a merge, for a replica that is behind ([`crate::ext::merge`]).
 //!
 //! A replica that gets a snapshot instead of `CommitMerge` absorbs the source with it: the source's tombstone is in the
 //! batch that begins the restore. Destroying the source first would leave no data for a commit that arrives after all.
@@ -16,8 +16,7 @@ use proto::{
 };
 use storage::{Cf, Engine, WriteBatch};
 
-use super::Peer;
-use crate::{merge, records::region_state, region::peer_on_store, snapshot::decode_data};
+use crate::{ext::merge, peer::Peer, records::region_state, region::peer_on_store, snapshot::decode_data};
 
 impl<E: Engine> Peer<E> {
     fn is_awaited(&self) -> bool {
@@ -25,18 +24,18 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the peer must postpone its destruction. It will be notified again.
-    pub(super) fn must_stay_for_merge(&self) -> bool {
+    pub(crate) fn must_stay_for_merge(&self) -> bool {
         let is_behind = self.applied_index() < self.node.raft.committed() && self.snapshots.restoring.is_none();
-        !self.merges.absorbed.is_empty() || (is_behind && self.is_awaited())
+        !self.ext.merges.absorbed.is_empty() || (is_behind && self.is_awaited())
     }
 
     /// Reserves the ranges of the frozen sources that a snapshot covers. Returns false if it has to be rejected.
-    pub(super) fn make_room_for(&mut self, snapshot: &Snapshot) -> bool {
+    pub(crate) fn reserve_over_sources(&mut self, snapshot: &Snapshot) -> bool {
         if !self.is_awaited() {
             return true;
         }
         let Ok((region, _)) = decode_data(snapshot) else { return false };
-        if self.node.raft.handed_over() < self.node.raft.committed() {
+        if self.node.raft.applying() < self.node.raft.committed() {
             return false;
         }
         let overlapped: Vec<u64> =
@@ -45,7 +44,7 @@ impl<E: Engine> Peer<E> {
         let sources: Vec<_> = records.filter(|record| self.was_absorbed(record, &region)).collect();
         let ids: Vec<u64> = sources.iter().filter_map(|record| Some(record.region.as_ref()?.id)).collect();
         if !ids.is_empty() && self.context.meta.lock().reserve_over(Arc::new(region), &ids) {
-            self.merges.absorbed = sources;
+            self.ext.merges.absorbed = sources;
         }
         true
     }
@@ -61,17 +60,9 @@ impl<E: Engine> Peer<E> {
             && record.region.as_ref().is_some_and(|source| version(source) < version(region))
     }
 
-    /// Releases the range of a snapshot that was not accepted after all, and returns its sources to the region map.
-    pub(super) fn give_room_back(&mut self) {
-        let sources = std::mem::take(&mut self.merges.absorbed).into_iter().filter_map(|record| record.region);
-        let mut meta = self.context.meta.lock();
-        meta.release(self.region.id);
-        sources.for_each(|source| meta.put_back(source.id));
-    }
-
     /// Adds the end of the absorbed sources to the batch that begins a restore.
-    pub(super) fn absorb_sources(&mut self, batch: &mut WriteBatch) {
-        for record in std::mem::take(&mut self.merges.absorbed) {
+    pub(crate) fn absorb_sources(&mut self, batch: &mut WriteBatch) {
+        for record in std::mem::take(&mut self.ext.merges.absorbed) {
             let source = record.region.clone().unwrap_or_default();
             // The apply worker may have absorbed it meanwhile, and other regions may have split off with its keys.
             if self.context.meta.lock().is_being_absorbed(source.id) {

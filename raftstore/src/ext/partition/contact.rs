@@ -37,7 +37,7 @@ pub(crate) enum Contact {
 }
 
 impl Contact {
-    pub(super) fn from_wire(number: u32) -> Self {
+    pub(crate) fn from_wire(number: u32) -> Self {
         let known = [Self::Connected, Self::CutOff, Self::Recovering];
         known.into_iter().find(|contact| *contact as u32 == number).unwrap_or_default()
     }
@@ -45,7 +45,7 @@ impl Contact {
 
 /// Derives the [`Contact`] from probes.
 #[derive(Default)]
-pub(super) struct Prober {
+pub(crate) struct Prober {
     succeeded: Arc<AtomicBool>,
     /// Ticks since the last successful probe.
     silent: u64,
@@ -56,7 +56,7 @@ pub(super) struct Prober {
 
 impl Prober {
     /// Advances to tick `now`, and sends a probe if one is due.
-    pub(super) fn tick(&mut self, now: u64, scheduler: &dyn SchedulerLink) -> Contact {
+    pub(crate) fn tick(&mut self, now: u64, scheduler: &dyn SchedulerLink) -> Contact {
         if now.is_multiple_of(PROBE_TICKS) {
             let succeeded = self.succeeded.clone();
             scheduler.probe(Box::new(move || succeeded.store(true, Ordering::Relaxed)));

@@ -9,15 +9,15 @@ use proto::metapb::{self, PeerRole};
 use slog::{debug, warn};
 use storage::Engine;
 
-use super::Peer;
-use crate::{refusal::Refusal, store::Contact};
+use super::contact::Contact;
+use crate::{peer::Peer, refusal::Refusal};
 
 /// Election timeouts between two attempts. An attempt that fails blocks writes for one.
 const RETRY_TIMEOUTS: u64 = 4;
 
 impl<E: Engine> Peer<E> {
     /// Whether this peer leads on a store that is cut off although another voter's store is not.
-    pub(super) fn should_leave(&self) -> bool {
+    pub(crate) fn is_cut_off_leader(&self) -> bool {
         self.is_leader() && self.context.living.is_cut_off() && self.connected_voters().next().is_some()
     }
 
@@ -27,13 +27,13 @@ impl<E: Engine> Peer<E> {
         voters.filter(|peer| self.is_connected(peer.store_id) && !self.is_on_hung_disk(peer.id))
     }
 
-    pub(super) fn is_connected(&self, store_id: u64) -> bool {
+    pub(crate) fn is_connected(&self, store_id: u64) -> bool {
         self.context.living.contact(store_id) == Contact::Connected
     }
 
-    /// Transfers leadership if [`Peer::should_leave`] says so. Called at every tick.
-    pub(super) fn leave_if_cut_off(&mut self) {
-        if !self.should_leave() {
+    /// Transfers leadership if [`Peer::is_cut_off_leader`] says so. Called at every tick.
+    pub(crate) fn transfer_if_cut_off(&mut self) {
+        if !self.is_cut_off_leader() {
             return;
         }
         if let Some(to) = self.most_responsive(self.connected_voters()) {
@@ -42,7 +42,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The best target for a transfer among those `candidates` that have responded recently.
-    pub(super) fn most_responsive<'a>(&self, candidates: impl Iterator<Item = &'a metapb::Peer>) -> Option<u64> {
+    pub(crate) fn most_responsive<'a>(&self, candidates: impl Iterator<Item = &'a metapb::Peer>) -> Option<u64> {
         let tracker = self.node.raft.tracker();
         let responsive = candidates.filter_map(|peer| {
             let progress = tracker.get(peer.id).filter(|progress| progress.recent_active)?;
@@ -55,8 +55,8 @@ impl<E: Engine> Peer<E> {
 
     /// Starts a transfer because of a fault, unless one is running, the last attempt is too recent or the target's disk
     /// hangs. Returns whether it did.
-    pub(super) fn escape_to(&mut self, to: u64, reason: &'static str) -> bool {
-        if self.is_handing_over() || self.ticks.now() < self.next_escape || self.is_on_hung_disk(to) {
+    pub(crate) fn escape_to(&mut self, to: u64, reason: &'static str) -> bool {
+        if self.is_transferring() || self.ticks.now() < self.ext.next_escape || self.is_on_hung_disk(to) {
             return false;
         }
         let started = self.try_successor(to);
@@ -64,7 +64,7 @@ impl<E: Engine> Peer<E> {
             Ok(()) => {
                 warn!(self.logger, "transferring leadership because of a partition or a disk";
                     "to" => to, "reason" => reason);
-                self.next_escape = self.ticks.now() + RETRY_TIMEOUTS * self.context.config.election_ticks as u64;
+                self.ext.next_escape = self.ticks.now() + RETRY_TIMEOUTS * self.context.config.election_ticks as u64;
             }
             Err(error) => debug!(self.logger, "cannot transfer leadership yet"; "to" => to, "reason" => %error),
         }
@@ -72,14 +72,14 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether a member's store has reported that it is cut off, or was until a moment ago.
-    pub(super) fn is_on_cut_off_store(&self, peer_id: u64) -> bool {
+    pub(crate) fn is_on_cut_off_store(&self, peer_id: u64) -> bool {
         let member = self.region.peers.iter().find(|peer| peer.id == peer_id);
         let contact = member.map(|peer| self.context.living.contact(peer.store_id));
         matches!(contact, Some(Contact::CutOff | Contact::Recovering))
     }
 
     /// Rejects a requested transfer to a peer that would serve less than this one. The scheduler takes much longer to notice a partition.
-    pub(super) fn check_reachable(&self, target: u64) -> Result<(), Refusal> {
+    pub(crate) fn check_reachable(&self, target: u64) -> Result<(), Refusal> {
         let problem = if self.is_on_cut_off_store(target) && self.is_connected(self.context.store_id) {
             "its store cannot reach the scheduler"
         } else if self.was_unreachable_for_clients(target) {

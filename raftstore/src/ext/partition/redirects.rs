@@ -7,10 +7,18 @@
 //! Owner: the peer. Invariant: any client request at the leader cancels the reports so far, so clients on both sides of a partition cannot pull
 //! leadership back and forth.
 
-use proto::{metapb, raft_serverpb::ExtraMessageType};
+use proto::{
+    metapb,
+    raft_serverpb::{ExtraMessage, ExtraMessageType},
+};
 use storage::Engine;
 
-use super::{Effects, Peer};
+use crate::peer::{Effects, Peer};
+
+/// From a follower to the leader, with its term: the follower has redirected a client.
+const REDIRECT_REPORT: ExtraMessageType = ExtraMessageType::MsgRegionWakeUp;
+/// From the leader to its successor: clients cannot reach the leader. Only the direction tells it from a report.
+const LEADER_UNREACHABLE: ExtraMessageType = ExtraMessageType::MsgRegionWakeUp;
 
 /// Ticks between two reports of a follower, at least.
 const REPORT_TICKS: u64 = 5;
@@ -32,7 +40,7 @@ struct Reports {
 
 /// See the module.
 #[derive(Default)]
-pub(super) struct Redirects {
+pub(crate) struct Redirects {
     /// Of a follower: the earliest tick for its next report.
     next_report: u64,
     /// Of a leader.
@@ -43,49 +51,61 @@ pub(super) struct Redirects {
 
 impl<E: Engine> Peer<E> {
     /// A client request for the leader has arrived.
-    pub(super) fn note_client_request(&mut self, effects: &mut Effects<E>) {
-        self.redirects.reports = None;
-        if self.is_leader() || self.damaged || self.ticks.now() < self.redirects.next_report {
+    pub(crate) fn note_client_request(&mut self, effects: &mut Effects<E>) {
+        self.ext.redirects.reports = None;
+        if self.is_leader() || self.ext.is_corrupted || self.ticks.now() < self.ext.redirects.next_report {
             return;
         }
         let leader = self.region.peers.iter().find(|peer| peer.id == self.leadership.leader_id).copied();
         if let Some(leader) = leader.filter(|_| self.is_connected(self.context.store_id)) {
-            self.redirects.next_report = self.ticks.now() + REPORT_TICKS;
-            effects.messages.push(self.extra_message(leader, ExtraMessageType::MsgRegionWakeUp, self.leadership.term));
+            self.ext.redirects.next_report = self.ticks.now() + REPORT_TICKS;
+            effects.messages.push(self.extra_message(leader, REDIRECT_REPORT, self.leadership.term));
         }
     }
 
     /// Forgets the reports if they are old, or if clients read under the lease, which bypasses the peer. Called at every tick.
-    pub(super) fn expire_redirects(&mut self) {
-        let Some(reports) = self.redirects.reports else { return };
-        if !self.is_leader() || self.lease.is_used() || self.ticks.now() - reports.last_tick > MAX_GAP_TICKS {
-            self.redirects.reports = None;
+    pub(crate) fn expire_redirects(&mut self) {
+        let Some(reports) = self.ext.redirects.reports else { return };
+        if !self.is_leader() || self.ext.lease.is_used() || self.ticks.now() - reports.last_tick > MAX_GAP_TICKS {
+            self.ext.redirects.reports = None;
         }
     }
 
     /// Whether this leader may be unreachable. It must stay awake then, because a hibernating peer counts no ticks.
-    pub(super) fn awaits_redirected_clients(&self) -> bool {
-        self.redirects.reports.is_some()
+    pub(crate) fn awaits_redirected_clients(&self) -> bool {
+        self.ext.redirects.reports.is_some()
+    }
+
+    /// Handles the two messages of this module, and ignores others.
+    pub(crate) fn on_redirect_message(&mut self, from: metapb::Peer, message: &ExtraMessage, effects: &mut Effects<E>) {
+        match (message.r#type(), self.is_leader()) {
+            (LEADER_UNREACHABLE, false) if from.id == self.leadership.leader_id => self.on_unreachable_leader(from),
+            (REDIRECT_REPORT, true) if message.index == self.leadership.term => {
+                self.wake();
+                self.on_redirect_report(from, effects);
+            }
+            _ => {}
+        }
     }
 
     /// A follower has redirected a client to this leader.
-    pub(super) fn on_redirect_report(&mut self, from: metapb::Peer, effects: &mut Effects<E>) {
+    pub(crate) fn on_redirect_report(&mut self, from: metapb::Peer, effects: &mut Effects<E>) {
         let now = self.ticks.now();
-        let reports = self.redirects.reports.get_or_insert(Reports { count: 0, first_tick: now, last_tick: now });
+        let reports = self.ext.redirects.reports.get_or_insert(Reports { count: 0, first_tick: now, last_tick: now });
         (reports.count, reports.last_tick) = (reports.count.saturating_add(1), now);
         let is_unreachable = reports.count >= UNREACHABLE_REPORTS && now - reports.first_tick >= UNREACHABLE_TICKS;
         if is_unreachable && self.escape_to(from.id, "clients reach a follower but not this store") {
-            effects.messages.push(self.extra_message(from, ExtraMessageType::MsgRegionWakeUp, self.leadership.term));
+            effects.messages.push(self.extra_message(from, LEADER_UNREACHABLE, self.leadership.term));
         }
     }
 
     /// The leader transfers leadership to this peer because clients cannot reach it.
-    pub(super) fn on_unreachable_leader(&mut self, leader: metapb::Peer) {
-        self.redirects.avoided = Some((leader.id, self.ticks.now() + AVOID_TICKS));
+    pub(crate) fn on_unreachable_leader(&mut self, leader: metapb::Peer) {
+        self.ext.redirects.avoided = Some((leader.id, self.ticks.now() + AVOID_TICKS));
     }
 
     /// Whether this peer has recently taken over from `peer_id` because clients could not reach it.
-    pub(super) fn was_unreachable_for_clients(&self, peer_id: u64) -> bool {
-        self.redirects.avoided.is_some_and(|(avoided, until)| avoided == peer_id && self.ticks.now() < until)
+    pub(crate) fn was_unreachable_for_clients(&self, peer_id: u64) -> bool {
+        self.ext.redirects.avoided.is_some_and(|(avoided, until)| avoided == peer_id && self.ticks.now() < until)
     }
 }

@@ -9,21 +9,21 @@
 use proto::{metapb::Region, raft_serverpb::RaftMessage};
 use storage::Engine;
 
-use super::{Effects, Peer};
 use crate::{
     message::ApplyWork,
+    peer::{Effects, Peer},
     region::{common_range, peer_on_store},
 };
 
 impl<E: Engine> Peer<E> {
     /// Does the sender know more parts of the region than this peer?
-    pub(super) fn has_missed_a_split(&self, message: &RaftMessage) -> bool {
+    pub(crate) fn has_missed_a_split(&self, message: &RaftMessage) -> bool {
         let version = |epoch: Option<proto::metapb::RegionEpoch>| epoch.unwrap_or_default().version;
         self.is_initialized() && version(message.region_epoch) > version(self.region.region_epoch)
     }
 
     /// The peer is about to leave. `heirs` are the regions that have its keys now.
-    pub(super) fn keep_last_copies(&self, heirs: &[Region], effects: &mut Effects<E>) {
+    pub(crate) fn keep_last_copies(&self, heirs: &[Region], effects: &mut Effects<E>) {
         if !self.is_serving() || !self.is_initialized() || self.snapshots.restoring.is_some() {
             return;
         }

@@ -4,7 +4,7 @@
 //! ```text
 //! no leader for a while    ─→ the peer asks the scheduler (`destroy.rs`), and is told which stores were removed, and which are there
 //! some members are lost    ─→ it asks every store that is there for its replica of the region
-//! twice: nothing newer     ─→ if too few voters are left, Raft counts the lost ones no longer ([`raft_core::RawNode::go_on_without`])
+//! twice: nothing newer     ─→ if too few voters are left, Raft counts the lost ones no longer ([`raft_core::RawNode::exclude_lost_members`])
 //! the region has a leader  ─→ its report makes the scheduler remove the lost members
 //! ```
 //!
@@ -28,8 +28,8 @@ use std::{
 };
 
 use proto::{
-    eraftpb::ConfChangeType,
-    format, keyspace,
+    eraftpb::{ConfChangeType, Message, MessageType},
+    format,
     metapb::{Peer as Member, PeerRole, Region},
     raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerRequest},
     raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
@@ -38,19 +38,19 @@ use raft_core::quorum::VoteResult;
 use slog::{error, info};
 use storage::Engine;
 
-use super::{Effects, Peer};
+use super::losses_known;
 use crate::{
-    assignment,
     env::KnownRegion,
-    merge,
+    ext::{keyspace, merge},
     message::Waiting,
+    peer::{Effects, Peer},
     region::{check_range, peer_on_store},
-    split::losses_known,
+    store::Tombstone,
 };
 
 /// What the peer knows of lost members.
 #[derive(Default)]
-pub(super) struct Losses {
+pub(crate) struct Losses {
     /// Stores that were removed for good.
     stores: Vec<u64>,
     /// Members without a replica, on stores that are there.
@@ -80,8 +80,8 @@ fn version(region: &Region) -> u64 {
 
 impl<E: Engine> Peer<E> {
     /// Asks all stores, if some that had a replica were removed and nobody leads.
-    pub(super) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
-        if !self.misses_leader() {
+    pub(crate) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
+        if !self.is_leader_missing() {
             return;
         }
         let newer = (version(&known.region) > version(&self.region)).then(|| Box::new(known.region.clone()));
@@ -91,7 +91,7 @@ impl<E: Engine> Peer<E> {
         let is_there = |id: &u64| *id != self.peer.store_id && !is_lost(id);
         let silent = known.stores.iter().copied().chain(members.clone()).filter(is_there).collect();
         // Who was silent may have hung since all had told.
-        let told = self.losses.told.take().filter(|_| self.losses.silent.is_empty());
+        let told = self.ext.losses.told.take().filter(|_| self.ext.losses.silent.is_empty());
         let (stores, asked) = (known.removed_stores.clone(), self.ticks.now());
         let losses = Losses { stores, gone: Vec::new(), silent, asked, told, newer };
         if is_outdated || !members.any(|store_id| is_lost(&store_id)) {
@@ -112,8 +112,8 @@ impl<E: Engine> Peer<E> {
             }),
             ..Default::default()
         }));
-        self.losses = losses;
-        self.go_on_if_all_have_answered();
+        self.ext.losses = losses;
+        self.recover_if_all_responded();
     }
 
     /// Whether a newer state of the region has all of this peer's keys, and the cluster can raise a version.
@@ -128,12 +128,12 @@ impl<E: Engine> Peer<E> {
         if self.node.raft.log_term(self.applied_index()) != Some(self.node.raft.term()) || self.is_frozen() {
             return;
         }
-        if keyspace::of_region(newer) == keyspace::of_region(&self.region) {
+        if proto::keyspace::of_region(newer) == proto::keyspace::of_region(&self.region) {
             self.propose_admin(merge::rollback(0), Waiting::Nobody);
-        } else if assignment::keyspace_for(&self.region).is_ok()
-            && assignment::is_empty(&self.context.engines.kv, &self.region) == Ok(true)
+        } else if keyspace::keyspace_for(&self.region).is_ok()
+            && keyspace::is_empty(&self.context.engines.kv, &self.region) == Ok(true)
         {
-            self.propose_admin(assignment::command(), Waiting::Nobody);
+            self.propose_admin(keyspace::command(), Waiting::Nobody);
         }
     }
 
@@ -145,68 +145,68 @@ impl<E: Engine> Peer<E> {
     }
 
     /// A store has said which state of the region it has, if any.
-    pub(super) fn on_replica_told(&mut self, store_id: u64, answer: &ExtraMessage) {
-        if answer.question != self.question(store_id, self.losses.asked) {
+    pub(crate) fn on_replica_response(&mut self, store_id: u64, answer: &ExtraMessage) {
+        if answer.question != self.question(store_id, self.ext.losses.asked) {
             return;
         }
         let (own, theirs) = (self.region.region_epoch.unwrap_or_default(), answer.region_epoch);
         if theirs.is_some_and(|theirs| theirs.conf_ver > own.conf_ver || theirs.version > own.version) {
             return info!(self.logger, "waiting for a newer replica"; "store" => store_id, "epoch" => crate::display::epoch(theirs));
         }
-        if self.losses.silent.remove(&store_id) {
+        if self.ext.losses.silent.remove(&store_id) {
             let gone = peer_on_store(&self.region, store_id).filter(|_| theirs.is_none());
-            self.losses.gone.extend(gone.map(|member| member.id));
-            self.go_on_if_all_have_answered();
+            self.ext.losses.gone.extend(gone.map(|member| member.id));
+            self.recover_if_all_responded();
         }
     }
 
-    fn go_on_if_all_have_answered(&mut self) {
-        if !self.losses.silent.is_empty() {
+    fn recover_if_all_responded(&mut self) {
+        if !self.ext.losses.silent.is_empty() {
             return;
         }
         // Who hears a leader has lost nothing, whatever others say of their replicas.
-        if !self.misses_leader() {
-            self.losses.told = None;
+        if !self.is_leader_missing() {
+            self.ext.losses.told = None;
             return;
         }
-        let (now, lost) = (self.ticks.now(), self.losses.members(&self.region));
+        let (now, lost) = (self.ticks.now(), self.ext.losses.members(&self.region));
         let voters = &self.node.raft.tracker().configuration().voters;
         if voters.vote_result(|id| Some(!lost.contains(&id))) != VoteResult::Lost {
-            self.losses.told = None;
+            self.ext.losses.told = None;
             return;
         }
-        match &self.losses.told {
+        match &self.ext.losses.told {
             Some((tick, before)) if *before == lost => {
                 if now >= tick + self.context.config.election_ticks as u64 {
                     error!(self.logger, "majority of replicas lost; continuing with the survivors' data"; "lost_peers" => ?lost);
-                    let newest = self.losses.newer.as_deref().unwrap_or(&self.region);
-                    self.node.go_on_without(&lost, losses_known(newest));
+                    let newest = self.ext.losses.newer.as_deref().unwrap_or(&self.region);
+                    self.node.exclude_lost_members(&lost, losses_known(newest));
                     // Whatever this one has forgotten, its vote is needed, and goes to a log that is no shorter.
-                    self.acknowledged = 0;
+                    self.ext.acknowledged = 0;
                 }
             }
-            _ => self.losses.told = Some((now, lost)),
+            _ => self.ext.losses.told = Some((now, lost)),
         }
     }
 
     /// Members change. The lost ones may have wanted a replica on one of their own stores, and the log says so only now. One that was gone may come back.
-    pub(super) fn count_lost_in(&mut self, region: &Region) {
-        self.losses.gone.retain(|id| region.peers.iter().any(|member| member.id == *id));
-        self.node.go_on_without_these(&self.losses.members(region));
+    pub(crate) fn count_lost_in(&mut self, region: &Region) {
+        self.ext.losses.gone.retain(|id| region.peers.iter().any(|member| member.id == *id));
+        self.node.update_lost_members(&self.ext.losses.members(region));
     }
 
     /// The other parts of a region that is split while most of its replicas are lost have lost theirs on the same stores. They need not ask anybody.
-    pub(super) fn pass_losses_on(&self, parts: &mut [Box<Self>]) {
+    pub(crate) fn pass_losses_on(&self, parts: &mut [Box<Self>]) {
         if !self.node.raft.tracker().needs_all() {
             return;
         }
-        let gone = self.region.peers.iter().filter(|member| self.losses.gone.contains(&member.id));
+        let gone = self.region.peers.iter().filter(|member| self.ext.losses.gone.contains(&member.id));
         let gone: Vec<u64> = gone.map(|member| member.store_id).collect();
         for part in parts {
             let without = part.region.peers.iter().filter(|member| gone.contains(&member.store_id));
             let gone = without.map(|member| member.id).collect();
-            part.losses = Losses { stores: self.losses.stores.clone(), gone, ..Default::default() };
-            part.node.go_on_without(&part.losses.members(&part.region), losses_known(&part.region));
+            part.ext.losses = Losses { stores: self.ext.losses.stores.clone(), gone, ..Default::default() };
+            part.node.exclude_lost_members(&part.ext.losses.members(&part.region), losses_known(&part.region));
             if self.is_leader() {
                 part.campaign();
             }
@@ -214,24 +214,27 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Somebody leads, and brings those up to date that were gone.
-    pub(super) fn count_gone_again(&mut self) {
-        self.losses.gone.clear();
-        self.node.go_on_without_these(&self.losses.members(&self.region));
+    pub(crate) fn count_gone_again(&mut self) {
+        self.ext.losses.gone.clear();
+        self.node.update_lost_members(&self.ext.losses.members(&self.region));
     }
 
     /// The leader of a region that has gone on without others removes a member that has no replica. Elsewhere that one will get its snapshot. Called like
     /// [`Peer::leave_joint`].
     ///
     /// It supersedes a lost version first: once the region has a quorum again, no peer asks the scheduler for it.
-    pub(super) fn remove_gone(&mut self) {
+    pub(crate) fn remove_gone(&mut self) {
         if !self.is_leader() || !self.node.has_lost_majority() || !self.proposals.changes.is_empty() {
             return;
         }
-        if let Some(newer) = self.losses.newer.as_ref().filter(|newer| version(newer) > version(&self.region)).cloned()
+        if let Some(newer) =
+            self.ext.losses.newer.as_ref().filter(|newer| version(newer) > version(&self.region)).cloned()
         {
             return self.supersede(&newer);
         }
-        let Some(gone) = self.region.peers.iter().find(|member| self.losses.gone.contains(&member.id)) else { return };
+        let Some(gone) = self.region.peers.iter().find(|member| self.ext.losses.gone.contains(&member.id)) else {
+            return;
+        };
         // It may be the last voter.
         let (change_type, peer) = match self.peer.role() {
             PeerRole::Learner => (ConfChangeType::AddNode, self.peer),
@@ -240,5 +243,16 @@ impl<E: Engine> Peer<E> {
         let change_peer = Some(ChangePeerRequest { change_type: change_type as i32, peer: Some(peer) });
         let cmd_type = AdminCmdType::ChangePeer as i32;
         self.on_conf_change_request(AdminRequest { cmd_type, change_peer, ..Default::default() }, Waiting::Nobody);
+    }
+}
+
+impl Tombstone {
+    /// Responds to a member's stale-peer check as to a pre-vote. After a majority loss a learner can lead and apply its
+    /// own removal, and no follower would request its vote.
+    pub(crate) fn answer_stale_check(&self, message: &RaftMessage) -> Option<RaftMessage> {
+        message.extra_msg.as_ref().filter(|extra| extra.r#type() == ExtraMessageType::MsgCheckStalePeer)?;
+        let (msg_type, term) = (MessageType::MsgRequestPreVote as i32, self.removed_by.1 + 1);
+        let pre_vote = Some(Message { msg_type, term, ..Default::default() });
+        self.answer(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
     }
 }

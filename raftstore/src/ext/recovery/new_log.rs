@@ -2,7 +2,7 @@
 //!
 //! | A region's other replicas | The replica on this store |
 //! |---|---|
-//! | form a quorum | becomes unavailable, and is replaced ([`super::out_of_order`]) |
+//! | form a quorum | becomes unavailable, and is replaced ([`super::unavailable`]) |
 //! | do not exist | continues from its applied state, if an operator accepts the loss ([`super::repair`]) |
 //! | exist, but form no quorum | is needed and must not vote, so the store does not start |
 //!
@@ -13,7 +13,7 @@
 
 use prost::Message;
 use proto::{
-    eraftpb::HardState,
+    eraftpb::{HardState, term::TERMS_AHEAD},
     metapb::Region,
     raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, StoreIdent},
 };
@@ -26,9 +26,6 @@ use crate::{
     records::{applied_to, decode, put_apply_state, put_region, read, region_states},
     region::has_quorum_without,
 };
-
-/// More than the terms that a region can have seen since its log was compacted last.
-const TERMS_AHEAD: u64 = 1 << 20;
 
 /// Can this store begin a new log?
 ///
@@ -87,7 +84,7 @@ fn restore_uninitialized_votes<E: Engine>(kv: &E, raft: &mut WriteBatch) -> Resu
 }
 
 /// The replicas that others can replace, and those without others.
-pub(super) fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
+pub(crate) fn sort<E: Engine>(kv: &E) -> Result<(Vec<Region>, Vec<Region>)> {
     let ident: StoreIdent = read(kv, Cf::Raft, keys::STORE_IDENT)?.unwrap_or_default();
     let (mut replaceable, mut alone) = (Vec::new(), Vec::new());
     for state in region_states(kv)? {

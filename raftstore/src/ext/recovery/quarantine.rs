@@ -13,9 +13,10 @@
 //! Owner: the start, before any stage runs; or whoever is about to remove the pairs. Order: the tables are durable before the pairs go, so a crash in between leaves both, and the next
 //! start sets the pairs aside again under the next name.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use proto::metapb::Region;
 use slog::{Logger, warn};
 use storage::{Cf, Cursor, Durability, Engine, TableWriter, WriteBatch};
 
@@ -47,13 +48,13 @@ pub fn sorted(mut names: Vec<String>) -> Vec<String> {
 }
 
 /// Sets aside what the kv engine has in these ranges, which are in key order and do not overlap; an empty end is unbounded.
-pub(super) fn set_aside<E: Engine>(
+pub(crate) fn move_ranges<E: Engine>(
     kv: &E,
     ranges: &[(Bytes, Bytes)],
     metrics: &Metrics,
     logger: &Logger,
 ) -> Result<()> {
-    let removal = copy_aside(kv, ranges, metrics, logger)?;
+    let removal = copy_ranges(kv, ranges, metrics, logger)?;
     match removal.is_empty() {
         true => Ok(()),
         false => Ok(kv.write(removal, Durability::Sync)?),
@@ -61,7 +62,7 @@ pub(super) fn set_aside<E: Engine>(
 }
 
 /// The same for what somebody else is about to remove. Returns its removal.
-pub(crate) fn copy_aside<E: Engine>(
+pub(crate) fn copy_ranges<E: Engine>(
     kv: &E,
     ranges: &[(Bytes, Bytes)],
     metrics: &Metrics,
@@ -110,6 +111,21 @@ fn copy<E: Engine>(kv: &E, cf: Cf, ranges: &[(Bytes, Bytes)], name: &str, remova
     Ok(pairs)
 }
 
+/// The ranges that no region has. An empty end is unbounded. An unavailable replica may overlap others.
+pub(crate) fn gaps(mut regions: Vec<Arc<Region>>) -> Vec<(Bytes, Bytes)> {
+    regions.sort_by(|a, b| a.start_key.cmp(&b.start_key));
+    let (mut gaps, mut from) = (Vec::new(), Some(Bytes::new()));
+    for region in regions {
+        let Some(start) = from.take() else { break };
+        if start < region.start_key {
+            gaps.push((start.clone(), region.start_key.clone()));
+        }
+        from = (!region.end_key.is_empty()).then(|| start.max(region.end_key.clone()));
+    }
+    gaps.extend(from.map(|start| (start, Bytes::new())));
+    gaps
+}
+
 #[cfg(test)]
 mod tests {
     use slog::{Discard, o};
@@ -127,15 +143,15 @@ mod tests {
     fn what_is_set_aside_is_out_of_the_way_and_can_be_taken_in_again() {
         let (kv, metrics, logger) = (MemEngine::new(), Metrics::default(), Logger::root(Discard, o!()));
         let ranges = [(Bytes::new(), "c".into()), ("m".into(), Bytes::new())];
-        set_aside(&kv, &ranges, &metrics, &logger).unwrap();
+        move_ranges(&kv, &ranges, &metrics, &logger).unwrap();
         assert!(names(&kv).unwrap().is_empty(), "nothing was there");
 
         put(&kv, &[(Cf::Raw, "a"), (Cf::Raw, "d"), (Cf::Raw, "x"), (Cf::Lock, "m")]);
-        set_aside(&kv, &ranges, &metrics, &logger).unwrap();
+        move_ranges(&kv, &ranges, &metrics, &logger).unwrap();
         let found = |cf, key: &str| kv.get(cf, key.as_bytes()).unwrap().is_some();
         assert!(found(Cf::Raw, "d") && !found(Cf::Raw, "a") && !found(Cf::Raw, "x") && !found(Cf::Lock, "m"));
         put(&kv, &[(Cf::Raw, "b")]);
-        set_aside(&kv, &ranges, &metrics, &logger).unwrap();
+        move_ranges(&kv, &ranges, &metrics, &logger).unwrap();
         assert_eq!(names(&kv).unwrap(), ["aside-1", "aside-2"]);
         assert_eq!((metrics.sets_aside.get(), metrics.pairs_set_aside.get()), (2, 4));
 
@@ -150,12 +166,35 @@ mod tests {
         let ranges = [("a".into(), "b".into())];
         // The tables have room, what removes the pairs has not.
         kv.faults().set_free_bytes(Some(3));
-        set_aside(&kv, &ranges, &metrics, &logger).unwrap_err();
+        move_ranges(&kv, &ranges, &metrics, &logger).unwrap_err();
         let kv = kv.crash(0);
         kv.faults().clear();
         assert!(kv.get(Cf::Raw, b"a").unwrap().is_some());
-        set_aside(&kv, &ranges, &metrics, &logger).unwrap();
+        move_ranges(&kv, &ranges, &metrics, &logger).unwrap();
         assert!(kv.get(Cf::Raw, b"a").unwrap().is_none());
         kv.check_tables(names(&kv).unwrap().last().unwrap(), Cf::Raw).unwrap();
+    }
+
+    #[test]
+    fn gaps_are_what_is_left_between_regions() {
+        let found = |bounds: &[(&'static str, &'static str)]| {
+            let region = |(start, end): &(&'static str, &'static str)| {
+                Arc::new(Region {
+                    start_key: Bytes::from_static(start.as_bytes()),
+                    end_key: Bytes::from_static(end.as_bytes()),
+                    ..Default::default()
+                })
+            };
+            let text = |bytes: Bytes| String::from_utf8_lossy(&bytes).into_owned();
+            gaps(bounds.iter().map(region).collect())
+                .into_iter()
+                .map(|(a, b)| format!("{}-{}", text(a), text(b)))
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(found(&[]), ["-"]);
+        assert_eq!(found(&[("", "")]), [""; 0]);
+        assert_eq!(found(&[("m", ""), ("b", "g")]), ["-b", "g-m"]);
+        assert_eq!(found(&[("", "g"), ("g", "m")]), ["m-"]);
+        assert_eq!(found(&[("", "z"), ("g", "m")]), ["z-"], "a merged region covers its unavailable source");
     }
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use proto::raft_serverpb::{PeerState, RegionLocalState};
 use storage::Engine;
 
-use super::{begin_new_log, check_new_log, load::gaps, new_log::sort};
+use super::{begin_new_log, check_new_log, new_log::sort, quarantine::gaps};
 use crate::{
     env::Engines,
     error::{Error, Result},
@@ -54,7 +54,7 @@ pub fn reset_log<E: Engine>(kv: &E, replace_log: impl FnOnce() -> storage::Resul
 pub struct KeptRange {
     /// `[start, end)`; an empty end is unbounded.
     pub range: (Bytes, Bytes),
-    /// The replica to [give up](super::give_up) if some of the range cannot be read.
+    /// The replica to [give up](super::mark_unavailable) if some of the range cannot be read.
     pub state: Option<RegionLocalState>,
 }
 

@@ -10,16 +10,21 @@ use proto::{
 };
 use storage::Engine;
 
-use crate::{error::Result, peer::PeerContext, records::region_state};
+use crate::{
+    error::Result,
+    meta::{StoreMeta, overlap},
+    peer::PeerContext,
+    records::region_state,
+};
 
 /// The region that a message asks for, if it does.
-pub(super) fn asked_for(message: &RaftMessage) -> Option<u64> {
+pub(crate) fn asked_for(message: &RaftMessage) -> Option<u64> {
     let extra = message.extra_msg.as_ref()?;
     (extra.r#type() == ExtraMessageType::MsgReplicaRequest).then_some(extra.index)
 }
 
 /// The answer to such a message.
-pub(super) fn tell<E: Engine>(
+pub(crate) fn respond<E: Engine>(
     region_id: u64,
     message: &RaftMessage,
     context: &PeerContext<E>,
@@ -46,4 +51,17 @@ pub(super) fn tell<E: Engine>(
         }),
         ..Default::default()
     }))
+}
+
+impl StoreMeta {
+    /// Finds a present or reserved region that is newer than `state`: the same region, or one that was split from it.
+    pub fn newer_than<'a>(&'a self, state: &'a Region) -> Option<&'a Region> {
+        let epoch = |region: &Region| region.region_epoch.unwrap_or_default();
+        let (version, conf_ver) = (epoch(state).version, epoch(state).conf_ver);
+        let here = self.overlapping(&state.start_key, &state.end_key);
+        let on_the_way = self.reserved.values().map(|region| &**region).filter(|region| overlap(region, state));
+        here.chain(on_the_way).find(move |region| {
+            epoch(region).version > version || region.id == state.id && epoch(region).conf_ver > conf_ver
+        })
+    }
 }

@@ -13,8 +13,12 @@ use proto::{
 };
 use storage::{Cf, Reader, mvcc::physical};
 
-use super::{largest_id_in, region_states, safe_points};
-use crate::{Error, Result, keys};
+use crate::{
+    Error, Result,
+    ext::safe_points,
+    keys,
+    records::{self, largest_id_in, region_states},
+};
 
 /// The input from which the scheduler rebuilds its state.
 pub type Request = Extended<RestoreRequest, GcState>;
@@ -46,7 +50,7 @@ impl Report {
     /// [`Error::Corrupted`]; the engine's errors.
     pub fn read<R: Reader>(kv: &R, newest_timestamp: u64) -> Result<Self> {
         let no_id = || Error::Corrupted("the store has not been assigned an id yet".to_owned());
-        let ident: StoreIdent = super::read(kv, Cf::Raft, keys::STORE_IDENT)?.ok_or_else(no_id)?;
+        let ident: StoreIdent = records::read(kv, Cf::Raft, keys::STORE_IDENT)?.ok_or_else(no_id)?;
         let states = region_states(kv)?;
         let has_peer = |state: &RegionLocalState| match state.state() {
             PeerState::Normal | PeerState::Applying | PeerState::Merging => true,

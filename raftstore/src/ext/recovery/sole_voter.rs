@@ -7,11 +7,11 @@
 use proto::metapb::PeerRole;
 use storage::Engine;
 
-use super::Peer;
+use crate::peer::Peer;
 
 impl<E: Engine> Peer<E> {
     /// Has it nobody to ask, although somebody has to be asked?
-    pub(super) fn is_unknown_and_alone(&self) -> bool {
+    pub(crate) fn awaits_admission(&self) -> bool {
         !self.is_leader() && self.has_the_only_vote() && !self.context.scheduler.has_admitted()
     }
 

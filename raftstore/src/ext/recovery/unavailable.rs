@@ -1,5 +1,5 @@
 //! Replicas that are out of order: their old data was gone when the snapshot that was to replace it turned out to be damaged, or part of their
-//! data was lost with a damaged table, or their log was ([`give_up`]).
+//! data was lost with a damaged table, or their log was ([`mark_unavailable`]).
 //!
 //! A start finds the record of such a replica and nothing to go with it, so there is no peer: nobody votes, answers or asks. The store reports the
 //! region as damaged, and the scheduler has the replica replaced. It ends here, when the store hears of a younger peer of the region on this
@@ -12,6 +12,9 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use proto::{
     metapb::Region,
     raft_serverpb::{PeerState, RegionLocalState},
@@ -21,15 +24,19 @@ use storage::{Cf, Durability, Engine, Modify, WriteBatch};
 
 use crate::{
     batch::Router,
+    env::KnownRegion,
     error::Result,
+    ext::merge::is_merged_away,
+    message::StoreMessage,
     meta::StoreMeta,
     peer::PeerContext,
     records::{clear_region, put_region, put_tombstone, region_state},
     region::peer_on_store,
+    store::StoreMachine,
 };
 
 /// The record of a region whose replica here is out of order, if there is no peer of it.
-pub(super) fn is_out_of_order(record: Option<&RegionLocalState>) -> bool {
+pub(crate) fn is_unavailable(record: Option<&RegionLocalState>) -> bool {
     record.is_some_and(|record| match record.state() {
         PeerState::Applying | PeerState::Unavailable => true,
         PeerState::Normal | PeerState::Merging | PeerState::Tombstone => false,
@@ -40,7 +47,7 @@ pub(super) fn is_out_of_order(record: Option<&RegionLocalState>) -> bool {
 ///
 /// # Errors
 /// Those of the engine.
-pub fn give_up<E: Engine>(kv: &E, regions: impl Iterator<Item = RegionLocalState>) -> Result<()> {
+pub fn mark_unavailable<E: Engine>(kv: &E, regions: impl Iterator<Item = RegionLocalState>) -> Result<()> {
     let mut batch = WriteBatch::new();
     for state in regions {
         put_region(&mut batch, &state.region.unwrap_or_default(), PeerState::Unavailable);
@@ -49,13 +56,13 @@ pub fn give_up<E: Engine>(kv: &E, regions: impl Iterator<Item = RegionLocalState
 }
 
 /// Is `younger` a peer that comes after that of the record? Ids of peers only grow.
-pub(super) fn is_succeeded(record: &RegionLocalState, store_id: u64, younger: u64) -> bool {
+pub(crate) fn is_replaced_by(record: &RegionLocalState, store_id: u64, younger: u64) -> bool {
     let old = record.region.as_ref().and_then(|region| peer_on_store(region, store_id));
     old.map_or(0, |old| old.id) < younger
 }
 
 /// Ends the replica. Returns its tombstone.
-pub(super) fn end<E: Engine>(
+pub(crate) fn destroy<E: Engine>(
     record: RegionLocalState,
     context: &PeerContext<E>,
     meta: &mut StoreMeta,
@@ -74,21 +81,77 @@ pub(super) fn end<E: Engine>(
     let mut log = WriteBatch::new();
     clear_region(&mut log, region.id);
     context.engines.raft.write(log, Durability::Sync)?;
-    meta.bury(region.id);
+    meta.remove_destroyed(region.id);
     context.metrics.peers_destroyed.inc();
     region_state(&context.engines.kv, region.id)
 }
 
 /// The region as the scheduler knows it: has it a peer here?
-pub(super) fn on_region_known<E: Engine>(region: &Region, router: &Router<E>, context: &PeerContext<E>) -> Result<()> {
+pub(crate) fn on_region_known<E: Engine>(region: &Region, router: &Router<E>, context: &PeerContext<E>) -> Result<()> {
     let record = region_state(&context.engines.kv, region.id)?;
-    let Some(record) = record.filter(|record| is_out_of_order(Some(record)) && !router.has_peer(region.id)) else {
+    let Some(record) = record.filter(|record| is_unavailable(Some(record)) && !router.has_peer(region.id)) else {
         return Ok(());
     };
     let conf_ver = |region: &Region| region.region_epoch.unwrap_or_default().conf_ver;
     let is_newer = record.region.as_ref().is_none_or(|known| conf_ver(known) < conf_ver(region));
     if is_newer && peer_on_store(region, context.store_id).is_none() {
-        end(record, context, &mut context.meta.lock())?;
+        destroy(record, context, &mut context.meta.lock())?;
     }
     Ok(())
+}
+
+impl StoreMeta {
+    /// The parts of `[start, end)` that no region of this store owns or has reserved. An empty `end` is unbounded.
+    pub fn free_parts(&self, start: &Bytes, end: &Bytes) -> Vec<(Bytes, Bytes)> {
+        let mut taken: Vec<&Arc<Region>> = self.regions.values().chain(self.reserved.values()).collect();
+        taken.extend(self.ext.absorbed.values().map(|(source, _)| source));
+        taken.sort_by(|a, b| a.start_key.cmp(&b.start_key));
+        let is_before = |key: &Bytes, end: &Bytes| end.is_empty() || key < end;
+        let (mut free, mut from) = (Vec::new(), start.clone());
+        for region in taken.into_iter().filter(|region| region.end_key.is_empty() || region.end_key > *start) {
+            if !is_before(&region.start_key, end) {
+                break;
+            }
+            if from < region.start_key {
+                free.push((from.clone(), region.start_key.clone()));
+            }
+            if region.end_key.is_empty() {
+                return free;
+            }
+            from = from.max(region.end_key.clone());
+        }
+        if is_before(&from, end) {
+            free.push((from, end.clone()));
+        }
+        free
+    }
+}
+
+impl StoreMachine {
+    /// A replica without a peer cannot ask by itself whether it is still wanted.
+    pub(crate) fn query_unavailable<E: Engine>(&self, router: &Router<E>) {
+        for region_id in self.ext.corrupted.iter().filter(|id| !router.has_peer(**id)) {
+            let router = router.clone();
+            let callback = Box::new(move |known: KnownRegion| {
+                router.store_answer(StoreMessage::RegionKnown(Box::new(known.region)));
+            });
+            self.scheduler.ask_region(&Region { id: *region_id, ..Default::default() }, callback);
+        }
+    }
+
+    /// Asks again, with the range, about a replica whose region the scheduler does not know: it may have merged away.
+    pub(crate) fn ask_for_heirs<E: Engine>(&self, region_id: u64, router: &Router<E>, kv: &E) -> Result<()> {
+        let Some(asked) = region_state(kv, region_id)?.and_then(|record| record.region) else { return Ok(()) };
+        let (router, mut region) = (router.clone(), asked.clone());
+        let callback = Box::new(move |known: KnownRegion| {
+            if is_merged_away(&region, &known) {
+                // For the replica, that equals a conf change that has removed all peers.
+                region.peers.clear();
+                region.region_epoch.get_or_insert_default().conf_ver += 1;
+                router.store_answer(StoreMessage::RegionKnown(Box::new(region)));
+            }
+        });
+        self.scheduler.ask_region(&asked, callback);
+        Ok(())
+    }
 }

@@ -15,24 +15,26 @@ use proto::{
     metapb::{PeerRole, Region},
     raft_cmdpb::{AdminCmdType, AdminRequest, ChangePeerV2Request},
 };
-use raft_core::membership::Configuration;
-use raft_core::progress::ProgressState;
+use raft_core::{membership::Configuration, progress::ProgressState};
 use slog::debug;
 use storage::Engine;
 
-use super::Peer;
 use crate::{
     error::Result,
+    ext::hooks,
     membership::{changes_of, conf_state, is_joint, region_after},
     message::Waiting,
+    peer::Peer,
     refusal::Refusal,
     region::peer_on_store,
 };
 
 impl<E: Engine> Peer<E> {
     /// Handles a conf change that has passed the checks common to all admin commands.
-    pub(super) fn on_conf_change_request(&mut self, request: AdminRequest, waiting: Waiting) {
-        match self.check_conf_change(&request) {
+    pub(crate) fn on_conf_change_request(&mut self, request: AdminRequest, waiting: Waiting) {
+        let checked =
+            if hooks::exempts_conf_change(self, &request) { Ok(()) } else { self.check_conf_change(&request) };
+        match checked {
             Ok(()) => self.propose_admin(request, waiting),
             Err(refusal) => {
                 debug!(self.logger, "rejected a conf change"; "reason" => %refusal);
@@ -46,9 +48,7 @@ impl<E: Engine> Peer<E> {
         let changes = changes_of(request).expect("invariant: the request is a conf change");
         let next = region_after(&self.region, changes)?;
         let votes = |role: PeerRole| matches!(role, PeerRole::Voter | PeerRole::IncomingVoter);
-        // Where most voters are lost, learners lead, too.
-        let learners_lead = self.node.raft.tracker().needs_all();
-        if peer_on_store(&next, self.context.store_id).is_some_and(|own| votes(own.role()) || learners_lead) {
+        if peer_on_store(&next, self.context.store_id).is_some_and(|own| votes(own.role())) {
             return Ok(());
         }
         let to = self.best_successor(&next).ok_or_else(|| {
@@ -61,25 +61,23 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The best target for a transfer, among the other peers that vote both now and in `next`. It prefers, in this
-    /// order, a peer that was not just tried, is being replicated to, can reach the scheduler, has the best disk, and
-    /// has the longest log.
-    pub(super) fn best_successor(&self, next: &Region) -> Option<u64> {
+    /// order, a peer that was not just tried, is being replicated to, is on the healthiest store, and has the longest log.
+    pub(crate) fn best_successor(&self, next: &Region) -> Option<u64> {
         let voters = conf_state(next).voters;
         let now = self.node.raft.tracker().voters();
         let others = voters.into_iter().filter(|id| *id != self.peer.id && now.contains(*id));
         others.max_by_key(|id| {
             let progress = self.node.raft.tracker().get(*id);
-            let is_connected = !self.is_on_cut_off_store(*id);
-            let disk = std::cmp::Reverse(self.disk_condition_of(*id));
-            let rank =
-                progress.map(|known| (known.state == ProgressState::Replicate, is_connected, disk, known.matched));
-            (!self.was_tried(*id), rank)
+            let rank = progress.map(|known| {
+                (known.state == ProgressState::Replicate, hooks::successor_rank(self, *id), known.matched)
+            });
+            (!hooks::avoids_successor(self, *id), rank)
         })
     }
 
     /// Makes a leader propose to leave a joint configuration. Called after entries are applied and on every tick, so a
     /// failed attempt is repeated.
-    pub(super) fn leave_joint(&mut self) {
+    pub(crate) fn leave_joint(&mut self) {
         if !self.is_leader() || !is_joint(&self.region) || !self.proposals.changes.is_empty() {
             return;
         }
@@ -92,7 +90,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Gives Raft an applied conf change. This precedes the report that its entry is applied.
-    pub(super) fn change_configuration(&mut self, change: &ConfChangeV2) {
+    pub(crate) fn change_configuration(&mut self, change: &ConfChangeV2) {
         // lab:begin 3B conf_change::change_configuration  hint="Raft's configuration includes the change; an error from Raft violates R-CONF-KNOWN and panics"
         let applied = self.node.apply_conf_change(change.clone());
         applied.unwrap_or_else(|error| {
@@ -103,7 +101,7 @@ impl<E: Engine> Peer<E> {
 
     /// Checks R-CONF-KNOWN after all events are handled. It is skipped during a restore, because Raft adopts a
     /// snapshot's configuration before the region does.
-    pub(super) fn assert_configuration(&self) {
+    pub(crate) fn assert_configuration(&self) {
         if self.node.raft.pending_snapshot().is_some() || self.snapshots.restoring.is_some() {
             return;
         }

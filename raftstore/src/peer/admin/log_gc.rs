@@ -10,38 +10,38 @@ use proto::raft_cmdpb::{AdminCmdType, AdminRequest, CompactLogRequest};
 use raft_core::progress::ProgressState;
 use storage::Engine;
 
-use super::{Effects, Peer};
 use crate::{
     config::Config,
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
     message::{LogGcTask, Task, Waiting},
+    peer::{Effects, Peer},
 };
 
 /// A log of at most this many entries is not compacted. Each compaction adds an entry, so it would never end.
-const ENTRIES_KEPT: u64 = 3;
+pub(crate) const ENTRIES_KEPT: u64 = 3;
 /// How many checks in a row may postpone a compaction of fewer than `log_gc_threshold` entries.
 const TICKS_HELD_BACK: u32 = 6;
 
 /// The state of a leader's log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LogBounds {
+pub(crate) struct LogBounds {
     /// Index of the first entry.
-    pub(super) first: u64,
+    pub(crate) first: u64,
     /// Index of the last entry.
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// All entries up to here are applied.
-    pub(super) applied: u64,
+    pub(crate) applied: u64,
     /// The lowest match index of all peers.
-    pub(super) replicated: u64,
+    pub(crate) replicated: u64,
     /// Entries after this index are needed by peers that are receiving or restoring a snapshot.
-    pub(super) needed_after: u64,
+    pub(crate) needed_after: u64,
     /// About how many bytes the log has.
-    pub(super) bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// What a peer remembers about the compaction of its log.
 #[derive(Debug, Default)]
-pub(super) struct LogGc {
+pub(crate) struct LogGc {
     held_back: u32,
     /// Entries before this index are deleted on disk. It is 0 after a restart, which only repeats deletions.
     deleted_to: u64,
@@ -52,7 +52,7 @@ pub(super) struct LogGc {
 
 impl LogGc {
     /// The index of the last entry to compact now, if any.
-    pub(super) fn compact_to(&mut self, bounds: LogBounds, config: &Config) -> Option<u64> {
+    pub(crate) fn compact_to(&mut self, bounds: LogBounds, config: &Config) -> Option<u64> {
         // lab:begin 2C log_gc::compact_to  hint="the last entry to discard, or None: never above applied or needed_after, and above replicated only if the log is too long; an idle log stops being compacted"
         let length = bounds.last + 1 - bounds.first;
         let too_long = bounds.applied.saturating_sub(bounds.first) >= config.log_gc_count_limit
@@ -82,20 +82,18 @@ impl LogGc {
         self.deleting = true;
         Some(Task::LogGc(LogGcTask { region_id, entries }))
     }
-}
 
-impl LogGc {
     /// Are entries being deleted on disk?
-    pub(super) fn is_deleting(&self) -> bool {
+    pub(crate) fn is_deleting(&self) -> bool {
         self.deleting
     }
 
-    /// Handles an event; see [`Peer::take`]. Returns a task for the entries that can now be deleted.
-    pub(super) fn take<S>(&mut self, event: &Event) -> Option<Task<S>> {
-        match &event.what {
+    /// Handles an event; see [`Peer::on_event`]. Returns a task for the entries that can now be deleted.
+    pub(crate) fn on_event<S>(&mut self, event: &RegionEvent) -> Option<Task<S>> {
+        match &event.kind {
             // Raft no longer reads these entries.
-            What::LogCompacted(truncated) => self.next_deletion(event.region_id, truncated.index),
-            What::Changed(Change { cause: Cause::Snapshot(id), .. }) => {
+            EventKind::LogCompacted(truncated) => self.next_deletion(event.region_id, truncated.index),
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), .. }) => {
                 self.restored(id.index);
                 None
             }
@@ -112,7 +110,7 @@ impl LogGc {
 impl<E: Engine> Peer<E> {
     /// Records the result of sending a snapshot. While the receiver restores it, the log must keep the entries after
     /// it. Otherwise the receiver of a busy region would need one snapshot after another.
-    pub(super) fn on_snapshot_status(&mut self, to_peer: u64, ok: bool) {
+    pub(crate) fn on_snapshot_status(&mut self, to_peer: u64, ok: bool) {
         let progress = self.node.raft.tracker().get(to_peer);
         if let Some(progress) = progress.filter(|progress| ok && progress.state == ProgressState::Snapshot) {
             let until = self.ticks.now() + self.context.config.snapshot_wait_ticks;
@@ -129,21 +127,13 @@ impl<E: Engine> Peer<E> {
         self.log_gc.delivered.retain(|peer, (index, until)| {
             now < *until && lives(*peer) && tracker.get(*peer).is_some_and(|progress| progress.matched < *index)
         });
-        let on_their_way = tracker.iter().map(|(_, progress)| progress);
-        let on_their_way = on_their_way.filter(|progress| progress.state == ProgressState::Snapshot);
+        let in_flight = tracker.iter().map(|(_, progress)| progress);
+        let in_flight = in_flight.filter(|progress| progress.state == ProgressState::Snapshot);
         let delivered = self.log_gc.delivered.values().map(|(index, _)| *index);
-        on_their_way.map(|progress| progress.pending_snapshot).chain(delivered).min().unwrap_or(u64::MAX)
+        in_flight.map(|progress| progress.pending_snapshot).chain(delivered).min().unwrap_or(u64::MAX)
     }
 
-    /// Whether the leader will compact its log even without further writes.
-    pub(super) fn has_log_to_compact(&self) -> bool {
-        let (first, last) = (self.node.store().truncated().index + 1, self.node.raft.last_index());
-        let members = self.node.raft.tracker().iter().map(|(_, progress)| progress.matched);
-        let free = members.min().unwrap_or_default().min(self.applied_index());
-        last + 1 - first > ENTRIES_KEPT && free > first
-    }
-
-    pub(super) fn on_log_gc_tick(&mut self) {
+    pub(crate) fn on_log_gc_tick(&mut self) {
         if !self.is_leader() {
             return;
         }
@@ -165,7 +155,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The worker has deleted the entries before `to`.
-    pub(super) fn on_log_deleted(&mut self, to: u64, effects: &mut Effects<E>) {
+    pub(crate) fn on_log_deleted(&mut self, to: u64, effects: &mut Effects<E>) {
         self.log_gc.deleting = false;
         self.log_gc.deleted_to = self.log_gc.deleted_to.max(to);
         effects.tasks.extend(self.log_gc.next_deletion(self.region.id, self.node.store().truncated().index));

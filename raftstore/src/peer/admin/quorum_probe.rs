@@ -13,19 +13,20 @@ use proto::{
 };
 use storage::Engine;
 
-use super::Peer;
 use crate::{
     command::AdminCommand,
     epoch::EpochRule,
+    ext::hooks,
     membership::{changes_of, conf_state, region_after},
     message::Waiting,
+    peer::Peer,
     refusal::Refusal,
     region::has_quorum_without,
 };
 
 /// A conf change that waits for responses.
-pub(super) struct QuorumProbe {
-    pub(super) command: AdminCommand,
+pub(crate) struct QuorumProbe {
+    pub(crate) command: AdminCommand,
     /// The region after the change.
     next: Region,
     /// The other members that have not responded. A peer that the change creates cannot be asked.
@@ -42,7 +43,7 @@ impl QuorumProbe {
 
 impl<E: Engine> Peer<E> {
     /// Proposes a conf change, after a probe if it needs one.
-    pub(super) fn probe_quorum(&mut self, command: AdminCommand) {
+    pub(crate) fn probe_quorum(&mut self, command: AdminCommand) {
         if self.proposals.probe.is_some() {
             let reason = format!("region {} has a pending conf change", self.region.id);
             return (command.callback)(Err(Refusal::ServerIsBusy { reason }));
@@ -60,8 +61,7 @@ impl<E: Engine> Peer<E> {
     /// The region after a change, if this leader would propose the change now and the voters differ.
     fn region_to_probe(&self, request: &AdminRequest) -> Option<Region> {
         let will_be_rejected = self.proposals.changes.overtaking(EpochRule::of_admin(request)?).is_some();
-        // After a majority loss, a commit needs every survivor anyway.
-        if will_be_rejected || self.node.raft.tracker().needs_all() {
+        if will_be_rejected || hooks::exempts_conf_change(self, request) {
             return None;
         }
         let next = region_after(&self.region, changes_of(request)?).ok()?;
@@ -70,7 +70,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Records a follower's response to this leader.
-    pub(super) fn record_probe_response(&mut self, message: &Message) {
+    pub(crate) fn record_probe_response(&mut self, message: &Message) {
         if let Some(probe) = &mut self.proposals.probe
             && message.msg_type() == MessageType::MsgHeartbeatResponse
             && message.term == self.leadership.term
@@ -80,7 +80,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Proposes the waiting change if its quorum has responded, or rejects it after its deadline.
-    pub(super) fn finish_probe(&mut self) {
+    pub(crate) fn finish_probe(&mut self) {
         let now = self.ticks.now();
         let Some(probe) = self.proposals.probe.take_if(|probe| probe.has_quorum() || probe.deadline <= now) else {
             return;
@@ -95,7 +95,7 @@ impl<E: Engine> Peer<E> {
             slog::warn!(self.logger, "rejected a conf change"; "reason" => &reason);
             return (probe.command.callback)(Err(Refusal::ServerIsBusy { reason }));
         }
-        // A disk may have filled up during the probe.
+        // The checks may have another result after the probe.
         let AdminCommand { header, request, callback } = probe.command;
         match self.check_admin(request, &header) {
             Ok(request) => self.on_conf_change_request(request, Waiting::Admin(callback)),

@@ -19,17 +19,18 @@ use proto::{
 use slog::error;
 use storage::Engine;
 
-use super::{Effects, Peer};
 use crate::{
     command::AdminCallback,
     env::SplitIds,
     epoch::EpochRule,
     error::Result,
-    event::{Cause, Change, Event, Split, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent, Split},
+    ext::hooks,
     message::{SplitCheckTask, SplitChecked, Task, Waiting},
+    peer::{Effects, Peer},
     records::region_state,
     refusal::Refusal,
-    split::{CutPolicy, Growth, RegionSize, Unsplittable, exact::keys_to_propose},
+    split::{CutPolicy, RegionSize},
 };
 
 /// A request to the scheduler for the ids of a split.
@@ -43,7 +44,7 @@ pub struct SplitQuestion {
 }
 
 /// A split that waits for its ids.
-struct AskedSplit {
+struct PendingSplit {
     question: u64,
     region: Arc<Region>,
     request: BatchSplitRequest,
@@ -55,12 +56,9 @@ struct AskedSplit {
 
 /// What a peer remembers about splits.
 #[derive(Default)]
-pub(super) struct Splits {
-    pub(super) size: RegionSize,
-    pub(super) unsplittable: Option<Unsplittable>,
-    /// Whether exact splits were allowed when the last scan began.
-    pub(super) scan_began_exact: bool,
-    asked: Option<AskedSplit>,
+pub(crate) struct Splits {
+    pub(crate) size: RegionSize,
+    asked: Option<PendingSplit>,
     questions: u64,
     /// The callback of a request to split in the middle, which waits for the scan.
     halving: Option<AdminCallback>,
@@ -69,28 +67,30 @@ pub(super) struct Splits {
 }
 
 impl Splits {
-    /// Handles an event; see [`Peer::take`]. Splits that can no longer be proposed fail with `not_leader`.
-    pub(super) fn take(&mut self, event: &Event, not_leader: &Refusal) {
-        match &event.what {
-            What::Changed(Change { cause: Cause::Split(split), .. }) => {
-                self.size.reset();
-                self.last_parts.clone_from(&split.parts);
-                if let Some(callback) = self.halving.take() {
-                    callback(Err(Refusal::EpochNotMatch { current: owned(&split.parts) }));
-                }
+    /// Handles an event; see [`Peer::on_event`]. Splits that can no longer be proposed fail with `not_leader`.
+    pub(crate) fn on_event(&mut self, event: &RegionEvent, not_leader: &Refusal) {
+        if let EventKind::Changed(change) = &event.kind
+            && let Some(parts) = change.successors()
+        {
+            self.size.reset();
+            self.last_parts = parts.to_vec();
+            if let Some(callback) = self.halving.take() {
+                callback(Err(Refusal::EpochNotMatch { current: owned(parts) }));
             }
-            What::Changed(Change { cause: Cause::Snapshot(_), .. }) => {
+        }
+        match &event.kind {
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(_), .. }) => {
                 self.refuse(not_leader);
                 self.size.reset();
                 self.last_parts.clear();
             }
-            What::Deposed => self.refuse(not_leader),
+            EventKind::SteppedDown => self.refuse(not_leader),
             _ => {}
         }
     }
 
     /// Fails the splits that are not yet proposed.
-    pub(super) fn refuse(&mut self, refusal: &Refusal) {
+    pub(crate) fn refuse(&mut self, refusal: &Refusal) {
         if let Some(asked) = self.asked.take() {
             asked.waiting.refuse(refusal.clone());
         }
@@ -99,10 +99,9 @@ impl Splits {
         }
     }
 
-    /// Adds applied writes to the size estimate.
-    pub(super) fn grow(&mut self, growth: Growth) {
-        self.size.grow(growth);
-        self.unsplittable.iter_mut().for_each(|last| last.grow(growth));
+    /// Whether a requested split is not yet proposed.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.asked.is_some() || self.halving.is_some()
     }
 }
 
@@ -112,19 +111,9 @@ impl<E: Engine> Peer<E> {
         self.splits.asked.is_some() || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
     }
 
-    /// Whether a split or a size check is pending or due.
-    pub(super) fn has_split_work(&self) -> bool {
-        let Splits { asked, halving, size, unsplittable, .. } = &self.splits;
-        if size.has_removals() && unsplittable.is_none() {
-            return true;
-        }
-        // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its exercise.
-        asked.is_some() || halving.is_some() || size.is_walking() || !size.is_known() || self.is_split_check_due()
-    }
-
     /// The region's approximate bytes and keys. As in TiKV's heartbeats, zero bytes mean that the size is unknown, and
     /// the scheduler keeps its previous value.
-    pub(super) fn approximate_size(&self) -> (u64, u64) {
+    pub(crate) fn approximate_size(&self) -> (u64, u64) {
         match self.splits.size.is_known() {
             true => (self.splits.size.bytes().max(1), self.splits.size.keys()),
             false => (0, 0),
@@ -137,14 +126,14 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The regions for an `EpochNotMatch` response: this one, and the other parts of its last split.
-    pub(super) fn current_regions(&self) -> Vec<Region> {
+    pub(crate) fn current_regions(&self) -> Vec<Region> {
         let siblings = self.splits.last_parts.iter().filter(|part| part.id != self.region.id);
         let meta = self.context.meta.lock();
         let newest = siblings.map(|part| meta.region(part.id).unwrap_or(&**part).clone());
         [(*self.region).clone()].into_iter().chain(newest).collect()
     }
 
-    pub(super) fn on_split_check_tick(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn on_split_check_tick(&mut self, effects: &mut Effects<E>) {
         self.splits.size.on_check_tick();
         let now = self.ticks.now();
         if let Some(late) = self.splits.asked.take_if(|asked| asked.deadline <= now) {
@@ -155,7 +144,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Checks the size between two periodic checks, which a bulk load would outrun.
-    pub(super) fn check_size_after_burst(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn check_size_after_burst(&mut self, effects: &mut Effects<E>) {
         if self.splits.size.has_burst(&self.context.config.split) {
             self.check_size(effects);
         }
@@ -163,45 +152,52 @@ impl<E: Engine> Peer<E> {
 
     fn check_size(&mut self, effects: &mut Effects<E>) {
         if self.is_leader() && !self.is_splitting() && self.is_split_check_due() {
-            self.walk(CutPolicy::Limits, effects);
+            self.start_scan(CutPolicy::Limits, effects);
         }
     }
 
+    /// Whether the region should be scanned for its size.
+    pub(crate) fn is_split_check_due(&self) -> bool {
+        let (size, limits) = (&self.splits.size, &self.context.config.split);
+        let has_grown = size.is_check_due(limits);
+        hooks::is_split_check_due(self, has_grown).unwrap_or_else(|| has_grown || size.is_shrink_check_due(limits))
+    }
+
     /// Starts a scan of the region, unless one is running.
-    fn walk(&mut self, policy: CutPolicy, effects: &mut Effects<E>) {
-        if self.splits.size.is_walking() {
+    fn start_scan(&mut self, policy: CutPolicy, effects: &mut Effects<E>) {
+        if self.splits.size.is_scanning() {
             return;
         }
-        let walk = self.splits.size.begin_walk();
-        self.splits.scan_began_exact = self.exact_splits();
+        let walk = self.splits.size.begin_scan();
+        hooks::before_split_check(self);
         let limits = self.context.config.split;
         effects.tasks.push(Task::SplitCheck(SplitCheckTask { region: self.region.clone(), walk, limits, policy }));
     }
 
     /// Handles a split request that has passed the checks common to all admin commands. A request without keys splits
     /// the region in the middle.
-    pub(super) fn on_split_request(
+    pub(crate) fn on_split_request(
         &mut self,
         request: BatchSplitRequest,
         callback: AdminCallback,
         effects: &mut Effects<E>,
     ) {
-        if self.is_splitting() || self.splits.halving.is_some() || self.splits.size.is_walking() {
+        if self.is_splitting() || self.splits.halving.is_some() || self.splits.size.is_scanning() {
             let reason = format!("region {} already has a split or a split check in progress", self.region.id);
             return callback(Err(Refusal::ServerIsBusy { reason }));
         }
         if request.requests.is_empty() {
             self.splits.halving = Some(callback);
-            return self.walk(CutPolicy::Half, effects);
+            return self.start_scan(CutPolicy::Half, effects);
         }
         let keys = request.requests.into_iter().map(|new| new.split_key).collect();
-        match keys_to_propose(&self.region, keys, self.exact_splits()) {
-            Ok(keys) => self.ask_ids(keys, Waiting::Admin(callback), effects),
+        match hooks::split_keys(self, keys) {
+            Ok(keys) => self.request_ids(keys, Waiting::Admin(callback), effects),
             Err(error) => callback(Err(error)),
         }
     }
 
-    pub(super) fn on_split_checked(&mut self, checked: SplitChecked, effects: &mut Effects<E>) {
+    pub(crate) fn on_split_checked(&mut self, checked: SplitChecked, effects: &mut Effects<E>) {
         let SplitChecked { walk, policy, found } = checked;
         if !self.splits.size.is_current(walk) {
             return; // its request failed when a split or a snapshot changed the region
@@ -217,10 +213,10 @@ impl<E: Engine> Peer<E> {
         // A scan that found split keys may have ended early, so its size is not reliable.
         match found.cuts.is_empty() {
             true => {
-                self.splits.size.end_walk(found.bytes, found.keys);
-                self.note_no_split_key(&found);
+                self.splits.size.end_scan(found.bytes, found.keys);
+                hooks::on_no_split_key(self, &found);
             }
-            false => self.splits.size.abandon_walk(),
+            false => self.splits.size.abandon_scan(),
         }
         if !self.is_leader() {
             return waiting.refuse(self.not_leader());
@@ -232,12 +228,12 @@ impl<E: Engine> Peer<E> {
             return waiting.refuse(Refusal::ServerIsBusy { reason: "the region is already being split".to_owned() });
         }
         if found.cuts.is_empty() {
-            return waiting.refuse(self.no_split_key(&found));
+            return waiting.refuse(hooks::explain_no_split_key(self, &found));
         }
-        self.ask_ids(found.cuts, waiting, effects);
+        self.request_ids(found.cuts, waiting, effects);
     }
 
-    fn ask_ids(&mut self, keys: Vec<Bytes>, waiting: Waiting, effects: &mut Effects<E>) {
+    fn request_ids(&mut self, keys: Vec<Bytes>, waiting: Waiting, effects: &mut Effects<E>) {
         let requests: Vec<_> =
             keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
         self.splits.questions += 1;
@@ -247,12 +243,12 @@ impl<E: Engine> Peer<E> {
             BatchSplitRequest { requests, right_derive: self.context.config.right_derive, ..Default::default() };
         let deadline = self.ticks.now() + self.context.config.split_wait_ticks;
         let (region, known_id) = (self.region.clone(), self.context.meta.lock().largest_id());
-        self.splits.asked = Some(AskedSplit { question, region, request, waiting, deadline, known_id });
+        self.splits.asked = Some(PendingSplit { question, region, request, waiting, deadline, known_id });
     }
 
     /// Rejects ids that this store knows to be in use. The scheduler learns the other stores' ids before it allocates
     /// any.
-    pub(super) fn only_new(&self, question: u64, ids: SplitIds) -> SplitIds {
+    pub(crate) fn check_allocated_ids(&self, question: u64, ids: SplitIds) -> SplitIds {
         let ids = ids?;
         let Some(asked) = self.splits.asked.as_ref().filter(|asked| asked.question == question) else { return Ok(ids) };
         let each = || ids.iter().flat_map(|ids| ids.new_peer_ids.iter().chain([&ids.new_region_id]).copied());
@@ -268,10 +264,10 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Handles the scheduler's response to the request with the number `question`.
-    pub(super) fn on_split_ids(&mut self, question: u64, ids: SplitIds) {
+    pub(crate) fn on_split_ids(&mut self, question: u64, ids: SplitIds) {
         // lab:begin 3B split::on_split_ids  hint="a late response changes nothing; otherwise the waiting split is proposed with these ids, or fails if the ids are unusable, the peer is deposed or the epoch has changed"
         let Some(asked) = self.splits.asked.take_if(|asked| asked.question == question) else { return };
-        let AskedSplit { region, mut request, waiting, .. } = asked;
+        let PendingSplit { region, mut request, waiting, .. } = asked;
         let ids = match ids {
             Ok(ids) if ids.len() == request.requests.len() => ids,
             Ok(ids) => {
@@ -297,7 +293,7 @@ impl<E: Engine> Peer<E> {
 
     /// Skips the parts whose uninitialised peer was destroyed after the split was applied. The caller holds the lock of
     /// the region map, which a destruction also takes.
-    pub(super) fn skip_ended(&self, split: &mut Split) -> Result<()> {
+    pub(crate) fn skip_destroyed(&self, split: &mut Split) -> Result<()> {
         for part in split.parts.iter().filter(|part| part.id != self.region.id) {
             let record = region_state(&self.context.engines.kv, part.id)?;
             if record.is_none_or(|record| record.state() == PeerState::Tombstone) {
@@ -308,13 +304,15 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Starts the peers of a split's new regions. Those in `uninitialized` already have a peer.
-    pub(super) fn start_parts(
+    pub(crate) fn start_parts(
         &self,
-        event: &Event,
+        event: &RegionEvent,
         uninitialized: &BTreeSet<u64>,
         effects: &mut Effects<E>,
     ) -> Result<()> {
-        let What::Changed(Change { cause: Cause::Split(split), .. }) = &event.what else { return Ok(()) };
+        let EventKind::Changed(RegionChange { cause: ChangeCause::Split(split), .. }) = &event.kind else {
+            return Ok(());
+        };
         // lab:begin 3B split::start_parts  hint="each new region that is not skipped is in effects.adopted if it has an uninitialised peer, else in effects.created; it campaigns only if this peer leads the parent"
         for part in split.taken().filter(|part| part.id != self.region.id) {
             if uninitialized.contains(&part.id) {

@@ -5,7 +5,7 @@
 //!
 //! Meanwhile nothing is proposed (R-XFER-QUIET). Writes wait instead of being redirected, because the target would send
 //! them back until it leads, and some clients give up after a few attempts. A target that lags far behind is therefore
-//! rejected. In-memory locks are written to the log first (`locks.rs`).
+//! rejected.
 //!
 //! After an aborted transfer the leader sends a region heartbeat, so that the scheduler can repeat its request. It
 //! rejects the same target until that peer has sent a message: a dead target would block writes again and again.
@@ -15,17 +15,23 @@ use raft_core::{Role, progress::ProgressState};
 use slog::info;
 use storage::Engine;
 
-use super::{Effects, Peer};
-use crate::{command::AdminCallback, error::Result, event::What, refusal::Refusal};
+use crate::{
+    command::AdminCallback,
+    error::Result,
+    event::EventKind,
+    ext::hooks,
+    peer::{Effects, Peer},
+    refusal::Refusal,
+};
 
 /// How many entries the target of a transfer may lack.
 const MAX_TRANSFER_LAG: u64 = 128;
 
 impl<E: Engine> Peer<E> {
     /// Handles a transfer request. The response says whether the transfer has begun.
-    pub(super) fn on_transfer_request(&mut self, request: &TransferLeaderRequest, callback: AdminCallback) {
+    pub(crate) fn on_transfer_request(&mut self, request: &TransferLeaderRequest, callback: AdminCallback) {
         let target = request.peer.map_or(0, |peer| peer.id);
-        let checked = self.check_reachable(target).and_then(|()| self.check_disk_of(target));
+        let checked = hooks::check_transfer(self, target);
         callback(checked.and_then(|()| self.begin_transfer(target)).map(|()| AdminResponse {
             cmd_type: AdminCmdType::TransferLeader as i32,
             transfer_leader: Some(TransferLeaderResponse {}),
@@ -38,9 +44,9 @@ impl<E: Engine> Peer<E> {
     /// # Errors
     /// [`Refusal::ServerIsBusy`] during a transfer to another peer, or if the target cannot lead soon;
     /// [`Refusal::AdminRefused`] if the target is not a voter.
-    pub(super) fn begin_transfer(&mut self, target: u64) -> Result<(), Refusal> {
-        self.log_locks();
-        // lab:begin 3B transfer::begin_transfer  hint="Ok if Raft is transferring to the target or the target is this peer; a competing transfer or a lagging target is ServerIsBusy, a non-voter AdminRefused; subscribers get HandsOver"
+    pub(crate) fn begin_transfer(&mut self, target: u64) -> Result<(), Refusal> {
+        hooks::before_transfer(self);
+        // lab:begin 3B transfer::begin_transfer  hint="Ok if Raft is transferring to the target or the target is this peer; a competing transfer or a lagging target is ServerIsBusy, a non-voter AdminRefused; subscribers get TransferStarted"
         if let Some(running) = self.node.raft.transfer_target().filter(|running| *running != target) {
             let reason = format!("region {} is transferring leadership to peer {running}", self.region.id);
             return Err(Refusal::ServerIsBusy { reason });
@@ -55,21 +61,18 @@ impl<E: Engine> Peer<E> {
         })?;
         info!(self.logger, "transferring leadership"; "to" => target);
         self.context.metrics.transfers_begun.inc();
-        self.context.subscribers.tell(&self.happened(What::HandsOver { to: target }));
+        self.context.subscribers.notify(&self.local_event(EventKind::TransferStarted { to: target }));
         Ok(())
         // lab:end
     }
 
     /// Whether a transfer is in progress.
-    pub(super) fn is_handing_over(&self) -> bool {
+    pub(crate) fn is_transferring(&self) -> bool {
         self.node.raft.transfer_target().is_some()
     }
 
     /// Ticks Raft, and handles a transfer that times out.
-    pub(super) fn tick_raft(&mut self, effects: &mut Effects<E>) {
-        if self.is_paused_by_disk() {
-            return;
-        }
+    pub(crate) fn tick_raft(&mut self, effects: &mut Effects<E>) {
         let target = self.node.raft.transfer_target();
         self.node.tick();
         let raft = &self.node.raft;

@@ -19,14 +19,22 @@ use raft_core::RawNode;
 use slog::{info, o};
 use storage::Engine;
 
-use super::{
-    HandOver, Leadership, LeaseHolder, LogGc, Losses, Membership, Merges, Peer, PeerContext, Proposals, ReadQueue,
-    Readies, Redirects, ShortGrants, Sleep, Snapshots, Splits, Ticks, Traffic,
-};
+use super::destroy::Membership;
 use crate::{
     config::Config,
     error::{Error, Result},
+    ext::state::Extensions,
     membership::conf_state,
+    peer::{
+        Peer, PeerContext,
+        admin::{log_gc::LogGc, split::Splits},
+        raft::ready::{Leadership, Readies},
+        read::ReadQueue,
+        report::traffic::Traffic,
+        snapshot::{Origin, Snapshots},
+        ticks::Ticks,
+        write::proposals::Proposals,
+    },
     peer_storage::PeerStorage,
     region::{self, INITIAL_INDEX, INITIAL_TERM},
 };
@@ -83,26 +91,15 @@ impl<E: Engine> Peer<E> {
             backlog: Default::default(),
             proposals: Proposals::default(),
             reads: ReadQueue::default(),
-            lease: LeaseHolder::default(),
-            short_grants: ShortGrants::default(),
-            are_locks_logged: false,
-            sleep: Sleep::default(),
             log_gc: LogGc::default(),
             splits: Splits::default(),
-            merges: Merges::default(),
             snapshots: Snapshots::default(),
             membership: Membership::default(),
-            losses: Losses::default(),
-            hand_over: HandOver::default(),
-            next_escape: 0,
-            redirects: Redirects::default(),
             silent_successor: None,
-            damaged: false,
-            acknowledged: 0,
-            silent_ticks: Vec::new(),
             lagging: Vec::new(),
             traffic: Traffic::default(),
-            crowded_until: 0,
+            batching_until: 0,
+            ext: Extensions::default(),
             context,
         })
     }
@@ -113,7 +110,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Starts an election, unless there is a leader. If that fails, the next election timeout starts one.
-    pub(super) fn campaign(&mut self) {
+    pub(crate) fn campaign(&mut self) {
         if self.node.raft.hears_leader() {
             return;
         }
@@ -124,8 +121,8 @@ impl<E: Engine> Peer<E> {
 
     /// Initialises this peer after a split has written its region's records. Raft treats that as a snapshot at the
     /// initial index, which replaces the log and keeps the term and vote.
-    pub(super) fn on_split_off(&mut self, region: &metapb::Region, campaign: bool) {
-        // lab:begin 3B peer::on_split_off  hint="unless the peer is initialised or has a pending snapshot, Raft has accepted a snapshot of the region at the initial index and term, and taken_in is Origin::Split"
+    pub(crate) fn on_split_off(&mut self, region: &metapb::Region, campaign: bool) {
+        // lab:begin 3B peer::on_split_off  hint="unless the peer is initialised or has a pending snapshot, Raft has accepted a snapshot of the region at the initial index and term, and accepted is Origin::Split"
         if self.is_initialized() || self.node.raft.pending_snapshot().is_some() {
             return; // a real snapshot arrived first, and is newer than the split
         }
@@ -135,7 +132,7 @@ impl<E: Engine> Peer<E> {
         let data = RaftSnapshotData { region: Some(region.clone()), ..Default::default() }.encode_to_vec();
         let taken = self.node.restore(Snapshot { data: data.into(), metadata: Some(metadata) });
         assert!(taken, "invariant S-SPLIT-IDS: new region {} does not contain peer {}", region.id, self.peer.id);
-        self.snapshots.taken_in = Some(super::snapshot::Origin::Split { campaign });
+        self.snapshots.accepted = Some(Origin::Split { campaign });
         // lab:end
     }
 }

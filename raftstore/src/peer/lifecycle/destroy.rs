@@ -22,28 +22,29 @@ use std::collections::BTreeMap;
 use proto::{
     eraftpb::MessageType,
     metapb,
-    raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
+    raft_serverpb::{ExtraMessageType, RaftMessage},
 };
 use slog::{debug, info, warn};
 use storage::Engine;
 
-use super::{Effects, Peer};
 use crate::{
     display,
     env::KnownRegion,
-    event::{Event, What},
+    event::{EventKind, RegionEvent},
+    ext::hooks,
     message::{ApplyWork, DestroyTask, PeerMessage, PersistTask},
+    peer::{Effects, Peer},
     refusal::Refusal,
 };
 
 /// The lifecycle state of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Life {
+pub(crate) enum Lifecycle {
     /// It takes part in its region.
     #[default]
     Serving,
     /// It knows of its removal, and waits for its tombstone.
-    Ending,
+    Stopped,
     /// Its tombstone is durable, and its log is being deleted.
     Clearing,
     /// Only its tombstone remains.
@@ -52,16 +53,16 @@ pub(super) enum Life {
 
 /// What a peer knows about its own membership.
 #[derive(Default)]
-pub(super) struct Membership {
-    pub(super) life: Life,
+pub(crate) struct Membership {
+    pub(crate) lifecycle: Lifecycle,
     /// Senders that are not in the region as this peer knows it, kept so that responses can be addressed.
-    pub(super) strangers: BTreeMap<u64, metapb::Peer>,
+    pub(crate) peer_cache: BTreeMap<u64, metapb::Peer>,
     /// The newest `conf_ver` that any message named.
-    told_conf_ver: u64,
+    seen_conf_ver: u64,
     /// Raft ticks since the last message from a leader.
     leader_missing: u64,
     /// Until this tick, notices from unknown senders trigger no further membership check.
-    no_question_before: u64,
+    next_check_tick: u64,
 }
 
 /// What to do with a Raft message, judged by its envelope.
@@ -71,41 +72,43 @@ enum Verdict {
     /// Ignore it, for this reason.
     Drop(&'static str),
     /// This peer was removed, and must be destroyed.
-    Leave(&'static str),
+    Destroy(&'static str),
     /// An unknown sender claims that this peer was removed. Check with the members and the scheduler.
-    AskAround,
+    CheckMembership,
     /// The sender was removed, and must be notified.
-    TellSender,
+    NotifySender,
 }
 
 impl<E: Engine> Peer<E> {
     /// Whether the peer is completely destroyed, so that its mailbox can be closed.
     pub fn is_gone(&self) -> bool {
-        self.membership.life == Life::Gone
+        self.membership.lifecycle == Lifecycle::Gone
     }
 
     /// Does the peer still take part in its region?
     pub fn is_serving(&self) -> bool {
-        self.membership.life == Life::Serving
+        self.membership.lifecycle == Lifecycle::Serving
     }
 
     /// Acts on the envelope of a Raft message. Returns the message if its content should be handled.
-    pub(super) fn judge_message(&mut self, message: RaftMessage, effects: &mut Effects<E>) -> Option<RaftMessage> {
+    pub(crate) fn check_message(&mut self, message: RaftMessage, effects: &mut Effects<E>) -> Option<RaftMessage> {
         match self.verdict(&message) {
             Verdict::Handle => {
                 let sent = message.region_epoch.unwrap_or_default().conf_ver;
-                self.membership.told_conf_ver = self.membership.told_conf_ver.max(sent);
+                self.membership.seen_conf_ver = self.membership.seen_conf_ver.max(sent);
                 return Some(message);
             }
             Verdict::Drop(reason) => {
                 debug!(self.logger, "dropped a message"; "reason" => reason, "from" => display::peer(message.from_peer.as_ref()));
                 self.context.metrics.messages_dropped.inc();
             }
-            Verdict::Leave(_) if self.has_missed_a_split(&message) => self.ask_first(&message, effects),
-            Verdict::Leave(_) if self.must_stay_for_merge() => {}
-            Verdict::Leave(reason) => self.leave(reason, effects),
-            Verdict::AskAround => self.ask_first(&message, effects),
-            Verdict::TellSender => effects.messages.push(self.tombstone_for(&message)),
+            Verdict::Destroy(_) if hooks::must_verify_removal(self, &message) => {
+                self.verify_removal_notice(&message, effects)
+            }
+            Verdict::Destroy(_) if !hooks::may_destroy(self) => {}
+            Verdict::Destroy(reason) => self.start_destroy(reason, effects),
+            Verdict::CheckMembership => self.verify_removal_notice(&message, effects),
+            Verdict::NotifySender => effects.messages.push(self.tombstone_for(&message)),
         }
         None
     }
@@ -118,11 +121,11 @@ impl<E: Engine> Peer<E> {
         if to == self.peer.id && sent == own && !message.is_tombstone {
             return Verdict::Handle; // both know the same members
         }
-        // lab:begin 3B destroy::verdict  hint="a larger peer id or a newer tombstone message means Leave, or AskAround from an unknown sender; late ones are dropped; a sender that was provably removed is told; the rest is handled"
+        // lab:begin 3B destroy::verdict  hint="a larger peer id or a newer tombstone message means Destroy, or CheckMembership from an unknown sender; late ones are dropped; a sender that was provably removed is told; the rest is handled"
         if to > self.peer.id {
-            return match self.knows(message.from_peer) {
-                true => Verdict::Leave("a newer peer of the region replaces it on this store"),
-                false => Verdict::AskAround,
+            return match self.is_known_member(message.from_peer) {
+                true => Verdict::Destroy("a newer peer of the region replaces it on this store"),
+                false => Verdict::CheckMembership,
             };
         }
         if to != self.peer.id {
@@ -130,14 +133,14 @@ impl<E: Engine> Peer<E> {
         }
         if message.is_tombstone {
             return match sent > own {
-                true if self.knows(message.from_peer) => Verdict::Leave("a member reported its removal"),
-                true => Verdict::AskAround,
+                true if self.is_known_member(message.from_peer) => Verdict::Destroy("a member reported its removal"),
+                true => Verdict::CheckMembership,
                 false => Verdict::Drop("stale tombstone message"),
             };
         }
         // An uninitialised sender has conf_ver 0, and may be newer than this peer's region.
         if sent != 0 && sent < own && self.is_initialized() && self.region.peers.iter().all(|peer| peer.id != from) {
-            return Verdict::TellSender;
+            return Verdict::NotifySender;
         }
         Verdict::Handle
         // lab:end
@@ -145,7 +148,7 @@ impl<E: Engine> Peer<E> {
 
     /// Whether the sender is a known member, on its known store. An uninitialised peer trusts every sender: it knows no
     /// members and has no data to lose.
-    fn knows(&self, sender: Option<metapb::Peer>) -> bool {
+    fn is_known_member(&self, sender: Option<metapb::Peer>) -> bool {
         let (id, store_id) = sender.map_or((0, 0), |sender| (sender.id, sender.store_id));
         !self.is_initialized() || self.region.peers.iter().any(|member| (member.id, member.store_id) == (id, store_id))
     }
@@ -163,13 +166,13 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Starts to destroy a peer that has missed its removal.
-    pub(super) fn leave(&mut self, reason: &'static str, effects: &mut Effects<E>) {
-        // lab:begin 3B destroy::leave  hint="the peer stops, and the apply worker gets a DestroyTask with its known conf_ver; nothing happens if it has already stopped or a restore is running"
-        if !self.is_serving() || (self.snapshots.restoring.is_some() && !self.is_out_of_order()) {
+    pub(crate) fn start_destroy(&mut self, reason: &'static str, effects: &mut Effects<E>) {
+        // lab:begin 3B destroy::start_destroy was=destroy::leave  hint="the peer stops, and the apply worker gets a DestroyTask with its known conf_ver; nothing happens if it has already stopped or a restore is running"
+        if !self.is_serving() || (self.snapshots.restoring.is_some() && !self.restore_failed()) {
             return; // a restore would write after the tombstone; the peer will be notified again
         }
         info!(self.logger, "peer was removed from the region; destroying it"; "reason" => reason);
-        self.stop(Life::Ending);
+        self.stop(Lifecycle::Stopped);
         // An uninitialised peer's tombstone keeps the conf_ver that messages reported.
         let mut region = (*self.region).clone();
         region.region_epoch.get_or_insert_default().conf_ver = self.known_conf_ver();
@@ -177,14 +180,14 @@ impl<E: Engine> Peer<E> {
         // lab:end
     }
 
-    /// Handles an event; see [`Peer::take`]. `Removed` means that the peer's tombstone is durable.
-    pub(super) fn tell_end(&mut self, event: &Event, effects: &mut Effects<E>) {
-        if event.what != What::Removed {
+    /// Handles an event; see [`Peer::on_event`]. `Removed` means that the peer's tombstone is durable.
+    pub(crate) fn on_peer_removed(&mut self, event: &RegionEvent, effects: &mut Effects<E>) {
+        if event.kind != EventKind::Removed {
             return;
         }
-        // lab:begin 3B destroy::tell_end  hint="the peer is stopped in Life::Clearing, and the log writer gets a task that deletes its log, under a new last Ready number"
+        // lab:begin 3B destroy::on_peer_removed was=destroy::tell_end  hint="the peer is stopped in Lifecycle::Clearing, and the log writer gets a task that deletes its log, under a new last Ready number"
         info!(self.logger, "destroyed the peer"; "index" => event.index);
-        self.stop(Life::Clearing);
+        self.stop(Lifecycle::Clearing);
         self.context.metrics.peers_destroyed.inc();
         self.readies.last += 1;
         effects.persist.push(PersistTask::clear(self.region.id, self.readies.last));
@@ -192,34 +195,33 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The peer's `conf_ver`. For an uninitialised peer, it is the highest that a message has carried.
-    fn known_conf_ver(&self) -> u64 {
+    pub(crate) fn known_conf_ver(&self) -> u64 {
         match self.is_initialized() {
             true => self.region.region_epoch.unwrap_or_default().conf_ver,
-            false => self.membership.told_conf_ver,
+            false => self.membership.seen_conf_ver,
         }
     }
 
     /// Records the log writer's progress. The peer is gone once its last task, which deletes the log, is durable.
-    pub(super) fn on_persisted_while_leaving(&mut self, ready: u64) {
+    pub(crate) fn on_persisted_after_stop(&mut self, ready: u64) {
         self.readies.persisted = self.readies.persisted.max(ready);
-        if self.membership.life == Life::Clearing && self.readies.persisted == self.readies.last {
-            self.membership.life = Life::Gone;
+        if self.membership.lifecycle == Lifecycle::Clearing && self.readies.persisted == self.readies.last {
+            self.membership.lifecycle = Lifecycle::Gone;
         }
     }
 
-    /// Enters `life`, stops serving and fails all pending requests.
-    fn stop(&mut self, life: Life) {
-        self.membership.life = life;
+    /// Enters `lifecycle`, stops serving and fails all pending requests.
+    fn stop(&mut self, lifecycle: Lifecycle) {
+        self.membership.lifecycle = lifecycle;
         let gone = Refusal::RegionNotFound { region_id: self.region.id };
         self.proposals.end(self.region.id, &self.context.metrics);
         self.reads.refuse(&gone);
-        self.lease.end(&self.context.leases);
         self.splits.refuse(&gone);
-        self.hand_over = Default::default();
+        hooks::on_stop(self);
     }
 
     /// Rejects or drops a message that reaches a stopped peer.
-    pub(super) fn on_late_message(&mut self, message: PeerMessage<E::Snapshot>) {
+    pub(crate) fn on_late_message(&mut self, message: PeerMessage<E::Snapshot>) {
         if matches!(message, PeerMessage::Raft(_) | PeerMessage::Snapshot(_)) {
             self.context.metrics.messages_dropped.inc();
         }
@@ -227,7 +229,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Resets the time without a leader if the message is from a current leader.
-    pub(super) fn note_leader(&mut self, msg_type: MessageType, term: u64) {
+    pub(crate) fn record_leader_contact(&mut self, msg_type: MessageType, term: u64) {
         let from_leader =
             matches!(msg_type, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot);
         if from_leader && term >= self.leadership.term {
@@ -236,12 +238,12 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Whether the peer has had no leader for so long that it checks its membership.
-    pub(super) fn misses_leader(&self) -> bool {
+    pub(crate) fn is_leader_missing(&self) -> bool {
         self.membership.leader_missing >= self.context.config.max_leader_missing_ticks
     }
 
     /// Counts a tick without a leader. After many, the peer checks whether it was removed.
-    pub(super) fn ask_if_wanted(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn check_stale_peer(&mut self, effects: &mut Effects<E>) {
         self.membership.leader_missing += 1;
         if self.is_leader() {
             self.membership.leader_missing = 0;
@@ -250,54 +252,31 @@ impl<E: Engine> Peer<E> {
         if self.membership.leader_missing == 0 || !self.membership.leader_missing.is_multiple_of(limit) {
             return;
         }
-        self.ask_around(effects);
+        self.query_membership(effects);
     }
 
     /// Checks an unconfirmed removal notice, at most once per election timeout.
-    fn ask_first(&mut self, message: &RaftMessage, effects: &mut Effects<E>) {
+    fn verify_removal_notice(&mut self, message: &RaftMessage, effects: &mut Effects<E>) {
         self.context.metrics.messages_dropped.inc();
-        if self.ticks.now() < self.membership.no_question_before {
+        if self.ticks.now() < self.membership.next_check_tick {
             return;
         }
-        self.membership.no_question_before = self.ticks.now() + self.context.config.election_ticks as u64;
+        self.membership.next_check_tick = self.ticks.now() + self.context.config.election_ticks as u64;
         warn!(self.logger, "received an unconfirmed removal notice; checking with the scheduler";
             "from" => display::peer(message.from_peer.as_ref()));
-        self.ask_around(effects);
+        self.query_membership(effects);
     }
 
-    fn ask_around(&self, effects: &mut Effects<E>) {
+    fn query_membership(&self, effects: &mut Effects<E>) {
         info!(self.logger, "checking whether the peer is still a member"; "ticks_without_leader" => self.membership.leader_missing);
         effects.membership_questions.push(self.region.clone());
         for other in self.region.peers.iter().filter(|other| other.id != self.peer.id) {
-            effects.messages.push(RaftMessage {
-                region_id: self.region.id,
-                from_peer: Some(self.peer),
-                to_peer: Some(*other),
-                region_epoch: self.region.region_epoch,
-                extra_msg: Some(ExtraMessage {
-                    r#type: ExtraMessageType::MsgCheckStalePeer as i32,
-                    ..Default::default()
-                }),
-                ..Default::default()
-            });
-        }
-    }
-
-    /// An uninitialised peer has no range from which the scheduler could tell that its region was merged away. The
-    /// tombstones of the peers that once wrote to it can.
-    fn ask_senders_if_unknown(&self, known: &KnownRegion, effects: &mut Effects<E>) {
-        if self.is_initialized() || known.region.region_epoch.is_some() {
-            return;
-        }
-        let region_epoch = Some(metapb::RegionEpoch { conf_ver: self.known_conf_ver(), version: 0 });
-        for sender in self.membership.strangers.values() {
-            let question = self.extra_message(*sender, ExtraMessageType::MsgCheckStalePeer, 0);
-            effects.messages.push(RaftMessage { region_epoch, ..question });
+            effects.messages.push(self.extra_message(*other, ExtraMessageType::MsgCheckStalePeer, 0));
         }
     }
 
     /// Handles the scheduler's record of the region, which reflects only applied changes.
-    pub(super) fn on_region_known(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
+    pub(crate) fn on_region_known(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
         let region = &known.region;
         let known_conf_ver = region.region_epoch.map(|epoch| epoch.conf_ver);
         // A leader's last message to a removed peer carries the `conf_ver` of the removal. An uninitialised peer
@@ -305,12 +284,8 @@ impl<E: Engine> Peer<E> {
         let own = self.known_conf_ver();
         let says_more = known_conf_ver.is_some_and(|theirs| theirs > own || theirs == own && !self.is_initialized());
         let is_removed = says_more && region.peers.iter().all(|peer| peer.id != self.peer.id);
-        if !is_removed && !self.is_left_behind(known) {
-            self.ask_senders_if_unknown(known, effects);
-            self.ask_for_newer_replicas(known, effects);
-        } else if !self.must_stay_for_merge() {
-            self.keep_last_copies(&known.heirs, effects);
-            self.leave("the scheduler reported its removal", effects);
+        if hooks::on_region_known(self, known, is_removed, effects) {
+            self.start_destroy("the scheduler reported its removal", effects);
         }
     }
 }

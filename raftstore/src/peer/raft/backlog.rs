@@ -8,16 +8,19 @@ use std::collections::VecDeque;
 use raft_core::entry_size;
 use storage::Engine;
 
-use super::{Effects, Peer};
-use crate::{error::Result, message::ApplyWork};
+use crate::{
+    error::Result,
+    message::ApplyWork,
+    peer::{Effects, Peer},
+};
 
 const MAX_BYTES: u64 = 8 << 20;
 /// With more `Ready`s in flight, those that write nothing are not queued. Flow control bounds the others.
-pub(super) const MAX_READIES: u64 = 4096;
+pub(crate) const MAX_READIES: u64 = 4096;
 
 /// The tasks that the apply worker and the log writer have not finished.
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     /// The last index and the bytes of each apply task.
     tasks: VecDeque<(u64, u64)>,
     bytes: u64,
@@ -29,7 +32,7 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// The last `Ready` that is durable once this one is.
-    pub(super) fn durable_with(&self, ready: u64) -> u64 {
+    pub(crate) fn durable_with(&self, ready: u64) -> u64 {
         self.skipped.filter(|(before, _)| *before == ready).map_or(ready, |(_, last)| last)
     }
 
@@ -52,12 +55,12 @@ impl Backlog {
 impl<E: Engine> Peer<E> {
     /// How many `Ready`s with entries wait for the disk. Those without must not delay proposals: behind a slow disk,
     /// heartbeats alone keep several in flight for ever.
-    pub(super) fn appends_in_flight(&self) -> usize {
+    pub(crate) fn appends_in_flight(&self) -> usize {
         self.backlog.appends.iter().filter(|ready| **ready > self.readies.persisted).count()
     }
 
     /// Handles every `Ready`, without committed entries while the backlog is full.
-    pub(super) fn handle_readies(&mut self, effects: &mut Effects<E>) -> Result<()> {
+    pub(crate) fn handle_readies(&mut self, effects: &mut Effects<E>) -> Result<()> {
         self.backlog.appends.retain(|ready| *ready > self.readies.persisted);
         self.backlog.applied_to(self.node.raft.applied());
         loop {
@@ -78,7 +81,7 @@ impl<E: Engine> Peer<E> {
             self.backlog.appends.extend(appends.map(|task| task.ready));
             for work in effects.apply.iter().skip(earlier) {
                 if let ApplyWork::Entries(task) = work {
-                    self.backlog.push(self.node.raft.handed_over(), task.entries.iter().map(entry_size).sum());
+                    self.backlog.push(self.node.raft.applying(), task.entries.iter().map(entry_size).sum());
                 }
             }
         }

@@ -11,39 +11,40 @@ use raft_core::{Ready, Role, SoftState};
 use slog::info;
 use storage::Engine;
 
-use super::{Effects, Peer, grants::carries_grant};
 use crate::{
     error::Result,
-    event::What,
+    event::EventKind,
+    ext::hooks,
     message::{ApplyTask, ApplyWork, PersistTask},
+    peer::{Effects, Peer},
 };
 
 /// The role, leader and term as of the last `Ready`. The peer acts on these, not on raft-core's newer state.
 #[derive(Clone, Copy)]
-pub(super) struct Leadership {
-    pub(super) role: Role,
+pub(crate) struct Leadership {
+    pub(crate) role: Role,
     /// The leader; 0 if it is not known.
-    pub(super) leader_id: u64,
-    pub(super) term: u64,
+    pub(crate) leader_id: u64,
+    pub(crate) term: u64,
 }
 
 /// The numbers of the `Ready`s that a peer is persisting.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Readies {
+pub(crate) struct Readies {
     /// The last `Ready` that was taken from raft-core.
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// The last `Ready` that is known to be durable.
-    pub(super) persisted: u64,
+    pub(crate) persisted: u64,
 }
 
 impl Readies {
-    pub(super) fn in_flight(self) -> u64 {
+    pub(crate) fn in_flight(self) -> u64 {
         self.last - self.persisted
     }
 }
 
 impl<E: Engine> Peer<E> {
-    pub(super) fn handle_ready(&mut self, effects: &mut Effects<E>) -> Result<()> {
+    pub(crate) fn handle_ready(&mut self, effects: &mut Effects<E>) -> Result<()> {
         // lab:begin 2B peer::handle_ready  hint="takes one Ready and delivers every part: term, role, messages, read states, committed entries with their proposals, and what must be persisted; does not call advance"
         let mut ready = self.node.ready();
         if let Some(hard_state) = &ready.hard_state {
@@ -72,12 +73,12 @@ impl<E: Engine> Peer<E> {
         self.leadership.role = soft_state.role;
         self.leadership.leader_id = soft_state.leader_id;
         match (was_leader, self.is_leader()) {
-            (true, false) => self.take(self.happened(What::Deposed), effects)?,
-            (false, true) => self.take(self.happened(What::Leads), effects)?,
+            (true, false) => self.on_event(self.local_event(EventKind::SteppedDown), effects)?,
+            (false, true) => self.on_event(self.local_event(EventKind::BecameLeader), effects)?,
             _ => effects.statuses.push(self.status()),
         }
         if self.leadership.role == Role::Follower && self.leadership.leader_id != 0 {
-            self.count_gone_again();
+            hooks::on_new_leader(self);
             info!(self.logger, "following a leader"; "leader" => self.leadership.leader_id, "term" => self.leadership.term);
         }
         Ok(())
@@ -120,11 +121,9 @@ impl<E: Engine> Peer<E> {
     /// Wraps a Raft message with its region, peers and epoch, and appends it to `out`. A message to an unknown peer is
     /// dropped.
     fn push_message(&mut self, message: eraftpb::Message, out: &mut Vec<RaftMessage>) {
-        if message.msg_type() == MessageType::MsgTimeoutNow {
-            self.lease.give_away(&self.context.leases);
-        }
+        let extra_ctx = hooks::before_send(self, &message);
         let member = self.region.peers.iter().find(|p| p.id == message.to);
-        let Some(to) = member.or_else(|| self.membership.strangers.get(&message.to)) else {
+        let Some(to) = member.or_else(|| self.membership.peer_cache.get(&message.to)) else {
             return self.context.metrics.messages_dropped.inc();
         };
         // A message that may create a peer carries the region's range (see `store/create.rs`).
@@ -132,8 +131,6 @@ impl<E: Engine> Peer<E> {
             true => (self.region.start_key.clone(), self.region.end_key.clone()),
             false => Default::default(),
         };
-        let extra_ctx =
-            if carries_grant(message.msg_type()) { self.context.leases.grant() } else { self.disk_envelope(&message) };
         self.context.metrics.messages_sent.inc();
         out.push(RaftMessage {
             region_id: self.region.id,

@@ -1,5 +1,7 @@
 //! What a peer tells people and the scheduler about itself.
 
+pub(super) mod traffic;
+
 use std::sync::Arc;
 
 use proto::{metapb, pdpb};
@@ -8,7 +10,10 @@ use slog::info;
 use storage::Engine;
 
 use super::{Effects, Peer};
-use crate::event::{Cause, Event, What};
+use crate::{
+    event::{ChangeCause, EventKind, RegionEvent},
+    ext::hooks,
+};
 
 /// State of a peer for the status page and for tools. Published once a tick and when the role changes.
 #[derive(Clone, Debug)]
@@ -36,30 +41,27 @@ pub struct PeerStatus {
 }
 
 impl<E: Engine> Peer<E> {
-    /// See [`Peer::take`]: what the scheduler and people are told at once.
-    pub(super) fn report(&mut self, event: &Event, effects: &mut Effects<E>) {
-        self.context.meta.read_load.on_event(event);
+    /// See [`Peer::on_event`]: what the scheduler and people are told at once.
+    pub(crate) fn report(&mut self, event: &RegionEvent, effects: &mut Effects<E>) {
         let metrics = &self.context.metrics;
-        match &event.what {
-            What::Changed(change) => {
+        match &event.kind {
+            EventKind::Changed(change) => {
                 let region = &change.after;
                 info!(self.logger, "region changed"; "reason" => change.name(), "index" => event.index,
                     "epoch" => crate::display::epoch(region.region_epoch), "peers" => crate::display::peers(&region.peers));
                 match &change.cause {
-                    Cause::Split(split) if split.parts.len() == 1 => {} // an assignment, or a step of a merge
-                    Cause::Split(split) => {
+                    ChangeCause::Split(split) => {
                         metrics.regions_split.inc();
                         if self.is_leader() {
                             effects.splits.push(split.parts.iter().map(|part| (**part).clone()).collect());
                         }
-                        self.traffic.scan(self.context.meta.read_load.collect(region.id));
                         self.traffic.divide(split.parts.len() as u64);
                     }
-                    Cause::Members(_) => metrics.members_changed.inc(),
-                    Cause::Snapshot(_) | Cause::Flashback => {}
+                    ChangeCause::ConfChange(_) => metrics.members_changed.inc(),
+                    ChangeCause::Snapshot(_) | ChangeCause::Extension(_) => {}
                 }
             }
-            What::Leads => {
+            EventKind::BecameLeader => {
                 info!(self.logger, "became leader"; "term" => self.leadership.term);
                 self.traffic.restart(&self.ticks);
                 metrics.elections_won.inc();
@@ -72,7 +74,7 @@ impl<E: Engine> Peer<E> {
         effects.statuses.push(self.status());
     }
 
-    pub(super) fn status(&self) -> PeerStatus {
+    pub(crate) fn status(&self) -> PeerStatus {
         PeerStatus {
             region: self.region.clone(),
             peer: self.peer,
@@ -98,7 +100,7 @@ impl<E: Engine> Peer<E> {
 
     /// The scheduler waits for a peer that lags behind before it orders more: it is told at once when one has caught up. Others may be gone
     /// for good.
-    pub(super) fn report_caught_up(&mut self, effects: &mut Effects<E>) {
+    pub(crate) fn report_caught_up(&mut self, effects: &mut Effects<E>) {
         if self.lagging.is_empty() || !self.is_leader() {
             return;
         }
@@ -109,12 +111,11 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The leader's report about the region.
-    pub(super) fn heartbeat(&mut self) -> pdpb::RegionHeartbeatRequest {
+    pub(crate) fn heartbeat(&mut self) -> pdpb::RegionHeartbeatRequest {
         let (approximate_size, approximate_keys) = self.approximate_size();
         let pending_peers = self.pending_peers();
         self.lagging = pending_peers.iter().map(|peer| peer.id).collect();
-        self.traffic.read(self.lease.take_reads());
-        self.traffic.scan(self.context.meta.read_load.collect(self.region.id));
+        hooks::before_heartbeat(self);
         let shortest = self.context.config.region_heartbeat_ticks / 2;
         let (keys_read, keys_written, interval) = self.traffic.report(&self.ticks, shortest);
         pdpb::RegionHeartbeatRequest {

@@ -4,7 +4,7 @@
 
 use proto::pdpb::TimeInterval;
 
-use super::Ticks;
+use crate::peer::ticks::Ticks;
 
 /// What was counted in some ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ struct Count {
 
 /// The traffic of a region since its last regular report.
 #[derive(Debug, Default)]
-pub(super) struct Traffic {
+pub(crate) struct Traffic {
     now: Count,
     /// The last full interval: reports in between repeat it, as a moment says little.
     reported: Count,
@@ -27,20 +27,20 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn write(&mut self, keys: u64) {
+    pub(crate) fn write(&mut self, keys: u64) {
         self.now.written += keys;
     }
 
-    pub(super) fn read(&mut self, reads: u64) {
+    pub(crate) fn read(&mut self, reads: u64) {
         self.now.read += reads;
     }
 
-    pub(super) fn scan(&mut self, keys: u64) {
+    pub(crate) fn scan(&mut self, keys: u64) {
         self.scanned += keys;
     }
 
     /// Keeps one part's share after a split. With the whole load, that part would be split again and again.
-    pub(super) fn divide(&mut self, parts: u64) {
+    pub(crate) fn divide(&mut self, parts: u64) {
         for count in [&mut self.now, &mut self.reported] {
             (count.read, count.written) = (count.read / parts, count.written / parts);
         }
@@ -48,13 +48,13 @@ impl Traffic {
     }
 
     /// Nothing that was counted in another role counts.
-    pub(super) fn restart(&mut self, ticks: &Ticks) {
+    pub(crate) fn restart(&mut self, ticks: &Ticks) {
         let interval = TimeInterval { start_timestamp: ticks.now(), end_timestamp: ticks.now() };
         *self = Self { now: Count { interval, ..Count::default() }, ..Self::default() };
     }
 
     /// Keys read and written, and in which ticks. Counts anew if at least `shortest` have passed.
-    pub(super) fn report(&mut self, ticks: &Ticks, shortest: u64) -> (u64, u64, TimeInterval) {
+    pub(crate) fn report(&mut self, ticks: &Ticks, shortest: u64) -> (u64, u64, TimeInterval) {
         self.now.interval.end_timestamp = ticks.now();
         if self.now.interval.end_timestamp - self.now.interval.start_timestamp >= shortest {
             self.now.read += self.scanned.min(self.scanned_before);

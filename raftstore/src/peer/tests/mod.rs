@@ -12,9 +12,9 @@ use proto::{
 use storage::MemEngine;
 
 use crate::{
-    event::Event,
+    event::RegionEvent,
     fixture::{Fixture, message, region},
-    message::{Applied, PeerMessage},
+    message::{ApplyReport, PeerMessage},
     split::Growth,
 };
 
@@ -50,9 +50,9 @@ fn acknowledge(leader: &mut Peer, index: u64) {
     settle(leader);
 }
 
-fn report_applied(peer: &mut Peer, index: u64, events: Vec<Event>) -> Effects {
-    let (mut effects, applied) = (Effects::default(), Applied { index, events, growth: Growth::default() });
-    peer.on_message(PeerMessage::Applied(applied), &mut effects).unwrap();
+fn report_applied(peer: &mut Peer, index: u64, events: Vec<RegionEvent>) -> Effects {
+    let (mut effects, applied) = (Effects::default(), ApplyReport { index, events, growth: Growth::default() });
+    peer.on_applied(applied, &mut effects).unwrap();
     effects
 }
 

@@ -7,7 +7,7 @@ use crate::{
     epoch::EpochRule,
     fixture::{Fixture, Responses, no_op, raw_put, split},
     message::{Proposal, Waiting},
-    peer::proposals::Proposals,
+    peer::write::proposals::Proposals,
 };
 
 #[test]

@@ -5,7 +5,7 @@ use raft_core::Storage;
 
 use super::{follower, report_persisted, round, settle};
 use crate::fixture::{Fixture, message, no_op};
-use crate::peer::backlog::MAX_READIES;
+use crate::peer::raft::backlog::MAX_READIES;
 
 /// An AppendEntries from peer 12 that continues the initial log up to index `last`, and commits nothing.
 fn append(term: u64, last: u64) -> Message {

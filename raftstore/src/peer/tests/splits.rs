@@ -7,7 +7,7 @@ use raft_core::Role;
 
 use super::{Effects, Peer, follower, leader, settle};
 use crate::{
-    event::{Cause, Change, Event, Split, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent, Split},
     fixture::{Fixture, REGION, Responses, epoch, region, split},
     peer::snapshot::Origin,
     records::put_first_state,
@@ -56,8 +56,12 @@ fn new_regions_start_elections_only_on_the_store_of_the_parents_leader_3b() {
         let parts: Vec<Arc<Region>> = parts_of(&parent.region, &request).unwrap().into_iter().map(Arc::new).collect();
         store.write_kv(|batch| parts[..2].iter().for_each(|part| put_first_state(batch, part)));
         let (before, after) = (parent.region.clone(), parts[3].clone());
-        let what = What::Changed(Change { cause: Cause::Split(Split { parts, skipped: vec![40] }), before, after });
-        let (event, mut effects) = (Event { region_id: REGION, index: 7, term: 6, what }, Effects::default());
+        let kind = EventKind::Changed(RegionChange {
+            cause: ChangeCause::Split(Split { parts, skipped: vec![40] }),
+            before,
+            after,
+        });
+        let (event, mut effects) = (RegionEvent { region_id: REGION, index: 7, term: 6, kind }, Effects::default());
         parent.start_parts(&event, &BTreeSet::from([30]), &mut effects).unwrap();
 
         let case = format!("region 30 has an uninitialised peer, region 40 is skipped, and the parent leads: {leads}");
@@ -76,8 +80,8 @@ fn a_split_initialises_only_a_peer_that_has_no_region_and_no_snapshot_3b() {
     peer.on_split_off(&part, true);
     assert_eq!(peer.node.raft.pending_snapshot(), Some((5, 5)), "Raft must accept a snapshot at the initial index");
     peer.on_split_off(&part, false);
-    let is_first = matches!(peer.snapshots.taken_in, Some(Origin::Split { campaign: true }));
-    assert!(is_first, "taken_in must be Origin::Split, and must not be replaced while that snapshot is pending");
+    let is_first = matches!(peer.snapshots.accepted, Some(Origin::Split { campaign: true }));
+    assert!(is_first, "accepted must be Origin::Split, and must not be replaced while that snapshot is pending");
 
     settle(&mut peer);
     assert_eq!(peer.region(), &part, "the restore must initialise the peer with the split's region");

@@ -6,6 +6,8 @@
 //! All writes of an entry were checked against the same region version. The entry records that version, and the apply
 //! worker checks it again. So either all of them take effect or none does, on every replica.
 
+pub(super) mod proposals;
+
 use storage::{Engine, Modify};
 
 use super::Peer;
@@ -14,6 +16,7 @@ use crate::{
     entry,
     epoch::EpochRule,
     error::Result,
+    ext::hooks,
     message::{Proposal, Waiting},
     refusal::Refusal,
 };
@@ -23,14 +26,14 @@ const MAX_PROPOSALS: usize = 1024;
 
 /// Writes that share an entry.
 #[derive(Default)]
-struct Joined {
+struct Batch {
     changes: Vec<Modify>,
     bytes: usize,
     callbacks: Vec<WriteCallback>,
 }
 
 impl<E: Engine> Peer<E> {
-    pub(super) fn on_write(&mut self, command: WriteCommand) {
+    pub(crate) fn on_write(&mut self, command: WriteCommand) {
         let bytes = command.write.size_bytes();
         if let Err(refusal) = self.check_write(&command, bytes) {
             self.context.metrics.commands_refused.inc();
@@ -41,7 +44,7 @@ impl<E: Engine> Peer<E> {
     }
 
     fn check_write(&self, command: &WriteCommand, bytes: usize) -> Result<(), Refusal> {
-        self.check_data_header(&command.header)?;
+        self.check_write_header(&command.header)?;
         command.write.check_keys(&self.region)?;
         let config = &self.context.config;
         if bytes as u64 > config.max_entry_bytes {
@@ -57,66 +60,66 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Proposes the queued writes, unless the disk, an epoch change or a leader transfer makes them wait.
-    pub(super) fn propose_waiting_writes(&mut self) {
+    pub(crate) fn propose_waiting_writes(&mut self) {
         let must_wait = self.appends_in_flight() >= self.context.config.max_readies_in_flight
             || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
-            || self.is_handing_over();
+            || self.is_transferring();
         if self.proposals.writes.is_empty() || must_wait || self.proposals.proposed.len() >= MAX_PROPOSALS {
             return;
         }
         self.proposals.write_bytes = 0;
-        let (asked, last) = (self.context.leases.now(), self.node.raft.last_index());
-        let mut joined = Joined::default();
+        let (started, last) = (hooks::now(self), self.node.raft.last_index());
+        let mut batch = Batch::default();
         for WriteCommand { header, write, callback } in std::mem::take(&mut self.proposals.writes) {
             // The role or the epoch may have changed while the write was queued.
-            if let Err(refusal) = self.check_data_header(&header) {
+            if let Err(refusal) = self.check_write_header(&header) {
                 callback(Err(refusal));
                 continue;
             }
             let bytes = write.size_bytes();
             let changes = match write {
-                Write::Changes(changes) if crate::expiry::snapshot_index(&changes).is_some() => {
-                    self.propose_joined(std::mem::take(&mut joined));
-                    self.propose_expiry(changes, callback);
+                Write::Changes(changes) if hooks::owns_write(&changes) => {
+                    self.propose_batch(std::mem::take(&mut batch));
+                    hooks::propose_write(self, changes, callback);
                     continue;
                 }
                 Write::Changes(changes) => changes,
                 // Its result depends on the preceding writes, so it needs an entry of its own.
                 swap @ Write::CompareAndSwap(_) => {
-                    self.propose_joined(std::mem::take(&mut joined));
+                    self.propose_batch(std::mem::take(&mut batch));
                     self.propose(swap, vec![callback]);
                     continue;
                 }
             };
-            if joined.bytes + bytes > self.context.config.max_joined_bytes {
-                self.propose_joined(std::mem::take(&mut joined));
+            if batch.bytes + bytes > self.context.config.max_joined_bytes {
+                self.propose_batch(std::mem::take(&mut batch));
             }
-            joined.bytes += bytes;
-            match joined.changes.is_empty() {
-                true => joined.changes = changes,
-                false => joined.changes.extend(changes),
+            batch.bytes += bytes;
+            match batch.changes.is_empty() {
+                true => batch.changes = changes,
+                false => batch.changes.extend(changes),
             }
-            joined.callbacks.push(callback);
+            batch.callbacks.push(callback);
         }
-        self.propose_joined(joined);
+        self.propose_batch(batch);
         if self.node.raft.last_index() > last {
-            self.follow_write(asked);
+            hooks::after_writes(self, started);
         }
     }
 
-    fn propose_joined(&mut self, joined: Joined) {
-        if joined.callbacks.is_empty() {
+    fn propose_batch(&mut self, batch: Batch) {
+        if batch.callbacks.is_empty() {
             return;
         }
-        let (region_id, last) = (self.region.id, self.node.raft.last_index());
-        let replaced = self.context.locks.replaced_by(region_id, &joined.changes);
-        self.propose(Write::Changes(joined.changes), joined.callbacks);
+        let last = self.node.raft.last_index();
+        let replaced = hooks::before_batch(self, &batch.changes);
+        self.propose(Write::Changes(batch.changes), batch.callbacks);
         if self.node.raft.last_index() > last {
-            self.context.locks.forget(region_id, &replaced);
+            hooks::after_batch(self, &replaced);
         }
     }
 
-    pub(super) fn propose(&mut self, write: Write, callbacks: Vec<WriteCallback>) {
+    pub(crate) fn propose(&mut self, write: Write, callbacks: Vec<WriteCallback>) {
         // lab:begin 2B peer::propose  hint="the write is one proposed entry, and a Proposal with its index and term holds the callbacks; if Raft rejects it, every callback gets the error at once"
         let count = callbacks.len() as u64;
         match self.node.propose(Default::default(), entry::encode_write(&self.region, write)) {
@@ -133,7 +136,7 @@ impl<E: Engine> Peer<E> {
         // lab:end
     }
 
-    pub(super) fn proposal_error(&self, error: &raft_core::Error) -> Refusal {
+    pub(crate) fn proposal_error(&self, error: &raft_core::Error) -> Refusal {
         match error {
             raft_core::Error::NotLeader { .. } => self.not_leader(),
             // All official clients retry after NotLeader, but some give up after ServerIsBusy.

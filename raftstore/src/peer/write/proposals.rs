@@ -7,48 +7,48 @@ use std::collections::VecDeque;
 
 use proto::eraftpb::Entry;
 
-use super::quorum_probe::QuorumProbe;
 use crate::{
     command::WriteCommand,
     epoch::ChangesInFlight,
-    event::{Cause, Change, Event, What},
+    event::{ChangeCause, EventKind, RegionChange, RegionEvent},
     message::Proposal,
     metrics::Metrics,
+    peer::admin::quorum_probe::QuorumProbe,
     refusal::Refusal,
     snapshot::SnapshotId,
 };
 
 /// The requests that wait for a peer.
 #[derive(Default)]
-pub(super) struct Proposals {
+pub(crate) struct Proposals {
     /// Validated writes that wait to be batched into an entry.
-    pub(super) writes: Vec<WriteCommand>,
+    pub(crate) writes: Vec<WriteCommand>,
     /// The size of `writes` in bytes.
-    pub(super) write_bytes: usize,
+    pub(crate) write_bytes: usize,
     /// Proposals that are neither committed nor known to be lost, ordered by term and then by index.
-    pub(super) proposed: VecDeque<Proposal>,
+    pub(crate) proposed: VecDeque<Proposal>,
     /// The proposals that will change the region's epoch.
-    pub(super) changes: ChangesInFlight,
+    pub(crate) changes: ChangesInFlight,
     /// A conf change that is not yet proposed.
-    pub(super) probe: Option<Box<QuorumProbe>>,
+    pub(crate) probe: Option<Box<QuorumProbe>>,
 }
 
 impl Proposals {
     /// How many clients wait for an outcome.
-    pub(super) fn waiting_clients(&self) -> usize {
+    pub(crate) fn waiting_clients(&self) -> usize {
         let queued = self.writes.len() + usize::from(self.probe.is_some());
         queued + self.proposed.iter().map(|proposal| proposal.waiting.count()).sum::<usize>()
     }
 
-    /// Handles an event; see [`Peer::take`](super::Peer::take). A deposed leader's queued writes fail with
+    /// Handles an event; see [`Peer::on_event`](super::Peer::on_event). A deposed leader's queued writes fail with
     /// `not_leader`.
-    pub(super) fn take(&mut self, event: &Event, not_leader: &Refusal, metrics: &Metrics) {
-        match &event.what {
-            What::Deposed => {
+    pub(crate) fn on_event(&mut self, event: &RegionEvent, not_leader: &Refusal, metrics: &Metrics) {
+        match &event.kind {
+            EventKind::SteppedDown => {
                 self.changes.clear();
                 self.refuse_writes(not_leader, metrics);
             }
-            What::Changed(Change { cause: Cause::Snapshot(id), .. }) => self.end_covered(*id),
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), .. }) => self.end_covered(*id),
             _ => {}
         }
     }
@@ -78,7 +78,7 @@ impl Proposals {
     }
 
     /// Fails all requests, because the peer is being destroyed.
-    pub(super) fn end(&mut self, region_id: u64, metrics: &Metrics) {
+    pub(crate) fn end(&mut self, region_id: u64, metrics: &Metrics) {
         for proposal in std::mem::take(&mut self.proposed) {
             // Other peers may have the entry and still commit it.
             proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id });
@@ -91,7 +91,7 @@ impl Proposals {
     ///
     /// Terms never decrease along a log, so a committed entry of a later term rules out every remaining proposal of an
     /// earlier term. Its client need not wait until the log reaches its index again, which may never happen.
-    pub(super) fn take_decided(&mut self, entries: &[Entry]) -> Vec<Proposal> {
+    pub(crate) fn take_decided(&mut self, entries: &[Entry]) -> Vec<Proposal> {
         // lab:begin 2B proposals::take_decided  hint="returns the proposals whose index and term are both committed; those that can never be committed fail with StaleCommand; all others stay queued"
         let mut won = Vec::new();
         for entry in entries {

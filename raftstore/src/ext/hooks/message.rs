@@ -1,0 +1,102 @@
+//! Hooks for the messages that a peer receives and sends.
+
+use bytes::Bytes;
+use proto::{
+    eraftpb::{self, MessageType},
+    raft_serverpb::{ExtraMessageType, RaftMessage},
+};
+use slog::debug;
+use storage::Engine;
+
+use crate::{
+    error::Result,
+    ext::lease::grants::carries_grant,
+    message::PeerMessage,
+    peer::{Effects, Peer},
+};
+
+/// Any message has arrived.
+pub(crate) fn before_message<E: Engine>(
+    peer: &mut Peer<E>,
+    message: &PeerMessage<E::Snapshot>,
+    effects: &mut Effects<E>,
+) {
+    peer.wake_on_message(message);
+    if matches!(message, PeerMessage::Write(_) | PeerMessage::Read(_)) && peer.is_serving() {
+        peer.note_client_request(effects);
+    }
+}
+
+/// Handles a message of a kind that the core does not know.
+pub(crate) fn on_message<E: Engine>(
+    peer: &mut Peer<E>,
+    message: PeerMessage<E::Snapshot>,
+    effects: &mut Effects<E>,
+) -> Result<()> {
+    match message {
+        PeerMessage::ReplicaRead { command, ts } => peer.on_replica_read(command, ts),
+        PeerMessage::Follow(interest) => peer.on_follow(interest, effects)?,
+        PeerMessage::HandOver(done) => peer.on_drain(done),
+        PeerMessage::Damaged { peer_id, reason } => peer.on_corruption(peer_id, &reason),
+        PeerMessage::Neighbour { .. } => {} // only ends hibernation
+        _ => unreachable!("the core handles its own messages"),
+    }
+    Ok(())
+}
+
+/// A message from another store is addressed to this peer.
+pub(crate) fn intercept_raft_message<E: Engine>(
+    peer: &mut Peer<E>,
+    message: &RaftMessage,
+    effects: &mut Effects<E>,
+) -> bool {
+    if let (Some(extra), Some(from)) = (&message.extra_msg, message.from_peer) {
+        peer.on_merge_message(message, extra);
+        peer.on_hibernation_message(from, extra, effects);
+        peer.on_redirect_message(from, extra, effects);
+        if extra.r#type() == ExtraMessageType::MsgReplicaResponse {
+            peer.on_replica_response(from.store_id, extra);
+        }
+        return true;
+    }
+    if !peer.admit_message(message) {
+        return true;
+    }
+    let is_dropped = message.message.as_ref().is_some_and(|inner| peer.drops_while_paused(inner));
+    if is_dropped {
+        debug!(peer.logger, "dropped a Raft message that this peer cannot handle");
+        peer.context.metrics.messages_dropped.inc();
+    }
+    is_dropped
+}
+
+/// A Raft message has passed all checks. Returns its content, unless an extension has handled it.
+pub(crate) fn on_raft_message<E: Engine>(peer: &mut Peer<E>, message: RaftMessage) -> Option<eraftpb::Message> {
+    peer.record_grant(&message);
+    let inner = message.message?;
+    if inner.msg_type() == MessageType::MsgReadIndex {
+        peer.on_forwarded_read(inner);
+        return None;
+    }
+    Some(inner)
+}
+
+/// Returns whether raft-core gets a message.
+pub(crate) fn before_step<E: Engine>(peer: &mut Peer<E>, message: &mut eraftpb::Message) -> bool {
+    peer.check_lost_entries(message);
+    if peer.abstains_from(message) {
+        debug!(peer.logger, "corrupted replica ignored an election message";
+            "type" => message.msg_type().as_str_name());
+        return false;
+    }
+    peer.reset_priority_for_transfer(message);
+    true
+}
+
+/// A Raft message is about to be sent. Returns its `extra_ctx`.
+pub(crate) fn before_send<E: Engine>(peer: &mut Peer<E>, message: &eraftpb::Message) -> Bytes {
+    if message.msg_type() == MessageType::MsgTimeoutNow {
+        peer.ext.lease.revoke(&peer.context.leases);
+    }
+    if carries_grant(message.msg_type()) { peer.context.leases.grant() } else { peer.disk_envelope(message) }
+}

@@ -1,0 +1,57 @@
+//! The hooks: the moments at which the core calls the extensions, in one file for each kind of moment.
+//!
+//! A hook is a plain function that runs on its caller's thread and calls the extensions in a fixed order.
+//!
+//! | Name | Its effect on the core |
+//! |---|---|
+//! | `before_…`, `on_…`, `after_…` | none, unless it returns something |
+//! | `check_…`, `may_…` | it can reject or postpone the operation |
+//! | `intercept_…` | if it returns true, the core skips the input |
+//!
+//! Invariant: a hook of the apply worker changes replicated state in the same way on every replica (R-APPLY-SAME).
+
+pub(super) mod admin;
+mod event;
+mod message;
+mod request;
+mod snapshot;
+mod split;
+mod store;
+mod tick;
+mod worker;
+
+pub(crate) use admin::{
+    apply_admin, avoids_successor, before_propose_admin, before_transfer, check_admin, check_transfer, command_of,
+    epoch_rule, exempts_conf_change, is_complete, successor_rank,
+};
+pub(crate) use event::{
+    after_applied, before_applied, before_event, before_region_map_update, may_destroy, must_verify_removal,
+    on_applied, on_event, on_new_leader, on_region_known, on_stop,
+};
+pub(crate) use message::{
+    before_message, before_send, before_step, intercept_raft_message, on_message, on_raft_message,
+};
+pub(crate) use request::{
+    admit_write, after_batch, after_writes, before_batch, check_region, check_request, now, on_read_confirmed,
+    owns_write, propose_write, read_locally,
+};
+pub(crate) use snapshot::{
+    before_restore, before_snapshot, keep_ranges, may_generate_snapshot, may_restore, on_snapshot_generated,
+    on_snapshot_rejected, ranges_to_keep, snapshot_extra,
+};
+pub(crate) use split::{
+    before_split_check, explain_no_split_key, is_split_check_due, on_no_split_key, scan_region, split_keys, split_parts,
+};
+pub(crate) use store::{
+    after_load, after_store_tick, before_create_peer, before_load, before_store_heartbeat, before_store_tick,
+    on_peer_loaded, on_replica_unusable, on_router_tick, on_store_message, on_store_stop, on_store_tick,
+    on_tombstone_loaded,
+};
+pub(crate) use tick::{
+    after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
+    intercept_tick, may_tick_raft, on_heartbeat_tick, on_tick,
+};
+pub(crate) use worker::{
+    after_apply_write, apply_gauge, before_apply_write, intercept_destroy, log_gauge, on_apply_error, on_apply_work,
+    on_persist, on_scan_error,
+};

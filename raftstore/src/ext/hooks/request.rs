@@ -1,0 +1,78 @@
+//! Hooks on the way of a read or a write, from the router to its proposal or response.
+
+use bytes::Bytes;
+use proto::metapb::Region;
+use storage::{Engine, Modify, space};
+
+use crate::{
+    batch::Router,
+    command::{RegionSnapshot, RequestHeader, WriteCallback, WriteCommand},
+    error::Result,
+    ext::{expiry, flashback},
+    peer::Peer,
+    refusal::Refusal,
+};
+
+/// Serves a read on the caller's thread, if that is possible.
+pub(crate) fn read_locally<E: Engine>(
+    router: &Router<E>,
+    header: &RequestHeader,
+) -> Option<RegionSnapshot<E::Snapshot>> {
+    router.leases().read(header)
+}
+
+/// Checks a write before it enters the mailbox.
+pub(crate) fn admit_write<E: Engine>(router: &Router<E>, command: &WriteCommand) -> Result<(), Refusal> {
+    let adds_data = || command.write.adds_data(&space::classified(&Default::default(), false));
+    router.check_space(&command.header, adds_data).map_err(|error| Refusal::ServerIsBusy { reason: error.to_string() })
+}
+
+/// Checks that the leader serves reads and writes at all.
+pub(crate) fn check_request<E: Engine>(peer: &Peer<E>) -> Result<(), Refusal> {
+    if peer.is_frozen() {
+        // This error makes every client look the key up again.
+        return Err(Refusal::RegionNotFound { region_id: peer.region.id });
+    }
+    Ok(())
+}
+
+/// Checks a request against its region. For a read that is the region in its snapshot: the peer's may lag behind a
+/// command whose client already has the response.
+pub(crate) fn check_region(region: &Region, header: &RequestHeader) -> Result<(), Refusal> {
+    flashback::check(region, header.flashback)
+}
+
+/// The store's time in nanoseconds; 0 without a clock.
+pub(crate) fn now<E: Engine>(peer: &Peer<E>) -> u64 {
+    peer.context.leases.now()
+}
+
+/// A quorum has confirmed a ReadIndex round that `started` at this time, and its index is applied.
+pub(crate) fn on_read_confirmed<E: Engine>(peer: &mut Peer<E>, started: u64) {
+    peer.extend_lease(started);
+}
+
+/// Whether a write goes to [`propose_write`] instead of into a batch.
+pub(crate) fn owns_write(changes: &[Modify]) -> bool {
+    expiry::snapshot_index(changes).is_some()
+}
+
+/// Proposes an extension's write. All earlier writes are in the log.
+pub(crate) fn propose_write<E: Engine>(peer: &mut Peer<E>, changes: Vec<Modify>, callback: WriteCallback) {
+    peer.propose_expiry(changes, callback);
+}
+
+/// A batch is about to be proposed. Returns the keys whose in-memory state it replaces.
+pub(crate) fn before_batch<E: Engine>(peer: &Peer<E>, changes: &[Modify]) -> Vec<Bytes> {
+    peer.context.locks.replaced_by(peer.region.id, changes)
+}
+
+/// Raft has accepted a batch.
+pub(crate) fn after_batch<E: Engine>(peer: &Peer<E>, replaced: &[Bytes]) {
+    peer.context.locks.forget(peer.region.id, replaced);
+}
+
+/// The round's writes are proposed, none of them before the time `started`.
+pub(crate) fn after_writes<E: Engine>(peer: &mut Peer<E>, started: u64) {
+    peer.track_write(started);
+}

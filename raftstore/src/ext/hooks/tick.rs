@@ -1,0 +1,84 @@
+//! Hooks in a peer's tick, and at the end of its round.
+
+use std::sync::Arc;
+
+use storage::Engine;
+
+use crate::{
+    batch::{PeerMailbox, Router},
+    error::Result,
+    peer::{Effects, Peer},
+};
+
+/// A tick has arrived.
+pub(crate) fn intercept_tick<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) -> bool {
+    let is_asleep = peer.is_asleep();
+    if is_asleep {
+        peer.tick_hibernated(effects);
+    }
+    is_asleep
+}
+
+/// Whether Raft's clock advances.
+pub(crate) fn may_tick_raft<E: Engine>(peer: &Peer<E>) -> bool {
+    !peer.has_lost_entries() && !peer.awaits_admission() && !peer.waits_out_old_grants() && !peer.is_paused_by_disk()
+}
+
+/// Raft has ticked, and the core's own periodic work follows.
+pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>) {
+    peer.resend_read_index();
+    peer.expire_redirects();
+    peer.renew_lease();
+    peer.resume_memory_locks();
+}
+
+/// The core has handled a tick. The `missed` ones count towards hibernation, because only that relieves a store whose
+/// regions were all woken.
+pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &mut Effects<E>) {
+    peer.remove_gone();
+    peer.tick_merge();
+    peer.track_silent_followers();
+    peer.continue_drain();
+    peer.transfer_if_cut_off();
+    peer.avoid_slow_disk();
+    peer.maybe_hibernate(missed, effects);
+}
+
+/// A leader's periodic region heartbeat is due.
+pub(crate) fn on_heartbeat_tick<E: Engine>(peer: &Peer<E>) {
+    peer.log_corrupted_leader();
+}
+
+/// The leader builds a region heartbeat, which includes the reads that bypassed the peer.
+pub(crate) fn before_heartbeat<E: Engine>(peer: &mut Peer<E>) {
+    peer.traffic.read(peer.ext.lease.take_reads());
+    peer.traffic.scan(peer.context.meta.ext.read_load.collect(peer.region.id));
+}
+
+/// The round's messages are handled. This hook may stop the peer.
+pub(crate) fn before_proposals<E: Engine>(peer: &mut Peer<E>, effects: &mut Effects<E>) -> Result<()> {
+    peer.continue_merge(effects)
+}
+
+/// The round's proposals are in the log, and have not left the peer.
+pub(crate) fn before_ready<E: Engine>(peer: &mut Peer<E>) {
+    peer.end_lease_before_a_change();
+    peer.retry_forwarded_reads();
+}
+
+/// The round's `Ready`s are handled.
+pub(crate) fn after_ready<E: Engine>(peer: &mut Peer<E>) {
+    peer.finish_drain();
+}
+
+/// The poller is about to dispatch the round's effects.
+pub(crate) fn before_effects<E: Engine>(peer: &Peer<E>, router: &Router<E>, mailbox: &Arc<PeerMailbox<E>>) {
+    router.set_asleep(peer.region_id(), mailbox, peer.is_asleep());
+}
+
+/// The poller has dispatched the round's effects.
+pub(crate) fn after_effects<E: Engine>(peer: &mut Peer<E>, router: &Router<E>) {
+    if let Some(command) = peer.take_command_for_target() {
+        router.admin(*command);
+    }
+}

@@ -1,0 +1,106 @@
+//! Hooks in the log writer, the apply worker and the background workers.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use proto::{eraftpb::Entry, raft_serverpb::RaftLocalState};
+use storage::{Engine, WriteBatch};
+
+use crate::{
+    apply::{ApplyRegion, ApplyWorker},
+    batch::Router,
+    command::Write,
+    error::{Error, Result},
+    event::Interest,
+    ext::{
+        disk::{self, Gauge},
+        recovery::{new_log::copy_uninitialized_vote, quarantine},
+        safe_points,
+    },
+    message::{ApplyWork, Proposal},
+    refusal::Refusal,
+};
+
+/// The gauge on which the log writer marks its progress.
+pub(crate) fn log_gauge<E: Engine>(router: &Router<E>) -> &Gauge {
+    &router.disk_monitor().log_gauge
+}
+
+/// The gauge for a new apply worker.
+pub(crate) fn apply_gauge<E: Engine>(router: &Router<E>) -> Arc<Gauge> {
+    router.disk_monitor().add_apply_gauge()
+}
+
+/// The log writer persists a task. `kv` is synced before the log.
+pub(crate) fn on_persist(kv: &mut WriteBatch, region_id: u64, state: Option<RaftLocalState>) {
+    copy_uninitialized_vote(kv, region_id, state);
+}
+
+/// Executes an extension's task, and returns any other.
+pub(crate) fn on_apply_work<E: Engine>(worker: &mut ApplyWorker<E>, work: ApplyWork) -> Result<Option<ApplyWork>> {
+    match &work {
+        _ if disk::is_probe(&work) => worker.probe_disk(),
+        ApplyWork::Follow { region_id, interest } => worker.follow(*region_id, *interest)?,
+        ApplyWork::SetAside { ranges, .. } => {
+            worker.flush()?;
+            quarantine::copy_ranges(&worker.kv, ranges, &worker.metrics, &worker.logger)?;
+        }
+        ApplyWork::Entries(_) | ApplyWork::Snapshot(_) | ApplyWork::Reload(_) | ApplyWork::Destroy(_) => {
+            return Ok(Some(work));
+        }
+    }
+    Ok(None)
+}
+
+/// The apply worker is about to destroy a peer.
+pub(crate) fn intercept_destroy<E: Engine>(worker: &mut ApplyWorker<E>, region_id: u64) -> Result<bool> {
+    worker.destroy_source(region_id)
+}
+
+/// A write has passed its checks. Returns where it begins in the batch, if [`after_apply_write`] needs that.
+pub(crate) fn before_apply_write<E: Engine>(
+    worker: &mut ApplyWorker<E>,
+    region: &ApplyRegion,
+    write: &Write,
+) -> Result<Option<usize>> {
+    let is_followed = region.ext.interest != Interest::Nothing;
+    let batch_start = is_followed.then(|| worker.begin_followed(region, write)).transpose()?;
+    if let Write::Changes(changes) = write {
+        safe_points::put_swept(&mut worker.batch, worker.router.concurrency(), &region.region, changes);
+    }
+    Ok(batch_start)
+}
+
+/// A write is in the batch.
+pub(crate) fn after_apply_write<E: Engine>(
+    worker: &mut ApplyWorker<E>,
+    region: &mut ApplyRegion,
+    entry: &Entry,
+    batch_start: Option<usize>,
+) -> Result<()> {
+    batch_start.map_or(Ok(()), |from| worker.emit_writes(region, entry, from))
+}
+
+/// An entry could not be applied. If it depends on corrupted data, the replica halts before it until it is replaced.
+/// Any other error is returned, and stops the store.
+pub(crate) fn on_apply_error<E: Engine>(
+    worker: &ApplyWorker<E>,
+    region: &mut ApplyRegion,
+    error: Error,
+    proposals: &mut VecDeque<Proposal>,
+) -> Result<()> {
+    let Error::Damaged { region_id, reason } = error else { return Err(error) };
+    let failed = proposals.partition_point(|proposal| proposal.index <= region.state.applied_index + 1);
+    proposals.drain(..failed).for_each(|proposal| proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id }));
+    region.is_halted = true;
+    worker.router.damaged(region_id, region.peer.id, reason);
+    Ok(())
+}
+
+/// A background scan has failed. Returns the error unless it concerns only this replica.
+pub(crate) fn on_scan_error<E: Engine>(router: &Router<E>, region_id: u64, error: Error) -> Result<()> {
+    match Error::from_data_of(region_id, error) {
+        Error::Damaged { reason, .. } => router.damaged(region_id, 0, reason),
+        other => return Err(other),
+    }
+    Ok(())
+}

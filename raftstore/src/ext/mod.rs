@@ -1,0 +1,51 @@
+//! The extensions: the features of a store that the course does not teach. Students can skip this directory.
+//!
+//! An extension may use all of the core, and adds its methods to the core's types from its own files. The core enters
+//! the extensions through the plain functions in `hooks/`, and holds their state in fields named `ext` (`state.rs`).
+//!
+//! | Extension | Purpose |
+//! |---|---|
+//! | [`consistency`] | Compares the data of a region's replicas at one applied index |
+//! | `data_events` | Emits events for a region's writes, on which change feeds build |
+//! | [`disk`] | Limits writes to full disks, and moves leadership away from slow ones |
+//! | `drain` | Transfers leadership before a shutdown, or away from a corrupted replica |
+//! | [`exact_split`] | Splits between raw keys that no encoding separates |
+//! | [`expiry`] | Deletes expired raw keys through the log |
+//! | [`flashback`] | Rejects other requests during a flashback |
+//! | [`health`] | Reports which regions serve |
+//! | `hibernate` | Stops the ticks and heartbeats of idle regions |
+//! | [`keyspace`] | Assigns a region to a keyspace |
+//! | [`lease`] | Serves reads without a quorum, under a leader lease |
+//! | [`liveness`] | Tracks which other stores are alive |
+//! | `memory_locks` | Logs in-memory pessimistic locks before their keys get another leader |
+//! | [`merge`] | Merges two adjacent regions |
+//! | `partition` | Moves leadership away from a store that the scheduler or clients cannot reach |
+//! | `read_load` | Counts scanned keys for hot region scheduling |
+//! | [`recovery`] | Handles corrupted replicas, lost logs and lost majorities |
+//! | `replica_read` | Serves reads on followers |
+//! | `safe_points` | Persists the GC safe points |
+
+pub mod consistency;
+mod data_events;
+pub mod disk;
+mod drain;
+pub mod exact_split;
+pub mod expiry;
+pub mod flashback;
+#[cfg(not(core_only))]
+pub mod health;
+mod hibernate;
+pub(crate) mod hooks;
+pub mod keyspace;
+pub mod lease;
+pub mod liveness;
+mod memory_locks;
+pub mod merge;
+mod partition;
+mod read_load;
+pub mod recovery;
+mod replica_read;
+mod safe_points;
+pub(crate) mod state;
+
+pub use hooks::admin::ExtensionCause;

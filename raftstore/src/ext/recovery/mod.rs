@@ -1,0 +1,28 @@
+//! Recovery from faults that Raft assumes not to happen.
+//!
+//! | Fault | Modules |
+//! |---|---|
+//! | A replica's data is corrupted | `corruption`, `unavailable`, [`repair`] |
+//! | A store has lost its Raft log | `new_log` |
+//! | A region has lost its majority | `lost_majority`, `replica_query`, `split` |
+//! | Data that is about to be deleted may have no other copy | `last_copies`, [`quarantine`] |
+//! | The scheduler has lost its state | [`scheduler`], `split` |
+//! | Two processes run on copies of one store | `sole_voter` |
+
+pub(super) mod corruption;
+mod last_copies;
+pub(super) mod lost_majority;
+pub(super) mod new_log;
+pub mod quarantine;
+#[cfg(not(core_only))]
+pub mod repair;
+pub(super) mod replica_query;
+#[cfg(not(core_only))]
+pub mod scheduler;
+mod sole_voter;
+mod split;
+pub(super) mod unavailable;
+
+pub use new_log::{begin_new_log, check_new_log};
+pub use split::{losses_known, with_unseen_version};
+pub use unavailable::mark_unavailable;
