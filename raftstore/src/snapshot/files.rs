@@ -15,14 +15,14 @@ use super::{SnapshotDir, SnapshotId, tables::Tables};
 use crate::error::Result;
 
 /// What the names of snapshots that are made here begin with.
-pub(crate) const GENERATED: &str = "gen";
+pub(super) const GENERATED: &str = "gen";
 /// What the names of received snapshots begin with.
 pub(crate) const RECEIVED: &str = "rev";
 
 /// Where the files and the tables of a store's snapshots are.
 pub(crate) struct Place {
     pub(crate) dir: Arc<dyn SnapshotDir>,
-    pub(crate) tables: Arc<dyn Tables>,
+    pub(super) tables: Arc<dyn Tables>,
     /// Number of the next attempt.
     next: AtomicU64,
     /// Names without an owner.
@@ -30,18 +30,18 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(crate) fn new(dir: Arc<dyn SnapshotDir>, tables: Arc<dyn Tables>) -> Arc<Self> {
+    pub(super) fn new(dir: Arc<dyn SnapshotDir>, tables: Arc<dyn Tables>) -> Arc<Self> {
         Arc::new(Place { dir, tables, next: AtomicU64::new(1), given_up: Mutex::default() })
     }
 
     /// A name for a new attempt.
-    pub(crate) fn claim(self: &Arc<Self>, origin: &str, id: SnapshotId) -> OwnedFiles {
+    pub(super) fn claim(self: &Arc<Self>, origin: &str, id: SnapshotId) -> OwnedFiles {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         self.own(format!("{origin}_{id}_{number}"))
     }
 
     /// Takes over what an earlier life of the store has left under a name.
-    pub(crate) fn own(self: &Arc<Self>, name: String) -> OwnedFiles {
+    pub(super) fn own(self: &Arc<Self>, name: String) -> OwnedFiles {
         OwnedFiles { place: self.clone(), name }
     }
 
@@ -50,7 +50,7 @@ impl Place {
     }
 
     /// What was given up so far.
-    pub(crate) fn garbage(self: &Arc<Self>) -> Garbage {
+    pub(super) fn garbage(self: &Arc<Self>) -> Garbage {
         Garbage { place: self.clone(), names: std::mem::take(&mut self.given_up()) }
     }
 
@@ -91,29 +91,29 @@ fn is_ours(name: &str) -> bool {
 }
 
 /// The files and tables of one attempt; see the module.
-pub(crate) struct OwnedFiles {
-    pub(crate) place: Arc<Place>,
+pub(super) struct OwnedFiles {
+    pub(super) place: Arc<Place>,
     name: String,
 }
 
 impl OwnedFiles {
     /// What the tables are called.
-    pub(crate) fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.name
     }
 
     /// What the file with the pairs of a column family is called.
-    pub(crate) fn data_file(&self, cf: &str) -> String {
+    pub(super) fn data_file(&self, cf: &str) -> String {
         format!("{}.{cf}.data", self.name)
     }
 
     /// What the file that says what there is is called, and what while it is being written.
-    pub(crate) fn meta_file(&self) -> (String, String) {
+    pub(super) fn meta_file(&self) -> (String, String) {
         (format!("{}.meta", self.name), format!("{}.tmp", self.name))
     }
 
     /// Lets go of them without giving them up. Nobody has them any more in this life of the store.
-    pub(crate) fn leave(mut self) {
+    pub(super) fn leave(mut self) {
         self.name.clear();
     }
 }

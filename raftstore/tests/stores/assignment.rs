@@ -2,11 +2,14 @@
 
 use bytes::Bytes;
 use proto::{
-    format,
-    keyspace::{self, Mode, marked_version},
+    EpochVersion, format,
+    keyspace::{self, Mode},
     metapb::Region,
 };
-use raftstore::{Refusal, assignment::command, ext::flashback};
+use raftstore::{
+    Refusal,
+    ext::{flashback, keyspace::command},
+};
 use storage::{Cf, Modify, codec::encode_bytes};
 
 use crate::{
@@ -49,7 +52,7 @@ fn version(region: &Region) -> u64 {
 fn an_empty_region_is_marked_durably_and_reported_at_once() {
     let (mut cluster, leader, regions) = prepared();
     let marked = assign(&mut cluster, leader, &regions[1]).unwrap();
-    assert_eq!(version(&marked), marked_version(4, ID));
+    assert_eq!(version(&marked), EpochVersion::new(4).with_keyspace(ID).get());
     assert_eq!(cluster.reports.regions.lock().unwrap().last().unwrap().region.as_ref(), Some(&marked));
     assert_eq!(cluster.reports.splits.lock().unwrap().len(), 1, "the scheduler is told of no further split");
 
@@ -136,5 +139,5 @@ fn parts_inherit_the_mark_and_are_split_only_at_encodings() {
     let encoded = cluster.admin(header, split_exactly_at(&[key()]));
     cluster.settle();
     assert!(plain.error().to_string().contains("keyspace 7"));
-    assert_eq!(Vec::from_iter(parts(&encoded).iter().map(version)), [marked_version(5, ID); 2]);
+    assert_eq!(Vec::from_iter(parts(&encoded).iter().map(version)), [EpochVersion::new(5).with_keyspace(ID).get(); 2]);
 }

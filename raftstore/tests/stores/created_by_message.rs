@@ -6,9 +6,11 @@ use proto::{
     raft_serverpb::{PeerState, RaftLocalState},
 };
 use raftstore::{
-    Config, Refusal, keys,
+    Config, Refusal,
+    ext::recovery::quarantine,
+    keys,
     metrics::Metrics,
-    store::{Layout, aside, region_states},
+    store::{Layout, region_states},
 };
 use storage::{Cf, Durability, Engine, Reader, WriteBatch};
 
@@ -226,7 +228,7 @@ fn a_start_sets_the_data_of_no_region_aside_and_no_other() {
         assert_eq!(cluster.store(AWAY).engines.kv.get(cf, b"left over").unwrap(), None);
     }
     let kv = cluster.store(AWAY).engines.kv.clone();
-    assert_eq!(aside::names(&kv).unwrap(), ["aside-1"]);
+    assert_eq!(quarantine::names(&kv).unwrap(), ["aside-1"]);
     [Cf::Raw, Cf::Default].into_iter().for_each(|cf| kv.check_tables("aside-1", cf).unwrap());
     catch_up(&mut cluster);
     cluster.crash(AWAY, 0);
@@ -241,7 +243,7 @@ fn a_start_sets_the_data_of_no_region_aside_and_no_other() {
     cluster.start(AWAY);
     assert!(kv.get(Cf::Raw, b"a0").unwrap().is_some());
     assert_eq!(kv.get(Cf::Raw, b"x0").unwrap(), None);
-    assert_eq!(aside::names(&kv).unwrap(), ["aside-1", "aside-2"]);
+    assert_eq!(quarantine::names(&kv).unwrap(), ["aside-1", "aside-2"]);
     kv.ingest("aside-2", &[Cf::Raw]).unwrap();
     assert!(kv.get(Cf::Raw, b"x0").unwrap().is_some(), "nothing is lost");
 }

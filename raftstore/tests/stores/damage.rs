@@ -6,8 +6,10 @@ use proto::{
     raft_serverpb::{PeerState, RegionLocalState},
 };
 use raftstore::{
-    Config, Engines, keys,
-    store::{Layout, begin_new_log, check_new_log},
+    Config, Engines,
+    ext::recovery::{begin_new_log, check_new_log},
+    keys,
+    store::Layout,
 };
 use storage::{Cf, Engine, MemEngine, Reader};
 

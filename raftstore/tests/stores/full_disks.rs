@@ -7,9 +7,9 @@ use std::{
 
 use proto::{kvrpcpb, metapb::Peer, raft_serverpb::PeerState};
 use raftstore::{Config, RaftStorage, Refusal};
-use storage::{Cf, Error, MemEngine, Modify, Reader};
 use storage::ext::Replica;
 use storage::kv::{AnyStorage, ReadFrom};
+use storage::{Cf, Error, MemEngine, Modify, Reader};
 
 use crate::{
     common::{Cluster, delete, put},

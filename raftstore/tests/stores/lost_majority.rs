@@ -8,8 +8,10 @@ use proto::{
     raft_serverpb::{ExtraMessage, ExtraMessageType, PeerState, RaftMessage, RegionLocalState},
 };
 use raftstore::{
-    Config, Engines, keys,
-    store::{Layout, aside, give_up, region_states},
+    Config, Engines,
+    ext::recovery::{mark_unavailable, quarantine},
+    keys,
+    store::{Layout, region_states},
 };
 use storage::{Cf, Durability, Engine, WriteBatch};
 
@@ -269,7 +271,7 @@ fn a_damaged_replica_is_waited_for_until_its_store_is_given_up() {
     cluster.isolated = [leader].into();
     cluster.crash(damaged, usize::MAX);
     let kv = cluster.store(damaged).engines.kv.clone();
-    give_up(&kv, region_states(&kv).unwrap().into_iter()).unwrap();
+    mark_unavailable(&kv, region_states(&kv).unwrap().into_iter()).unwrap();
     cluster.start(damaged);
     tell(&cluster, known.clone(), &[leader]);
     cluster.tick(2 * LONG);
@@ -373,7 +375,7 @@ fn one_half_goes_on_and_the_last_copy_of_the_other_one_stays() {
         halves.into_iter().for_each(|half| tell(&cluster, half, &lost));
         cluster.tick(3 * LONG);
         assert_eq!(cluster.leader(), Some(fourth));
-        let names = aside::names(&cluster.store(left).engines.kv).unwrap();
+        let names = quarantine::names(&cluster.store(left).engines.kv).unwrap();
         assert_eq!(names.len(), usize::from(keeps_id), "in the other case nothing was taken from it");
     }
 }
@@ -396,5 +398,5 @@ fn a_replica_that_has_to_go_leaves_the_keys_of_the_other_half() {
     halves.into_iter().chain([moved.clone()]).for_each(|half| tell(&cluster, half, &[]));
     cluster.tick(LONG);
     assert!(!cluster.store(left).parts.as_ref().unwrap().router.has_peer(moved.id));
-    assert_eq!(aside::names(&cluster.store(left).engines.kv).unwrap(), ["aside-1"]);
+    assert_eq!(quarantine::names(&cluster.store(left).engines.kv).unwrap(), ["aside-1"]);
 }

@@ -19,8 +19,8 @@ use proto::{
 };
 use raftstore::{
     Clock, Config, ReadCommand, Refusal,
-    ext::{flashback, merge::prepare},
-    store::{give_up, region_states},
+    ext::{flashback, merge::prepare, recovery::mark_unavailable},
+    store::region_states,
 };
 use storage::raw::Unlimited;
 
@@ -339,7 +339,7 @@ fn an_unavailable_source_ends_after_the_merge_and_takes_no_data_with_it() {
     pair.compact(pair.target.id);
     pair.cluster.crash(follower, 0);
     let record = pair.record(follower, source_id);
-    give_up(&pair.cluster.store(follower).engines.kv, [record].into_iter()).unwrap();
+    mark_unavailable(&pair.cluster.store(follower).engines.kv, [record].into_iter()).unwrap();
     pair.cluster.start(follower);
     pair.heal();
     pair.cluster.crash(follower, 0);

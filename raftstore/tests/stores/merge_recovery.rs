@@ -10,8 +10,7 @@ use proto::{
     raft_serverpb::{PeerState, RaftMessage},
 };
 use raftstore::{
-    assignment,
-    ext::{flashback, merge::prepare},
+    ext::{flashback, keyspace::command as assign, merge::prepare},
     store::{
         bootstrap::read_ident,
         repair::{is_log_lost, reset_log},
@@ -227,7 +226,7 @@ fn a_survivor_that_missed_an_assignment_repeats_it() {
     let (start, end) = Mode::Raw.bounds(7);
     let id = parts(&pair.order(pair.target.id, split_exactly_at(&[start, end])))[1].id;
     pair.cut_off(id);
-    pair.order(id, assignment::command()).given().unwrap();
+    pair.order(id, assign()).given().unwrap();
     let lost = pair.current(id);
     lose_majority(&mut pair);
     let recovered = pair.current(id);

@@ -137,7 +137,7 @@ fn a_follower_without_a_leader_says_so_in_the_end() {
 fn a_timestamp_from_another_keyspace_does_not_reach_the_leader() {
     let (mut cluster, _, follower, _) = cluster();
     let (answer, mut header) = (Answer::<RegionSnapshot<Snapshot>>::default(), cluster.header(follower));
-    header.epoch.version = proto::keyspace::marked_version(header.epoch.version, 7);
+    header.epoch.version = proto::EpochVersion::new(header.epoch.version).with_keyspace(7).get();
     let callback = answer.callback(cluster.open.add(follower));
     cluster.store(follower).parts.as_ref().unwrap().router.read_replica(ReadCommand { header, callback }, 100);
     cluster.settle();
