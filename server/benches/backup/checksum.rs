@@ -3,8 +3,8 @@
 use client::{Client, KeyRange};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::kvrpcpb::{self, RawChecksumRequest};
+use test_cluster::{Cluster, rpc};
 
-use crate::cluster::{Cluster, rpc};
 use crate::common::data::{DataSet, Kind};
 
 /// The number of pairs, and the sum of their CRCs.

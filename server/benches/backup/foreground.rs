@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client::Client;
+use test_cluster::Cluster;
 
-use crate::cluster::Cluster;
 use crate::common::data::DataSet;
 use crate::common::settings;
 use crate::tool::Tool;

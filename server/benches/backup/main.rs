@@ -8,8 +8,6 @@
 //! load (8), `SECONDS` of that load alone (5), `PARTS` (raw,txn), `OUT` (directory for the data while it runs).
 
 mod checksum;
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod foreground;
@@ -19,11 +17,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use client::Client;
-use cluster::wait::wait_until;
-use cluster::{Cluster, Options};
 use common::data::{DataSet, Kind};
 use common::settings;
 use common::target::own_client;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options};
 use tool::Tool;
 
 /// The default of `raftstore.region-max-size`.
@@ -31,7 +29,7 @@ const REGION_MAX_BYTES: u64 = 144 << 20;
 const SPLIT_BOUND: Duration = Duration::from_secs(600);
 
 async fn start(parent: &Path) -> (Cluster, Client) {
-    let options = Options { parent: Some(parent.to_owned()), scheduler_args: Vec::new(), ..Options::default() };
+    let options = Options::default().parent(parent).scheduler_args(Vec::new());
     let cluster = Cluster::start_with(options).await;
     let client = own_client(cluster.scheduler_addrs()).await;
     (cluster, client)

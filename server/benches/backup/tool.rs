@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::cluster::process::{Process, peak_resident_kib, program, tail};
+use test_cluster::Cluster;
+use test_cluster::process::{Process, peak_resident_kib, program, tail};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -5,8 +5,6 @@
 //!
 //! Environment: `SECONDS` of one turn (0.5), `REPEATS` (50), `CLIENTS` (64), `CHANGES` (300000), `OUT` (folder for the data while it runs).
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 
@@ -14,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{ChangeFeed, Client, Mode};
-use cluster::process::cpu_ticks;
-use cluster::{Cluster, Options};
 use common::load::{self, PUT_KEYS, Phase, Random, VALUE_LEN, key};
 use common::settings;
 use common::target::own_client;
+use test_cluster::process::cpu_ticks;
+use test_cluster::{Cluster, Options};
 
 const WARM_UP: Duration = Duration::from_millis(100);
 /// Keys of one transaction where only the number of changes matters.
@@ -70,7 +68,10 @@ struct Measured {
 /// Processor time of the stores and of this process so far. The kernel shows hundredths of a second to everybody.
 fn processor_time(cluster: &Cluster) -> [f64; 2] {
     let micros = |pid| cpu_ticks(pid).unwrap_or_default() as f64 * 10_000.0;
-    [(0..cluster.len()).filter_map(|store| cluster.store_pid(store)).map(micros).sum(), micros(std::process::id())]
+    [
+        (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store)).map(micros).sum(),
+        micros(std::process::id()),
+    ]
 }
 
 async fn measure(cluster: &Cluster, client: &Client, clients: usize, time: Duration) -> Measured {
@@ -168,7 +169,7 @@ async fn main() {
         return;
     }
     let data = settings::data_folder(settings::out_folder().as_deref());
-    let cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
+    let cluster = Cluster::start_with(Options::default().parent(data)).await;
     let client = own_client(cluster.scheduler_addrs()).await;
     cost(&cluster, &client).await;
     carry(&client).await;

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use chaos::bank::{self, Values};
 use chaos::{Answer, Batch, Error, Operation};
 use client::{CallError, ChangeFeed, Client, Mode};
+use test_cluster::Cluster;
 
 use crate::Result;
-use crate::cluster::Cluster;
 
 #[derive(Clone)]
 pub struct Database(pub Client);

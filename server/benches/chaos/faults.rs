@@ -9,9 +9,9 @@ use std::time::{Duration, SystemTime};
 
 use chaos::{Load, SeededRng, register};
 use rustix::process::Signal;
+use test_cluster::Member;
 use tokio::time::sleep;
 
-use crate::cluster::versions::Member;
 use crate::testbed::Testbed;
 use crate::{Result, operator};
 
@@ -185,11 +185,8 @@ impl Fault<'_> {
         let choices = [("stores", true, false), ("schedulers", false, true), ("members", true, true)];
         let (name, from_stores, from_schedulers) = *self.rng.pick(&choices).expect("a choice");
         let mut others = self.testbed.cluster.members();
-        others.retain(|other| match other {
-            _ if *other == self.victim => false,
-            Member::Store(_) => from_stores,
-            Member::Scheduler(_) => from_schedulers,
-        });
+        let is_cut = |other| if matches!(other, Member::Store(_)) { from_stores } else { from_schedulers };
+        others.retain(|&other| other != self.victim && is_cut(other));
         self.notes.push(format!("cut off from all {name}"));
         self.testbed.cluster.partition(self.victim, &others);
         self.endure().await;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chaos::{Load, SeededRng, Worker, bank, register};
 use client::{CallError, Client};
+use test_cluster::{Cluster, Options, rpc};
 use tokio::time::sleep;
 
 use crate::Result;
-use crate::cluster::{Cluster, Options, rpc};
 use crate::database::Database;
 use crate::testbed::Testbed;
 use crate::tools::Tools;

@@ -5,11 +5,10 @@ use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use serde_json::Value;
+use test_cluster::{Member, TIMEOUT, rpc, status};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::Result;
-use crate::cluster::versions::Member;
-use crate::cluster::{STOP_BOUND, rpc, status};
 use crate::testbed::Testbed;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -55,7 +54,7 @@ pub async fn store_id(testbed: &Testbed, member: Member) -> Result<Option<u64>> 
 /// Stops a member and empties its directory, so that its next start replaces it.
 pub async fn retire(testbed: &mut Testbed, member: Member, store_id: Option<u64>) -> Result<()> {
     if let Some(mut process) = testbed.cluster.process_of(member).take() {
-        let status = process.terminate(STOP_BOUND).await;
+        let status = process.terminate(TIMEOUT).await;
         if status.signal().is_some_and(|signal| signal != libc::SIGTERM) {
             return Err(format!("it ended with {status}").into());
         }

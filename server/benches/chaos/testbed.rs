@@ -8,10 +8,9 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use rustix::process::Signal;
+use test_cluster::{Cluster, Member, Options};
 
 use crate::Result;
-use crate::cluster::versions::Member;
-use crate::cluster::{Cluster, Options};
 use crate::disk::Disk;
 use crate::faults::Kind;
 use crate::settings::Settings;
@@ -45,9 +44,7 @@ pub struct Testbed {
 impl Testbed {
     /// Sets up everything, but starts no member.
     pub async fn prepare(settings: &Settings) -> Result<Self> {
-        let store_config = Some(STORE_CONFIG.to_owned());
-        let options =
-            Options { schedulers: 3, stores: 5, store_config, scheduler_args: Vec::new(), ..Options::default() };
+        let options = Options::default().schedulers(3).stores(5).store_config(STORE_CONFIG).scheduler_args(Vec::new());
         let cluster = Cluster::prepare_with_proxies(options).await;
         let tools = Tools::new(&cluster);
         let has_health_commands = tools.ctl(&["--help"]).await?.contains("\n  health ");
@@ -123,7 +120,7 @@ impl Testbed {
 
     fn record_exit(&mut self, member: Member) {
         if let Some(status) = self.cluster.reap(member) {
-            let last = crate::cluster::process::tail(&self.cluster.log_of(member), 1);
+            let last = test_cluster::process::tail(&self.cluster.log_of(member), 1);
             self.exits.push(format!("{member} ended with {status}: {last}"));
         }
     }

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use test_cluster::Cluster;
+use test_cluster::process::{Process, program};
+
 use crate::Result;
-use crate::cluster::Cluster;
-use crate::cluster::process::{Process, program};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 

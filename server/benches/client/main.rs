@@ -7,8 +7,6 @@
 //!
 //! Environment: `PARTS` ("lookups,calls,turmoil"), `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` ("1,64,256"), `OUT` (folder for the data while it runs).
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod lookups;
@@ -20,11 +18,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::Mode;
-use cluster::{Cluster, Options};
 use comfy_table::{CellAlignment, Table, presets};
 use common::load::{self, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, key};
 use common::settings;
 use common::target::own_client;
+use test_cluster::{Cluster, Options};
 use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
 
 const WARM_UP: Duration = Duration::from_millis(700);
@@ -149,7 +147,7 @@ async fn main() {
     }
     let parts = settings::parts(&["lookups", "calls", "turmoil"]);
     let data = settings::data_folder(settings::out_folder().as_deref());
-    let start = || Cluster::start_with(Options { parent: Some(data.clone()), ..Options::default() });
+    let start = || Cluster::start_with(Options::default().parent(data.clone()));
     if parts.contains(&"lookups") {
         lookups::measure();
     }

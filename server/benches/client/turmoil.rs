@@ -8,9 +8,9 @@ use bytes::Bytes;
 use client::{Client, RawClient};
 use proto::operatorpb::{AddOperatorRequest, OperatorKind};
 use storage::mvcc::Key;
+use test_cluster::{Cluster, rpc};
 use tokio::time::{Instant, sleep_until};
 
-use crate::cluster::{Cluster, rpc};
 use crate::common::load::{self, Random, VALUE_LEN};
 use crate::common::target::own_client;
 
@@ -84,7 +84,7 @@ async fn disturb(cluster: &mut Cluster, client: &Client, from: Instant) -> usize
         let scheduler = cluster.scheduler_addr().to_owned();
         splits.push(tokio::spawn(async move { rpc::split_regions(&scheduler, &[bound]).await }));
         moves += usize::from(move_leader(cluster, client, second as usize * 7).await);
-        let victim = (second / 10) as usize % cluster.len();
+        let victim = (second / 10) as usize % cluster.store_count();
         match second % 10 {
             2 => cluster.kill_store(victim),
             6 => cluster.start_store(victim),

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cluster::ports;
-use crate::cluster::process::Process;
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
+use test_cluster::ports;
+use test_cluster::process::Process;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
 
-const START_BOUND: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Room for the history of a long run; etcd's default stops writes at 2 GiB.
 const QUOTA_BYTES: u64 = 8 << 30;
 const MEMBERS: usize = 3;
@@ -76,7 +76,7 @@ impl Members {
 
     /// `host:port` of the leader's client service.
     pub async fn leader(&self) -> String {
-        wait_until("an etcd member to lead", START_BOUND, || async {
+        wait_until("an etcd member to lead", TIMEOUT, || async {
             for client in &self.clients {
                 let metrics = http_get(client, "/metrics").await?;
                 if metrics.lines().any(|line| line == "etcd_server_is_leader 1") {

@@ -11,15 +11,12 @@
 //! Environment: `SECONDS` of one phase (4), `REPEATS` (3), `CLIENTS` ("1,16,64,256"), `OUT` (folder for `etcd.json` and for the
 //! data while it runs), `ETCD` (the binary). Without etcd it says so and ends with status 0.
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod report;
 
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Options, process};
 use common::load::{self, CLIENTS_PER_CONNECTION, Operation};
 use common::members::{self, Members};
 use common::settings;
@@ -27,6 +24,7 @@ use common::target::{Target, connect, own_client};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use report::{Measured, Report, Row, Side};
+use test_cluster::{Cluster, Options, process};
 use tikv_client::RawClient;
 
 const WARM_UP: Duration = Duration::from_millis(700);
@@ -60,7 +58,7 @@ async fn main() {
     let members = Members::start(&binary, &data).await;
     println!("etcd elected a leader after {:.1?}", started.elapsed());
     let started = Instant::now();
-    let cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
+    let cluster = Cluster::start_with(Options::default().parent(data)).await;
     println!("tinykv was ready after {:.1?}", started.elapsed());
     let bench = Bench { cluster, members, phase };
     for side in [Side::Thin, Side::Etcd] {
@@ -134,7 +132,7 @@ impl Bench {
         let pids = match side {
             Side::Etcd => self.members.pids(),
             Side::Official | Side::Own | Side::Thin => {
-                (0..self.cluster.len()).filter_map(|store| self.cluster.store_pid(store)).collect()
+                (0..self.cluster.store_count()).filter_map(|store| self.cluster.store_pid(store)).collect()
             }
         };
         pids.into_iter().filter_map(process::cpu_ticks).sum()

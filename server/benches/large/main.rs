@@ -7,8 +7,6 @@
 //! (3), `OUT` (directory for the data while it runs), `ETCD` (the program), and `ETCD_MEGABYTES`, the largest size for
 //! etcd (2000, about its default quota).
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod servers;
@@ -18,12 +16,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use cluster::process;
 use comfy_table::{Table, presets};
 use common::data::{DataSet, Kind};
 use common::load::{self, CLIENTS_PER_CONNECTION, Phase, median};
 use common::{members, settings};
 use servers::Servers;
+use test_cluster::process;
 use workload::{Worker, Workload};
 
 const WARM_UP: Duration = Duration::from_millis(700);

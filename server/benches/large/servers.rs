@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, process};
 
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, process};
 use crate::common::data::DataSet;
 use crate::common::etcd;
 use crate::common::members::Members;
@@ -28,7 +28,7 @@ pub enum Servers {
 impl Servers {
     /// Starts the given etcd program, or else a cluster with the default settings.
     pub async fn start(etcd: Option<&Path>, parent: &Path) -> Self {
-        let options = Options { parent: Some(parent.to_owned()), scheduler_args: Vec::new(), ..Options::default() };
+        let options = Options::default().parent(parent).scheduler_args(Vec::new());
         match etcd {
             Some(program) => Self::Etcd(Members::start(program, parent).await),
             None => Self::TinyKv(Box::new(Cluster::start_with(options).await)),
@@ -55,7 +55,7 @@ impl Servers {
     /// A figure of each server process.
     pub fn each(&self, figure: fn(u32) -> Option<u64>) -> impl Iterator<Item = u64> {
         let pids = match self {
-            Self::TinyKv(cluster) => (0..cluster.len()).filter_map(|store| cluster.store_pid(store)).collect(),
+            Self::TinyKv(cluster) => (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store)).collect(),
             Self::Etcd(members) => members.pids(),
         };
         pids.into_iter().map(move |pid| figure(pid).expect("read a running server's figures from /proc"))
@@ -81,7 +81,7 @@ impl Servers {
     pub async fn stall_seconds(&self) -> Option<f64> {
         let Self::TinyKv(cluster) = self else { return None };
         let mut longest = 0.0_f64;
-        for store in 0..cluster.len() {
+        for store in 0..cluster.store_count() {
             for engine in ["kv", "raft"] {
                 let name = format!("tinykv_engine_write_stall_seconds_total{{engine=\"{engine}\"}}");
                 longest = longest.max(cluster.metric(store, &name).await?);

@@ -10,8 +10,6 @@
 //! Environment: `PARTS` (a list of the names above; all of them), `REGIONS` (1000), `SPLITS` (50), `BYTES` (of the large region; 1 GiB), `OUT` (folder for `raftstore.json`, and for
 //! the data while it runs).
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod regions;

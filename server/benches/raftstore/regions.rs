@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client::RawClient;
 use proto::kvrpcpb::SplitRegionRequest;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, process, rpc, status};
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, process, rpc, status};
 use crate::common::target::own_client;
 use crate::report::{Goal, Report};
 
@@ -24,7 +24,7 @@ const PUTS: usize = 500;
 /// Measures with `count` regions.
 pub async fn run(report: &mut Report, data: &Path, count: usize) {
     // The scheduler decides by itself.
-    let options = Options { parent: Some(data.to_path_buf()), scheduler_args: Vec::new(), ..Options::default() };
+    let options = Options::default().parent(data).scheduler_args(Vec::new());
     let mut cluster = Cluster::start_with(options).await;
     let client = own_client(cluster.scheduler_addrs()).await.raw();
     let first = cluster.regions().await.len();
@@ -70,9 +70,8 @@ pub async fn run(report: &mut Report, data: &Path, count: usize) {
 
 /// Measures `count` regions that never hibernate.
 pub async fn run_awake(report: &mut Report, data: &Path, count: usize) {
-    let store_config = Some("[raftstore]\nhibernate-after = \"0s\"\n".to_owned());
-    let parent = Some(data.to_path_buf());
-    let options = Options { parent, store_config, scheduler_args: Vec::new(), ..Options::default() };
+    let store_config = "[raftstore]\nhibernate-after = \"0s\"\n";
+    let options = Options::default().parent(data).store_config(store_config).scheduler_args(Vec::new());
     let mut cluster = Cluster::start_with(options).await;
     split_into(&cluster, count).await;
     tokio::time::sleep(IDLE).await;
@@ -101,7 +100,7 @@ async fn awake(cluster: &Cluster, store: usize, count: usize) -> u64 {
 
 /// Waits until no more are awake than the collection of garbage accounts for.
 async fn wait_asleep(cluster: &Cluster, count: usize) {
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         wait_until("the regions to hibernate", BOUND, || async {
             // To count its regions is work for a store.
             tokio::time::sleep(IDLE / 10).await;
@@ -185,7 +184,7 @@ async fn split(cluster: &Cluster, keys: &[Bytes]) {
 
 /// Resident memory of a store, in KiB, on average.
 fn resident(cluster: &Cluster) -> f64 {
-    let pids = (0..cluster.len()).filter_map(|store| cluster.store_pid(store));
+    let pids = (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store));
     let sizes: Vec<u64> = pids.map(|pid| process::resident_kib(pid).unwrap_or_default()).collect();
     sizes.iter().sum::<u64>() as f64 / sizes.len() as f64
 }
@@ -193,11 +192,11 @@ fn resident(cluster: &Cluster) -> f64 {
 /// Processor time that a store takes while nobody asks it anything, in percent of a core, on average.
 async fn idle_cpu(cluster: &Cluster) -> f64 {
     let ticks = || -> u64 {
-        let pids = (0..cluster.len()).filter_map(|store| cluster.store_pid(store));
+        let pids = (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store));
         pids.map(|pid| process::cpu_ticks(pid).unwrap_or_default()).sum()
     };
     let before = ticks();
     tokio::time::sleep(IDLE).await;
     // A tick is 1/100 s, so ticks in a second are percent.
-    (ticks() - before) as f64 / IDLE.as_secs_f64() / cluster.len() as f64
+    (ticks() - before) as f64 / IDLE.as_secs_f64() / cluster.store_count() as f64
 }

@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use proto::kvrpcpb::SplitRegionRequest;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, process, rpc, status};
 use tikv_client::RawClient;
 use tokio::sync::watch;
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, process, rpc, status};
 use crate::report::{Goal, Report};
 
 const SETTINGS: &str = "[raftstore]\n\
@@ -45,8 +45,7 @@ const BOUND: Duration = Duration::from_secs(300);
 pub async fn run(report: &mut Report, data: &Path, bytes: u64) {
     let disk = disk_speed(data, bytes);
     report.push("disk baseline: sequential write and fsync of the same size", disk, "MB/s", Goal::None);
-    let settings = Some(SETTINGS.to_owned());
-    let options = Options { stores: 4, store_config: settings, parent: Some(data.to_path_buf()), ..Options::default() };
+    let options = Options::default().stores(4).store_config(SETTINGS).parent(data);
     let mut cluster = Cluster::start_with(options).await;
     split(&cluster).await;
     let filled = Instant::now();
@@ -194,7 +193,7 @@ async fn fill(cluster: &Cluster, bytes: u64) -> u64 {
     let pairs = bytes / pair_bytes;
     let mut lanes = Vec::new();
     for lane in 0..FILLING {
-        let client = cluster.raw_client().await;
+        let client = cluster.raw_client_with_defaults().await;
         lanes.push(tokio::spawn(async move {
             let mut random = Random(lane as u64 + 1);
             let mut from = (lane * PAIRS_AT_ONCE) as u64;
@@ -219,7 +218,8 @@ async fn fill(cluster: &Cluster, bytes: u64) -> u64 {
 
 /// Waits until the stores write hardly anything.
 async fn wait_quiet(cluster: &Cluster) {
-    let written = || -> u64 { (0..cluster.len()).filter_map(|store| written_bytes(cluster.store_pid(store)?)).sum() };
+    let written =
+        || -> u64 { (0..cluster.store_count()).filter_map(|store| written_bytes(cluster.store_pid(store)?)).sum() };
     wait_until("the stores to be quiet", BOUND, || async {
         let before = written();
         tokio::time::sleep(QUIET).await;
@@ -244,7 +244,7 @@ struct EmptyStore {
 
 async fn empty_store(cluster: &Cluster) -> EmptyStore {
     let region = cluster.locate(b"bulk/").await.region;
-    for number in 0..cluster.len() {
+    for number in 0..cluster.store_count() {
         let body = status::http_get(cluster.status_addr(number), "/status").await.expect("the status of a store");
         let body: serde_json::Value = serde_json::from_str(&body).expect("a status is JSON");
         let id = body["store_id"].as_u64().expect("a store has an id");
@@ -302,7 +302,7 @@ impl Clients {
         for number in 0..CLIENTS {
             let prefix = if number % 2 == 0 { "beside" } else { "other" };
             tasks.push(tokio::spawn(put_until(
-                cluster.raw_client().await,
+                cluster.raw_client_with_defaults().await,
                 format!("{prefix}/{number}"),
                 ended.clone(),
             )));

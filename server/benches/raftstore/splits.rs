@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use proto::kvrpcpb::SplitRegionRequest;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, rpc};
 use tikv_client::RawClient;
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, rpc};
 use crate::report::{Goal, Report};
 
 const CLIENTS: usize = 16;
@@ -27,11 +27,11 @@ struct Put {
 
 /// Measures with `count` splits.
 pub async fn run(report: &mut Report, data: &Path, count: usize) {
-    let mut cluster = Cluster::start_with(Options { parent: Some(data.to_path_buf()), ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().parent(data)).await;
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
-        clients.push(tokio::spawn(put_until(cluster.raw_client().await, number as u64, stop.clone())));
+        clients.push(tokio::spawn(put_until(cluster.raw_client_with_defaults().await, number as u64, stop.clone())));
     }
     tokio::time::sleep(WARM_UP).await;
     let begun = Instant::now();

@@ -9,8 +9,6 @@
 //! Without etcd its row is missing.
 
 mod batched;
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod report;
@@ -19,7 +17,6 @@ mod work;
 use std::time::{Duration, Instant};
 
 use batched::Batched;
-use cluster::{Cluster, Options, process};
 use common::load::{self, CLIENTS_PER_CONNECTION, Operation, Phase};
 use common::members::{self, Members};
 use common::settings;
@@ -27,6 +24,7 @@ use common::target::{Target, connect};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::tikvpb::tikv_client::TikvClient;
 use report::Report;
+use test_cluster::{Cluster, Options, process};
 use tonic_health::pb::health_client::HealthClient;
 use work::{Reader, Work};
 
@@ -62,16 +60,12 @@ async fn main() {
         println!("etcd is not installed (Debian and Ubuntu: apt-get install etcd-server); its row is missing");
     }
     println!("load average {}", settings::load_average());
-    let start = |config: Option<&str>| {
-        let (parent, store_config) = (Some(data.clone()), config.map(str::to_owned));
-        Cluster::start_with(Options { parent, store_config, ..Options::default() })
-    };
+    let start = |config: &str| Cluster::start_with(Options::default().parent(&data).store_config(config));
     let members = match &binary {
         Some(binary) => Some(Members::start(binary, &data).await),
         None => None,
     };
-    let bench =
-        Bench { leases: start(None).await, rounds: start(Some("[raftstore]\nmax-clock-drift = 100")).await, members };
+    let bench = Bench { leases: start("").await, rounds: start("[raftstore]\nmax-clock-drift = 100").await, members };
     bench.preload().await;
     let mut report = Report::default();
     let only: String = settings::variable("WORK", String::new());
@@ -154,7 +148,7 @@ impl Bench {
         let cluster = self.cluster(work);
         let pids = match &self.members {
             Some(members) if work.is_of_etcd() => members.pids(),
-            _ => (0..cluster.len()).filter_map(|store| cluster.store_pid(store)).collect(),
+            _ => (0..cluster.store_count()).filter_map(|store| cluster.store_pid(store)).collect(),
         };
         pids.into_iter().filter_map(process::cpu_ticks).sum()
     }

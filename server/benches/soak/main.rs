@@ -3,20 +3,18 @@
 //! Environment: `SECONDS` of load (600), `SAMPLE` seconds between lines (15), `CLIENTS` (64), `OUT` (folder for `soak.json` and for
 //! the data while it runs).
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Options, process};
 use comfy_table::{Table, presets};
 use common::load::{self, CLIENTS_PER_CONNECTION, Operation};
 use common::settings;
 use common::target::Target;
 use serde_json::json;
+use test_cluster::{Cluster, Options, process};
 use tikv_client::RawClient;
 
 /// How long the cluster is left alone before its idle memory is read.
@@ -42,7 +40,7 @@ async fn main() {
     let out = settings::out_folder();
     let data = settings::data_folder(out.as_deref());
     println!("load average {}", settings::load_average());
-    let mut cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().parent(data)).await;
     tokio::time::sleep(IDLE).await;
     let mut samples =
         vec![Sample { seconds: 0, operations_per_second: 0.0, errors: 0, resident_kib: resident(&cluster) }];
@@ -79,7 +77,7 @@ async fn targets(cluster: &Cluster, clients: usize) -> Vec<Target> {
 
 /// Resident memory of every store and then of the scheduler, in KiB.
 fn resident(cluster: &Cluster) -> Vec<u64> {
-    let stores = (0..cluster.len()).map(|store| cluster.store_pid(store));
+    let stores = (0..cluster.store_count()).map(|store| cluster.store_pid(store));
     let pids = stores.chain([cluster.scheduler_pid()]).flatten();
     pids.map(|pid| process::resident_kib(pid).unwrap_or_default()).collect()
 }

@@ -7,19 +7,17 @@
 //! Environment: `SECONDS` of one phase (3), `REPEATS` (3), `CLIENTS` ("1,64"), `OUT` (folder for the data while it runs), `ETCD` (the binary).
 //! Without etcd its rows are missing.
 
-#[path = "../../tests/processes/cluster/mod.rs"]
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 
 use std::time::Duration;
 
-use cluster::{Cluster, Options};
 use comfy_table::{CellAlignment, Table, presets};
 use common::load::{self, CLIENTS_PER_CONNECTION, Client, PRELOADED_KEYS, Phase, Random, VALUE_LEN, median};
 use common::members::{self, Members};
 use common::target::{Target, connect, own_client};
 use common::{etcd, load::key, settings};
+use test_cluster::{Cluster, Options};
 use tikv_client::{CheckLevel, RawClient, Timestamp, Transaction, TransactionClient, TransactionOptions};
 use tonic::transport::Channel;
 
@@ -228,7 +226,7 @@ async fn main() {
             None
         }
     };
-    let cluster = Cluster::start_with(Options { parent: Some(data), ..Options::default() }).await;
+    let cluster = Cluster::start_with(Options::default().parent(data)).await;
     let bench = Bench { cluster, members };
     bench.preload().await;
 

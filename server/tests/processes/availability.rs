@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::cluster::status::positions;
-use crate::cluster::wait::{wait_true, wait_until};
-use crate::cluster::{Cluster, START_BOUND, rpc};
+use test_cluster::status::positions;
+use test_cluster::wait::{retry, wait_true, wait_until};
+use test_cluster::{Cluster, TIMEOUT, rpc};
 use tikv_client::RawClient;
-
-const RECOVERY_BOUND: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_succeed_again_after_the_leader_is_killed() {
@@ -23,15 +21,15 @@ async fn writes_succeed_again_after_the_leader_is_killed() {
         let leader = cluster.leader_store(&key).await;
         let killed = Instant::now();
         cluster.kill_store(leader);
-        wait_until("a write to succeed without the old leader", RECOVERY_BOUND, || async {
+        wait_until("a write to succeed without the old leader", TIMEOUT, || async {
             client.put(key.clone(), b"after".to_vec()).await.map_err(|error| error.to_string())
         })
         .await;
         eprintln!("round {round}: writes succeed again {:?} after SIGKILL of the leader", killed.elapsed());
         assert_eq!(client.get(key).await.expect("get"), Some(b"after".to_vec()));
         cluster.start_store(leader);
-        cluster.wait_serving(START_BOUND).await;
-        cluster.wait_equal_applied(START_BOUND).await;
+        cluster.wait_serving(TIMEOUT).await;
+        cluster.wait_equal_applied(TIMEOUT).await;
     }
 }
 
@@ -42,7 +40,7 @@ async fn an_orderly_stop_keeps_data_and_exits_with_0() {
     for n in 0..500u32 {
         client.put(format!("stop/{n:04}").into_bytes(), n.to_be_bytes().to_vec()).await.expect("put");
     }
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         let started = Instant::now();
         let status = cluster.stop_store(store).await;
         assert!(status.success(), "store {store}: {status}");
@@ -53,10 +51,10 @@ async fn an_orderly_stop_keeps_data_and_exits_with_0() {
 
     let started = Instant::now();
     cluster.start_scheduler().await;
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         cluster.start_store(store);
     }
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     eprintln!("the whole cluster serves again after {:?}", started.elapsed());
     let client = cluster.raw_client().await;
     let found = client.scan(b"stop/".to_vec()..b"stop0".to_vec(), 1000).await.expect("scan");
@@ -68,18 +66,19 @@ async fn an_orderly_stop_keeps_data_and_exits_with_0() {
 
 /// The stores that follow never come to their election timeout: the one that stops tells another one to lead.
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
 async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() {
     let mut cluster = Cluster::start().await;
-    let client = cluster.raw_client().await;
+    let client = cluster.raw_client_with_defaults().await;
     let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU64::new(0));
     let writer = tokio::spawn(write_until(client.clone(), stop.clone(), written.clone()));
     for round in 0..3 {
         let goal = written.load(Ordering::SeqCst) + 200;
-        wait_true("writes before the stop", RECOVERY_BOUND, || written.load(Ordering::SeqCst) >= goal).await;
+        wait_true("writes before the stop", TIMEOUT, || written.load(Ordering::SeqCst) >= goal).await;
         let leader = cluster.leader_store(b"scheduler/").await;
         let ordered = |cluster: &Cluster| {
-            let others = (0..cluster.len()).filter(|store| *store != leader);
+            let others = (0..cluster.store_count()).filter(|store| *store != leader);
             others
                 .map(|store| cluster.store_log(store).matches("starting an election on MsgTimeoutNow").count())
                 .sum::<usize>()
@@ -90,9 +89,9 @@ async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() 
         eprintln!("round {round}: the leader stopped in {:?}", started.elapsed());
         assert!(ordered(&cluster) > before, "nobody was told to lead before store {leader} stopped");
         let goal = written.load(Ordering::SeqCst) + 200;
-        wait_true("writes after the stop", RECOVERY_BOUND, || written.load(Ordering::SeqCst) >= goal).await;
+        wait_true("writes after the stop", TIMEOUT, || written.load(Ordering::SeqCst) >= goal).await;
         cluster.start_store(leader);
-        cluster.wait_serving(START_BOUND).await;
+        cluster.wait_serving(TIMEOUT).await;
         wait_replicated(&cluster, leader).await;
     }
     stop.store(true, Ordering::SeqCst);
@@ -102,9 +101,9 @@ async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() 
 
 /// Waits until a store that has come back has applied what any store had committed by now.
 async fn wait_replicated(cluster: &Cluster, store: usize) {
-    let other = cluster.status_addr((store + 1) % cluster.len());
-    let goals = wait_until("a status", START_BOUND, || positions(other)).await;
-    wait_until(&format!("store {store} to catch up"), START_BOUND, || async {
+    let other = cluster.status_addr((store + 1) % cluster.store_count());
+    let goals = wait_until("a status", TIMEOUT, || positions(other)).await;
+    wait_until(&format!("store {store} to catch up"), TIMEOUT, || async {
         let now = positions(cluster.status_addr(store)).await?;
         let behind = goals.iter().find(|(region, goal)| now.get(region).is_none_or(|at| at.applied < goal.commit));
         behind.map_or(Ok(()), |(region, goal)| Err(format!("region {region}: {:?} of {goal:?}", now.get(region))))
@@ -116,21 +115,21 @@ async fn wait_replicated(cluster: &Cluster, store: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn elections_and_restarts_do_not_wait_for_the_scheduler() {
     let mut cluster = Cluster::start().await;
-    let peers = rpc::peers_of(cluster.scheduler_addr(), b"scheduler/").await.expect("the region's peers");
+    let peers = retry("the region's peers", || rpc::peers_of(cluster.scheduler_addr(), b"scheduler/")).await;
     let leader = cluster.leader_store(b"scheduler/").await;
-    let follower = (leader + 1) % cluster.len();
+    let follower = (leader + 1) % cluster.store_count();
     cluster.kill_store(follower);
     cluster.start_store(follower);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     // It leads again perhaps; what matters is that the one which was restarted has to find the third one.
     let leader = cluster.leader_store(b"scheduler/").await;
-    let follower = if leader == follower { (leader + 1) % cluster.len() } else { follower };
+    let follower = if leader == follower { (leader + 1) % cluster.store_count() } else { follower };
     cluster.kill_scheduler();
     cluster.kill_store(leader);
     let write = |value: &'static str| {
         let peers = peers.clone();
         async move {
-            wait_until(&format!("a write of {value:?} without the scheduler"), RECOVERY_BOUND, || {
+            wait_until(&format!("a write of {value:?} without the scheduler"), TIMEOUT, || {
                 rpc::put_at_any(&peers, b"scheduler/away", value.as_bytes())
             })
             .await;
@@ -140,14 +139,14 @@ async fn elections_and_restarts_do_not_wait_for_the_scheduler() {
     cluster.start_store(leader);
     cluster.kill_store(follower);
     write("with the old leader back").await;
-    for store in (0..cluster.len()).filter(|store| *store != follower) {
+    for store in (0..cluster.store_count()).filter(|store| *store != follower) {
         cluster.kill_store(store);
     }
-    (0..cluster.len()).for_each(|store| cluster.start_store(store));
+    (0..cluster.store_count()).for_each(|store| cluster.start_store(store));
     write("after a restart of all stores").await;
     // They are heard of as soon as it is back.
     cluster.start_scheduler().await;
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     let client = cluster.raw_client().await;
     let found = client.get(b"scheduler/away".to_vec()).await.expect("get");
     assert_eq!(found.as_deref(), Some(&b"after a restart of all stores"[..]));
@@ -158,7 +157,7 @@ async fn writes_go_on_while_the_scheduler_is_away() {
     let mut cluster = Cluster::start().await;
     let client = cluster.raw_client().await;
     client.put(b"scheduler/0".to_vec(), b"0".to_vec()).await.expect("put, which fills the client's region cache");
-    let id = rpc::cluster_id(cluster.scheduler_addr()).await.expect("cluster id");
+    let id = retry("the cluster id", || rpc::cluster_id(cluster.scheduler_addr())).await;
 
     let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU64::new(0));
@@ -167,7 +166,7 @@ async fn writes_go_on_while_the_scheduler_is_away() {
         let (written, from) = (written.clone(), written.load(Ordering::SeqCst));
         async move {
             let what = format!("{count} more writes after {from}");
-            wait_true(&what, RECOVERY_BOUND, || written.load(Ordering::SeqCst) >= from + count).await;
+            wait_true(&what, TIMEOUT, || written.load(Ordering::SeqCst) >= from + count).await;
         }
     };
     more(100).await;
@@ -175,8 +174,8 @@ async fn writes_go_on_while_the_scheduler_is_away() {
     more(300).await;
     cluster.start_scheduler().await;
     more(300).await;
-    assert_eq!(rpc::cluster_id(cluster.scheduler_addr()).await, Ok(id), "the cluster keeps its id");
-    cluster.wait_serving(START_BOUND).await;
+    assert_eq!(cluster.scheduler_client().await.cluster_id(), id, "the cluster keeps its id");
+    cluster.wait_serving(TIMEOUT).await;
     stop.store(true, Ordering::SeqCst);
     writer.await.expect("no write may fail while the scheduler is away");
     let late = cluster.raw_client().await;
@@ -201,9 +200,10 @@ async fn write_until(client: RawClient, stop: Arc<AtomicBool>, written: Arc<Atom
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "the write without a quorum must give up")]
 async fn two_stores_down_means_no_writes_and_one_back_means_writes() {
     let mut cluster = Cluster::start().await;
-    let client = cluster.raw_client().await;
+    let client = cluster.raw_client_with_defaults().await;
     client.put(b"quorum/a".to_vec(), b"1".to_vec()).await.expect("put");
     let leader = cluster.leader_store(b"quorum/").await;
     let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -212,7 +212,7 @@ async fn two_stores_down_means_no_writes_and_one_back_means_writes() {
     let lonely = tokio::time::timeout(Duration::from_secs(3), client.put(b"quorum/b".to_vec(), b"2".to_vec())).await;
     assert!(!matches!(lonely, Ok(Ok(()))), "one store of three acknowledged a write");
     cluster.start_store(first);
-    wait_until("a write to succeed with two stores", RECOVERY_BOUND, || async {
+    wait_until("a write to succeed with two stores", TIMEOUT, || async {
         client.put(b"quorum/c".to_vec(), b"3".to_vec()).await.map_err(|error| error.to_string())
     })
     .await;

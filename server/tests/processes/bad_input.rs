@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use crate::cluster::rpc::{self, Located};
-use crate::cluster::status::http_get;
-use crate::cluster::{Cluster, Options, START_BOUND};
 use bytes::Bytes;
 use proto::errorpb;
 use proto::kvrpcpb::*;
@@ -13,6 +10,10 @@ use proto::tikvpb::BatchCommandsRequest;
 use proto::tikvpb::batch_commands_request::{Request, request::Cmd};
 use proto::tikvpb::batch_commands_response::response::Cmd as Answer;
 use proto::tikvpb::tikv_client::TikvClient;
+use test_cluster::rpc::{self, Located};
+use test_cluster::status::http_get;
+use test_cluster::wait::retry;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::transport::Channel;
@@ -61,7 +62,7 @@ async fn region_error(store: &mut Store, context: Context, key: &[u8]) -> errorp
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_requests_get_the_right_error() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let located = cluster.locate(KEY).await;
     let mut leader = leader_client(&located).await;
     assert_eq!(put(&mut leader, located.context(), KEY, b"1").await, RawPutResponse::default());
@@ -145,7 +146,7 @@ async fn wrong_place(cluster: &Cluster, leader: &mut Store, located: &Located) {
 }
 
 async fn store_of(cluster: &Cluster, store_id: u64) -> Store {
-    let id = rpc::cluster_id(cluster.scheduler_addr()).await.expect("cluster id");
+    let id = retry("the cluster id", || rpc::cluster_id(cluster.scheduler_addr())).await;
     let mut scheduler = rpc::scheduler_client(cluster.scheduler_addr()).await.expect("connect to the scheduler");
     let request = proto::pdpb::GetStoreRequest { header: rpc::header(id), store_id };
     let found = scheduler.get_store(request).await.expect("ask for a store").into_inner().store.expect("a store");
@@ -278,7 +279,7 @@ async fn wrong_items_in_a_batch(leader: &mut Store, located: &Located) {
         sender.send(batch.clone()).await.expect("the stream lives");
         let mut open: Vec<u64> = batch.request_ids.clone();
         while !open.is_empty() {
-            let message = tokio::time::timeout(START_BOUND, answers.message()).await.expect("a bounded answer");
+            let message = tokio::time::timeout(TIMEOUT, answers.message()).await.expect("a bounded answer");
             let message = message.expect("the stream lives").expect("the stream goes on");
             for (id, response) in message.request_ids.iter().zip(message.responses) {
                 open.retain(|waiting| waiting != id);
@@ -297,7 +298,7 @@ async fn wrong_items_in_a_batch(leader: &mut Store, located: &Located) {
 }
 
 async fn wrong_cluster(cluster: &Cluster, leader: &mut Store, located: &Located) {
-    let id = rpc::cluster_id(cluster.scheduler_addr()).await.expect("cluster id");
+    let id = retry("the cluster id", || rpc::cluster_id(cluster.scheduler_addr())).await;
     let answer = get(leader, Context { cluster_id: id + 1, ..located.context() }, KEY).await;
     assert!(answer.error.contains("cluster"), "{answer:?}");
     assert_eq!(get(leader, Context { cluster_id: id, ..located.context() }, KEY).await.error, "");

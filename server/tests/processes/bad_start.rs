@@ -5,16 +5,12 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use crate::cluster::process::{Process, scheduler_binary, server_binary};
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, ports};
 use tempfile::TempDir;
-
-/// How long a process may take to find out that it cannot start.
-const REFUSAL_BOUND: Duration = Duration::from_secs(30);
+use test_cluster::process::{Process, scheduler_binary, server_binary};
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, ports};
 
 /// How a start that should fail has ended.
 #[derive(Debug)]
@@ -43,7 +39,7 @@ pub(crate) async fn run_to_end(binary: PathBuf, args: &[&str], folder: &TempDir)
     std::fs::remove_file(&log).ok();
     let args: Vec<String> = args.iter().map(|&arg| arg.to_owned()).collect();
     let mut process = Process::spawn("a start that must fail", &binary, &args, &log);
-    let status = process.wait_end(REFUSAL_BOUND).await;
+    let status = process.wait_end(TIMEOUT).await;
     Ended { code: status.code(), output: std::fs::read_to_string(&log).expect("read the output") }
 }
 
@@ -152,12 +148,12 @@ async fn a_data_folder_has_one_user() {
     };
     let log = tmp.path().join("first.log");
     let mut first = Process::spawn("a standalone store", &server_binary(), &args(&addresses[0], &addresses[1]), &log);
-    wait_until("the store to serve", START_BOUND, || http_get(&addresses[1], "/status")).await;
+    wait_until("the store to serve", TIMEOUT, || http_get(&addresses[1], "/status")).await;
     let second = args(&addresses[2], &addresses[3]);
     let second: Vec<&str> = second.iter().map(String::as_str).collect();
     run_to_end(server_binary(), &second, &tmp).await.assert(1, &["in use", &text(&data)]);
     http_get(&addresses[1], "/status").await.expect("the first store keeps serving");
-    assert!(first.terminate(START_BOUND).await.success());
+    assert!(first.terminate(TIMEOUT).await.success());
 
     // The folder now belongs to a standalone store.
     let before = contents(&data);
@@ -168,7 +164,7 @@ async fn a_data_folder_has_one_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_schedulers_data_folder_has_one_user() {
-    let mut cluster = Cluster::prepare(Options { stores: 0, ..Options::default() });
+    let mut cluster = Cluster::prepare(Options::default().stores(0));
     cluster.start_scheduler().await;
     let tmp = folder();
     let data = text(&cluster.folder().join("scheduler"));
@@ -186,11 +182,11 @@ async fn the_schedulers_data_folder_has_one_user() {
 #[tokio::test(flavor = "multi_thread")]
 async fn folders_of_other_clusters_and_stores_and_half_folders_are_refused() {
     let mut one = Cluster::start().await;
-    let mut other = Cluster::prepare(Options { stores: 1, ..Options::default() });
+    let mut other = Cluster::prepare(Options::default().stores(1));
     other.start_scheduler().await;
     let client = one.raw_client().await;
     client.put(b"folder".to_vec(), b"1".to_vec()).await.expect("put");
-    for store in 0..one.len() {
+    for store in 0..one.store_count() {
         assert!(one.stop_store(store).await.success());
     }
     let tmp = folder();
@@ -221,10 +217,10 @@ async fn folders_of_other_clusters_and_stores_and_half_folders_are_refused() {
     std::fs::write(mine.join("KIND"), &kind).expect("mend KIND");
 
     // After all that, everything is still there.
-    for store in 0..one.len() {
+    for store in 0..one.store_count() {
         one.start_store(store);
     }
-    one.wait_serving(START_BOUND).await;
+    one.wait_serving(TIMEOUT).await;
     assert_eq!(one.raw_client().await.get(b"folder".to_vec()).await.expect("get"), Some(b"1".to_vec()));
 }
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use tikv_client::{Backoff, Error, RetryOptions, Transaction, TransactionClient, TransactionOptions};
+use test_cluster::clients::{begin, optimistic, pessimistic};
+use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT};
+use tikv_client::{Backoff, Error, RetryOptions, Transaction, TransactionClient};
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, START_BOUND};
 use crate::crash::number_from;
-use crate::splits::run;
-use crate::transactions::{begin, connect, key, loose};
+use crate::transactions::key;
 
 const ACCOUNTS: usize = 8;
 const BALANCE: i64 = 100;
@@ -39,12 +40,11 @@ pub async fn open(client: &TransactionClient) {
 /// succeeded.
 pub async fn transfer(client: &TransactionClient, mover: usize, round: usize) -> bool {
     let (from, is_pessimistic) = ((mover + round) % ACCOUNTS, mover.is_multiple_of(2));
-    let kind =
-        if is_pessimistic { TransactionOptions::new_pessimistic() } else { TransactionOptions::new_optimistic() };
+    let kind = if is_pessimistic { pessimistic() } else { optimistic() };
     // Until there is a new leader.
     let region_backoff = Backoff::no_jitter_backoff(2, 500, 20);
     let patience = RetryOptions { region_backoff, ..RetryOptions::default_optimistic() };
-    let mut txn = client.begin_with_options(loose(kind.retry_options(patience))).await.expect("begin");
+    let mut txn = client.begin_with_options(kind.retry_options(patience)).await.expect("begin");
     let changed = change(&mut txn, [(from, -1), ((from + 1 + mover) % ACCOUNTS, 1)], is_pessimistic).await;
     let is_over = match changed {
         Ok(()) => match txn.commit().await {
@@ -105,7 +105,7 @@ fn histories(cluster: &Cluster) -> String {
 async fn money_is_neither_made_nor_lost_when_stores_are_killed() {
     let mut cluster = Cluster::start().await;
     run(&cluster, &["region", "split", "--txn", "account/4"]);
-    let client = Arc::new(connect(&cluster).await);
+    let client = Arc::new(cluster.txn_client().await);
     open(&client).await;
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let movers: Vec<_> = (0..MOVERS)
@@ -138,7 +138,7 @@ async fn money_is_neither_made_nor_lost_when_stores_are_killed() {
         eprintln!("round {round}: killed store {victim}, the money is there after {:.1?}", started.elapsed());
         cluster.start_store(victim);
         // With the victim, or two of three would be away in the next round.
-        cluster.wait_serving(START_BOUND).await;
+        cluster.wait_serving(TIMEOUT).await;
     }
     stop.store(true, Ordering::SeqCst);
     for mover in movers {

@@ -8,12 +8,11 @@ use proto::tikvpb::tikv_client::TikvClient;
 use security::{Security, Settings};
 use slog::{Discard, Logger, o};
 use tempfile::TempDir;
+use test_cluster::process::{Process, program, scheduler_binary, server_binary};
+use test_cluster::wait::wait_until;
+use test_cluster::{TIMEOUT, clients, ports};
 use tikv_client::{Config, RawClient};
 use tonic::Code;
-
-use crate::cluster::process::{Process, program, scheduler_binary, server_binary};
-use crate::cluster::wait::wait_until;
-use crate::cluster::{START_BOUND, ports};
 
 const STORES: usize = 3;
 
@@ -77,9 +76,14 @@ impl Secured {
         Self { scheduler, stores, certificates, processes, folder }
     }
 
-    /// What a process has printed.
-    fn log(&self, process: &Process) -> String {
-        std::fs::read_to_string(self.folder.path().join(format!("{}.log", process.name()))).expect("read a log")
+    /// Waits until a process has logged `text`. A background thread writes its log.
+    async fn wait_logged(&self, process: &Process, text: &str) {
+        let path = self.folder.path().join(format!("{}.log", process.name()));
+        wait_until(&format!("{} to log {text:?}", process.name()), TIMEOUT, || async {
+            let log = std::fs::read_to_string(&path).expect("read a log");
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        })
+        .await;
     }
 
     pub(crate) fn ctl(&self, args: &[&str], folder: &Path, role: &str) -> Output {
@@ -93,12 +97,14 @@ impl Secured {
         crate::command_line::tinykv(&self.scheduler, &args, "")
     }
 
-    /// The official client with a client's certificate.
-    pub(crate) async fn client(&self, folder: &Path) -> Result<RawClient, String> {
+    /// The official client's configuration, with a client's certificate.
+    pub(crate) fn config(folder: &Path) -> Config {
         let Settings { ca_path, cert_path, key_path, .. } = certificate(folder, "client");
-        let config = Config::default().with_security(ca_path, cert_path, key_path);
-        let client = RawClient::new_with_config(vec![self.scheduler.clone()], config).await;
-        client.map_err(|error| error.to_string())
+        Config::default().with_security(ca_path, cert_path, key_path)
+    }
+
+    async fn client(&self, folder: &Path) -> Result<RawClient, String> {
+        clients::raw(vec![self.scheduler.clone()], Self::config(folder)).await.map_err(|error| error.to_string())
     }
 
     /// How a store answers a raft stream that names no cluster.
@@ -112,7 +118,8 @@ impl Secured {
 
     fn status_page(&self, scheme: &str, certificate: Option<&Settings>) -> Output {
         let mut curl = Command::new("curl");
-        curl.args(["-fsS", "--max-time", "10", "--noproxy", "*", "--cacert"]).arg(self.certificates.join("ca.pem"));
+        curl.args(["-fsS", "--max-time", &TIMEOUT.as_secs().to_string(), "--noproxy", "*", "--cacert"])
+            .arg(self.certificates.join("ca.pem"));
         if let Some(Settings { cert_path, key_path, .. }) = certificate {
             curl.arg("--cert").arg(cert_path).arg("--key").arg(key_path);
         }
@@ -124,7 +131,7 @@ impl Secured {
 async fn each_certificate_is_good_for_its_role_and_can_be_replaced() {
     let cluster = Secured::start();
     let folder = cluster.certificates.clone();
-    let client = wait_until("the official client to write", START_BOUND, || async {
+    let client = wait_until("the official client to write", TIMEOUT, || async {
         let client = cluster.client(&folder).await?;
         client.put(b"key".to_vec(), b"value".to_vec()).await.map_err(|error| error.to_string())?;
         Ok(client)
@@ -146,7 +153,7 @@ async fn each_certificate_is_good_for_its_role_and_can_be_replaced() {
     let split = cluster.ctl(&["region", "split", "middle-of-all"], &folder, "operator");
     assert!(split.status.success(), "{split:?}");
     // The new region may not have a leader and all its replicas yet.
-    wait_until("a check of all replicas", START_BOUND, || async {
+    wait_until("a check of all replicas", TIMEOUT, || async {
         let checked = cluster.ctl(&["region", "check"], &folder, "operator");
         assert!(!String::from_utf8_lossy(&checked.stderr).contains(" differ\n"), "{checked:?}");
         if checked.status.success() { Ok(()) } else { Err(format!("{checked:?}")) }
@@ -189,7 +196,7 @@ async fn everybody_says_that_certificates_run_out_and_who_is_too_late_is_told_so
     let cluster = Secured::start();
     let folder = cluster.certificates.clone();
     let status = || cluster.ctl(&["status"], &folder, "operator");
-    let all_is_well = wait_until("three stores", START_BOUND, || async {
+    let all_is_well = wait_until("three stores", TIMEOUT, || async {
         let status = status();
         let text = String::from_utf8_lossy(&status.stdout).into_owned();
         if text.matches("Up").count() == STORES { Ok(status) } else { Err(format!("{status:?}")) }
@@ -208,8 +215,7 @@ async fn everybody_says_that_certificates_run_out_and_who_is_too_late_is_told_so
     let page: serde_json::Value = serde_json::from_slice(&page.stdout).expect("the status page");
     assert_eq!(page["certificate_seconds_left"].as_i64().map(|left| left / 24 / 3600), Some(12), "{page}");
     for process in &cluster.processes {
-        let log = cluster.log(process);
-        assert!(log.contains("the certificate expires soon"), "{log}");
+        cluster.wait_logged(process, "the certificate expires soon").await;
     }
 
     let late = tempfile::tempdir().expect("make a folder");
@@ -221,6 +227,7 @@ async fn everybody_says_that_certificates_run_out_and_who_is_too_late_is_told_so
     let told = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success() && told.contains("expired on") && told.contains("certificates DIR"), "{told}");
     assert!(cluster.client(late.path()).await.is_err(), "the official client does not look at its own certificate");
-    let log = cluster.log(&cluster.processes[0]);
-    assert!(log.contains("rejected a connection") && log.contains("certificate expired"), "{log}");
+    for text in ["rejected a connection", "certificate expired"] {
+        cluster.wait_logged(&cluster.processes[0], text).await;
+    }
 }

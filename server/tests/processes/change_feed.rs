@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use client::{CallError, ChangeFeed, Client, Mode, TxnClient};
@@ -13,21 +12,14 @@ use proto::cdcpb::changedata_client::ChangeDataClient;
 use proto::cdcpb::event::{Event as What, LogType};
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, Error, Header};
 use proto::metapb::RegionEpoch;
-use slog::{Discard, Logger, o};
 use storage::mvcc::Key;
+use test_cluster::ctl::run;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, process};
 use tokio::task::JoinHandle;
 
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, process};
-use crate::splits::run;
-
 const KEYS: usize = 60;
-
-pub(crate) async fn connect(cluster: &Cluster) -> Client {
-    let addresses = cluster.scheduler_addrs();
-    Client::connect(addresses, Logger::root(Discard, o!())).await.expect("a scheduler answers")
-}
 
 fn key(number: usize) -> Bytes {
     format!("{number:04}").into()
@@ -51,7 +43,7 @@ impl Replica {
 
     /// Takes the next changes in, and compares with a reader if there were any.
     async fn next(&mut self) {
-        let news = tokio::time::timeout(START_BOUND, self.feed.next()).await.expect("it goes on").expect("it goes on");
+        let news = tokio::time::timeout(TIMEOUT, self.feed.next()).await.expect("it goes on").expect("it goes on");
         let in_order = news.changes.is_sorted_by_key(|change| change.commit_ts);
         assert!(in_order && news.changes.iter().all(|change| change.commit_ts > self.resolved), "{news:?}");
         let is_new = !news.changes.is_empty();
@@ -114,7 +106,7 @@ fn write(client: &Client, stop: &Arc<AtomicBool>) -> Vec<JoinHandle<()>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_equals_the_store_while_regions_split_and_stores_die() {
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = crate::own_client::connect_with_defaults(&cluster).await;
     let mut replica = Replica::new(&client).await;
     let stop = Arc::new(AtomicBool::new(false));
     let workers = write(&client, &stop);
@@ -130,7 +122,7 @@ async fn a_replica_equals_the_store_while_regions_split_and_stores_die() {
         cluster.kill_store(victim);
         replica.catch_up().await;
         cluster.start_store(victim);
-        cluster.wait_serving(START_BOUND).await;
+        cluster.wait_serving(TIMEOUT).await;
     }
     // How many changes come together depends on the machine.
     while replica.compared <= 20 {
@@ -148,10 +140,10 @@ async fn a_replica_equals_the_store_while_regions_split_and_stores_die() {
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_of_the_dead_do_not_hold_a_feed_up() {
     let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let mut replica = Replica::new(&client).await;
     let located = cluster.locate(Key::new(b"dead").encoded()).await;
-    let mut store = crate::cluster::rpc::store_client(&located.address).await.expect("the leader answers");
+    let mut store = test_cluster::rpc::store_client(&located.address).await.expect("the leader answers");
     let start_version = client.transactions().snapshot().await.expect("snapshot").ts();
     let mutation = proto::kvrpcpb::Mutation { key: "dead".into(), value: "never".into(), ..Default::default() };
     let request = proto::kvrpcpb::PrewriteRequest {
@@ -173,13 +165,13 @@ async fn locks_of_the_dead_do_not_hold_a_feed_up() {
 async fn a_feed_resolves_thousands_of_abandoned_locks_and_spares_a_live_transaction() {
     use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest};
 
-    let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let client = cluster.client().await;
     let now = async || client.transactions().snapshot().await.expect("snapshot").ts();
     // `Replica` would resolve the locks with its scans.
     let mut feed = client.changes(.., now().await, false);
     let located = cluster.locate(Key::new(&key(0)).encoded()).await;
-    let store = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
+    let store = test_cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
     let prewrite = async |first: usize, lock_ttl| {
         let put = |number| Mutation { key: key(number), value: "v".into(), ..Default::default() };
         let (context, start_version) = (Some(located.context()), now().await);
@@ -208,7 +200,7 @@ async fn a_feed_resolves_thousands_of_abandoned_locks_and_spares_a_live_transact
             delivered.extend(feed.next().await.expect("changes").changes.into_iter().map(|change| change.key));
         }
     };
-    tokio::time::timeout(START_BOUND, read).await.expect("the feed passes the abandoned locks");
+    tokio::time::timeout(TIMEOUT, read).await.expect("the feed passes the abandoned locks");
     assert_eq!(delivered, Vec::from_iter((0..2000).map(key)));
     commit_primary(4000, live).await;
 }
@@ -218,15 +210,15 @@ async fn a_feed_resolves_thousands_of_abandoned_locks_and_spares_a_live_transact
 async fn a_subscriber_who_sleeps_is_cut_off_and_catches_up() {
     let config =
         "[server]\nfeed-memory = \"1MiB\"\nrequest-memory = \"96MiB\"\n[raftstore]\nmax-entry-size = \"256KiB\"\n";
-    let options = Options { store_config: Some(config.to_owned()), ..Options::default() };
+    let options = Options::default().store_config(config);
     let cluster = Cluster::start_with(options).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let mut replica = Replica::new(&client).await;
     replica.catch_up().await;
     let leader = cluster.leader_store(b"").await;
     let status = cluster.status_addr(leader).to_owned();
     let mut round = 0;
-    wait_until("the store to cut the subscriber off", START_BOUND, || {
+    wait_until("the store to cut the subscriber off", TIMEOUT, || {
         round += 1;
         let (transactions, status) = (client.transactions(), status.clone());
         async move {
@@ -256,7 +248,7 @@ async fn subscribe(address: &str, request: ChangeDataRequest) -> (Vec<(LogType, 
     let mut events = client.event_feed(requests).await.expect("a stream").into_inner();
     let mut rows = Vec::new();
     loop {
-        let next = tokio::time::timeout(Duration::from_secs(20), events.message()).await.expect("an answer");
+        let next = tokio::time::timeout(TIMEOUT, events.message()).await.expect("an answer");
         let ChangeDataEvent { events, .. } = next.expect("an answer").expect("the stream goes on");
         for event in events {
             match event.event {
@@ -276,8 +268,8 @@ async fn subscribe(address: &str, request: ChangeDataRequest) -> (Vec<(LogType, 
 /// What is sent to them at first waits until they read, and has no thread meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn subscribers_who_do_not_read_leave_scans_to_others() {
-    let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let client = cluster.client().await;
     let checkpoint_ts = client.transactions().snapshot().await.expect("snapshot").ts();
     let (transactions, value) = (client.transactions(), "x".repeat(100_000));
     for number in 0..30 {
@@ -302,7 +294,7 @@ async fn subscribers_who_do_not_read_leave_scans_to_others() {
     let _unread = feeds.event_feed(requests).await.expect("a stream").into_inner();
     let leader = cluster.leader_store(b"").await;
     let status = cluster.status_addr(leader).to_owned();
-    wait_until("all subscriptions to begin", START_BOUND, || async {
+    wait_until("all subscriptions to begin", TIMEOUT, || async {
         let metrics = http_get(&status, "/metrics").await?;
         let count = metrics.lines().find(|line| line.starts_with("tinykv_feed_subscriptions ")).unwrap_or("none");
         if count.ends_with(" 200") { Ok(()) } else { Err(count.to_owned()) }
@@ -311,15 +303,15 @@ async fn subscribers_who_do_not_read_leave_scans_to_others() {
     for _ in 0..20 {
         let reader = client.transactions().snapshot().await.expect("snapshot");
         let scan = async { reader.scan(..).try_collect::<BTreeMap<Bytes, Bytes>>().await.expect("scan") };
-        let found = tokio::time::timeout(START_BOUND, scan).await.expect("others are served");
+        let found = tokio::time::timeout(TIMEOUT, scan).await.expect("others are served");
         assert_eq!(found.len(), 30);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_clients_get_what_they_know_from_tikv() {
-    let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let client = cluster.client().await;
     let since = client.transactions().snapshot().await.expect("snapshot").ts();
     client.transactions().transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.put("a", "1"))).await.expect("commit");
     let located = cluster.locate(b"").await;
@@ -346,7 +338,7 @@ async fn other_clients_get_what_they_know_from_tikv() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_program_shows_what_has_changed() {
     let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let since = client.transactions().snapshot().await.expect("snapshot").ts().to_string();
     for (key, value) in [("user/1", Some("Ada")), ("other", Some("x")), ("user/2", Some("Bob")), ("user/1", None)] {
         let transactions = client.transactions();

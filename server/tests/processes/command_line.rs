@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::cluster::Cluster;
-use crate::cluster::process::program;
+use test_cluster::Cluster;
+use test_cluster::process::program;
 
 /// The exit code, standard output and standard error of a run.
 pub struct Run {
@@ -58,7 +58,7 @@ async fn the_shell_and_single_commands_keep_what_users_type() {
 
     command(&["put", "hello", "world", "--ttl", "1h"]).assert_fails_with("only raw keys can expire");
     command(&["put", "hello", "world", "--ttl", "1h", "--raw"]).output();
-    let raw = tikv_client::RawClient::new(vec![cluster.scheduler_addr()]).await.unwrap();
+    let raw = cluster.raw_client().await;
     let ttl = raw.get_key_ttl_secs("hello".to_owned()).await.unwrap();
     assert!(ttl.is_some_and(|seconds| (1..=3601).contains(&seconds)), "{ttl:?}");
     let missed = shell("get hello\n");
@@ -85,9 +85,9 @@ async fn the_benchmark_deletes_its_records_and_nothing_else() {
 async fn a_command_releases_its_locks_before_it_exits() {
     let cluster = Cluster::start().await;
     // A transaction in one region would commit in one phase, without locks.
-    crate::splits::run(&cluster, &["region", "split", "--txn", "m"]);
+    test_cluster::ctl::run(&cluster, &["region", "split", "--txn", "m"]);
     let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;
-    let mut store = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
+    let mut store = test_cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
     // The commit of a few keys could end before the process does, even without a wait.
     let delete = format!("delete a {}", Vec::from_iter((0..3000).map(|number| format!("x{number}"))).join(" "));
     for (arguments, input) in [(delete.split(' ').collect(), ""), (vec!["shell"], delete.as_str())] {

@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use test_cluster::Cluster;
+use test_cluster::clients::{begin, begin_pessimistic, optimistic, pessimistic};
+use test_cluster::ctl::run;
 use tikv_client::{Timestamp, TimestampExt, Transaction, TransactionClient, TransactionOptions};
 use tokio::time::timeout;
 
-use crate::cluster::Cluster;
-use crate::splits::run;
-use crate::transactions::{begin, begin_pessimistic, connect, key, loose};
+use crate::transactions::key;
 
 /// Far more than anything here takes, and less than what would hide that somebody is stuck.
 const BOUND: Duration = Duration::from_secs(60);
@@ -17,7 +18,7 @@ const BOUND: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn at_several_stores() {
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.txn_client().await;
     two_regions_at_two_stores(&cluster).await;
     committed_by_the_prewrite(&client).await;
     a_deadlock(&client).await;
@@ -39,12 +40,12 @@ async fn two_regions_at_two_stores(cluster: &Cluster) {
 }
 
 async fn read(client: &TransactionClient, at: Timestamp, name: &str) -> Option<Vec<u8>> {
-    let mut snapshot = client.snapshot(at, loose(TransactionOptions::new_optimistic()));
+    let mut snapshot = client.snapshot(at, optimistic());
     snapshot.get(key(name)).await.expect("get")
 }
 
 async fn committed_by_the_prewrite(client: &TransactionClient) {
-    let kinds = [TransactionOptions::new_optimistic, TransactionOptions::new_pessimistic];
+    let kinds = [optimistic, pessimistic];
     let ways: [fn(TransactionOptions) -> TransactionOptions; 3] =
         [TransactionOptions::use_async_commit, TransactionOptions::try_one_pc, |options| {
             options.use_async_commit().try_one_pc()
@@ -55,7 +56,7 @@ async fn committed_by_the_prewrite(client: &TransactionClient) {
         for names in [&["a", "b", "c"][..], &["a", "z"], &["a"]] {
             round += 1;
             let value = round.to_string().into_bytes();
-            let mut txn = client.begin_with_options(loose(way(kind()))).await.expect("begin");
+            let mut txn = client.begin_with_options(way(kind())).await.expect("begin");
             for name in names {
                 txn.put(key(name), value.clone()).await.expect("put");
             }

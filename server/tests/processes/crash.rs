@@ -6,14 +6,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, START_BOUND, engine};
-use crate::workload::shared::SharedWrites;
-use crate::workload::{Progress, Record, Writer};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT};
 use tikv_client::{Key, KvPair, RawClient};
 use tokio::task::JoinHandle;
+
+use crate::engine;
+use crate::workload::shared::SharedWrites;
+use crate::workload::{Progress, Record, Writer};
 
 const WRITERS: usize = 8;
 const DEFAULT_ROUNDS: usize = 5;
@@ -43,8 +45,6 @@ const VICTIMS: [u8; 15] = [
     FOLLOWER | OTHER_FOLLOWER | SCHEDULER,
     LEADER | OTHER_FOLLOWER | SCHEDULER,
 ];
-/// How long writes may be away after a kill.
-const RECOVERY_BOUND: Duration = Duration::from_secs(30);
 /// Keys in one batch of the final check.
 const CHECK_BATCH: usize = 256;
 
@@ -73,10 +73,11 @@ pub(crate) fn number_from(variable: &str, default: usize) -> usize {
     if text.is_empty() { default } else { text.parse().unwrap_or_else(|_| panic!("{variable} must be a number")) }
 }
 
+#[expect(clippy::disallowed_methods, reason = "a writer records a timeout as an unknown outcome")]
 async fn start_writers(cluster: &Cluster, progress: &Arc<Progress>) -> Vec<JoinHandle<Record>> {
     let mut writers = Vec::new();
     for number in 0..WRITERS {
-        let client = cluster.raw_client().await;
+        let client = cluster.raw_client_with_defaults().await;
         let writer = Writer::new(number, cluster.scheduler_addr(), client, progress.clone());
         writers.push(tokio::spawn(writer.run()));
     }
@@ -88,7 +89,7 @@ async fn one_round(cluster: &mut Cluster, progress: &Progress, writers: &[JoinHa
     let leader = cluster.leader_store(b"crash/").await;
     let chosen = VICTIMS[round % VICTIMS.len()];
     let stores = [LEADER, FOLLOWER, OTHER_FOLLOWER].into_iter().enumerate().filter(|(_, role)| chosen & role != 0);
-    let victims: Vec<usize> = stores.map(|(step, _)| (leader + step) % cluster.len()).collect();
+    let victims: Vec<usize> = stores.map(|(step, _)| (leader + step) % cluster.store_count()).collect();
     let with_scheduler = if chosen & SCHEDULER == 0 { "" } else { " and the scheduler" };
     let what = format!("stores {victims:?}{with_scheduler}, the leader was {leader}");
     let started = Instant::now();
@@ -98,7 +99,7 @@ async fn one_round(cluster: &mut Cluster, progress: &Progress, writers: &[JoinHa
         // Clients ask it where the next leader is.
         cluster.start_scheduler().await;
     }
-    if 2 * victims.len() < cluster.len() {
+    if 2 * victims.len() < cluster.store_count() {
         wait_writes(progress, writers, WRITES_PER_PHASE, "after the kill").await;
     } else {
         victims.iter().for_each(|&victim| cluster.start_store(victim));
@@ -110,7 +111,7 @@ async fn one_round(cluster: &mut Cluster, progress: &Progress, writers: &[JoinHa
             cluster.start_store(victim);
         }
     }
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     // Two of three rounds kill next only after the victim has caught up; the others while it may still be behind.
     if round % 3 != 2 {
         wait_caught_up(cluster).await;
@@ -127,7 +128,7 @@ async fn one_round(cluster: &mut Cluster, progress: &Progress, writers: &[JoinHa
 /// Waits for `count` more acknowledged writes. A writer that has ended has found a contradiction.
 async fn wait_writes(progress: &Progress, writers: &[JoinHandle<Record>], count: u64, when: &str) {
     let goal = progress.acknowledged.load(Ordering::SeqCst) + count;
-    wait_until(&format!("{count} more writes {when}"), RECOVERY_BOUND, || async {
+    wait_until(&format!("{count} more writes {when}"), TIMEOUT, || async {
         assert!(writers.iter().all(|writer| !writer.is_finished()), "a writer ended: see its panic above");
         let now = progress.acknowledged.load(Ordering::SeqCst);
         if now >= goal { Ok(()) } else { Err(format!("{} are missing", goal - now)) }
@@ -138,19 +139,18 @@ async fn wait_writes(progress: &Progress, writers: &[JoinHandle<Record>], count:
 /// Waits until every store has applied all that any store had committed when this was called.
 async fn wait_caught_up(cluster: &Cluster) {
     let mut goals = std::collections::BTreeMap::new();
-    for store in 0..cluster.len() {
-        let positions = wait_until("a status answer", START_BOUND, || {
-            crate::cluster::status::positions(cluster.status_addr(store))
-        });
+    for store in 0..cluster.store_count() {
+        let positions =
+            wait_until("a status answer", TIMEOUT, || test_cluster::status::positions(cluster.status_addr(store)));
         for (region, position) in positions.await {
             let goal = goals.entry(region).or_insert(0);
             *goal = position.commit.max(*goal);
         }
     }
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         let address = cluster.status_addr(store);
-        wait_until(&format!("store {store} to catch up"), START_BOUND, || async {
-            let positions = crate::cluster::status::positions(address).await?;
+        wait_until(&format!("store {store} to catch up"), TIMEOUT, || async {
+            let positions = test_cluster::status::positions(address).await?;
             match goals.iter().find(|(region, goal)| positions.get(region).is_none_or(|at| at.applied < **goal)) {
                 None => Ok(()),
                 Some((region, goal)) => Err(format!("region {region}: {:?} of {goal}", positions.get(region))),
@@ -182,7 +182,7 @@ async fn check_everything(cluster: &Cluster, records: Vec<Record>) {
 }
 
 async fn read_all(client: &RawClient, keys: &[Vec<u8>]) -> std::collections::BTreeMap<Vec<u8>, Vec<u8>> {
-    let found = wait_until("the final read", RECOVERY_BOUND, || async {
+    let found = wait_until("the final read", TIMEOUT, || async {
         let keys: Vec<Key> = keys.iter().cloned().map(Key::from).collect();
         client.batch_get(keys).await.map_err(|error| error.to_string())
     })
@@ -191,8 +191,8 @@ async fn read_all(client: &RawClient, keys: &[Vec<u8>]) -> std::collections::BTr
 }
 
 async fn compare_stores(cluster: &mut Cluster) {
-    cluster.wait_equal_applied(START_BOUND).await;
-    for store in 0..cluster.len() {
+    cluster.wait_equal_applied(TIMEOUT).await;
+    for store in 0..cluster.store_count() {
         let status = cluster.stop_store(store).await;
         assert!(status.success(), "store {store} ended with {status} after SIGTERM");
     }

@@ -1,19 +1,13 @@
 //! `tinykv-ctl` against a running cluster: stores, versions, region lookups, the replica count, and limited certificates.
 
-use std::time::Duration;
-
-use client::SchedulerClient;
 use proto::featurepb::StoreReport;
 use proto::metapb::Store;
 use serde_json::{Value, json};
-use slog::{Discard, Logger, o};
+use test_cluster::ctl::{ctl, run, run_json};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, ports};
 
 use crate::certificates::Secured;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, ports};
-use crate::splits::{ctl, look, run};
-
-const BOUND: Duration = Duration::from_secs(60);
 
 /// The error message of a command that must fail.
 #[track_caller]
@@ -29,9 +23,9 @@ fn rows(list: &Value) -> &[Value] {
 
 async fn one_store() -> Cluster {
     let scheduler_args = ["--manual", "--max-replicas", "1"].map(str::to_owned).into();
-    let mut cluster = Cluster::prepare(Options { stores: 1, scheduler_args, ..Options::default() });
+    let mut cluster = Cluster::prepare(Options::default().stores(1).scheduler_args(scheduler_args));
     cluster.start_scheduler().await;
-    assert_eq!(look(&cluster, &["store", "list"]), json!([]), "listing needs no bootstrapped cluster");
+    assert_eq!(run_json(&cluster, &["store", "list"]), json!([]), "listing needs no bootstrapped cluster");
     cluster.start_store(0);
     wait_for_replicas(&cluster, 1).await;
     cluster
@@ -39,8 +33,8 @@ async fn one_store() -> Cluster {
 
 /// Waits until every region has a leader and `count` replicas, all of them voters.
 async fn wait_for_replicas(cluster: &Cluster, count: usize) {
-    wait_until(&format!("{count} replicas of each region"), BOUND, || async {
-        let regions = crate::cluster::rpc::scan_regions(cluster.scheduler_addr()).await?;
+    wait_until(&format!("{count} replicas of each region"), TIMEOUT, || async {
+        let regions = test_cluster::rpc::scan_regions(cluster.scheduler_addr()).await?;
         let is_complete = regions.iter().all(|(region, leader)| {
             let is_led = leader.is_some_and(|leader| leader.id != 0);
             is_led && region.peers.len() == count && region.peers.iter().all(|peer| peer.role == 0)
@@ -53,7 +47,7 @@ async fn wait_for_replicas(cluster: &Cluster, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_and_schedulers_are_shown_with_their_load_and_version() {
     let cluster = one_store().await;
-    let id = look(&cluster, &["store", "list"])[0]["store"].to_string();
+    let id = run_json(&cluster, &["store", "list"])[0]["store"].to_string();
     run(&cluster, &["store", "label", &id, "zone=a", "rack=7"]);
     let list = run(&cluster, &["store", "list"]);
     let headings: Vec<_> = list.lines().next().expect("headings").split_whitespace().collect();
@@ -61,22 +55,22 @@ async fn stores_and_schedulers_are_shown_with_their_load_and_version() {
     assert_eq!(headings.join(" "), expected);
     assert!(list.contains("rack=7,zone=a"), "{list}");
 
-    let (store, regions) = (look(&cluster, &["store", "show", &id]), cluster.regions().await.len());
+    let (store, regions) = (run_json(&cluster, &["store", "show", &id]), cluster.regions().await.len());
     assert_eq!((&store["regions"], &store["leaders"]), (&json!(regions), &json!(regions)), "{store}");
     assert_eq!(store["labels"], json!({"rack": "7", "zone": "a"}));
     assert_eq!(store["data_directory"], json!(cluster.data_dir(0)));
     let version = store["version"].as_str().expect("a version");
     assert!(version.starts_with(env!("CARGO_PKG_VERSION")), "{store}");
-    assert_eq!(look(&cluster, &["scheduler", "member", "list"])[0]["version"], version);
+    assert_eq!(run_json(&cluster, &["scheduler", "member", "list"])[0]["version"], version);
     assert!(error_of(&cluster, &["store", "show", "999999"]).contains("`tinykv-ctl store list`"));
-    assert_eq!(look(&cluster, &["status"]).get("versions"), None);
+    assert_eq!(run_json(&cluster, &["status"]).get("versions"), None);
 
     // A store that registers without a version, as 0.1.0 does. The report lets it join a cluster of the current format.
-    let scheduler = SchedulerClient::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.unwrap();
+    let scheduler = cluster.scheduler_client().await;
     let report = StoreReport { store_id: 9_000, format: proto::format::CURRENT, ..StoreReport::default() };
     scheduler.report_store(report).await.unwrap();
     scheduler.put_store(Store { id: 9_000, address: ports::free_address(), ..Store::default() }).await.unwrap();
-    let old = &look(&cluster, &["store", "list"])[1];
+    let old = &run_json(&cluster, &["store", "list"])[1];
     assert_eq!((&old["version"], &old["regions"], &old["leaders"]), (&Value::Null, &json!(0), &json!(0)), "{old}");
     let status = run(&cluster, &["status"]);
     assert!(status.contains("different versions") && status.contains("0.1.0 or unknown: store 9000"), "{status}");
@@ -85,7 +79,7 @@ async fn stores_and_schedulers_are_shown_with_their_load_and_version() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_is_found_in_its_region_and_deleted() {
     let cluster = one_store().await;
-    wait_until("a keyspace", START_BOUND, || async {
+    wait_until("a keyspace", TIMEOUT, || async {
         let output = ctl(&cluster, &["keyspace", "create", "shop"]);
         if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
     })
@@ -93,21 +87,21 @@ async fn a_key_is_found_in_its_region_and_deleted() {
     // Unencoded, the transactional key sorts before its own encoding, and so before the boundary.
     for (keyspace, kind) in [("", &["--txn"][..]), ("shop", &["--txn"]), ("shop", &[])] {
         let region = |command, key| [&["--keyspace", keyspace, "region", command, key][..], kind].concat();
-        let parts = look(&cluster, &region("split", "m"));
+        let parts = run_json(&cluster, &region("split", "m"));
         for (key, part) in [("l", &parts[0]), ("m", &parts[1])] {
-            wait_until(&format!("{key} in {part}"), BOUND, || async {
-                let found = look(&cluster, &region("find", key));
+            wait_until(&format!("{key} in {part}"), TIMEOUT, || async {
+                let found = run_json(&cluster, &region("find", key));
                 if found["region"]["region"] == part["region"] { Ok(()) } else { Err(found.to_string()) }
             })
             .await;
         }
     }
-    let find = |arguments: &[&str]| look(&cluster, &[&["region", "find"], arguments].concat())["region"].clone();
+    let find = |arguments: &[&str]| run_json(&cluster, &[&["region", "find"], arguments].concat())["region"].clone();
     assert_eq!(find(&["m"])["region"], find(&["l", "--txn"])["region"]);
 
     run(&cluster, &["txn", "put", "k", "outside"]);
     run(&cluster, &["--keyspace", "shop", "txn", "put", "k", "inside"]);
-    assert!(look(&cluster, &["--keyspace", "shop", "txn", "delete", "k"])["commit_ts"].is_u64());
+    assert!(run_json(&cluster, &["--keyspace", "shop", "txn", "delete", "k"])["commit_ts"].is_u64());
     assert_eq!(error_of(&cluster, &["--keyspace", "shop", "txn", "get", "k"]), "");
     assert_eq!(run(&cluster, &["txn", "get", "k"]), "outside\n");
     assert_eq!(ctl(&cluster, &["--watch", "txn", "delete", "k"]).status.code(), Some(2));
@@ -116,8 +110,9 @@ async fn a_key_is_found_in_its_region_and_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn max_replicas_is_validated_applied_and_kept_across_a_restart() {
     let scheduler_args = ["--max-replicas", "1"].map(str::to_owned).into();
-    let store_config = Some("[raftstore]\nstore-heartbeat = \"200ms\"\n".to_owned());
-    let mut cluster = Cluster::prepare(Options { stores: 2, scheduler_args, store_config, ..Options::default() });
+    let store_config = "[raftstore]\nstore-heartbeat = \"200ms\"\n";
+    let mut cluster =
+        Cluster::prepare(Options::default().stores(2).scheduler_args(scheduler_args).store_config(store_config));
     cluster.start_scheduler().await;
     cluster.start_store(0);
     wait_for_replicas(&cluster, 1).await;
@@ -127,7 +122,7 @@ async fn max_replicas_is_validated_applied_and_kept_across_a_restart() {
     }
 
     cluster.start_store(1);
-    wait_until("the second store", START_BOUND, || async {
+    wait_until("the second store", TIMEOUT, || async {
         let output = ctl(&cluster, &["scheduler", "set", "max-replicas", "2"]);
         if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
     })
@@ -136,7 +131,7 @@ async fn max_replicas_is_validated_applied_and_kept_across_a_restart() {
 
     cluster.kill_scheduler();
     cluster.start_scheduler().await;
-    let settings = look(&cluster, &["scheduler", "settings"]);
+    let settings = run_json(&cluster, &["scheduler", "settings"]);
     let setting = rows(&settings).iter().find(|row| row["setting"] == "max-replicas").expect("the setting");
     assert_eq!(setting["value"], 2, "the command line still says 1");
     run(&cluster, &["scheduler", "set", "max-replicas", "1"]);
@@ -152,7 +147,7 @@ async fn a_limited_certificate_inspects_and_exports_its_own_keyspace_only() {
         serde_json::from_slice::<Value>(&output.stdout).map_err(|_| format!("{line}: {output:?}"))
     };
     for line in ["keyspace create shop", "keyspace create bank"] {
-        wait_until(line, START_BOUND, || async { call("operator", line) }).await;
+        wait_until(line, TIMEOUT, || async { call("operator", line) }).await;
     }
     security::make::make_for_keyspaces(&cluster.certificates, &["shop"], 30).expect("issue a certificate");
     let limited = |line: &str| call("keyspace-shop", line);

@@ -1,16 +1,19 @@
 //! The Raft log of a store goes bad on its disk. The store has forgotten what it has promised, so all its replicas are rebuilt from the others, and
 //! clients notice nothing.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use test_cluster::ctl::{run, run_json};
+use test_cluster::process::server_binary;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::RawClient;
 
 use crate::bad_start::{folder, run_to_end};
-use crate::cluster::process::server_binary;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, engine};
-use crate::splits::{look, run};
+use crate::engine;
 
 const BOUND: Duration = Duration::from_secs(60);
 /// A round of space reclamation would flush the WAL that the test damages.
@@ -67,10 +70,9 @@ async fn write(client: &RawClient, round: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
-    let mut cluster =
-        Cluster::start_with(Options { store_config: Some(SETTINGS.to_owned()), ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().store_config(SETTINGS)).await;
     run(&cluster, &["region", "split", "00700"]);
-    let client = cluster.raw_client().await;
+    let client = cluster.raw_client_with_defaults().await;
     for (round, what) in [Damage::Log, Damage::Table, Damage::MissingTable].into_iter().enumerate() {
         write(&client, round as u32).await;
         let sick = cluster.leader_store(&key(0)).await;
@@ -89,7 +91,7 @@ async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
             let is_whole = |region: &proto::metapb::Region| {
                 region.peers.len() == 3 && region.peers.iter().all(|peer| peer.role == 0)
             };
-            let listed = look(&cluster, &["store", "list"]);
+            let listed = run_json(&cluster, &["store", "list"]);
             let stores = listed.as_array().expect("a list");
             let healthy = stores.iter().all(|store| store["damaged_regions"] == serde_json::json!([]));
             match given_up && healthy && regions.iter().all(|(region, _)| is_whole(region)) {
@@ -101,9 +103,9 @@ async fn a_store_whose_raft_log_is_damaged_is_filled_again_by_itself() {
         write(&client, round as u32 + 10).await;
         assert!(cluster.data_dir(sick).join("raft.damaged-1").is_dir(), "the old log is still there");
     }
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     cluster.wait_equal_applied(BOUND).await;
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         assert!(cluster.stop_store(store).await.success(), "store {store}");
     }
     assert!(engine::assert_equal_data(&cluster) >= 2 * WRITES as usize);
@@ -121,13 +123,13 @@ fn flip(engine: &Path, value: &[u8]) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sole_copy_keeps_its_corrupted_wal_until_the_loss_is_accepted() {
-    let (scheduler_args, store_config) = (vec!["--max-replicas=1".to_owned()], Some(SETTINGS.to_owned()));
+    let scheduler_args = vec!["--max-replicas=1".to_owned()];
     let mut cluster =
-        Cluster::start_with(Options { stores: 1, scheduler_args, store_config, ..Options::default() }).await;
+        Cluster::start_with(Options::default().stores(1).scheduler_args(scheduler_args).store_config(SETTINGS)).await;
     let (data, args) = (cluster.data_dir(0).to_owned(), cluster.store_args(0));
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     for (engine, consent) in [("raft", data.join("ACCEPT_LOSS")), ("kv", data.join("kv/ACCEPT_LOSS"))] {
-        let client = cluster.raw_client().await;
+        let client = cluster.raw_client_with_defaults().await;
         client.put(key(0), engine).await.expect("put");
         client.put(key(1), "to be flipped").await.expect("put");
         // A split syncs the KV engine.
@@ -142,8 +144,8 @@ async fn a_sole_copy_keeps_its_corrupted_wal_until_the_loss_is_accepted() {
         assert!(std::fs::read(&wal).expect("the WAL is kept") == kept);
         std::fs::write(&consent, "").expect("accept the loss");
         cluster.start_store(0);
-        cluster.wait_serving(START_BOUND).await;
-        assert_eq!(cluster.raw_client().await.get(key(0)).await.expect("get"), Some(engine.into()));
+        cluster.wait_serving(TIMEOUT).await;
+        assert_eq!(cluster.raw_client_with_defaults().await.get(key(0)).await.expect("get"), Some(engine.into()));
         assert!(!consent.exists(), "it does not cover the next corruption");
     }
 }

@@ -1,20 +1,23 @@
 //! A table file goes bad on the disk of the store that leads. Clients notice nothing, the replica is rebuilt from the others, and in the end the
 //! file is gone.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
+use test_cluster::clients::begin;
+use test_cluster::ctl::ctl;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::{RawClient, TransactionClient};
 use tokio::task::JoinHandle;
 
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, engine};
-use crate::splits::ctl;
-use crate::transactions::{begin, connect};
+use crate::engine;
 
 const BOUND: Duration = Duration::from_secs(60);
 const SETTINGS: &str = "[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n";
@@ -52,8 +55,10 @@ enum Api {
 impl Client {
     async fn of(cluster: &Cluster, api: Api) -> Self {
         match api {
-            Api::Raw => Self::Raw(cluster.raw_client().await),
-            Api::Transactional => Self::Transactional(connect(cluster).await),
+            Api::Raw => Self::Raw(cluster.raw_client_with_defaults().await),
+            Api::Transactional => {
+                Self::Transactional(TransactionClient::new(cluster.scheduler_addrs()).await.expect("connect"))
+            }
         }
     }
 
@@ -137,7 +142,7 @@ async fn heal(cluster: &mut Cluster, api: Api, part: f64) -> (usize, PathBuf) {
     assert!(cluster.stop_store(sick).await.success());
     let table = damage_table(&cluster.data_dir(sick).join("kv"), part);
     cluster.start_store(sick);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     let region = cluster.locate(&key(0)).await.region.id;
     let (old, report) = wait_until("the store's status", BOUND, || peer(cluster, sick, region)).await;
 
@@ -175,14 +180,14 @@ fn has_noticed(cluster: &Cluster, store: usize) -> bool {
 
 async fn stop_all_and_compare(cluster: &mut Cluster) {
     cluster.wait_equal_applied(BOUND).await;
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         assert!(cluster.stop_store(store).await.success(), "store {store}");
     }
     assert!(engine::assert_equal_data(cluster) >= 2 * KEYS as usize);
 }
 
 async fn cluster() -> Cluster {
-    Cluster::start_with(Options { store_config: Some(SETTINGS.to_owned()), ..Options::default() }).await
+    Cluster::start_with(Options::default().store_config(SETTINGS)).await
 }
 
 /// The engine comes upon the damaged file when it merges it with others, and each stop of the store leaves one more.
@@ -196,13 +201,13 @@ async fn wait_renewal(cluster: &mut Cluster, api: Api, sick: usize, table: &Path
         // It may come upon the file just then.
         cluster.stop_store(sick).await;
         cluster.start_store(sick);
-        cluster.wait_serving(START_BOUND).await;
+        cluster.wait_serving(TIMEOUT).await;
     }
     wait_until("the damaged table to be gone", BOUND, || async {
         if table.exists() { Err("it is there".to_owned()) } else { Ok(()) }
     })
     .await;
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert!(cluster.store_log(sick).contains("rebuilt a column family"));
 }
 

@@ -1,17 +1,12 @@
 //! Locks that dead clients have left in odd states. Whoever comes upon them gets past, and finds the transaction whole or not at all.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use client::Mode;
 use proto::kvrpcpb::{CommitRequest, Context, Mutation, Op, PessimisticLockRequest, PrewriteRequest};
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, rpc};
-use crate::own_client::connect;
-use crate::splits::{look, run};
-
-const BOUND: Duration = Duration::from_secs(60);
+use test_cluster::clients::optimistic;
+use test_cluster::ctl::{run, run_json};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT, rpc};
 
 /// A transaction whose client takes single steps, and never the last one. Its locks have no time to live, unless they are given one.
 struct Doomed {
@@ -31,7 +26,7 @@ async fn now(client: &client::Client) -> u64 {
 
 impl Doomed {
     async fn begin(cluster: &Cluster) -> Self {
-        let client = connect(cluster).await;
+        let client = cluster.client().await;
         // Its leader takes commands by then.
         client.transactions().transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.delete("0"))).await.expect("commit");
         let located = cluster.locate(b"a").await;
@@ -94,23 +89,23 @@ async fn leave_locks(cluster: &Cluster) -> [&'static str; 5] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_collection_of_garbage_ends_them_all_and_takes_nothing_that_is_committed() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with_stable_leaders().await;
     let committed = leave_locks(&cluster).await;
-    wait_until("all locks to go", BOUND, || async {
+    wait_until("all locks to go", TIMEOUT, || async {
         run(&cluster, &["gc", "run", "--keep", "0s"]);
         let locks = run(&cluster, &["txn", "lock", "list"]);
         if locks.lines().count() == 1 { Ok(()) } else { Err(locks) }
     })
     .await;
     let pairs = committed.map(|key| serde_json::json!({ "key": key, "value": "new" }));
-    assert_eq!(look(&cluster, &["txn", "scan"]), serde_json::json!(pairs));
+    assert_eq!(run_json(&cluster, &["txn", "scan"]), serde_json::json!(pairs));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writers_and_readers_get_past_those_whose_time_is_over() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with_stable_leaders().await;
     let committed = leave_locks(&cluster).await;
-    let client = connect(&cluster).await.transactions();
+    let client = cluster.client().await.transactions();
     client.transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.delete("a"))).await.expect("the lock is left over");
     let snapshot = client.snapshot().await.expect("snapshot");
     let found = snapshot.batch_get(["a", "b", "c", "d", "e", "f", "h", "i"].map(Bytes::from)).await.expect("batch get");
@@ -120,7 +115,7 @@ async fn writers_and_readers_get_past_those_whose_time_is_over() {
 /// The official Rust client never sets `rollback_if_not_exist`, so the store must tell an orphan from a live transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_official_rust_client_clears_an_orphan_lock_and_spares_an_old_live_transaction() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with_stable_leaders().await;
     let (mut dead, mut live) = (Doomed::begin(&cluster).await, Doomed::begin(&cluster).await);
     let with_ttl = |lock_ttl| PrewriteRequest { lock_ttl, ..Default::default() };
     for txn in [&mut dead, &mut live] {
@@ -129,10 +124,12 @@ async fn the_official_rust_client_clears_an_orphan_lock_and_spares_an_old_live_t
     dead.prewrite(&["orphan"], "never prewritten", with_ttl(3000)).await;
     live.prewrite(&["secondary"], "primary", with_ttl(3_600_000)).await;
 
-    let client = crate::transactions::connect(&cluster).await;
-    let read = async |key: &str| crate::transactions::begin(&client).await.get(key.to_owned()).await;
+    let client = cluster.txn_client().await;
+    let read = async |key: &str| test_cluster::clients::begin(&client).await.get(key.to_owned()).await;
     assert_eq!(read("orphan").await.expect("the orphan is rolled back"), None);
-    read("secondary").await.expect_err("the transaction is not decided");
+    let few_retries = optimistic().retry_options(tikv_client::RetryOptions::default_optimistic());
+    let mut reader = client.begin_with_options(few_retries).await.expect("begin");
+    reader.get("secondary".to_owned()).await.expect_err("the transaction is not decided");
     live.prewrite(&["primary"], "primary", with_ttl(3_600_000)).await;
     live.commit("primary").await;
     assert_eq!(read("secondary").await.expect("it is committed"), Some(b"new".to_vec()));

@@ -3,11 +3,10 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use test_cluster::ctl::{ctl, run};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options};
 use tikv_client::RawClient;
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options};
-use crate::splits::{ctl, run};
 
 const BOUND: Duration = Duration::from_secs(90);
 const MIB: u64 = 1 << 20;
@@ -33,7 +32,7 @@ pub fn disk_use(cluster: &Cluster) -> u64 {
         });
         files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>()
     };
-    (0..cluster.len()).map(of_store).max().expect("a store")
+    (0..cluster.store_count()).map(of_store).max().expect("a store")
 }
 
 pub async fn wait_until_empty(cluster: &Cluster) {
@@ -47,8 +46,7 @@ pub async fn wait_until_empty(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_and_deleted_data_frees_its_space() {
-    let mut cluster =
-        Cluster::start_with(Options { store_config: Some(CONFIG.to_owned()), ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().store_config(CONFIG)).await;
     wait_until("a keyspace", BOUND, || async {
         let output = ctl(&cluster, &["keyspace", "create", "cache"]);
         output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
@@ -62,7 +60,7 @@ async fn expired_and_deleted_data_frees_its_space() {
     wait_until_empty(&cluster).await;
     wait_until("the keys of both APIs to be deleted", BOUND, || async {
         let mut expired = 0;
-        for store in 0..cluster.len() {
+        for store in 0..cluster.store_count() {
             expired += cluster.counter(store, "raw_expired").await;
         }
         (expired >= 385).then_some(()).ok_or_else(|| format!("{expired} keys"))

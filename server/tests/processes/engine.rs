@@ -1,8 +1,7 @@
 //! A stopped store's engine, opened offline, and the comparison of two such engines key by key.
 
 use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions};
-
-use super::Cluster;
+use test_cluster::Cluster;
 
 /// The engine's folder inside a store's data folder.
 const KV_FOLDER: &str = "kv";
@@ -20,7 +19,7 @@ pub fn open(cluster: &Cluster, number: usize) -> RocksEngine {
 pub fn assert_equal_data(cluster: &Cluster) -> usize {
     let first = open(cluster, 0);
     let mut compared = 0;
-    for number in 1..cluster.len() {
+    for number in 1..cluster.store_count() {
         let other = open(cluster, number);
         for cf in Cf::DATA {
             compared += assert_equal_cf(&first, &other, cf, number);

@@ -4,12 +4,12 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::cluster::{Cluster, Options, process};
+use test_cluster::{Cluster, Options, process};
 
 async fn one_store(max_entry_size: &str) -> Cluster {
-    let store_config = Some(format!("[raftstore]\nmax-entry-size = \"{max_entry_size}\"\n"));
+    let store_config = format!("[raftstore]\nmax-entry-size = \"{max_entry_size}\"\n");
     let scheduler_args = vec!["--max-replicas".to_owned(), "1".to_owned()];
-    Cluster::start_with(Options { stores: 1, store_config, scheduler_args, ..Options::default() }).await
+    Cluster::start_with(Options::default().stores(1).store_config(store_config).scheduler_args(scheduler_args)).await
 }
 
 /// Runs `tinykv` in the directory of `home`, which also holds its progress records. Returns standard output, or

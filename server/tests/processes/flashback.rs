@@ -2,24 +2,21 @@
 
 use std::time::Duration;
 
-use client::SchedulerClient;
 use proto::kvrpcpb::PrepareFlashbackToVersionRequest;
 use serde_json::json;
-use slog::{Discard, Logger, o};
 use storage::codec::encode_bytes;
-use tikv_client::{TimestampExt, TransactionOptions};
+use test_cluster::clients::{begin, optimistic};
+use test_cluster::ctl::{ctl, run, run_json};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT, rpc};
+use tikv_client::TimestampExt;
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, rpc};
-use crate::splits::{ctl, look, run};
-use crate::transactions::{begin, connect, key, loose};
-
-const BOUND: Duration = Duration::from_secs(60);
+use crate::transactions::key;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.txn_client().await;
     run(&cluster, &["txn", "put", "a", "first"]);
     let version: u64 = run(&cluster, &["txn", "put", "b", "first"]).trim().parse().expect("a timestamp");
     run(&cluster, &["region", "split", "--txn", "b"]);
@@ -45,20 +42,20 @@ async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     assert_eq!((answer.region_error, answer.error), (None, String::new()));
     let killed = cluster.number_of(&located.address);
     cluster.kill_store(killed);
-    wait_until("another leader to know that the region is closed", BOUND, || async {
+    wait_until("another leader to know that the region is closed", TIMEOUT, || async {
         let told = String::from_utf8_lossy(&ctl(&cluster, &["txn", "get", "b"]).stderr).into_owned();
         if told.contains("flashback") { Ok(()) } else { Err(told) }
     })
     .await;
     cluster.start_store(killed);
-    wait_until("the scheduler to know it, too", BOUND, || async {
+    wait_until("the scheduler to know it, too", TIMEOUT, || async {
         let is_known = cluster.regions().await.iter().any(|(region, _)| region.is_in_flashback);
         if is_known { Ok(()) } else { Err("all regions are open".to_owned()) }
     })
     .await;
     // It had asked for the old versions to be kept, as the tool does.
-    let scheduler = SchedulerClient::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await;
-    let hold = scheduler.expect("connect").update_service_safe_point("tinykv_flashback ..", version, 600).await;
+    let scheduler = cluster.scheduler_client().await;
+    let hold = scheduler.update_service_safe_point("tinykv_flashback ..", version, 600).await;
     assert!(hold.expect("a response") <= version, "the service safe point is accepted");
     let version = &version.to_string();
     // Its region has keys on both sides of c.
@@ -70,10 +67,10 @@ async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
 
     run(&cluster, &["txn", "flashback", version]);
     assert_eq!(
-        look(&cluster, &["txn", "scan"]),
+        run_json(&cluster, &["txn", "scan"]),
         json!([{ "key": "a", "value": "first" }, { "key": "b", "value": "first" }])
     );
-    let mut before = client.snapshot(second, loose(TransactionOptions::new_optimistic()));
+    let mut before = client.snapshot(second, optimistic());
     assert_eq!(before.get(key("c")).await.expect("get"), Some(b"second".to_vec()), "nothing is lost");
     open.commit().await.expect_err("its key was written since it began");
     run(&cluster, &["txn", "put", "b", "third"]);
@@ -91,7 +88,7 @@ async fn a_region_that_ends_at_the_empty_key_does_not_end_a_walk() {
         run(&cluster, &[&["txn", "flashback", version.trim()], range].concat());
         assert_eq!(run(&cluster, &["txn", "get", "a"]), "old\n", "{range:?}");
     }
-    let client = crate::own_client::connect(&cluster).await;
+    let client = cluster.client().await;
     let mut open = client.transactions().begin(client::Mode::PESSIMISTIC).await.expect("begin");
     open.lock(["a"]).await.expect("lock");
     assert_eq!(client.maintenance().resolve_locks(.., open.start_ts(), Duration::ZERO).await.expect("resolve"), 1);

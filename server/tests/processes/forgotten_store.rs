@@ -6,10 +6,9 @@ use proto::eraftpb::{Message, MessageType};
 use proto::metapb::{Peer, RegionEpoch};
 use proto::raft_serverpb::RaftMessage;
 use proto::tikvpb::BatchRaftMessage;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, rpc};
 use tonic::{Code, Request};
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, rpc};
 
 const KEYS: u32 = 200;
 
@@ -28,8 +27,8 @@ async fn a_forgotten_store_of_another_cluster_does_no_harm() {
     new.take_addresses(0, &old, 0);
     new.take_addresses(1, &old, 1);
     new.start_scheduler().await;
-    (0..new.len()).for_each(|store| new.start_store(store));
-    new.wait_serving(START_BOUND).await;
+    (0..new.store_count()).for_each(|store| new.start_store(store));
+    new.wait_serving(TIMEOUT).await;
     let client = new.raw_client().await;
     for number in 0..KEYS {
         client.put(key(number), b"new".to_vec()).await.expect("put");
@@ -38,7 +37,7 @@ async fn a_forgotten_store_of_another_cluster_does_no_harm() {
     // The forgotten store asks for votes until somebody stops it. Both sides say what is wrong.
     let clusters = [rpc::cluster_id(new.scheduler_addr()).await.expect("the new cluster's id").to_string()];
     for (side, log) in [("the forgotten store", 2), ("a store of the new cluster", 0)] {
-        wait_until(&format!("{side} to say that it was refused"), START_BOUND, || {
+        wait_until(&format!("{side} to say that it was refused"), TIMEOUT, || {
             let text = if log == 2 { old.store_log(log) } else { new.store_log(log) };
             let told = text
                 .lines()
@@ -49,7 +48,7 @@ async fn a_forgotten_store_of_another_cluster_does_no_harm() {
     }
 
     end_every_peer_from_outside(&new).await;
-    new.wait_equal_applied(START_BOUND).await;
+    new.wait_equal_applied(TIMEOUT).await;
     for (store, regions) in regions_of_stores(&new).await.into_iter().enumerate() {
         assert_eq!(regions, 2, "store {store} has lost a region");
     }
@@ -62,8 +61,8 @@ async fn a_forgotten_store_of_another_cluster_does_no_harm() {
 
 async fn regions_of_stores(cluster: &Cluster) -> Vec<usize> {
     let mut counts = Vec::new();
-    for store in 0..cluster.len() {
-        counts.push(crate::cluster::status::positions(cluster.status_addr(store)).await.expect("a status").len());
+    for store in 0..cluster.store_count() {
+        counts.push(test_cluster::status::positions(cluster.status_addr(store)).await.expect("a status").len());
     }
     counts
 }
@@ -72,7 +71,7 @@ async fn regions_of_stores(cluster: &Cluster) -> Vec<usize> {
 /// by chance; only the cluster is another one.
 async fn end_every_peer_from_outside(cluster: &Cluster) {
     for (region, _) in cluster.regions().await {
-        for number in 0..cluster.len() {
+        for number in 0..cluster.store_count() {
             let mut client = rpc::store_client(cluster.store_addr(number)).await.expect("connect");
             for (to, from) in region.peers.iter().zip(region.peers.iter().cycle().skip(1)) {
                 let younger = Peer { id: to.id + 10_000, ..*to };

@@ -10,10 +10,9 @@ use bytes::Bytes;
 use proto::kvrpcpb::{CommitRequest, Mutation, PrewriteRequest, RawDeleteRequest, RawGetRequest, RawPutRequest};
 use proto::tikvpb::{BatchCommandsRequest, batch_commands_request, batch_commands_response};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, rpc};
-use crate::splits::run;
+use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, rpc};
 
 /// What other tests write or free meanwhile is less.
 const MOST_MARGIN: u64 = 3 << 30;
@@ -45,7 +44,7 @@ async fn put(cluster: &Cluster, key: &[u8]) -> Result<Option<String>, String> {
 
 /// Prewrites a transaction whose locks expire at once, and returns the request that commits its first key.
 async fn prewrite(cluster: &Cluster, keys: &[&'static str]) -> CommitRequest {
-    let client = crate::transactions::connect(cluster).await;
+    let client = cluster.txn_client().await;
     let now = async || tikv_client::TimestampExt::version(&client.current_timestamp().await.expect("timestamp"));
     let (at, primary) = (cluster.locate(&storage::codec::encode_bytes(keys[0].as_bytes())).await, Bytes::from(keys[0]));
     let (context, start_version) = (Some(at.context()), now().await);
@@ -82,18 +81,18 @@ async fn commit_in_batch(cluster: &Cluster, commit: CommitRequest) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
-    let parent = crate::cluster::default_parent();
+    let parent = test_cluster::default_parent();
     std::fs::create_dir_all(&parent).expect("create a folder");
     let free = free(&parent);
     let margin = (free / 4).min(MOST_MARGIN);
     assert!(margin >= LEAST_MARGIN, "{free} bytes of disk are free; this test needs {}", 4 * LEAST_MARGIN);
     let reserve = free - margin;
-    let store_config = Some(format!("[storage]\nreserve-space = {reserve}\n"));
-    let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
+    let store_config = format!("[storage]\nreserve-space = {reserve}\n");
+    let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;
     assert_eq!(put(&cluster, b"full/kept").await, Ok(None));
     assert_eq!(put(&cluster, b"full/removed").await, Ok(None));
-    wait_until("a keyspace", START_BOUND, || async {
-        let output = crate::splits::ctl(&cluster, &["keyspace", "create", "shop"]);
+    wait_until("a keyspace", TIMEOUT, || async {
+        let output = test_cluster::ctl::ctl(&cluster, &["keyspace", "create", "shop"]);
         output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
     })
     .await;
@@ -106,7 +105,7 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
     let ballast = cluster.folder().join("ballast");
     let file = File::create(&ballast).expect("create a file");
     fallocate(&file, FallocateFlags::empty(), 0, 2 * margin).expect("fill the disk");
-    let refused = wait_until("writes to be refused", START_BOUND, || async {
+    let refused = wait_until("writes to be refused", TIMEOUT, || async {
         put(&cluster, b"full/more").await?.ok_or_else(|| "it was written".to_owned())
     })
     .await;
@@ -132,7 +131,7 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
 
     std::fs::remove_file(&ballast).expect("remove a file");
     drop(file);
-    wait_until("writes to be taken again", START_BOUND, || async {
+    wait_until("writes to be taken again", TIMEOUT, || async {
         put(&cluster, b"full/more").await?.map_or(Ok(()), Err)
     })
     .await;

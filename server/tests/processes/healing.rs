@@ -1,14 +1,15 @@
 //! A cluster that runs itself: a store dies for good, a new one comes, another one is told to leave, and clients go on.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tokio::task::JoinHandle;
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
-use crate::splits::run;
 
 /// How long the cluster may take to be whole again.
 const BOUND: Duration = Duration::from_secs(120);
@@ -65,11 +66,11 @@ pub(crate) async fn id_and_regions(cluster: &Cluster, number: usize) -> (u64, us
 async fn stores_die_come_and_leave_and_no_region_lacks_a_replica_in_the_end() {
     let settings = "[raftstore]\nstore-heartbeat = \"300ms\"\nregion-heartbeat = \"2s\"\nmax-leader-missing = \"2s\"\n";
     let scheduler_args = ["--max-store-down-seconds", "10"].map(str::to_owned).to_vec();
-    let options = Options { stores: 5, store_config: Some(settings.to_owned()), scheduler_args, ..Options::default() };
+    let options = Options::default().stores(5).store_config(settings).scheduler_args(scheduler_args);
     let mut cluster = Cluster::prepare(options);
     cluster.start_scheduler().await;
     (0..4).for_each(|store| cluster.start_store(store));
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     for region in 1..REGIONS {
         run(&cluster, &["region", "split", &format!("{region:02}-")]);
     }
@@ -109,7 +110,7 @@ async fn stores_die_come_and_leave_and_no_region_lacks_a_replica_in_the_end() {
     stop.store(true, Ordering::Relaxed);
     let written = writer.await.expect("the writer ends in order");
     assert!(written > 100, "{written} writes");
-    let client = cluster.raw_client().await;
+    let client = cluster.raw_client_with_defaults().await;
     for number in 0..written {
         let value = client.get(key(number)).await.expect("get").expect("what was acknowledged is there");
         assert_eq!(value, number.to_string().into_bytes());

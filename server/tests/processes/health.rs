@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options};
-use crate::splits::{ctl, look};
+use test_cluster::ctl::{ctl, run_json};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options};
 
 /// Waits until `health` lists exactly these kinds, and checks its exit code.
 async fn wait_for_problems(cluster: &Cluster, kinds: &[&str]) -> Vec<Value> {
@@ -24,14 +23,18 @@ async fn wait_for_problems(cluster: &Cluster, kinds: &[&str]) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_schedulers_and_lost_quorums_decide_the_exit_codes() {
-    let mut cluster = Cluster::start_with(Options { schedulers: 3, ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().schedulers(3)).await;
     wait_for_problems(&cluster, &[]).await;
 
     let follower = (cluster.leading_scheduler().await + 1) % 3;
     cluster.kill_scheduler_number(follower);
     let problems = wait_for_problems(&cluster, &["scheduler-unreachable"]).await;
-    assert_eq!(look(&cluster, &["status"])["problems"]["list"], json!(problems), "a warning does not fail `status`");
-    let members = look(&cluster, &["scheduler", "member", "list"]);
+    assert_eq!(
+        run_json(&cluster, &["status"])["problems"]["list"],
+        json!(problems),
+        "a warning does not fail `status`"
+    );
+    let members = run_json(&cluster, &["scheduler", "member", "list"]);
     let dead = members.as_array().expect("a list").iter().find(|member| member["state"] == "Unreachable");
     assert_eq!(dead.expect("a dead member")["address"], cluster.scheduler_addrs()[follower]);
     cluster.start_scheduler_number(follower).await;

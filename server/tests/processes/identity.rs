@@ -1,21 +1,23 @@
 //! Which process is which store: copies of a data folder, stores that move, and folders that were emptied.
 
+use test_cluster::ctl::{ctl, run};
+use test_cluster::process::{Process, server_binary};
+use test_cluster::status::{http_get, positions};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, ports};
+
 use crate::bad_start::{folder, run_to_end};
-use crate::change_feed::{Replica, connect};
-use crate::cluster::process::{Process, server_binary};
-use crate::cluster::status::{http_get, positions};
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, ports};
+use crate::change_feed::Replica;
 use crate::scheduler_state::copy_folder;
-use crate::splits::{ctl, remove_stopped, run};
+use crate::splits::remove_stopped;
 
 fn options() -> Options {
-    let store_config = Some("[raftstore]\nstore-heartbeat = \"300ms\"\nregion-heartbeat = \"1s\"\n".to_owned());
-    Options { store_config, ..Options::default() }
+    let store_config = "[raftstore]\nstore-heartbeat = \"300ms\"\nregion-heartbeat = \"1s\"\n";
+    Options::default().store_config(store_config)
 }
 
 fn single() -> Options {
-    Options { stores: 1, scheduler_args: vec!["--max-replicas=1".to_owned()], ..options() }
+    options().stores(1).scheduler_args(vec!["--max-replicas=1".to_owned()])
 }
 
 /// The command line of a store with other ports and another folder.
@@ -42,7 +44,7 @@ async fn a_copy_of_a_data_folder_is_refused_while_the_store_runs() {
     cluster.start_store(1);
     // Of two that start at the same moment either may be the store. It has a status page once it is registered.
     let own_status = cluster.status_addr(1).to_owned();
-    wait_until("the store to be registered again", START_BOUND, || positions(&own_status)).await;
+    wait_until("the store to be registered again", TIMEOUT, || positions(&own_status)).await;
     let (args, status) = elsewhere(&cluster, 1, &copy);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     run_to_end(server_binary(), &args, &tmp).await.assert(1, &["runs at", cluster.store_addr(1), "copy"]);
@@ -50,22 +52,22 @@ async fn a_copy_of_a_data_folder_is_refused_while_the_store_runs() {
     // A crash and a new start at the same place are no copy, with and without a scheduler.
     cluster.kill_store(1);
     cluster.start_store(1);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     cluster.kill_scheduler();
     cluster.kill_store(1);
     cluster.start_store(1);
-    wait_until("the store to start without a scheduler", START_BOUND, || positions(&own_status)).await;
+    wait_until("the store to start without a scheduler", TIMEOUT, || positions(&own_status)).await;
 
     // A copy that starts meanwhile is found out when the scheduler is back.
     let owned: Vec<String> = args.iter().map(|&arg| arg.to_owned()).collect();
     let log = tmp.path().join("copy.log");
     let mut second = Process::spawn("a copy", &server_binary(), &owned, &log);
-    wait_until("the copy to start without a scheduler", START_BOUND, || http_get(&status, "/status")).await;
+    wait_until("the copy to start without a scheduler", TIMEOUT, || http_get(&status, "/status")).await;
     cluster.start_scheduler().await;
-    let ended = second.wait_end(START_BOUND).await;
+    let ended = second.wait_end(TIMEOUT).await;
     let output = std::fs::read_to_string(&log).expect("read the log");
     assert!(ended.code() == Some(1) && output.contains("runs at"), "{ended}: {output}");
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     cluster.assert_running();
 
     // A store that has stopped may move, but not back in time: the copy lacks what the store has acknowledged since.
@@ -74,9 +76,9 @@ async fn a_copy_of_a_data_folder_is_refused_while_the_store_runs() {
     std::fs::remove_dir_all(&copy).expect("remove the old copy");
     copy_folder(cluster.data_dir(1), &copy);
     let mut moved = Process::spawn("a store that moved", &server_binary(), &owned, &log);
-    wait_until("the store to serve elsewhere", START_BOUND, || http_get(&status, "/status")).await;
+    wait_until("the store to serve elsewhere", TIMEOUT, || http_get(&status, "/status")).await;
     assert!(run(&cluster, &["store", "list"]).contains(&status), "it is registered at its new place");
-    assert!(moved.terminate(START_BOUND).await.success());
+    assert!(moved.terminate(TIMEOUT).await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +90,7 @@ async fn a_folder_from_a_backup_is_refused_as_the_store_has_run_since() {
     assert!(cluster.stop_store(1).await.success());
     copy_folder(cluster.data_dir(1), &backup);
     cluster.start_store(1);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     // Only the first store and another one have this.
     assert!(cluster.stop_store(2).await.success());
     client.put("k".to_owned(), "1".to_owned()).await.expect("put");
@@ -109,7 +111,7 @@ async fn a_folder_from_a_backup_is_refused_as_the_store_has_run_since() {
     notes(cluster.data_dir(1));
     cluster.start_store(1);
     cluster.start_store(2);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"1".to_vec()));
 }
 
@@ -135,7 +137,7 @@ async fn a_store_with_an_emptied_folder_joins_as_a_new_one() {
     let removed = remove_stopped(&cluster, &lost, &["--force"]).await;
     assert!(removed.status.success(), "{removed:?}");
     cluster.start_store(2);
-    let listed = wait_until("the new store to join", START_BOUND, || async {
+    let listed = wait_until("the new store to join", TIMEOUT, || async {
         let listed = run(&cluster, &["store", "list"]);
         if listed.contains(cluster.store_addr(2)) { Ok(listed) } else { Err(listed) }
     })
@@ -148,7 +150,7 @@ async fn a_store_with_an_emptied_folder_joins_as_a_new_one() {
     assert!(
         cluster.regions().await.iter().all(|(region, _)| region.peers.iter().all(|p| p.store_id.to_string() != lost))
     );
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"1".to_vec()));
 }
 
@@ -158,7 +160,7 @@ async fn a_store_whose_logs_were_emptied_does_not_start() {
     // With its second start it has an identity elsewhere than in the logs.
     assert!(cluster.stop_store(1).await.success());
     cluster.start_store(1);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     cluster.raw_client().await.put("k".to_owned(), "1".to_owned()).await.expect("put");
     cluster.kill_store(1);
     for engine in ["kv", "raft"] {
@@ -183,7 +185,7 @@ async fn engines_that_are_older_than_their_folder_are_refused() {
         copy_folder(&cluster.data_dir(0).join(engine), &tmp.path().join(engine));
     }
     cluster.start_store(0);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     // The third store will not know of it.
     assert!(cluster.stop_store(2).await.success());
     client.put("k".to_owned(), "1".to_owned()).await.expect("put");
@@ -205,14 +207,14 @@ async fn engines_that_are_older_than_their_folder_are_refused() {
         std::fs::rename(tmp.path().join(format!("newest-{engine}")), &own).expect("put the newest back");
     }
     (0..3).for_each(|store| cluster.start_store(store));
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"1".to_vec()));
-    cluster.wait_equal_applied(START_BOUND).await;
+    cluster.wait_equal_applied(TIMEOUT).await;
     cluster.kill_store(0);
     std::fs::remove_dir_all(cluster.data_dir(0).join("raft")).expect("remove the log");
     copy_folder(&tmp.path().join("raft"), &cluster.data_dir(0).join("raft"));
     cluster.start_store(0);
-    wait_until("the log to be renewed", START_BOUND, || {
+    wait_until("the log to be renewed", TIMEOUT, || {
         let log = cluster.store_log(0);
         std::future::ready(if log.contains("the Raft log is corrupted, starting a new log") {
             Ok(())
@@ -242,7 +244,7 @@ async fn a_copy_that_was_made_while_the_store_ran_is_refused_after_a_crash() {
     // Only the first store and this one have what follows. The third one would elect the copy.
     assert!(cluster.stop_store(2).await.success());
     client.put("k".to_owned(), "1".to_owned()).await.expect("put");
-    wait_until("the store to report twice", START_BOUND, || {
+    wait_until("the store to report twice", TIMEOUT, || {
         let now = step(&cluster, 1);
         std::future::ready(if now > copied + 2 { Ok(()) } else { Err(format!("{copied}, now {now}")) })
     })
@@ -259,7 +261,7 @@ async fn a_copy_that_was_made_while_the_store_ran_is_refused_after_a_crash() {
     std::fs::remove_dir_all(cluster.data_dir(1)).expect("remove the old copy");
     std::fs::rename(&newest, cluster.data_dir(1)).expect("put the folder back");
     (0..3).for_each(|store| cluster.start_store(store));
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"1".to_vec()));
 }
 
@@ -279,7 +281,7 @@ async fn a_store_whose_folder_is_taken_away_says_so_and_ends() {
     let _left = std::fs::remove_dir_all(cluster.data_dir(1));
     std::fs::rename(&away, cluster.data_dir(1)).expect("put the folder back");
     cluster.start_store(1);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert_eq!(client.get("k".to_owned()).await.expect("get"), Some(b"2".to_vec()));
 }
 
@@ -291,12 +293,12 @@ async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
     foreign.take_addresses(0, &cluster, 0);
     foreign.start_scheduler().await;
     foreign.start_store(0);
-    foreign.wait_serving(START_BOUND).await;
+    foreign.wait_serving(TIMEOUT).await;
 
-    let mut replica = Replica::new(&connect(&cluster).await).await;
+    let mut replica = Replica::new(&cluster.client().await).await;
     let (args, status) = elsewhere(&cluster, 0, cluster.data_dir(0));
     let _moved = Process::spawn("a store that moved", &server_binary(), &args, &cluster.folder().join("moved.log"));
-    wait_until("the store to serve elsewhere", START_BOUND, || http_get(&status, "/status")).await;
+    wait_until("the store to serve elsewhere", TIMEOUT, || http_get(&status, "/status")).await;
     run(&cluster, &["txn", "put", "key", "value"]);
     replica.catch_up().await;
     assert_eq!(replica.data, [("key".into(), "value".into())].into());
@@ -305,7 +307,7 @@ async fn a_feed_follows_a_store_whose_old_address_another_cluster_has_taken() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_feed_ends_when_its_cluster_is_replaced() {
     let mut cluster = Cluster::start_with(single()).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let mut feed = client.changes(.., client.transactions().snapshot().await.expect("snapshot").ts(), false);
     feed.next().await.expect("the feed runs");
     cluster.kill_scheduler();
@@ -321,6 +323,6 @@ async fn a_feed_ends_when_its_cluster_is_replaced() {
             }
         }
     };
-    let error = tokio::time::timeout(START_BOUND, end).await.expect("the feed ends");
+    let error = tokio::time::timeout(TIMEOUT, end).await.expect("the feed ends");
     assert!(error.contains(&client.scheduler().cluster_id().to_string()), "{error}");
 }

@@ -1,16 +1,17 @@
 //! Keys that the official client has locked, while their leader hands over, and while it is killed.
 
-use tikv_client::{TransactionClient, TransactionOptions};
+use test_cluster::clients::{begin, begin_pessimistic, pessimistic};
+use test_cluster::ctl::run;
+use test_cluster::status::http_get;
+use test_cluster::{Cluster, TIMEOUT};
+use tikv_client::TransactionClient;
 
-use crate::cluster::status::http_get;
-use crate::cluster::{Cluster, START_BOUND};
-use crate::splits::run;
-use crate::transactions::{begin, begin_pessimistic, connect, key, loose};
+use crate::transactions::key;
 
 /// A counter that all stores together have come to.
 async fn counted(cluster: &Cluster, name: &str) -> u64 {
     let mut sum = 0;
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         let metrics = http_get(cluster.status_addr(store), "/metrics").await.expect("the status port answers");
         let line = metrics.lines().find_map(|line| line.strip_prefix(name)).expect("there is such a metric");
         sum += line.trim().parse::<u64>().expect("a count");
@@ -20,7 +21,7 @@ async fn counted(cluster: &Cluster, name: &str) -> u64 {
 
 /// Whether somebody who does not wait for others is refused the key.
 async fn is_locked(client: &TransactionClient, name: &str) -> bool {
-    let impatient = loose(TransactionOptions::new_pessimistic().no_resolve_locks());
+    let impatient = pessimistic().no_resolve_locks();
     let mut txn = client.begin_with_options(impatient).await.expect("begin");
     let refused = txn.get_for_update(key(name)).await.is_err();
     txn.rollback().await.expect("rollback");
@@ -30,7 +31,7 @@ async fn is_locked(client: &TransactionClient, name: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.txn_client().await;
     let mut txn = begin_pessimistic(&client).await;
     assert_eq!(txn.get_for_update(key("a")).await.expect("lock"), None);
     assert!(counted(&cluster, "tinykv_raftstore_locks_in_memory_total").await > 0, "nothing was written yet");
@@ -48,7 +49,7 @@ async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
     let leader = cluster.leader_store(&encoded).await;
     cluster.kill_store(leader);
     cluster.start_store(leader);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     txn.put(key("a"), b"not lost".to_vec()).await.expect("put");
     txn.commit().await.expect("nobody else has written the key");
     assert_eq!(begin(&client).await.get(key("a")).await.expect("get"), Some(b"not lost".to_vec()));

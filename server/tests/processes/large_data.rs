@@ -1,8 +1,10 @@
 //! Answers of more than the official client takes by default, and the largest entry that a configuration allows.
 
-use crate::cluster::{Cluster, Options};
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use bytes::Bytes;
 use proto::kvrpcpb::{RawGetRequest, RawPutRequest, RawPutResponse};
+use test_cluster::{Cluster, Options};
 use tikv_client::{Config, Key, KvPair, RawClient, Value};
 
 const ROWS: usize = 8_000;
@@ -15,15 +17,15 @@ fn key(number: usize) -> Key {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_answers_and_large_entries() {
-    let store_config = Some("[raftstore]\nmax-entry-size = \"15MiB\"\n".to_owned());
-    let mut cluster = Cluster::start_with(Options { store_config, ..Options::default() }).await;
+    let store_config = "[raftstore]\nmax-entry-size = \"15MiB\"\n";
+    let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;
     scans_of_several_mebibytes(&cluster).await;
     the_largest_entry(&cluster).await;
     cluster.assert_running();
 }
 
 async fn scans_of_several_mebibytes(cluster: &Cluster) {
-    let client = cluster.raw_client().await;
+    let client = cluster.raw_client_with_defaults().await;
     for start in (0..ROWS).step_by(1000) {
         let rows: Vec<(Key, Value)> = (start..start + 1000).map(|n| (key(n), vec![n as u8; 1024])).collect();
         client.batch_put(rows).await.expect("batch put");
@@ -52,7 +54,7 @@ async fn scans_of_several_mebibytes(cluster: &Cluster) {
 
 async fn the_largest_entry(cluster: &Cluster) {
     let located = cluster.locate(b"row/large").await;
-    let mut leader = crate::cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
+    let mut leader = test_cluster::rpc::store_client(&located.address).await.expect("connect to the leader");
     let put = |bytes: usize| RawPutRequest {
         context: Some(located.context()),
         key: Bytes::from_static(b"row/large"),

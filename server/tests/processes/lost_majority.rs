@@ -1,9 +1,11 @@
 //! Two of three stores are lost with their disks. Whoever runs the cluster gives them up, and it goes on with what the third one has.
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
+use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
+
 use crate::healing::{id_and_regions, wait_whole};
-use crate::splits::{remove_stopped, run};
+use crate::splits::remove_stopped;
 
 const KEYS: u32 = 200;
 
@@ -14,14 +16,14 @@ fn key(number: u32) -> String {
 /// A cluster whose first store is the only one left and serves alone. Returns the ids of the others, too.
 async fn what_is_left() -> (Cluster, Vec<u64>) {
     let settings = "[raftstore]\nstore-heartbeat = \"300ms\"\nregion-heartbeat = \"2s\"\nmax-leader-missing = \"2s\"\n";
-    let options = Options { store_config: Some(settings.to_owned()), scheduler_args: Vec::new(), ..Options::default() };
+    let options = Options::default().store_config(settings).scheduler_args(Vec::new());
     let mut cluster = Cluster::start_with(options).await;
     run(&cluster, &["region", "split", &key(KEYS / 2)[..8]]);
     let client = cluster.raw_client().await;
     for number in 0..KEYS {
         client.put(key(number), "before".to_owned()).await.expect("put");
     }
-    cluster.wait_equal_applied(START_BOUND).await;
+    cluster.wait_equal_applied(TIMEOUT).await;
     let mut lost = Vec::new();
     for store in [1, 2] {
         lost.push(id_and_regions(&cluster, store).await.0);
@@ -35,13 +37,13 @@ async fn what_is_left() -> (Cluster, Vec<u64>) {
         let removed = remove_stopped(&cluster, id, &["--force", "--accept-loss"]).await;
         assert!(removed.status.success(), "{removed:?}");
     }
-    wait_until("the last store to serve alone", START_BOUND, || async {
+    wait_until("the last store to serve alone", TIMEOUT, || async {
         let client = cluster.raw_client().await;
         client.put(key(0), "after".to_owned()).await.map_err(|error| error.to_string())
     })
     .await;
     check(&cluster).await;
-    wait_until("the lost replicas to be removed", START_BOUND, || async {
+    wait_until("the lost replicas to be removed", TIMEOUT, || async {
         let regions = cluster.regions().await;
         if regions.iter().all(|(region, _)| region.peers.len() == 1) { Ok(()) } else { Err(format!("{regions:?}")) }
     })
@@ -69,7 +71,7 @@ async fn what_one_store_has_left_is_served_again_and_gets_new_replicas() {
     cluster.start_scheduler().await;
     (0..3).for_each(|store| cluster.start_store(store));
     wait_whole(&cluster, &lost).await;
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     check(&cluster).await;
 }
 
@@ -86,6 +88,6 @@ async fn stores_that_were_given_up_and_come_back_do_not_get_their_regions_back()
     cluster.start_scheduler().await;
     [1, 2].iter().for_each(|store| cluster.start_store(*store));
     wait_whole(&cluster, &[]).await;
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     check(&cluster).await;
 }

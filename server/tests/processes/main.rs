@@ -50,6 +50,9 @@
 //! One program for all of them, because linking two generations of tonic takes longer than running the tests. Run a
 //! part with `make test TEST=processes::crash::`.
 
+// Clients come from `test_cluster::clients`; see server/clippy.toml.
+#![deny(clippy::disallowed_methods)]
+
 mod availability;
 mod backup;
 mod bad_input;
@@ -57,7 +60,6 @@ mod bad_start;
 mod bank;
 mod certificates;
 mod change_feed;
-mod cluster;
 mod command_line;
 mod contention;
 mod crash;
@@ -66,6 +68,7 @@ mod damaged_log;
 mod damaged_tables;
 mod dead_clients;
 mod disk_space;
+mod engine;
 mod files;
 mod flashback;
 mod forgotten_store;

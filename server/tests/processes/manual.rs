@@ -5,9 +5,11 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::cluster::process::program;
-use crate::cluster::status::http_get;
-use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
+use test_cluster::process::program;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT};
+
 use crate::released::RENAMED_KEYS;
 
 fn read(path: &str) -> String {
@@ -185,7 +187,7 @@ async fn metrics_dynamic_settings_and_shell_commands_are_listed() {
         ("Store metrics", cluster.status_addr(0), "server/src/metrics.rs"),
         ("Scheduler metrics", cluster.scheduler_addr(), "scheduler/src/shell/http/metrics.rs"),
     ] {
-        let exported = wait_until("the metrics", START_BOUND, || http_get(address, "/metrics")).await;
+        let exported = wait_until("the metrics", TIMEOUT, || http_get(address, "/metrics")).await;
         let mut actual: Vec<String> =
             exported.lines().filter_map(|line| line.strip_prefix("# TYPE ")).map(str::to_owned).collect();
         let mut documented = rows("metrics", |title| title == heading || title == "Metrics of both programs");

@@ -2,15 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use proto::metapb::{Peer, Region};
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
-use crate::splits::{ctl, run};
-
-const BOUND: Duration = Duration::from_secs(30);
+use test_cluster::ctl::{ctl, run};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 
 fn key(number: u64) -> Vec<u8> {
     format!("{number:05}").into_bytes()
@@ -18,7 +14,7 @@ fn key(number: u64) -> Vec<u8> {
 
 /// The first region and its leader, as the scheduler knows them.
 async fn first_region(cluster: &Cluster) -> (Region, Peer) {
-    wait_until("a leader of the first region", BOUND, || async {
+    wait_until("a leader of the first region", TIMEOUT, || async {
         let (region, leader) = cluster.regions().await.into_iter().next().ok_or("no region")?;
         leader.filter(|leader| leader.id != 0).map(|leader| (region, leader)).ok_or("no leader".to_owned())
     })
@@ -28,7 +24,7 @@ async fn first_region(cluster: &Cluster) -> (Region, Peer) {
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_come_and_go_and_leaders_are_handed_over_while_the_official_client_goes_on() {
     let settings = "[raftstore]\nmax-leader-missing = \"2s\"\n";
-    let options = Options { stores: 4, store_config: Some(settings.to_owned()), ..Options::default() };
+    let options = Options::default().stores(4).store_config(settings);
     let mut cluster = Cluster::start_with(options).await;
     let client = cluster.raw_client().await;
     for number in 0..100 {
@@ -78,13 +74,13 @@ async fn peers_come_and_go_and_leaders_are_handed_over_while_the_official_client
     eprintln!("{} writes while members changed", writes.load(Ordering::Relaxed));
 
     // What is left serves, also after everything was killed.
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         cluster.kill_store(store);
     }
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         cluster.start_store(store);
     }
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     let client = cluster.raw_client().await;
     client.put(key(0), b"after".to_vec()).await.expect("put");
     for number in 1..100 {
@@ -102,7 +98,7 @@ async fn peers_come_and_go_and_leaders_are_handed_over_while_the_official_client
     // The official client does not ask again where a region is when a store is gone.
     cluster.locate(&key(1)).await;
     let client = cluster.raw_client().await;
-    wait_until("a write with the new member", BOUND, || async {
+    wait_until("a write with the new member", TIMEOUT, || async {
         client.put(key(1), b"later".to_vec()).await.map_err(|error| error.to_string())
     })
     .await;

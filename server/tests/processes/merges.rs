@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use client::{Mode, TxnClient};
 use futures_util::TryStreamExt;
+use test_cluster::ctl::{ctl, run};
+use test_cluster::wait::{wait_true, wait_until};
+use test_cluster::{Cluster, Options, TIMEOUT};
 
+use crate::bank;
 use crate::change_feed::Replica;
-use crate::cluster::wait::{wait_true, wait_until};
-use crate::cluster::{Cluster, Options, START_BOUND};
 use crate::disk_space::{disk_use, fill, wait_until_empty};
-use crate::own_client::connect;
-use crate::splits::{ctl, run};
-use crate::{bank, transactions};
 
 const BOUND: Duration = Duration::from_secs(180);
 const SMALL_REGIONS: &str = "[raftstore]\nregion-max-size = \"768KiB\"\nregion-split-size = \"256KiB\"\n\
@@ -49,8 +48,8 @@ async fn write_all(txns: &TxnClient, value: Option<&str>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn region_merge_joins_neighbours_under_a_client_and_its_change_feed() {
     let cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
-    wait_until("the cluster format to rise", START_BOUND, || async {
+    let client = cluster.client().await;
+    wait_until("the cluster format to rise", TIMEOUT, || async {
         let features = client.scheduler().get_features().await.map_err(|error| error.to_string())?;
         if features.format == proto::format::CURRENT { Ok(()) } else { Err(format!("{features:?}")) }
     })
@@ -96,12 +95,11 @@ async fn region_merge_joins_neighbours_under_a_client_and_its_change_feed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_emptied_cluster_merges_back_under_a_bank_and_a_change_feed() {
-    let store_config = Some(SMALL_REGIONS.to_owned());
-    let options = Options { stores: 4, store_config, scheduler_args: Vec::new(), ..Options::default() };
+    let options = Options::default().stores(4).store_config(SMALL_REGIONS).scheduler_args(Vec::new());
     let mut cluster = Cluster::start_with(options).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let mut replica = Replica::new(&client).await;
-    let bank = Arc::new(transactions::connect(&cluster).await);
+    let bank = Arc::new(cluster.txn_client().await);
     bank::open(&bank).await;
     for account in ["account/2", "account/4", "account/6"] {
         run(&cluster, &["region", "split", "--txn", account]);

@@ -6,12 +6,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
+use test_cluster::clients::begin;
+use test_cluster::process::Process;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, ports};
 
-use crate::cluster::process::Process;
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, ports};
-use crate::transactions::{begin, connect, key};
+use crate::transactions::key;
 
 /// The scheduler takes 30 s to notice a killed store.
 const BOUND: Duration = Duration::from_secs(120);
@@ -42,7 +43,7 @@ struct Prometheus {
 
 impl Prometheus {
     async fn start(cluster: &Cluster) -> Self {
-        let stores = (0..cluster.len()).map(|store| cluster.status_addr(store).to_owned()).collect();
+        let stores = (0..cluster.store_count()).map(|store| cluster.status_addr(store).to_owned()).collect();
         let mut targets = [cluster.scheduler_addrs(), stores].into_iter();
         let mut configure = |line: &str| match line.split_once(": ") {
             Some((name, _)) if name.ends_with("targets") => {
@@ -119,7 +120,7 @@ impl Prometheus {
 }
 
 fn is_disk_low() -> bool {
-    let disk = rustix::fs::statvfs(crate::cluster::default_parent()).expect("read the free space");
+    let disk = rustix::fs::statvfs(test_cluster::default_parent()).expect("read the free space");
     disk.f_bavail * 9 < disk.f_blocks
 }
 
@@ -186,10 +187,10 @@ fn the_rules_pass_their_tests_and_name_their_remedies() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_has_data_and_alerts_follow_failures() {
     let store_config = "[raftstore]\nstore-heartbeat = \"1s\"\nregion-heartbeat = \"2s\"\n[gc]\ninterval = \"1s\"\n";
-    let options = Options { store_config: Some(store_config.to_owned()), scheduler_args: vec![], ..Options::default() };
+    let options = Options::default().store_config(store_config).scheduler_args(vec![]);
     let mut cluster = Cluster::start_with(options).await;
     let prometheus = Prometheus::start(&cluster).await;
-    let (raw, transactions) = (cluster.raw_client().await, connect(&cluster).await);
+    let (raw, transactions) = (cluster.raw_client().await, cluster.txn_client().await);
     let load = async {
         let mut pace = tokio::time::interval(Duration::from_millis(50));
         loop {
@@ -222,7 +223,7 @@ async fn the_dashboard_has_data_and_alerts_follow_failures() {
     let down = prometheus.query(r#"ALERTS{alertname="TinyKVStoreDown"}"#).await.expect("a query");
     assert_eq!(down.iter().map(|alert| text(&alert["instance"])).collect::<Vec<_>>(), [cluster.status_addr(first)]);
 
-    let second = (first + 1) % cluster.len();
+    let second = (first + 1) % cluster.store_count();
     cluster.kill_store(second);
     prometheus.wait_for_alerts(&[&degraded[..], &["RegionsLeaderless", "GCSafePointStuck"]].concat()).await;
     cluster.start_store(first);

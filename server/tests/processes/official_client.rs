@@ -6,13 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, START_BOUND, ports};
-use crate::splits::run;
+use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT, clients, ports};
 use tikv_client::{ColumnFamily, Key, KvPair, RawClient, Value};
-
-/// The longest that an operation on a healthy or half-healthy cluster may be retried by these tests.
-const OPERATION_BOUND: Duration = Duration::from_secs(20);
 
 fn key(text: impl AsRef<str>) -> Key {
     Key::from(text.as_ref().as_bytes().to_vec())
@@ -202,7 +199,7 @@ async fn time_to_live(client: &RawClient) {
     let expiring = vec![KvPair::new(key("ttl/s1"), b"1".to_vec()), KvPair::new(key("ttl/s2"), b"2".to_vec())];
     let started = Instant::now();
     client.batch_put_with_ttl(expiring, [2, 1000]).await.expect("batch put with ttls");
-    wait_until("a key with a ttl of two seconds to expire", OPERATION_BOUND, || async {
+    wait_until("a key with a ttl of two seconds to expire", TIMEOUT, || async {
         match client.get(key("ttl/s1")).await.expect("get") {
             None => Ok(()),
             Some(_) => Err("it is still there".to_owned()),
@@ -247,8 +244,10 @@ async fn unsupported(client: &RawClient) {
     atomic.batch_delete(vec![key("x")]).await.expect_err("not in atomic mode");
     atomic.delete_range(key("x")..key("y")).await.expect_err("not in atomic mode");
     let ranges = vec![key("x")..key("y")];
+    // The client retries every gRPC error, even this one.
+    let client = client.with_backoff(tikv_client::Backoff::no_backoff());
     let answer = client.coprocessor("none", ">=1.0.0", ranges, |_, _| Vec::new());
-    let answer = tokio::time::timeout(OPERATION_BOUND, answer).await.expect("a bounded answer");
+    let answer = tokio::time::timeout(TIMEOUT, answer).await.expect("a bounded answer");
     let refused = answer.expect_err("there are no coprocessor plug-ins").to_string();
     assert!(refused.contains("RawCoprocessor is not supported"), "{refused}");
 }
@@ -256,7 +255,7 @@ async fn unsupported(client: &RawClient) {
 async fn keyspaces(cluster: &Cluster) {
     let connect = |name| {
         let config = tikv_client::Config::default().with_keyspace(name);
-        RawClient::new_with_config(vec![cluster.scheduler_addr()], config)
+        clients::raw(cluster.scheduler_addrs(), config)
     };
     let refused = connect("missing").await.err().expect("an unknown keyspace");
     assert!(refused.to_string().contains("does not exist"), "{refused}");
@@ -308,24 +307,25 @@ async fn ten_thousand_keys_and_large_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "the client must give up within its default limits")]
 async fn a_wrong_endpoint_is_an_error_in_bounded_time() {
     let nobody = ports::free_address();
     let connecting = RawClient::new(vec![nobody]);
-    let answer = tokio::time::timeout(OPERATION_BOUND, connecting).await.expect("an answer in bounded time");
+    let answer = tokio::time::timeout(TIMEOUT, connecting).await.expect("an answer in bounded time");
     answer.err().expect("nobody listens there");
 
     let cluster = Cluster::start().await;
     let connecting = RawClient::new(vec![cluster.store_addr(0).to_owned()]);
-    let answer = tokio::time::timeout(OPERATION_BOUND, connecting).await.expect("an answer in bounded time");
+    let answer = tokio::time::timeout(TIMEOUT, connecting).await.expect("an answer in bounded time");
     answer.err().expect("a store is no scheduler");
 
     let connecting = RawClient::new(vec![cluster.status_addr(0).to_owned()]);
-    let answer = tokio::time::timeout(OPERATION_BOUND, connecting).await.expect("an answer in bounded time");
+    let answer = tokio::time::timeout(TIMEOUT, connecting).await.expect("an answer in bounded time");
     answer.err().expect("a status port is no scheduler");
 
     // One dead endpoint beside the right one does no harm.
     let endpoints = vec![ports::free_address(), cluster.scheduler_addr().to_owned()];
-    let client = RawClient::new(endpoints).await.expect("one of the endpoints is right");
+    let client = clients::raw(endpoints, Default::default()).await.expect("one of the endpoints is right");
     client.put(key("endpoint"), b"1".to_vec()).await.expect("put");
     assert_eq!(client.get(key("endpoint")).await.expect("get"), Some(b"1".to_vec()));
 }
@@ -337,14 +337,14 @@ async fn a_store_down_does_not_stop_the_client() {
     client.put(key("down/before"), b"1".to_vec()).await.expect("put");
 
     let leader = cluster.leader_store(b"down/").await;
-    let follower = (leader + 1) % cluster.len();
+    let follower = (leader + 1) % cluster.store_count();
     // The follower may lead the other region; only the region of these keys must not notice.
     cluster.kill_store(follower);
     for n in 0..200 {
         client.put(key(format!("down/f{n}")), b"f".to_vec()).await.expect("puts go on without a follower");
     }
     cluster.start_store(follower);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
 
     let leader = cluster.leader_store(b"down/").await;
     cluster.kill_store(leader);
@@ -358,13 +358,13 @@ async fn a_store_down_does_not_stop_the_client() {
     let found = client.scan_keys(key("down/")..key("down0"), 1000).await.expect("scan");
     assert_eq!(found.len(), 402);
     cluster.start_store(leader);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     assert_eq!(client.get(key("down/f199")).await.expect("get"), Some(b"f".to_vec()));
 }
 
-/// The official client gives up after about 1.5 s, less than an election may take on a busy machine.
+/// The official client does not retry if it cannot connect to a store.
 async fn put_until_acknowledged(client: &RawClient, name: &str) {
-    wait_until("a put to be acknowledged", OPERATION_BOUND, || async {
+    wait_until("a put to be acknowledged", TIMEOUT, || async {
         client.put(key(name), b"l".to_vec()).await.map_err(|error| error.to_string())
     })
     .await;

@@ -6,22 +6,22 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_cluster::process::{Process, server_binary};
+use test_cluster::status::{http_get, positions};
+use test_cluster::wait::{wait_true, wait_until};
+use test_cluster::{Cluster, Options, TIMEOUT, ports};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::bad_start::folder;
-use crate::cluster::process::{Process, server_binary};
-use crate::cluster::status::{http_get, positions};
-use crate::cluster::wait::{wait_true, wait_until};
-use crate::cluster::{Cluster, Options, START_BOUND, ports};
 
 async fn wait_ready(status_addr: &str) {
-    assert_eq!(wait_until("readiness", START_BOUND, || http_get(status_addr, "/ready")).await, "ready\n");
+    assert_eq!(wait_until("readiness", TIMEOUT, || http_get(status_addr, "/ready")).await, "ready\n");
 }
 
 /// Waits until the store is alive but not ready, for this reason.
 async fn wait_unready(status_addr: &str, reason: &str) {
-    wait_until(reason, START_BOUND, || async {
+    wait_until(reason, TIMEOUT, || async {
         let mut response = String::new();
         let mut stream = TcpStream::connect(status_addr).await.map_err(|error| error.to_string())?;
         stream.write_all(b"GET /ready HTTP/1.1\r\nHost: store\r\nConnection: close\r\n\r\n").await.expect("send");
@@ -85,7 +85,7 @@ async fn a_restarted_store_is_ready_only_when_it_has_caught_up() {
     // The missed entries are compacted, and the snapshot that replaces them takes about two seconds.
     let config =
         "[raftstore]\nlog-gc-interval = '50ms'\nlog-gc-threshold = 1\nlog-gc-count-limit = 2\nsnapshot-rate = '64KB'";
-    let mut cluster = Cluster::start_with(Options { store_config: Some(config.into()), ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().store_config(config)).await;
     cluster.stop_store(2).await;
     let client = cluster.raw_client().await;
     let mut random = 1_u64;
@@ -114,17 +114,17 @@ async fn sighup_continues_a_json_log_in_a_new_file() {
     let args = standalone_args(directory.path(), &status, &flags);
     let mut store = Process::spawn("store", &server_binary(), &args, &stderr);
     wait_ready(&status).await;
-    wait_true("the log", START_BOUND, || fs::read_to_string(&log).is_ok_and(|text| text.contains("serving"))).await;
+    wait_true("the log", TIMEOUT, || fs::read_to_string(&log).is_ok_and(|text| text.contains("serving"))).await;
     fs::rename(&log, &rotated).expect("rotate");
     hang_up(store.pid());
-    wait_true("a new log", START_BOUND, || fs::read_to_string(&log).is_ok_and(|text| text.contains("reopened"))).await;
+    wait_true("a new log", TIMEOUT, || fs::read_to_string(&log).is_ok_and(|text| text.contains("reopened"))).await;
 
     // The ports are taken, so a second store fails.
     let args = standalone_args(directory.path(), &status, &flags[..2]);
-    assert_eq!(Process::spawn("second", &server_binary(), &args, &stderr).wait_end(START_BOUND).await.code(), Some(1));
+    assert_eq!(Process::spawn("second", &server_binary(), &args, &stderr).wait_end(TIMEOUT).await.code(), Some(1));
     assert!(messages(&stderr).last().expect("an error").contains(&status));
 
-    assert!(store.terminate(START_BOUND).await.success());
+    assert!(store.terminate(TIMEOUT).await.success());
     assert_eq!(messages(&rotated), ["starting", "serving"]);
     assert_eq!(messages(&log).last().expect("a record"), "stopped");
 }
@@ -142,5 +142,5 @@ async fn a_full_log_disk_and_a_closed_pipe_end_nothing() {
     drop(reader);
     let second = Command::new(server_binary()).args(&args).stdin(Stdio::null()).stderr(writer).status();
     assert_eq!(second.expect("run a store").code(), Some(1));
-    assert!(store.terminate(START_BOUND).await.success());
+    assert!(store.terminate(TIMEOUT).await.success());
 }

@@ -13,13 +13,14 @@ use bytes::Bytes;
 use client::{CallError, Client, Mode, Pair, Transaction};
 use futures_util::{StreamExt, TryStreamExt};
 use slog::{Discard, Logger, o};
+use test_cluster::ctl::run;
+use test_cluster::rpc::Located;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT, process};
 
-use crate::cluster::rpc::Located;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, START_BOUND, process};
-use crate::splits::run;
-
-pub(crate) async fn connect(cluster: &Cluster) -> Client {
+/// For tests that `make test` does not run, which check that a fault ends within the client's default timeout.
+#[expect(clippy::disallowed_methods, reason = "the default is under test")]
+pub(crate) async fn connect_with_defaults(cluster: &Cluster) -> Client {
     let addresses = cluster.scheduler_addrs();
     Client::connect(addresses, Logger::root(Discard, o!())).await.expect("a scheduler answers")
 }
@@ -38,7 +39,7 @@ async fn raw_commands_reach_all_regions() {
     for number in [500, 1500] {
         run(&cluster, &["region", "split", &format!("{number:04}")]);
     }
-    let raw = connect(&cluster).await.raw();
+    let raw = cluster.client().await.raw();
     let all = pairs(0..3000);
     raw.batch_put(all.clone()).await.expect("batch put");
     // More than a page of each region, and from both ends.
@@ -69,7 +70,7 @@ async fn raw_commands_reach_all_regions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_is_found_by_its_id_and_remembered() {
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let (region, _) = cluster.regions().await.remove(0);
     assert!(client.region(u64::MAX).await.expect("the scheduler answers").is_none());
     assert_eq!(client.region(region.id).await.expect("the scheduler answers").expect("it is there").0, region);
@@ -81,7 +82,7 @@ async fn a_region_is_found_by_its_id_and_remembered() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_swap_goes_to_the_next_leader() {
     let mut cluster = Cluster::start().await;
-    let raw = connect(&cluster).await.raw();
+    let raw = cluster.client().await.raw();
     assert!(raw.compare_and_swap("swapped", None, "1").await.expect("swap").is_done);
     let leader = cluster.leader_store(b"swapped").await;
     cluster.kill_store(leader);
@@ -95,7 +96,7 @@ async fn a_swap_goes_to_the_next_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_knows_a_region_needs_neither_its_leader_nor_the_scheduler() {
     let mut cluster = Cluster::start().await;
-    let raw = connect(&cluster).await.raw();
+    let raw = connect_with_defaults(&cluster).await.raw();
     raw.put("known", "1").await.expect("put");
     let leader = cluster.leader_store(b"known").await;
     cluster.kill_scheduler();
@@ -108,7 +109,7 @@ async fn who_knows_a_region_needs_neither_its_leader_nor_the_scheduler() {
 async fn transactions_see_each_other_as_a_whole_or_not_at_all() {
     let cluster = Cluster::start().await;
     run(&cluster, &["region", "split", "--txn", "0050"]);
-    let client = connect(&cluster).await.transactions();
+    let client = cluster.client().await.transactions();
     for mode in [Mode::OPTIMISTIC, Mode::PESSIMISTIC, Mode { may_promise: false, ..Mode::OPTIMISTIC }] {
         let mut txn = client.begin(mode).await.expect("begin");
         for (key, value) in pairs(0..100) {
@@ -144,7 +145,9 @@ async fn transactions_see_each_other_as_a_whole_or_not_at_all() {
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_of_others_are_waited_for_and_those_of_the_dead_are_removed() {
     let cluster = Cluster::start().await;
-    let client = connect(&cluster).await.transactions();
+    let client = cluster.client().await.transactions();
+    // A lock's TTL of 3 s cannot begin earlier, however slow the steps below are.
+    let began = Instant::now();
     let (mut one, mut other) =
         (client.begin(Mode::PESSIMISTIC).await.expect("begin"), client.begin(Mode::PESSIMISTIC).await.expect("begin"));
     one.lock(["a"]).await.expect("lock");
@@ -162,9 +165,8 @@ async fn locks_of_others_are_waited_for_and_those_of_the_dead_are_removed() {
     waited.expect("the other one has given way");
     // Nobody rolls it back.
     drop(one);
-    let began = Instant::now();
     client.transact(Mode::OPTIMISTIC, |txn| Box::pin(txn.put("a", "after all"))).await.expect("the lock runs out");
-    assert!(began.elapsed() > Duration::from_millis(500), "the lock of a living client counts for a while");
+    assert!(began.elapsed() > Duration::from_secs(2), "the lock of a living client counts for a while");
 }
 
 /// The program of its people: a shell that reads from a pipe, and files that come back as they went.
@@ -219,7 +221,7 @@ async fn transfer(txn: &mut Transaction, from: usize, to: usize) -> Result<(), C
 async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
     const ACCOUNTS: usize = 51;
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = connect_with_defaults(&cluster).await;
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
     let workers: Vec<_> = (0..4)
         .map(|worker| {
@@ -247,7 +249,7 @@ async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
         .collect();
     let goes_on = async |what: &str| {
         let goal = done.load(Ordering::Relaxed) + 20;
-        wait_until(what, START_BOUND, || async {
+        wait_until(what, TIMEOUT, || async {
             assert!(workers.iter().all(|worker| !worker.is_finished()), "a worker has met an error: see above");
             let now = done.load(Ordering::Relaxed);
             if now >= goal { Ok(()) } else { Err(format!("{} rounds are missing", goal - now)) }
@@ -264,11 +266,11 @@ async fn no_call_fails_while_regions_split_leaders_move_and_stores_die() {
         run(&cluster, &["region", "transfer-leader", &region.id.to_string(), &next.store_id.to_string()]);
         goes_on("rounds after a split and a new leader").await;
         if step % 10 == 0 {
-            let victim = step / 10 % cluster.len();
+            let victim = step / 10 % cluster.store_count();
             cluster.kill_store(victim);
             goes_on("rounds without a store").await;
             cluster.start_store(victim);
-            cluster.wait_serving(START_BOUND).await;
+            cluster.wait_serving(TIMEOUT).await;
         }
     }
     stop.store(true, Ordering::Relaxed);

@@ -1,5 +1,7 @@
 //! Partial partitions between schedulers, stores and clients, with default settings.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::time::{Duration, Instant};
 
 use client::SchedulerClient;
@@ -7,10 +9,9 @@ use proto::kvrpcpb::{GetRequest, Mutation, Op, PrewriteRequest, RawGetRequest, S
 use server::ctl::Ctl;
 use slog::{Discard, Logger, o};
 use storage::mvcc::{Key, physical, timestamp};
-
-use crate::cluster::rpc::Located;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, rpc};
+use test_cluster::rpc::Located;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, rpc};
 
 /// How soon after a cut a region with a connected majority must serve.
 const BOUND: Duration = Duration::from_secs(15);
@@ -35,7 +36,7 @@ async fn locate(scheduler: &SchedulerClient) -> Result<Located, String> {
     let known = scheduler.get_region(Key::new(KEY).encoded()).await.map_err(|error| error.to_string())?;
     let (region, leader) = known.and_then(|known| known.region.zip(known.leader)).ok_or("no known leader")?;
     let address = scheduler.get_store(leader.store_id).await.map_err(|error| error.to_string())?.address;
-    Ok(Located { region, leader, address })
+    Ok(Located::new(region, leader, address))
 }
 
 /// Checks that a client with a cached leader is not stuck there: the store serves it, or returns a region error.
@@ -104,9 +105,9 @@ where
 }
 
 async fn start() -> (Cluster, SchedulerClient) {
-    let cluster = Cluster::start_with_proxies(Options { schedulers: 3, ..Options::default() }).await;
+    let cluster = Cluster::start_with_proxies(Options::default().schedulers(3)).await;
     let scheduler = scheduler(&cluster).await;
-    wait_served("transactions before the cut", START_BOUND, &scheduler).await;
+    wait_served("transactions before the cut", TIMEOUT, &scheduler).await;
     (cluster, scheduler)
 }
 
@@ -133,7 +134,7 @@ async fn a_scheduler_leader_cut_off_from_the_stores_stops_no_transaction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_reaches_only_scheduler_followers_is_served() {
     let (cluster, _scheduler) = start().await;
-    let connected = crate::own_client::connect(&cluster).await;
+    let connected = crate::own_client::connect_with_defaults(&cluster).await;
     connected.transactions().snapshot().await.expect("a timestamp from the leader");
     cluster.cut_off_clients(cluster.leading_scheduler().await);
     let write = async |client: client::Client| {
@@ -145,16 +146,16 @@ async fn a_client_that_reaches_only_scheduler_followers_is_served() {
     let began = Instant::now();
     write(connected).await.expect("a client that was connected commits");
     eprintln!("transactions through a scheduler follower: served after {:?}", began.elapsed());
-    write(crate::own_client::connect(&cluster).await).await.expect("a new client commits");
+    write(crate::own_client::connect_with_defaults(&cluster).await).await.expect("a new client commits");
     let ctl = Ctl::connect(cluster.scheduler_addrs(), &Default::default()).await.expect("tinykv-ctl connects");
     ctl.put(KEY.into(), "raw".into(), 0).await.expect("tinykv-ctl writes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_region_whose_stores_reach_only_scheduler_followers_is_served() {
-    let cluster = Cluster::start_with_proxies(Options { stores: 7, schedulers: 3, ..Options::default() }).await;
+    let cluster = Cluster::start_with_proxies(Options::default().stores(7).schedulers(3)).await;
     let scheduler = scheduler(&cluster).await;
-    wait_served("transactions before the cut", START_BOUND, &scheduler).await;
+    wait_served("transactions before the cut", TIMEOUT, &scheduler).await;
     let (located, mut replicas) = (locate(&scheduler).await.expect("a leader"), Vec::new());
     for peer in &located.region.peers {
         replicas.push(cluster.number_of(&scheduler.get_store(peer.store_id).await.expect("a store").address));
@@ -167,8 +168,12 @@ async fn a_region_whose_stores_reach_only_scheduler_followers_is_served() {
     // The scheduler gets no heartbeats from these stores, and stops naming a leader.
     let serve = || serve_at(&located, &scheduler);
     wait_served_by("transactions with timestamps through a follower", BOUND, &scheduler, serve).await;
-    let mut txn =
-        crate::own_client::connect(&cluster).await.transactions().begin(client::Mode::PESSIMISTIC).await.unwrap();
+    let mut txn = crate::own_client::connect_with_defaults(&cluster)
+        .await
+        .transactions()
+        .begin(client::Mode::PESSIMISTIC)
+        .await
+        .unwrap();
     txn.put(KEY, "written").await.unwrap();
     txn.commit().await.expect("a new client commits");
     assert_eq!(cluster.leading_scheduler().await, leader);
@@ -177,7 +182,8 @@ async fn a_region_whose_stores_reach_only_scheduler_followers_is_served() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_cut_off_from_a_leader_that_others_use_is_served() {
     let (mut cluster, scheduler) = start().await;
-    let (client, located) = (crate::own_client::connect(&cluster).await, locate(&scheduler).await.expect("a leader"));
+    let (client, located) =
+        (crate::own_client::connect_with_defaults(&cluster).await, locate(&scheduler).await.expect("a leader"));
     let victim = cluster.number_of(&located.address);
     let mut feed = client.changes(.., now(&scheduler).await.expect("a timestamp"), false);
     let write = async |value: &'static str| {
@@ -207,7 +213,7 @@ async fn a_client_cut_off_from_a_leader_that_others_use_is_served() {
     };
     tokio::select! {
         () = other_client => {}
-        served = tokio::time::timeout(START_BOUND, served) => served.expect("the feed delivers the commit"),
+        served = tokio::time::timeout(TIMEOUT, served) => served.expect("the feed delivers the commit"),
     }
     // Forwarded streams do not hold up a store that stops, and the client finds another route.
     let follower = (victim + 1) % 3;
@@ -241,9 +247,9 @@ async fn a_store_forwards_only_a_clients_methods_and_only_to_stores() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ids_survive_two_dead_stores_and_a_scheduler_election() {
-    let mut cluster = Cluster::start_with(Options { stores: 5, schedulers: 3, ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().stores(5).schedulers(3)).await;
     let scheduler = scheduler(&cluster).await;
-    wait_served("transactions before the failures", START_BOUND, &scheduler).await;
+    wait_served("transactions before the failures", TIMEOUT, &scheduler).await;
     cluster.kill_store(3);
     cluster.kill_store(4);
     let leader = cluster.leading_scheduler().await;

@@ -1,18 +1,13 @@
 //! Reads that ask nobody, on real processes: no answer is older than what was acknowledged before the question, whatever the leader slept through.
 
-use std::time::Duration;
-
-use client::{Client, Mode, Replica};
+use client::{Mode, Replica};
 use proto::kvrpcpb::{Context, GetRequest, RawGetRequest, RawGetResponse, StoreSafeTsRequest};
 use rustix::process::{Pid, Signal, kill_process};
-use slog::{Discard, Logger, o};
 use storage::mvcc::Key;
+use test_cluster::ctl::run;
+use test_cluster::wait::{retry, wait_until};
+use test_cluster::{Cluster, TIMEOUT, rpc};
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, rpc};
-use crate::splits::run;
-
-const BOUND: Duration = Duration::from_secs(20);
 const KEY: &[u8] = b"reads/key";
 
 /// Asks one store, whoever leads.
@@ -22,9 +17,10 @@ async fn get(client: &mut rpc::StoreClient, context: Context) -> RawGetResponse 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "the request to the stopped leader must time out")]
 async fn a_leader_that_was_stopped_gives_no_old_answer() {
     let cluster = Cluster::start().await;
-    let official = cluster.raw_client().await;
+    let official = cluster.raw_client_with_defaults().await;
     for round in 0..3u64 {
         official.put(KEY.to_vec(), round.to_be_bytes().to_vec()).await.expect("put");
         let old = cluster.locate(KEY).await;
@@ -40,7 +36,7 @@ async fn a_leader_that_was_stopped_gives_no_old_answer() {
         let pid = cluster.store_pid(store).and_then(|pid| Pid::from_raw(pid as i32)).expect("the leader runs");
         kill_process(pid, Signal::STOP).expect("stop the leader");
         let newer = (round + 1000).to_be_bytes().to_vec();
-        wait_until("a write to succeed without the leader", BOUND, || async {
+        wait_until("a write to succeed without the leader", TIMEOUT, || async {
             official.put(KEY.to_vec(), newer.clone()).await.map_err(|error| error.to_string())
         })
         .await;
@@ -61,10 +57,10 @@ async fn a_leader_that_was_stopped_gives_no_old_answer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_replica_answers() {
-    let cluster = Cluster::start().await;
-    let client = Client::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.expect("a scheduler");
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let client = cluster.client().await;
     let (client, encoded) = (client.transactions(), Key::new(KEY).encoded().clone());
-    let replicas = rpc::peers_of(cluster.scheduler_addr(), &encoded).await.expect("the region's peers");
+    let replicas = retry("the region's peers", || rpc::peers_of(cluster.scheduler_addr(), &encoded)).await;
     assert_eq!(replicas.len(), 3);
     for round in 0..20u64 {
         let value = round.to_be_bytes().to_vec();
@@ -82,7 +78,7 @@ async fn any_replica_answers() {
             assert_eq!((answer.region_error, answer.error, answer.value), (None, None, value.clone().into()));
             if round == 0 {
                 // As of a moment that lies back it is there a little later, and nobody is asked.
-                wait_until("a stale read", BOUND, || async {
+                wait_until("a stale read", TIMEOUT, || async {
                     let stale = request(Context { stale_read: true, ..context.clone() });
                     let answer = store.clone().kv_get(stale).await.expect("an answer").into_inner();
                     answer.region_error.map_or(Ok(answer.value), |error| Err(format!("{error:?}")))
@@ -98,7 +94,7 @@ async fn any_replica_answers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_reads_in_its_own_zone() {
     let cluster = Cluster::start().await;
-    let client = Client::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.expect("a scheduler");
+    let client = cluster.client().await;
     assert_eq!(client.warm_up().await.expect("all regions"), 2);
     let near = client.transactions().reading_from(Replica::Nearest);
     for store in client.scheduler().get_all_stores().await.expect("the stores") {

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 use storage::{Cf, Durability, Engine, WriteBatch};
+use test_cluster::ctl::{ctl, run};
+use test_cluster::wait::wait_true;
+use test_cluster::{Cluster, Options, TIMEOUT};
 
-use crate::cluster::wait::wait_true;
-use crate::cluster::{Cluster, Options, START_BOUND, engine};
-use crate::splits::{ctl, run};
+use crate::engine;
 
 fn check(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, Value) {
     let output = ctl(cluster, &[&["--json", "region", "check"], arguments].concat());
@@ -19,9 +20,9 @@ fn stores_in(state: &str, problem: &Value) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_differing_leader_is_named_and_the_printed_commands_repair_it() {
-    let store_config = Some("[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n".to_owned());
+    let store_config = "[raftstore]\nstore-heartbeat = \"500ms\"\nregion-heartbeat = \"500ms\"\n";
     let mut cluster =
-        Cluster::start_with(Options { store_config, scheduler_args: Vec::new(), ..Options::default() }).await;
+        Cluster::start_with(Options::default().store_config(store_config).scheduler_args(Vec::new())).await;
     run(&cluster, &["raw", "put", "k", "right"]);
     let regions = cluster.regions().await.len();
     let clean = json!({ "consistent": regions, "inconsistent": 0, "incomplete": 0, "problems": [] });
@@ -43,7 +44,7 @@ async fn a_differing_leader_is_named_and_the_printed_commands_repair_it() {
     cluster.start_store(number);
     let mut found = (None, Value::Null);
     // Leader balancing may undo the transfer.
-    wait_true("a check while the changed replica leads", START_BOUND, || {
+    wait_true("a check while the changed replica leads", TIMEOUT, || {
         ctl(&cluster, &["region", "transfer-leader", region, store]);
         found = check(&cluster, &[region]);
         found.1["problems"][0]["commands"][0].to_string().contains("transfer-leader")
@@ -57,8 +58,8 @@ async fn a_differing_leader_is_named_and_the_printed_commands_repair_it() {
     for command in problem["commands"].as_array().unwrap() {
         run(&cluster, &Vec::from_iter(command.as_str().unwrap().split(' ').skip(1)));
     }
-    cluster.wait_serving(START_BOUND).await;
-    wait_true("a clean check", START_BOUND, || check(&cluster, &[]) == (Some(0), clean.clone())).await;
+    cluster.wait_serving(TIMEOUT).await;
+    wait_true("a clean check", TIMEOUT, || check(&cluster, &[]) == (Some(0), clean.clone())).await;
     assert_eq!(run(&cluster, &["raw", "get", "k"]), "right\n");
     cluster.stop_store(number).await;
     let stored = storage::Reader::get(&engine::open(&cluster, number), Cf::Raw, b"k").unwrap();

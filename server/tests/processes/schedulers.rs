@@ -1,15 +1,16 @@
 //! Three schedulers, three stores, official clients: whoever leads the schedulers is killed, and nobody has to know.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use client::SchedulerClient;
 use slog::{Discard, Logger, o};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::{RawClient, TransactionClient};
-
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
 
 const ROUNDS: usize = 5;
 const CLIENTS: u64 = 4;
@@ -56,7 +57,7 @@ async fn count(client: TransactionClient, key: String, load: Arc<Load>) -> (u64,
 
 async fn more_commits(load: &Load) {
     let before = load.commits.load(Ordering::Relaxed);
-    wait_until("more transactions", START_BOUND, || async {
+    wait_until("more transactions", TIMEOUT, || async {
         let now = load.commits.load(Ordering::Relaxed);
         if now > before + 50 { Ok(()) } else { Err(format!("{now} after {before}")) }
     })
@@ -65,7 +66,7 @@ async fn more_commits(load: &Load) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_go_on_when_the_leading_scheduler_is_killed() {
-    let mut cluster = Cluster::start_with(Options { schedulers: 3, ..Options::default() }).await;
+    let mut cluster = Cluster::start_with(Options::default().schedulers(3)).await;
     let load = Arc::new(Load::default());
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
@@ -87,7 +88,7 @@ async fn transactions_go_on_when_the_leading_scheduler_is_killed() {
     for (number, client) in clients.into_iter().enumerate() {
         let (acknowledged, unknown) = client.await.expect("a client found a contradiction");
         // A commit that was cut off has left its lock, which lives for some seconds.
-        let value = wait_until("the counter to be readable", START_BOUND, || async {
+        let value = wait_until("the counter to be readable", TIMEOUT, || async {
             let mut txn = reader.begin_optimistic().await.map_err(|error| error.to_string())?;
             let value = txn.get(format!("counter-{number}")).await;
             drop(txn.rollback().await);
@@ -101,7 +102,7 @@ async fn transactions_go_on_when_the_leading_scheduler_is_killed() {
     cluster.kill_scheduler_number(leader);
     let newcomer = SchedulerClient::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await;
     newcomer.expect("who comes during the election waits for the new leader");
-    let client: RawClient = cluster.raw_client().await;
+    let client: RawClient = cluster.raw_client_with_defaults().await;
     client.put("after".to_owned(), "all").await.expect("put");
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
 }

@@ -1,12 +1,13 @@
 //! Connections on which nobody speaks, more of them than a process may have files open: they cost nobody anything.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::net::TcpStream;
 use std::time::Duration;
 
+use test_cluster::status::http_get;
+use test_cluster::{Cluster, Options};
 use tikv_client::RawClient;
-
-use crate::cluster::status::http_get;
-use crate::cluster::{Cluster, Options};
 
 const FILES: u32 = 1024;
 const CONNECTIONS: u32 = FILES + 100;
@@ -20,8 +21,8 @@ fn connect_silently(address: &str) -> Vec<TcpStream> {
 #[tokio::test(flavor = "multi_thread")]
 async fn more_silent_connections_than_files_end_nobody() {
     listener::raise_file_limit().expect("the test itself needs a file for each connection");
-    let mut cluster = Cluster::start_with(Options { open_files: Some(FILES), ..Options::default() }).await;
-    let client = cluster.raw_client().await;
+    let mut cluster = Cluster::start_with(Options::default().open_files(FILES)).await;
+    let client = cluster.raw_client_with_defaults().await;
     let leader = cluster.leader_store(b"silent/").await;
     let ports = [cluster.store_addr(leader), cluster.status_addr(leader), cluster.scheduler_addr()].map(str::to_owned);
     let silent = ports.clone().map(|port| tokio::task::spawn_blocking(move || connect_silently(&port)));
@@ -41,7 +42,7 @@ async fn serves(cluster: &Cluster, client: &RawClient, status: &str) {
         client.put(format!("silent/{number}").into_bytes(), vec![1; 10_000]).await.expect("put");
     }
     // There is room for newcomers as well, on each of the ports.
-    let newcomer = cluster.raw_client().await;
+    let newcomer = cluster.raw_client_with_defaults().await;
     newcomer.put(b"silent/new".to_vec(), b"1".to_vec()).await.expect("put");
     http_get(status, "/metrics").await.expect("the status port answers");
 }

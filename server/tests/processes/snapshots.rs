@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use test_cluster::process::{niceness_of_threads, program};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::RawClient;
 
 #[cfg(target_os = "linux")]
-use crate::cluster::process::{niceness_of_threads, program};
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, engine};
+use crate::engine;
 
 const CATCH_UP_BOUND: Duration = Duration::from_secs(60);
 const SETTINGS: &str = "[raftstore]\nlog-gc-interval = \"100ms\"\nlog-gc-threshold = 10\nlog-gc-count-limit = 50\n";
@@ -19,16 +20,16 @@ async fn put(client: &RawClient, numbers: std::ops::Range<u32>, value: &[u8]) {
 }
 
 async fn cluster() -> Cluster {
-    Cluster::start_with(Options { store_config: Some(SETTINGS.to_owned()), ..Options::default() }).await
+    Cluster::start_with(Options::default().store_config(SETTINGS)).await
 }
 
 /// The number of a store that does not lead the region of the tests.
 async fn follower(cluster: &Cluster) -> usize {
-    (cluster.leader_store(b"00000").await + 1) % cluster.len()
+    (cluster.leader_store(b"00000").await + 1) % cluster.store_count()
 }
 
 async fn stop_all_and_compare(cluster: &mut Cluster) {
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         assert!(cluster.stop_store(store).await.success(), "store {store}");
     }
     assert!(engine::assert_equal_data(cluster) > 0);
@@ -72,11 +73,11 @@ async fn a_store_that_was_away_too_long_catches_up_by_snapshot() {
     #[cfg(target_os = "linux")]
     assert_workers_give_way(cluster.store_pid(away).expect("it runs"));
     // It serves: another store may go.
-    let other = (0..cluster.len()).find(|store| *store != away).expect("three stores");
+    let other = (0..cluster.store_count()).find(|store| *store != away).expect("three stores");
     cluster.kill_store(other);
     put(&client, 0..50, b"after").await;
     cluster.start_store(other);
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     cluster.wait_equal_applied(CATCH_UP_BOUND).await;
     stop_all_and_compare(&mut cluster).await;
 }
@@ -100,7 +101,7 @@ async fn stores_that_are_killed_again_and_again_while_snapshots_come_catch_up_in
         restored += cluster.counter(away, "raftstore_snapshots_restored").await;
     }
     assert!(restored > 0, "no snapshot was needed");
-    let status = wait_until("the files of snapshots to be complete", START_BOUND, || async {
+    let status = wait_until("the files of snapshots to be complete", TIMEOUT, || async {
         let files = std::fs::read_dir(cluster.data_dir(0).join("snap")).map_err(|error| error.to_string())?;
         let half = files.flatten().filter(|file| file.file_name().to_string_lossy().ends_with(".tmp")).count();
         if half == 0 { Ok(half) } else { Err(format!("{half} temporary files")) }

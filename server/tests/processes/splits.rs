@@ -1,47 +1,22 @@
 //! Regions of a running cluster are split, by request and because they grow, while the official client goes on.
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
+use test_cluster::ctl::{ctl, run, run_json};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::{Key, RawClient};
-
-use crate::cluster::process::program;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
-
-const SPLIT_BOUND: Duration = Duration::from_secs(30);
-
-pub(crate) fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
-    Command::new(program("tinykv-ctl"))
-        .args(["--scheduler", &cluster.scheduler_addrs().join(",")])
-        .args(arguments)
-        .output()
-        .expect("run tinykv-ctl")
-}
 
 /// Takes a store out that has just stopped: at once, or after half a minute if its farewell was not heard on a busy machine.
 pub(crate) async fn remove_stopped(cluster: &Cluster, id: &str, flags: &[&str]) -> Output {
-    wait_until("the scheduler to believe that the store has stopped", START_BOUND, || async {
+    wait_until("the scheduler to believe that the store has stopped", TIMEOUT, || async {
         let output = ctl(cluster, &[&["store", "remove", id], flags].concat());
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         if said.contains("sent a heartbeat recently") { Err(said) } else { Ok(output) }
     })
     .await
-}
-
-/// What a command of the tool finds, as it tells programs.
-pub(crate) fn look(cluster: &Cluster, arguments: &[&str]) -> serde_json::Value {
-    let text = run(cluster, &[&["--json"], arguments].concat());
-    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {text}"))
-}
-
-/// Standard output of a command of the tool that must succeed.
-pub(crate) fn run(cluster: &Cluster, arguments: &[&str]) -> String {
-    let output = ctl(cluster, arguments);
-    assert!(output.status.success(), "{arguments:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("the tool prints text")
 }
 
 fn key(number: u32) -> Vec<u8> {
@@ -67,7 +42,7 @@ async fn check(client: &RawClient, count: u32, value: &[u8]) {
 
 /// Waits until the scheduler knows `count` regions without a hole, all of them with a leader.
 async fn wait_regions(cluster: &Cluster, count: impl Fn(usize) -> bool) -> usize {
-    wait_until("all regions to be known and led", SPLIT_BOUND, || async {
+    wait_until("all regions to be known and led", TIMEOUT, || async {
         let regions = cluster.regions().await;
         let touch = regions.windows(2).all(|pair| pair[0].0.end_key == pair[1].0.start_key);
         let bounded = regions.first().is_some_and(|first| first.0.start_key.is_empty())
@@ -105,7 +80,7 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
     run(&cluster, &["region", "split", "--middle-of", &first.id.to_string()]);
     run(&cluster, &["region", "split", "00200"]);
     wait_regions(&cluster, |count| count == 5).await;
-    let shown = look(&cluster, &["region", "show", &first.id.to_string()]);
+    let shown = run_json(&cluster, &["region", "show", &first.id.to_string()]);
     assert!(shown["region"]["region"] == first.id && shown["peers"].as_array().map(Vec::len) == Some(3), "{shown}");
     stop.store(true, Ordering::Relaxed);
     writer.await.expect("the writer meets no error");
@@ -119,13 +94,13 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
 
     put(&client, 0..300, b"after").await;
     check(&client, 300, b"after").await;
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         cluster.kill_store(store);
     }
-    for store in 0..cluster.len() {
+    for store in 0..cluster.store_count() {
         cluster.start_store(store);
     }
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     wait_regions(&cluster, |count| count == 5).await;
     check(&cluster.raw_client().await, 300, b"after").await;
     client.delete_range(key(50)..key(250)).await.expect("delete over several regions");
@@ -138,7 +113,7 @@ async fn regions_are_split_by_request_while_the_official_client_goes_on() {
 async fn regions_that_grow_are_split_by_themselves() {
     let settings =
         "[raftstore]\nregion-max-size = \"48KiB\"\nregion-split-size = \"32KiB\"\nsplit-check-interval = \"200ms\"\n";
-    let options = Options { store_config: Some(settings.to_owned()), ..Options::default() };
+    let options = Options::default().store_config(settings);
     let mut cluster = Cluster::start_with(options).await;
     let client = cluster.raw_client().await;
     let value = [b'v'; 1_000];
@@ -154,11 +129,11 @@ async fn regions_that_grow_are_split_by_themselves() {
 async fn raw_keys_with_a_common_prefix_split_beside_transactions_once_the_operator_allows_it() {
     let settings = "[raftstore]\nregion-max-size = \"48KiB\"\nregion-split-size = \"32KiB\"\n\
                     split-check-interval = \"200ms\"\n";
-    let options = Options { store_config: Some(settings.to_owned()), ..Options::default() };
+    let options = Options::default().store_config(settings);
     let cluster = Cluster::start_with(options).await;
-    let client = crate::own_client::connect(&cluster).await;
+    let client = cluster.client().await;
     client.transactions().transact(client::Mode::OPTIMISTIC, |txn| Box::pin(txn.put("t", "1"))).await.expect("commit");
-    wait_until("exact splits to stop", SPLIT_BOUND, || async {
+    wait_until("exact splits to stop", TIMEOUT, || async {
         let features = client.scheduler().get_features().await.map_err(|error| error.to_string())?;
         if features.exact_splits { Err(format!("{features:?}")) } else { Ok(()) }
     })
@@ -169,7 +144,7 @@ async fn raw_keys_with_a_common_prefix_split_beside_transactions_once_the_operat
     for key in &keys {
         raw.put(key.clone(), vec![b'v'; 1_000]).await.expect("put");
     }
-    wait_until("the status to name the remedy", SPLIT_BOUND, || async {
+    wait_until("the status to name the remedy", TIMEOUT, || async {
         let status = String::from_utf8_lossy(&ctl(&cluster, &["status"]).stdout).into_owned();
         if status.contains("exact-raw-splits on") { Ok(()) } else { Err(status) }
     })

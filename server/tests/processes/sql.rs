@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Client, Mode};
+use client::Mode;
 use coprocessor::datum::{Datum, decode, int_to_ordered};
 use coprocessor::row;
 use futures_util::TryStreamExt;
@@ -18,14 +18,13 @@ use proto::tipb::{
     Aggregation, ColumnInfo, DagRequest, ExecType, Executor, Expr, ExprType, FieldType, SelectResponse, Selection,
     TableScan,
 };
-use slog::{Discard, Logger, o};
 use storage::mvcc::Key;
+use test_cluster::rpc::{Located, split_regions};
+use test_cluster::wait::retry;
+use test_cluster::{Cluster, TIMEOUT};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::{Channel, Endpoint};
-
-use crate::cluster::Cluster;
-use crate::cluster::rpc::{Located, split_regions};
 
 const ROWS: i64 = 1000;
 /// An integer in a table.
@@ -111,8 +110,7 @@ impl Store {
     async fn of(cluster: &Cluster, key: &[u8]) -> Self {
         let located = cluster.locate(Key::new(key).encoded()).await;
         let endpoint = Endpoint::from_shared(format!("http://{}", located.address)).expect("an address");
-        let channel =
-            proto::client::connect(endpoint.timeout(Duration::from_secs(10))).await.expect("the store answers");
+        let channel = proto::client::connect(endpoint.timeout(TIMEOUT)).await.expect("the store answers");
         Self { located, tikv: TikvClient::new(Renamed(channel.clone())), tinykv: TinyKvClient::new(channel) }
     }
 
@@ -148,7 +146,7 @@ fn figures(answer: &Response) -> (i64, i64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sum_is_gathered_from_all_regions_and_stops_at_a_lock() {
     let cluster = Cluster::start().await;
-    let client = Client::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.expect("a scheduler");
+    let client = cluster.client().await;
     let transactions = client.transactions();
     let mut txn = transactions.begin(Mode::OPTIMISTIC).await.expect("begin");
     for handle in 0..ROWS {
@@ -157,7 +155,7 @@ async fn a_sum_is_gathered_from_all_regions_and_stops_at_a_lock() {
     txn.commit().await.expect("commit");
     let cuts = [300, 800];
     let bounds = cuts.map(|handle| Key::new(&row_key(handle)).encoded().to_vec());
-    split_regions(cluster.scheduler_addr(), &bounds).await.expect("the regions are split");
+    retry("the regions to split", || split_regions(cluster.scheduler_addr(), &bounds)).await;
 
     // The secondary keys are committed in the background, and a query stops at a lock.
     let snapshot = transactions.snapshot().await.expect("a timestamp");
@@ -178,8 +176,8 @@ async fn a_sum_is_gathered_from_all_regions_and_stops_at_a_lock() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_with_a_field_that_the_store_lacks_is_refused() {
-    let cluster = Cluster::start().await;
-    let client = Client::connect(cluster.scheduler_addrs(), Logger::root(Discard, o!())).await.expect("a scheduler");
+    let cluster = Cluster::start_with_stable_leaders().await;
+    let client = cluster.client().await;
     let snapshot = client.transactions().snapshot().await.expect("a timestamp");
     // The client waits until the region's leader serves reads.
     snapshot.get(row_key(0)).await.expect("get");

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::cluster::Cluster;
-use crate::cluster::process::program;
+use test_cluster::Cluster;
+use test_cluster::process::program;
 
 fn raft(data: &Path, arguments: &[&str]) -> Output {
     let (verb, rest) = arguments.split_first().expect("a verb");
@@ -52,6 +52,6 @@ async fn the_log_of_a_stopped_store_shows_what_was_written() {
     assert!(unknown.contains("no record of region 4711"), "{unknown}");
     // Looking changes nothing: the store starts again and serves.
     cluster.start_store(leader);
-    cluster.wait_serving(crate::cluster::START_BOUND).await;
+    cluster.wait_serving(test_cluster::TIMEOUT).await;
     assert_eq!(client.get(b"apple".to_vec()).await.expect("get"), None);
 }

@@ -8,16 +8,15 @@ use prost::Message;
 use proto::kvrpcpb::*;
 use proto::tikvpb::BatchCommandsRequest;
 use proto::tikvpb::batch_commands_request::{Request, request::Cmd};
+use test_cluster::ctl::run;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::RawClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 use tonic::transport::{Channel, Endpoint};
-
-use crate::cluster::status::http_get;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND};
-use crate::splits::run;
 
 const ROWS: u8 = 20;
 
@@ -122,7 +121,7 @@ impl Scene {
                 other.put(row(number), vec![number]).await.expect("put");
             }
             run(&cluster, &["region", "split", "sm"]);
-            wait_until("others to have a region of their own", START_BOUND, || async {
+            wait_until("others to have a region of their own", TIMEOUT, || async {
                 let (one, other) = (cluster.locate(b"sa").await.region.id, cluster.locate(&row(0)).await.region.id);
                 if one != other { Ok(()) } else { Err(format!("both are in region {one}")) }
             })

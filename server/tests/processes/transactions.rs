@@ -1,35 +1,17 @@
 //! The official `tikv-client` crate's transactions against a cluster of real processes: what one of them does, what several do to each other, and
 //! what is left of one whose client is gone.
 
-use std::time::Duration;
-
 use proto::kvrpcpb::{Mutation, Op, PrewriteRequest};
 use serde_json::Value;
-use tikv_client::{CheckLevel, Key, Timestamp, TimestampExt, Transaction, TransactionClient, TransactionOptions};
+use test_cluster::clients::{begin, begin_pessimistic, optimistic, pessimistic};
+use test_cluster::ctl::{run, run_json};
+use test_cluster::{Cluster, TIMEOUT, rpc};
+use tikv_client::{Key, Timestamp, TimestampExt, TransactionClient};
 
 use crate::bank;
-use crate::cluster::{Cluster, rpc};
-use crate::splits::{look, run};
 
 pub(crate) fn key(text: impl AsRef<str>) -> Key {
     Key::from(text.as_ref().as_bytes().to_vec())
-}
-
-pub(crate) async fn connect(cluster: &Cluster) -> TransactionClient {
-    TransactionClient::new(vec![cluster.scheduler_addr()]).await.expect("the client connects")
-}
-
-/// Transactions that need not be ended.
-pub(crate) fn loose(options: TransactionOptions) -> TransactionOptions {
-    options.drop_check(CheckLevel::None)
-}
-
-pub(crate) async fn begin(client: &TransactionClient) -> Transaction {
-    client.begin_with_options(loose(TransactionOptions::new_optimistic())).await.expect("begin")
-}
-
-pub(crate) async fn begin_pessimistic(client: &TransactionClient) -> Transaction {
-    client.begin_with_options(loose(TransactionOptions::new_pessimistic())).await.expect("begin")
 }
 
 async fn read(client: &TransactionClient, name: &str) -> Option<Vec<u8>> {
@@ -39,12 +21,12 @@ async fn read(client: &TransactionClient, name: &str) -> Option<Vec<u8>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_transaction() {
     let mut cluster = Cluster::start().await;
-    let client = connect(&cluster).await;
+    let client = cluster.txn_client().await;
     one_after_the_other(&client).await;
     optimistic_ones_meet(&client).await;
     pessimistic_ones_meet(&client).await;
     assert_eq!(run(&cluster, &["txn", "get", "c"]), "first\n");
-    let history = look(&cluster, &["txn", "mvcc", "c"]);
+    let history = run_json(&cluster, &["txn", "mvcc", "c"]);
     let ends = history.as_array().expect("a list").iter().map(|end| &end["what_it_did"]);
     let ends: Vec<&Value> = ends.collect();
     assert_eq!(ends, ["only locked the key", "wrote first", "wrote new", "wrote c"], "{history}");
@@ -75,7 +57,7 @@ async fn one_after_the_other(client: &TransactionClient) {
     txn.put(key("c"), b"new".to_vec()).await.expect("put");
     txn.commit().await.expect("commit");
     let scan = |at: Timestamp| async move {
-        let mut snapshot = client.snapshot(at, loose(TransactionOptions::new_optimistic()));
+        let mut snapshot = client.snapshot(at, optimistic());
         let pairs = snapshot.scan(key("a")..key("e"), 100).await.expect("scan");
         pairs.map(|pair| String::from_utf8(pair.1).expect("text")).collect::<Vec<_>>().join(" ")
     };
@@ -104,7 +86,7 @@ async fn optimistic_ones_meet(client: &TransactionClient) {
 async fn pessimistic_ones_meet(client: &TransactionClient) {
     let mut first = begin_pessimistic(client).await;
     // It hears of the lock when it has waited at the store, and does not come again.
-    let impatient = loose(TransactionOptions::new_pessimistic().no_resolve_locks());
+    let impatient = pessimistic().no_resolve_locks();
     let mut second = client.begin_with_options(impatient).await.expect("begin");
     assert_eq!(first.get_for_update(key("c")).await.expect("lock"), Some(b"new".to_vec()));
     second.get_for_update(key("c")).await.expect_err("the key is locked");
@@ -155,7 +137,7 @@ async fn a_client_that_is_gone(cluster: &Cluster, client: &TransactionClient) {
         let answer = store.kv_prewrite(request).await.expect("prewrite").into_inner();
         assert_eq!((answer.errors, answer.region_error), (Vec::new(), None));
     }
-    tokio::time::timeout(Duration::from_secs(20), async {
+    tokio::time::timeout(TIMEOUT, async {
         assert_eq!(read(client, "gone/2").await, None);
         assert_eq!(read(client, "gone/1").await, None);
         assert_eq!(read(client, "gone/3").await, None);

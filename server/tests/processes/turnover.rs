@@ -3,19 +3,21 @@
 //!
 //! `TINYKV_REGIONS` sets the number of regions (24 by default).
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use test_cluster::ctl::run;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, rpc};
 use tikv_client::RawClient;
 use tokio::task::JoinHandle;
 
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, rpc};
 use crate::crash::number_from;
 use crate::healing::{id_and_regions, wait_whole};
-use crate::splits::run;
 
 const DEFAULT_REGIONS: u64 = 24;
 const WRITERS: u64 = 8;
@@ -85,14 +87,13 @@ async fn write(load: Arc<Load>, writer: u64) -> u64 {
 async fn start(regions: u64) -> Cluster {
     let settings = "[raftstore]\nstore-heartbeat = \"1s\"\n";
     let scheduler_args = ["--max-store-down-seconds", "10"].map(str::to_owned).to_vec();
-    let store_config = Some(settings.to_owned());
-    let options = Options { stores: 6, schedulers: 3, store_config, scheduler_args, ..Options::default() };
+    let options = Options::default().stores(6).schedulers(3).store_config(settings).scheduler_args(scheduler_args);
     let mut cluster = Cluster::prepare(options);
     for scheduler in 0..3 {
         cluster.start_scheduler_number(scheduler).await;
     }
     (0..5).for_each(|store| cluster.start_store(store));
-    cluster.wait_serving(START_BOUND).await;
+    cluster.wait_serving(TIMEOUT).await;
     let bounds: Vec<_> =
         (1..regions).map(|region| storage::codec::encode_bytes(format!("{region:03}").as_bytes())).collect();
     wait_until("the regions to be cut", BOUND, || async {
@@ -111,7 +112,7 @@ async fn start(regions: u64) -> Cluster {
 
 /// Everything that was acknowledged is there.
 async fn check(cluster: &Cluster, load: &Load, writers: Vec<JoinHandle<u64>>) -> u64 {
-    let (client, mut written) = (cluster.raw_client().await, 0);
+    let (client, mut written) = (cluster.raw_client_with_defaults().await, 0);
     for (writer, task) in writers.into_iter().enumerate() {
         let count = task.await.expect("a writer ends in order");
         let numbers: Vec<u64> = (0..count).collect();

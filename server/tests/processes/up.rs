@@ -2,16 +2,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_cluster::ports::free_port;
+use test_cluster::process::{Process, program};
+use test_cluster::wait::{wait_true, wait_until};
+use test_cluster::{TIMEOUT, clients};
 
-use crate::cluster::ports::free_port;
-use crate::cluster::process::{Process, program};
-use crate::cluster::wait::{wait_true, wait_until};
 use crate::command_line::tinykv;
-
-const BOUND: Duration = Duration::from_secs(60);
 
 struct Up {
     process: Process,
@@ -39,7 +37,7 @@ impl Up {
     async fn wait_for(&self, text: &str) {
         let printed =
             || async { Some(self.output()).filter(|output| output.contains(text)).ok_or_else(|| self.output()) };
-        wait_until(text, BOUND, printed).await;
+        wait_until(text, TIMEOUT, printed).await;
     }
 
     /// The scheduler's process id, and then those of the stores.
@@ -49,7 +47,7 @@ impl Up {
     }
 
     async fn assert_fails_with(mut self, cause: &str) {
-        let status = self.process.wait_end(BOUND).await;
+        let status = self.process.wait_end(TIMEOUT).await;
         assert!(status.code() == Some(1) && self.output().contains(cause), "{status}: {}", self.output());
     }
 }
@@ -68,8 +66,8 @@ async fn it_serves_official_clients_keeps_its_data_and_stops_what_it_started() {
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port().to_string());
     let (data, scheduler) = (directory.path().join("my data"), format!("127.0.0.1:{port}"));
     let mut up = Up::start(&data, &["--port", &port]).await;
-    let client = tikv_client::TransactionClient::new(vec![&scheduler]).await.unwrap();
-    let mut txn = client.begin_optimistic().await.unwrap();
+    let client = clients::txn(vec![scheduler.clone()]).await;
+    let mut txn = clients::begin(&client).await;
     txn.put("hello".to_owned(), "world".to_owned()).await.unwrap();
     txn.commit().await.unwrap();
     drop(client);
@@ -81,17 +79,16 @@ async fn it_serves_official_clients_keeps_its_data_and_stops_what_it_started() {
 
     assert_eq!(up.members().len(), 2);
     send(up.process.pid() as i32, Signal::INT);
-    assert!(up.process.wait_end(BOUND).await.success(), "{}", up.output());
+    assert!(up.process.wait_end(TIMEOUT).await.success(), "{}", up.output());
     assert!(!up.members().into_iter().any(is_running));
 
     // The port is remembered, and stores can be added.
     let mut up = Up::start(&data, &["--stores", "2"]).await;
     assert_eq!(tinykv(&scheduler, &["get", "hello"], "").output(), "world\n");
-    let client =
-        client::Client::connect(vec![scheduler.clone()], slog::Logger::root(slog::Discard, slog::o!())).await.unwrap();
+    let client = clients::own(vec![scheduler.clone()]).await;
     assert_eq!(client.scheduler().get_cluster_config().await.unwrap().max_peer_count, 2);
     up.process.kill();
-    wait_true("the members to stop without their parent", BOUND, || !up.members().into_iter().any(is_running)).await;
+    wait_true("the members to stop without their parent", TIMEOUT, || !up.members().into_iter().any(is_running)).await;
     Up::spawn(&program("tinykv"), &data, &["--stores", "1"]).assert_fails_with("on 2 stores").await;
 }
 

@@ -1,14 +1,15 @@
 //! The first of three schedulers loses its disk and starts without `--join`, which creates a second cluster.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 use client::{Client, SchedulerClient};
 use proto::etcdserverpb::MemberListRequest;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use slog::{Discard, Logger, o};
-
-use crate::cluster::process::{Process, scheduler_binary};
-use crate::cluster::wait::{wait_true, wait_until};
-use crate::cluster::{Cluster, Options, START_BOUND, rpc};
-use crate::splits::{ctl, run};
+use test_cluster::ctl::{ctl, run};
+use test_cluster::process::{Process, scheduler_binary};
+use test_cluster::wait::{wait_true, wait_until};
+use test_cluster::{Cluster, Options, TIMEOUT, rpc};
 
 fn log() -> Logger {
     Logger::root(Discard, o!())
@@ -16,7 +17,7 @@ fn log() -> Logger {
 
 /// Schedulers join as learners, which could not elect a successor to the first.
 async fn wait_for_three_voters(address: &str) {
-    wait_until("three voters", START_BOUND, || async {
+    wait_until("three voters", TIMEOUT, || async {
         let mut etcd = ClusterClient::connect(format!("http://{address}")).await.map_err(|error| error.to_string())?;
         let list = etcd.member_list(MemberListRequest::default()).await.map_err(|error| error.to_string())?;
         let voters = list.get_ref().members.iter().filter(|member| !member.is_learner).count();
@@ -32,12 +33,12 @@ fn wipe_first(cluster: &mut Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_and_clients_ignore_it_and_the_tool_names_it() {
-    let mut cluster = Cluster::prepare(Options { schedulers: 3, stores: 4, ..Options::default() });
+    let mut cluster = Cluster::prepare(Options::default().schedulers(3).stores(4));
     for number in 0..3 {
         cluster.start_scheduler_number(number).await;
     }
     (0..3).for_each(|number| cluster.start_store(number));
-    wait_true("a commit", START_BOUND, || ctl(&cluster, &["txn", "put", "k", "1"]).status.success()).await;
+    wait_true("a commit", TIMEOUT, || ctl(&cluster, &["txn", "put", "k", "1"]).status.success()).await;
     let addresses = cluster.scheduler_addrs();
     for address in &addresses {
         wait_for_three_voters(address).await;
@@ -71,21 +72,21 @@ async fn stores_and_clients_ignore_it_and_the_tool_names_it() {
     cluster.kill_store(0);
     cluster.start_store(0);
     cluster.start_store(3);
-    wait_true("the old store", START_BOUND, || cluster.store_log(0).contains("starting without the scheduler")).await;
-    wait_true("the new store", START_BOUND, || cluster.store_log(3).contains("has an empty cluster")).await;
+    wait_true("the old store", TIMEOUT, || cluster.store_log(0).contains("starting without the scheduler")).await;
+    wait_true("the new store", TIMEOUT, || cluster.store_log(3).contains("has an empty cluster")).await;
     assert!(Client::connect(addresses.clone(), log()).await.is_err_and(|error| error.is_retryable()));
     for number in 1..3 {
         cluster.start_scheduler_number(number).await;
     }
     let stores = || String::from_utf8(ctl(&cluster, &["store", "list"]).stdout).unwrap();
-    wait_true("the new store to join", START_BOUND, || stores().contains(cluster.store_addr(3))).await;
-    wait_true("a commit", START_BOUND, || ctl(&cluster, &["txn", "put", "k", "2"]).status.success()).await;
+    wait_true("the new store to join", TIMEOUT, || stores().contains(cluster.store_addr(3))).await;
+    wait_true("a commit", TIMEOUT, || ctl(&cluster, &["txn", "put", "k", "2"]).status.success()).await;
     cluster.assert_running();
 
     wipe_first(&mut cluster);
     let args = [cluster.scheduler_args(0), vec!["--join".to_owned(), addresses[1].clone()]].concat();
     let _rejoined = Process::spawn("rejoined", &scheduler_binary(), &args, &cluster.folder().join("rejoined.log"));
-    let alone = SchedulerClient::connect_within(vec![addresses[0].clone()], START_BOUND, log()).await.unwrap();
+    let alone = SchedulerClient::connect_within(vec![addresses[0].clone()], TIMEOUT, log()).await.unwrap();
     assert_eq!((alone.cluster_id(), alone.foreign_endpoints().await), (id, Vec::new()));
     assert_eq!(run(&cluster, &["txn", "get", "k"]), "2\n");
 }

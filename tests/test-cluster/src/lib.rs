@@ -5,63 +5,36 @@
 //! failing, prints the end of every log first. `TINYKV_KEEP=1` keeps the folder. Waiting is always polling with a bound,
 //! and a wait that runs out says what it waited for and what it saw last.
 //!
-//! Store numbers in this module count from 0 in the order of starting; they are not the ids that the scheduler gives out.
+//! Store numbers in this crate count from 0 in the order of starting; they are not the ids that the scheduler gives out.
 
-// The tests and each benchmark compile this module for themselves and use different parts of it.
-#![allow(dead_code)]
-
-pub mod engine;
+pub mod clients;
+pub mod ctl;
 mod members;
+mod options;
+mod partitions;
 pub mod ports;
 pub mod process;
 pub mod proxy;
+mod regions;
 pub mod rpc;
 pub mod status;
-pub mod versions;
+mod versions;
 pub mod wait;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::time::Duration;
 
+pub use members::Member;
+pub use options::Options;
 use process::Process;
-use proto::metapb;
 use proxy::Proxy;
-use rpc::Located;
 use tempfile::TempDir;
+pub use wait::TIMEOUT;
 use wait::wait_until;
 
-/// How long a started cluster may take to elect and serve. Generous: test machines are busy.
-pub const START_BOUND: Duration = Duration::from_secs(60);
-/// How long a process may take to stop in good order.
-pub const STOP_BOUND: Duration = Duration::from_secs(20);
 /// Lines of each log that a failing test prints.
 const LOG_TAIL_LINES: usize = 40;
-
-/// What a cluster is made of.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Number of stores.
-    pub stores: usize,
-    /// Number of schedulers.
-    pub schedulers: usize,
-    /// TOML text given to every store as its configuration file.
-    pub store_config: Option<String>,
-    /// More of the scheduler's command line. By default it leaves members and leaders to the test.
-    pub scheduler_args: Vec<String>,
-    /// Files that each process may have open; as many as the tests by default.
-    pub open_files: Option<u32>,
-    /// Folder to put the cluster's folder into; the target folder by default.
-    pub parent: Option<PathBuf>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        let scheduler_args = vec!["--manual".to_owned()];
-        Options { stores: 3, schedulers: 1, store_config: None, scheduler_args, open_files: None, parent: None }
-    }
-}
 
 /// A store's place on this machine and, while it runs, its process.
 struct Store {
@@ -106,27 +79,17 @@ impl Cluster {
         Self::start_with(Options::default()).await
     }
 
+    /// Like [`Cluster::start`], for a test that sends RPCs straight to a leader and needs no further election. An
+    /// election timeout of 3 s keeps a busy machine from deposing that leader, and every follower knows it.
+    pub async fn start_with_stable_leaders() -> Self {
+        let cluster = Self::start_with(Options::default().store_config("[raftstore]\nelection-ticks = 60\n")).await;
+        cluster.wait_equal_applied(TIMEOUT).await;
+        cluster
+    }
+
     /// Starts a cluster and waits until every region has a leader that answers.
     pub async fn start_with(options: Options) -> Self {
         Self::prepare(options).start_all().await
-    }
-
-    /// The same with a proxy in front of each scheduler and store, for [`Cluster::cut_off`].
-    pub async fn start_with_proxies(options: Options) -> Self {
-        Self::prepare_with_proxies(options).await.start_all().await
-    }
-
-    /// Starts only the proxies.
-    pub async fn prepare_with_proxies(options: Options) -> Self {
-        let mut cluster = Self::prepare(options);
-        let schedulers = cluster.schedulers.iter_mut().map(|scheduler| (&mut scheduler.addr, &mut scheduler.proxy));
-        for (addr, slot) in schedulers.chain(cluster.stores.iter_mut().map(|store| (&mut store.addr, &mut store.proxy)))
-        {
-            let proxy = Proxy::start(addr.clone()).await;
-            let behind = std::mem::replace(addr, proxy.addr().to_owned());
-            *slot = Some((proxy, behind));
-        }
-        cluster
     }
 
     async fn start_all(mut self) -> Self {
@@ -142,33 +105,7 @@ impl Cluster {
         for store in 0..self.stores.len() {
             self.start_store(store);
         }
-        self.wait_serving(START_BOUND).await;
-    }
-
-    /// From now on exactly these stores cannot reach scheduler `number`.
-    pub fn cut_off(&self, number: usize, stores: &[usize]) {
-        let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");
-        let pids: Vec<u32> = stores.iter().map(|store| self.store_pid(*store).expect("a running store")).collect();
-        proxy.cut(&pids);
-    }
-
-    /// From now on only the test's own clients cannot reach scheduler `number`.
-    pub fn cut_off_clients(&self, number: usize) {
-        let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");
-        proxy.cut(&[std::process::id()]);
-    }
-
-    /// From now on only the test's own clients cannot reach store `number`; or they can again.
-    pub fn cut_clients_from_store(&self, number: usize, is_cut: bool) {
-        let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
-        proxy.cut(Vec::from_iter(is_cut.then(std::process::id)).as_slice());
-    }
-
-    /// From now on exactly these stores cannot reach store `number`.
-    pub fn cut_stores_from_store(&self, number: usize, stores: &[usize]) {
-        let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
-        let pids: Vec<u32> = stores.iter().map(|store| self.store_pid(*store).expect("a running store")).collect();
-        proxy.cut(&pids);
+        self.wait_serving(TIMEOUT).await;
     }
 
     /// Chooses folders and ports, starts nothing.
@@ -228,7 +165,7 @@ impl Cluster {
     pub async fn start_scheduler_number(&mut self, number: usize) {
         self.spawn_scheduler(number, &self.scheduler_args(number));
         let addr = &self.schedulers[number].addr;
-        wait_until("the scheduler to answer GetMembers", START_BOUND, || rpc::cluster_id(addr)).await;
+        wait_until("the scheduler to answer GetMembers", TIMEOUT, || rpc::cluster_id(addr)).await;
     }
 
     fn spawn_scheduler(&mut self, number: usize, args: &[String]) {
@@ -311,20 +248,20 @@ impl Cluster {
     /// The number of the scheduler that leads.
     pub async fn leading_scheduler(&self) -> usize {
         let addrs = self.scheduler_addrs();
-        let leader = wait_until("a scheduler to lead", START_BOUND, || rpc::leading(addrs.clone())).await;
+        let leader = wait_until("a scheduler to lead", TIMEOUT, || rpc::leading(addrs.clone())).await;
         addrs.iter().position(|addr| *addr == leader).expect("an address of this cluster's schedulers")
     }
 
     /// Stops store `number` with SIGTERM and returns how it ended.
     pub async fn stop_store(&mut self, number: usize) -> ExitStatus {
         let mut process = self.stores[number].process.take().expect("a store to stop must be running");
-        process.terminate(STOP_BOUND).await
+        process.terminate(TIMEOUT).await
     }
 
     /// Waits until store `number` has ended by itself.
     pub async fn wait_store_end(&mut self, number: usize) -> ExitStatus {
         let mut process = self.stores[number].process.take().expect("the store is running");
-        process.wait_end(STOP_BOUND).await
+        process.wait_end(TIMEOUT).await
     }
 
     /// Stops the scheduler with SIGTERM and returns how it ended.
@@ -335,7 +272,7 @@ impl Cluster {
     /// The same for any of them.
     pub async fn stop_scheduler_number(&mut self, number: usize) -> ExitStatus {
         let mut process = self.schedulers[number].process.take().expect("a scheduler to stop must be running");
-        process.terminate(STOP_BOUND).await
+        process.terminate(TIMEOUT).await
     }
 
     /// Panics when a process that should be running has ended by itself.
@@ -349,25 +286,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until each store that should run has started, the regions cover all keys, and each has a leader that answers a read.
-    pub async fn wait_serving(&mut self, bound: Duration) {
-        let addrs = self.scheduler_addrs();
-        let expected_peers = self.stores.len().min(3);
-        self.assert_running();
-        // The scheduler's list of leaders may be older than the start of a store, and the other stores serve without it.
-        for store in self.stores.iter().filter(|store| store.process.is_some()) {
-            wait_until("a store to start", bound, || status::http_get(&store.status_addr, "/status")).await;
-        }
-        wait_until("every region to have a leader that serves", bound, || {
-            let addrs = addrs.clone();
-            async move { rpc::all_regions_serve(&rpc::leading(addrs).await?, expected_peers).await }
-        })
-        .await;
-        self.assert_running();
-    }
-
     /// Number of stores, running or not.
-    pub fn len(&self) -> usize {
+    pub fn store_count(&self) -> usize {
         self.stores.len()
     }
 
@@ -384,11 +304,6 @@ impl Cluster {
     /// `host:port` of a store's gRPC service.
     pub fn store_addr(&self, number: usize) -> &str {
         &self.stores[number].addr
-    }
-
-    /// The address behind a store's proxy, which no cut affects.
-    pub fn store_addr_behind_proxy(&self, number: usize) -> &str {
-        &self.stores[number].proxy.as_ref().expect("a cluster with proxies").1
     }
 
     /// `host:port` of a store's status port.
@@ -421,53 +336,9 @@ impl Cluster {
         self.stores[number].process.is_some()
     }
 
-    /// Where the region of `key` is and who leads it, as the scheduler knows it; waits for a leader on a started store.
-    pub async fn locate(&self, key: &[u8]) -> Located {
-        let addrs = self.scheduler_addrs();
-        let started: Vec<String> =
-            self.stores.iter().filter(|store| store.process.is_some()).map(|store| store.addr.clone()).collect();
-        wait_until("a leader for the key on a running store", START_BOUND, || {
-            let (addrs, started) = (addrs.clone(), started.clone());
-            async move {
-                let located = rpc::locate(&rpc::leading(addrs).await?, key).await?;
-                if !started.contains(&located.address) {
-                    return Err(format!("the scheduler still names {} as the leader", located.address));
-                }
-                Ok(located)
-            }
-        })
-        .await
-    }
-
-    /// Number of the store that leads the region of `key`.
-    pub async fn leader_store(&self, key: &[u8]) -> usize {
-        let located = self.locate(key).await;
-        self.number_of(&located.address)
-    }
-
     /// Number of the store that listens on `address`.
     pub fn number_of(&self, address: &str) -> usize {
         self.stores.iter().position(|store| store.addr == address).expect("an address of this cluster's stores")
-    }
-
-    /// All regions with their leaders.
-    pub async fn regions(&self) -> Vec<(metapb::Region, Option<metapb::Peer>)> {
-        let addrs = self.scheduler_addrs();
-        wait_until("the scheduler to list the regions", START_BOUND, || {
-            let addrs = addrs.clone();
-            async move { rpc::scan_regions(&rpc::leading(addrs).await?).await }
-        })
-        .await
-    }
-
-    /// An official raw client of this cluster, connected within a bound.
-    pub async fn raw_client(&self) -> tikv_client::RawClient {
-        let addrs = self.scheduler_addrs();
-        wait_until("the official client to connect", START_BOUND, || {
-            let addrs = addrs.clone();
-            async move { tikv_client::RawClient::new(addrs).await.map_err(|error| error.to_string()) }
-        })
-        .await
     }
 
     fn print_logs(&self) {
@@ -502,5 +373,5 @@ fn scheduler_name(number: usize) -> String {
 
 /// Where clusters are put by default: in the target folder.
 pub fn default_parent() -> PathBuf {
-    PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
+    process::profile_directory().with_file_name("tmp")
 }

@@ -4,9 +4,16 @@ use std::fmt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
-use super::process::Process;
-use super::versions::Member;
-use super::{Cluster, scheduler_name, status};
+use crate::process::Process;
+use crate::{Cluster, scheduler_name, status};
+
+/// A process of a cluster, by its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Member {
+    Scheduler(usize),
+    Store(usize),
+}
 
 /// The name of the member's data directory and log.
 impl fmt::Display for Member {
@@ -48,6 +55,30 @@ impl Cluster {
         Some(status)
     }
 
+    /// The name of the member's program, and its arguments.
+    pub fn command_of(&self, member: Member) -> (&'static str, Vec<String>) {
+        match member {
+            Member::Scheduler(number) => ("tinykv-scheduler", self.scheduler_args(number)),
+            Member::Store(number) => ("tinykv-server", self.store_args(number)),
+        }
+    }
+
+    /// Stops a member with SIGTERM and returns its exit status.
+    pub async fn stop_member(&mut self, member: Member) -> ExitStatus {
+        match member {
+            Member::Scheduler(number) => self.stop_scheduler_number(number).await,
+            Member::Store(number) => self.stop_store(number).await,
+        }
+    }
+
+    /// Starts a member with its usual arguments. Waits for a scheduler to respond, but not for a store.
+    pub async fn start_member(&mut self, member: Member) {
+        match member {
+            Member::Scheduler(number) => self.start_scheduler_number(number).await,
+            Member::Store(number) => self.start_store(number),
+        }
+    }
+
     /// Starts a stopped member of an existing cluster, whose directory may be empty. Does not wait.
     pub fn restart(&mut self, member: Member) {
         match member {
@@ -68,21 +99,5 @@ impl Cluster {
             Member::Store(number) => &self.stores[number].status_addr,
         };
         status::http_get(addr, "/ready").await.map(drop).map_err(|error| format!("{member}: {error}"))
-    }
-
-    /// From now on, exactly the links between `member` and `others` are cut, in both directions.
-    pub fn partition(&mut self, member: Member, others: &[Member]) {
-        for target in self.members() {
-            let is_cut = |source: &Member| {
-                (target == member && others.contains(source)) || (*source == member && others.contains(&target))
-            };
-            let sources = self.members().into_iter().filter(is_cut);
-            let pids: Vec<u32> = sources.filter_map(|source| Some(self.process_of(source).as_ref()?.pid())).collect();
-            let proxy = match target {
-                Member::Scheduler(number) => &self.schedulers[number].proxy,
-                Member::Store(number) => &self.stores[number].proxy,
-            };
-            proxy.as_ref().expect("a cluster with proxies").0.cut(&pids);
-        }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::wait::wait_until;
+use crate::wait::wait_until;
 
 /// A running child process.
 pub struct Process {
@@ -123,10 +123,16 @@ pub fn scheduler_binary() -> PathBuf {
 pub fn program(name: &str) -> PathBuf {
     let path = match std::env::var_os("TINYKV_PROGRAMS") {
         Some(directory) => Path::new(&directory).join(name),
-        None => Path::new(env!("CARGO_BIN_EXE_tinykv-server")).with_file_name(name),
+        None => profile_directory().join(name),
     };
     assert!(path.exists(), "{} is missing; build it with: cargo build --workspace --bin {name}", path.display());
     path
+}
+
+/// The output directory of the running test's profile, such as `target/quick`. Cargo tells only the test's own crate.
+pub(crate) fn profile_directory() -> PathBuf {
+    let test = std::env::current_exe().expect("the path of the running program");
+    test.ancestors().nth(2).expect("cargo puts tests and benchmarks into PROFILE/deps").to_owned()
 }
 
 /// The last `lines` lines of a file.

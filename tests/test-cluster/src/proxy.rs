@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::ports;
+use crate::ports;
 
 /// Forwards connections to one address until it is dropped.
 pub struct Proxy {

@@ -1,4 +1,7 @@
 //! Raw RPCs to the scheduler and the stores through the generated clients, for what the official client cannot ask.
+//!
+//! [`store_client`] and [`scheduler_client`] wait for [`TIMEOUT`]. The other functions are probes: they give up sooner,
+//! because the process may be stopped or cut off, so call them through [`retry`](crate::wait::retry).
 
 use std::time::Duration;
 
@@ -9,8 +12,9 @@ use proto::tikvpb::tikv_client::TikvClient;
 use proto::{metapb, pdpb};
 use tonic::transport::{Channel, Endpoint};
 
-const RPC_BOUND: Duration = Duration::from_secs(5);
-const CONNECT_BOUND: Duration = Duration::from_secs(2);
+use crate::TIMEOUT;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// More than the largest message that a test sends or receives.
 const MESSAGE_LIMIT: usize = 64 << 20;
 /// Regions that the scheduler is asked for at a time.
@@ -18,6 +22,7 @@ const PAGE: i32 = 10_000;
 
 /// Where a key lives: its region, the leader, and the leader's address.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Located {
     pub region: metapb::Region,
     pub leader: metapb::Peer,
@@ -26,6 +31,10 @@ pub struct Located {
 }
 
 impl Located {
+    pub fn new(region: metapb::Region, leader: metapb::Peer, address: String) -> Self {
+        Self { region, leader, address }
+    }
+
     /// The request context that a well-behaved client would send.
     pub fn context(&self) -> Context {
         Context {
@@ -37,9 +46,9 @@ impl Located {
     }
 }
 
-async fn connect(addr: &str) -> Result<Channel, String> {
+async fn connect(addr: &str, timeout: Duration) -> Result<Channel, String> {
     let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(|error| error.to_string())?;
-    let endpoint = endpoint.connect_timeout(CONNECT_BOUND).timeout(RPC_BOUND).tcp_nodelay(true);
+    let endpoint = endpoint.connect_timeout(timeout).timeout(timeout).tcp_nodelay(true);
     proto::client::connect(endpoint).await.map_err(|error| format!("connect to {addr}: {error}"))
 }
 
@@ -48,18 +57,26 @@ pub type StoreClient = TikvClient<Channel>;
 
 /// Connects one.
 pub async fn store_client(addr: &str) -> Result<StoreClient, String> {
-    let client = TikvClient::new(connect(addr).await?);
+    let client = TikvClient::new(connect(addr, TIMEOUT).await?);
     Ok(client.max_decoding_message_size(MESSAGE_LIMIT).max_encoding_message_size(MESSAGE_LIMIT))
 }
 
 /// A client of the scheduler.
 pub async fn scheduler_client(addr: &str) -> Result<PdClient<Channel>, String> {
-    Ok(PdClient::new(connect(addr).await?))
+    Ok(PdClient::new(connect(addr, TIMEOUT).await?))
+}
+
+async fn store_probe(addr: &str) -> Result<StoreClient, String> {
+    Ok(TikvClient::new(connect(addr, PROBE_TIMEOUT).await?).max_decoding_message_size(MESSAGE_LIMIT))
+}
+
+async fn scheduler_probe(addr: &str) -> Result<PdClient<Channel>, String> {
+    Ok(PdClient::new(connect(addr, PROBE_TIMEOUT).await?))
 }
 
 /// The id of the scheduler's cluster.
 pub async fn cluster_id(addr: &str) -> Result<u64, String> {
-    let mut client = scheduler_client(addr).await?;
+    let mut client = scheduler_probe(addr).await?;
     let answer = client.get_members(pdpb::GetMembersRequest::default()).await.map_err(|status| status.to_string())?;
     answer.into_inner().header.map(|header| header.cluster_id).ok_or_else(|| "an answer without a header".to_owned())
 }
@@ -70,7 +87,7 @@ pub async fn leading(addrs: Vec<String>) -> Result<String, String> {
         return Ok(addr.clone());
     }
     for addr in &addrs {
-        let Ok(mut client) = scheduler_client(addr).await else { continue };
+        let Ok(mut client) = scheduler_probe(addr).await else { continue };
         let answer = client.get_members(pdpb::GetMembersRequest::default()).await;
         let leader = answer.ok().and_then(|answer| answer.into_inner().leader);
         let urls = leader.map(|leader| leader.client_urls).unwrap_or_default();
@@ -89,7 +106,7 @@ pub fn header(cluster_id: u64) -> Option<pdpb::RequestHeader> {
 /// All regions, in key order, with the leaders that the scheduler knows.
 pub async fn scan_regions(addr: &str) -> Result<Vec<(metapb::Region, Option<metapb::Peer>)>, String> {
     let header = header(cluster_id(addr).await?);
-    let (mut scheduler, mut start_key, mut all) = (scheduler_client(addr).await?, Bytes::new(), Vec::new());
+    let (mut scheduler, mut start_key, mut all) = (scheduler_probe(addr).await?, Bytes::new(), Vec::new());
     loop {
         let request = pdpb::ScanRegionsRequest { header: header.clone(), start_key, limit: PAGE, ..Default::default() };
         let page = scheduler.scan_regions(request).await.map_err(|status| status.to_string())?.into_inner().regions;
@@ -107,7 +124,7 @@ pub async fn split_regions(addr: &str, bounds: &[Vec<u8>]) -> Result<(), String>
     let header = header(cluster_id(addr).await?);
     let split_keys = bounds.iter().map(|bound| Bytes::copy_from_slice(bound)).collect();
     let request = pdpb::SplitRegionsRequest { header, split_keys, ..Default::default() };
-    let answer = scheduler_client(addr).await?.split_regions(request).await.map_err(|status| status.to_string())?;
+    let answer = scheduler_probe(addr).await?.split_regions(request).await.map_err(|status| status.to_string())?;
     match answer.into_inner() {
         answer if answer.finished_percentage == 100 => Ok(()),
         answer => Err(format!("{} % are done, {:?}", answer.finished_percentage, answer.header)),
@@ -117,7 +134,7 @@ pub async fn split_regions(addr: &str, bounds: &[Vec<u8>]) -> Result<(), String>
 /// The region of `key` and its leader.
 pub async fn locate(addr: &str, key: &[u8]) -> Result<Located, String> {
     let cluster_id = cluster_id(addr).await?;
-    let mut client = scheduler_client(addr).await?;
+    let mut client = scheduler_probe(addr).await?;
     let request = pdpb::GetRegionRequest {
         header: header(cluster_id),
         region_key: Bytes::copy_from_slice(key),
@@ -136,7 +153,7 @@ pub async fn locate(addr: &str, key: &[u8]) -> Result<Located, String> {
 pub async fn peers_of(addr: &str, key: &[u8]) -> Result<Vec<(String, Context)>, String> {
     let located = locate(addr, key).await?;
     let header = header(cluster_id(addr).await?);
-    let mut client = scheduler_client(addr).await?;
+    let mut client = scheduler_probe(addr).await?;
     let mut peers = Vec::new();
     for peer in &located.region.peers {
         let request = pdpb::GetStoreRequest { header: header.clone(), store_id: peer.store_id };
@@ -158,7 +175,7 @@ pub async fn put_at_any(peers: &[(String, Context)], key: &[u8], value: &[u8]) -
             value: Bytes::copy_from_slice(value),
             ..Default::default()
         };
-        let answer = match store_client(address).await {
+        let answer = match store_probe(address).await {
             Ok(mut client) => client.raw_put(request).await.map_err(|status| status.to_string()),
             Err(error) => Err(error),
         };
@@ -197,7 +214,7 @@ async fn read_from_leader(addr: &str, start_key: &[u8]) -> Result<(), String> {
     let key = Bytes::copy_from_slice(start_key);
     let located = locate(addr, &key).await?;
     let request = kvrpcpb::RawGetRequest { context: Some(located.context()), key, ..Default::default() };
-    let mut client = store_client(&located.address).await?;
+    let mut client = store_probe(&located.address).await?;
     let answer = client.raw_get(request).await.map_err(|status| status.to_string())?.into_inner();
     match answer.region_error {
         Some(error) => Err(format!("region {}: {error:?}", located.region.id)),

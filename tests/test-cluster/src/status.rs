@@ -8,14 +8,15 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::Cluster;
-use super::wait::wait_until;
+use crate::Cluster;
+use crate::wait::wait_until;
 
 /// Looks at the stores' status pages in a row that take longer than two ticks.
 const SAME_LOOKS: u32 = 6;
 
 /// Raft positions of one region on one store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Position {
     pub term: u64,
     pub commit: u64,
@@ -75,7 +76,7 @@ impl Cluster {
     ///
     /// Callers stop all writers first, or this may never come true.
     pub async fn wait_equal_applied(&self, bound: Duration) {
-        let addresses: Vec<&str> = (0..self.len()).map(|number| self.status_addr(number)).collect();
+        let addresses: Vec<&str> = (0..self.store_count()).map(|number| self.status_addr(number)).collect();
         // A status is as old as the last tick, and the last entries may be younger. So it has to be the same in some looks in a row.
         let steady = Mutex::new((Vec::new(), 0));
         wait_until("all stores to have applied the same entries", bound, || {

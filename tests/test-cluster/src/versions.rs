@@ -2,14 +2,7 @@
 
 use std::path::Path;
 
-use super::{Cluster, Options};
-
-/// A process of a cluster, by its number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Member {
-    Scheduler(usize),
-    Store(usize),
-}
+use crate::{Cluster, Member, Options};
 
 impl Cluster {
     /// Starts a cluster from the programs in `directory`, and waits until it serves.

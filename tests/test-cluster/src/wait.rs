@@ -3,6 +3,8 @@
 use std::future::Future;
 use std::time::{Duration, Instant};
 
+/// The limit of every wait and request. It only ends a test that hangs, so it is far more than a busy machine needs.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Asks `probe` until it answers `Ok`; panics after `bound`, naming what it waited for and the last refusal.
@@ -24,6 +26,15 @@ where
         assert!(started.elapsed() < bound, "waited {bound:?} for {what}; the last answer: {refusal}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Repeats `attempt` until it succeeds, for up to [`TIMEOUT`].
+pub async fn retry<T, E: ToString, F: Future<Output = Result<T, E>>>(what: &str, mut attempt: impl FnMut() -> F) -> T {
+    wait_until(what, TIMEOUT, || {
+        let result = attempt();
+        async move { result.await.map_err(|error| error.to_string()) }
+    })
+    .await
 }
 
 /// Asks `question` until it answers `true`; see [`wait_until`].

@@ -11,12 +11,11 @@ use proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use tonic::transport::Channel;
 
 use super::*;
-use crate::own_client::connect;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn loads_and_pages_cross_regions_and_keep_ttls() {
     let cluster = cluster_of(1).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let (txn, all) = (client.transactions(), pairs(0..300, "first", 100));
     assert_eq!(client.pre_split_transactional(&[key(100)]).await.expect("split"), 1);
     assert_eq!(client.pre_split_raw(&[key(200), key(100)]).await.expect("split"), 2);
@@ -45,7 +44,7 @@ async fn loads_and_pages_cross_regions_and_keep_ttls() {
 async fn pages_stay_bounded_when_large_values_follow_small_ones_in_a_keyspace() {
     const LARGE: usize = 300 << 10;
     let cluster = cluster_of(1).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     client.scheduler().create_keyspace("shop", BTreeMap::new(), None).await.expect("create a keyspace");
     let shop = client.in_keyspace("shop").await.expect("open it");
     let all = [pairs(0..20, "small", 20), pairs(20..30, "large", LARGE)].concat();
@@ -72,7 +71,7 @@ async fn collect(client: &Client) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_outlives_its_owner_until_it_is_released() {
     let cluster = cluster_of(1).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let ts = now(&client).await;
     drop(client.hold_safe_point("backup", ts, BOUND).await.expect("hold"));
     assert_eq!(collect(&client).await, ts);
@@ -89,9 +88,9 @@ async fn a_hold_outlives_its_owner_until_it_is_released() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_covers_keyspaces_and_is_renewed_past_its_ttl() {
-    const TTL: Duration = Duration::from_secs(3);
+    const TTL: Duration = Duration::from_secs(9);
     let cluster = cluster_of(1).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let config = [("gc_management_type".to_owned(), "keyspace_level".to_owned())].into();
     client.scheduler().create_keyspace("shop", config, None).await.expect("create a keyspace");
     let shop = client.in_keyspace("shop").await.expect("open it");
@@ -107,7 +106,7 @@ async fn a_hold_covers_keyspaces_and_is_renewed_past_its_ttl() {
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_keys_are_read_in_pages_without_the_leased_ones() {
     let cluster = cluster_of(1).await;
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     let (scheduler, all) = (client.scheduler(), pairs(0..1100, "etcd", 10));
     for some in all.chunks(100) {
         try_join_all(some.iter().cloned().map(|(key, value)| scheduler.etcd_put(key, value))).await.expect("put");

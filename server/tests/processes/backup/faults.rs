@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use client::{CallError, Mode};
+use test_cluster::wait::wait_true;
 
 use super::*;
-use crate::cluster::wait::wait_true;
-use crate::own_client::connect;
 
 /// 8 MB in all.
 const KEYS: usize = 8000;
@@ -81,7 +80,7 @@ async fn transfer(client: &Client, mode: Mode, accounts: [Bytes; 2]) -> Result<u
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bank_keeps_its_total_through_splits_and_a_lost_store() {
     let mut source = cluster_of(3).await;
-    let (client, dest, bank) = (connect(&source).await, destination(&source), Arc::new(Bank::default()));
+    let (client, dest, bank) = (source.client().await, destination(&source), Arc::new(Bank::default()));
     fill(&client).await;
     load(&client, (0..ACCOUNTS).map(|number| (account(number), BALANCE.to_string().into())).collect()).await;
     let tellers = Vec::from_iter((0..TELLERS).map(|teller| tokio::spawn(bank.clone().serve(client.clone(), teller))));
@@ -102,7 +101,7 @@ async fn a_bank_keeps_its_total_through_splits_and_a_lost_store() {
 
     let target = cluster_of(1).await;
     Run::start(&target, "restore", &dest, &[]).ends_with(0).await;
-    let restored = transactional(&connect(&target).await).await;
+    let restored = transactional(&target.client().await).await;
     let accounts = restored.iter().filter(|(key, _)| key.ends_with(b"/account"));
     let balances: Vec<i64> = accounts.map(|(_, value)| balance(value)).collect();
     assert_eq!((balances.len(), balances.iter().sum()), (ACCOUNTS, BALANCE * ACCOUNTS as i64));
@@ -114,9 +113,9 @@ async fn a_bank_keeps_its_total_through_splits_and_a_lost_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gc_waits_for_a_slow_backup_and_continues_after_it() {
-    let store_config = Some("[gc]\ninterval = \"200ms\"\nlife-time = \"3s\"\n".to_owned());
-    let source = Cluster::start_with(Options { store_config, ..options(1) }).await;
-    let (client, dest) = (connect(&source).await, destination(&source));
+    let store_config = "[gc]\ninterval = \"200ms\"\nlife-time = \"3s\"\n";
+    let source = Cluster::start_with(options(1).store_config(store_config)).await;
+    let (client, dest) = (source.client().await, destination(&source));
     let all = fill(&client).await;
     let safe_point_from = async |ts| {
         wait_until("the safe point to advance", BOUND, || async {
@@ -136,7 +135,7 @@ async fn gc_waits_for_a_slow_backup_and_continues_after_it() {
 
     let target = cluster_of(1).await;
     Run::start(&target, "restore", &dest, &[]).ends_with(0).await;
-    assert_same(&transactional(&connect(&target).await).await, &all);
+    assert_same(&transactional(&target.client().await).await, &all);
 }
 
 /// The files under a directory that mark a finished range.
@@ -148,7 +147,7 @@ fn finished_ranges(directory: &Path) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_backup_and_a_killed_restore_resume() {
     let (source, target) = tokio::join!(cluster_of(1), cluster_of(3));
-    let (client, restored, dest) = (connect(&source).await, connect(&target).await, destination(&source));
+    let (client, restored, dest) = (source.client().await, target.client().await, destination(&source));
     let (all, raw_pairs) = (fill(&client).await, pairs(0..1000, "raw", VALUE_BYTES));
     client.raw().batch_put(raw_pairs.clone()).await.expect("put");
 

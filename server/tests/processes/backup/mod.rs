@@ -16,18 +16,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Client, Pair, RawEntry};
 use futures_util::TryStreamExt;
-
-use crate::cluster::process::{Process, program};
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options};
+use test_cluster::process::{Process, program};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options};
 
 const BOUND: Duration = Duration::from_secs(120);
 
 /// A cluster with a replica of every region on each store.
 fn options(stores: usize) -> Options {
-    let mut options = Options { stores, ..Options::default() };
-    options.scheduler_args.extend(["--max-replicas".to_owned(), stores.to_string()]);
-    options
+    let scheduler_args = vec!["--manual".to_owned(), format!("--max-replicas={stores}")];
+    Options::default().stores(stores).scheduler_args(scheduler_args)
 }
 
 async fn cluster_of(stores: usize) -> Cluster {

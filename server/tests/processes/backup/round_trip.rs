@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::own_client::connect;
 
 /// 90 minutes, which [`hours_left`] shows as 1.
 const TTL: u64 = 5400;
@@ -11,7 +10,7 @@ const TTL: u64 = 5400;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_and_an_incremental_backup_fill_another_cluster() {
     let (source, target) = tokio::join!(cluster_of(1), cluster_of(1));
-    let (client, dest) = (connect(&source).await, destination(&source));
+    let (client, dest) = (source.client().await, destination(&source));
     client.scheduler().create_keyspace("shop", BTreeMap::new(), None).await.expect("create a keyspace");
     let shop = client.in_keyspace("shop").await.expect("open it");
     for (client, tag) in [(&client, "v1"), (&shop, "shop")] {
@@ -36,7 +35,7 @@ async fn a_full_and_an_incremental_backup_fill_another_cluster() {
     assert_eq!(holds, [], "a finished backup does not hold GC back");
 
     Run::start(&target, "restore", &dest, &[]).ends_with(0).await;
-    let restored = connect(&target).await;
+    let restored = target.client().await;
     let restored_shop = restored.in_keyspace("shop").await.expect("the keyspace is restored");
     for (restored, original) in [(&restored, &client), (&restored_shop, &shop)] {
         let found = transactional(restored).await;

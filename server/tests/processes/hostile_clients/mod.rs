@@ -4,6 +4,8 @@
 //! before the first attack. By default ten clients make all attacks together; with `TINYKV_HOSTILE_CLIENTS=100` there are so many, and the attacks come
 //! one by one before: without a certificate first, then with that of a client.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 mod attacks;
 
 use std::sync::Arc;
@@ -15,12 +17,12 @@ use proto::pdpb::pd_client::PdClient;
 use proto::pdpb::{GetMembersRequest, GetRegionRequest, GetStoreRequest};
 use security::Security;
 use slog::{Discard, Logger, o};
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT, rpc};
 use tikv_client::RawClient;
 
 use self::attacks::{Attack, Attackers, Target};
 use crate::certificates::{Secured, certificate};
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, START_BOUND, rpc};
 
 /// What all of them together may add to a store's memory.
 const BOUND_MIB: u64 = 512;
@@ -48,8 +50,10 @@ fn plan() -> (usize, Vec<(String, Vec<Attack>)>) {
 async fn a_store_holds_little_for_hostile_clients_and_serves_others() {
     listener::raise_file_limit().expect("the test itself needs a file for each connection");
     let cluster = Secured::start();
-    let client = wait_until("the official client to write", START_BOUND, || async {
-        let client = cluster.client(&cluster.certificates).await?;
+    let client = wait_until("the official client to write", TIMEOUT, || async {
+        let client = RawClient::new_with_config(vec![&cluster.scheduler], Secured::config(&cluster.certificates))
+            .await
+            .map_err(|error| error.to_string())?;
         client.put(b"hostile/good".to_vec(), b"0".to_vec()).await.map_err(|error| error.to_string())?;
         Ok(client)
     })
@@ -69,7 +73,14 @@ async fn a_store_without_certificates_holds_little_more() {
     listener::raise_file_limit().expect("the test itself needs a file for each connection");
     let cluster = Cluster::start().await;
     let process = |address: &str| cluster.store_pid(cluster.number_of(address)).expect("it runs");
-    attack(cluster.raw_client().await, cluster.scheduler_addr(), Security::default(), process, OPEN_BOUND_MIB).await;
+    attack(
+        cluster.raw_client_with_defaults().await,
+        cluster.scheduler_addr(),
+        Security::default(),
+        process,
+        OPEN_BOUND_MIB,
+    )
+    .await;
 }
 
 /// Has the leader of some rows attacked, whose process `process` tells by its address. It may hold `bound` MiB more than before.
@@ -195,7 +206,7 @@ impl GoodClient {
 
     async fn must_get_on(&self, attack: &str) {
         let goal = self.written.load(Ordering::SeqCst) + GOOD_WRITES;
-        wait_until(&format!("a good client to get on beside {attack}"), START_BOUND, || async {
+        wait_until(&format!("a good client to get on beside {attack}"), TIMEOUT, || async {
             assert!(!self.task.is_finished(), "a good client was refused: see its panic above");
             let now = self.written.load(Ordering::SeqCst);
             if now >= goal { Ok(()) } else { Err(format!("{} writes are missing", goal - now)) }

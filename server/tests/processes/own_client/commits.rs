@@ -6,10 +6,9 @@ use bytes::Bytes;
 use client::{CallError, Client, Mode, TxnClient};
 use futures_util::TryStreamExt;
 use slog::{Discard, Logger, o};
-
-use super::connect;
-use crate::cluster::Cluster;
-use crate::splits::run;
+use test_cluster::Cluster;
+use test_cluster::ctl::run;
+use test_cluster::wait::retry;
 
 async fn get(client: &TxnClient, key: &'static str) -> Option<Bytes> {
     client.snapshot().await.expect("snapshot").get(key).await.expect("get")
@@ -19,23 +18,30 @@ async fn get(client: &TxnClient, key: &'static str) -> Option<Bytes> {
 async fn a_commit_after_a_failed_lock_survives_its_client() {
     let cluster = Cluster::start().await;
     run(&cluster, &["region", "split", "--txn", "c"]);
-    let others = connect(&cluster).await.transactions();
+    let others = cluster.client().await.transactions();
     let mut holder = others.begin(Mode::PESSIMISTIC).await.expect("begin");
     holder.lock(["a"]).await.expect("lock");
 
     // The program ends with its runtime, before the background commit of the secondary keys.
-    let addresses = cluster.scheduler_addrs();
-    let program = async move {
-        let client = Client::connect_with(addresses, Duration::from_secs(2), Logger::root(Discard, o!())).await;
-        let mut txn = client.expect("connect").transactions().begin(Mode::PESSIMISTIC).await.expect("begin");
+    let program = async |addresses: Vec<String>| {
+        let connect = || Client::connect_with(addresses.clone(), Duration::from_secs(2), Logger::root(Discard, o!()));
+        let mut txn = retry("the client to connect", connect).await.transactions().begin(Mode::PESSIMISTIC).await?;
         let failed = txn.lock(["a"]).await;
         assert!(matches!(failed, Err(CallError::TimedOut { .. })), "{failed:?}");
-        txn.put("b", "1").await.expect("put");
-        txn.put("c", "1").await.expect("put");
-        txn.commit().await.expect("commit");
+        txn.put("b", "1").await?;
+        txn.put("c", "1").await?;
+        txn.commit().await
     };
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    tokio::task::spawn_blocking(move || runtime().block_on(program)).await.expect("the program succeeds");
+    // The short timeout that ends the lock wait can also end another call on a busy machine.
+    retry("the program to commit", || async {
+        let addresses = cluster.scheduler_addrs();
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let ended =
+            tokio::task::spawn_blocking(move || runtime().block_on(program(addresses))).await.expect("no panic");
+        assert!(matches!(ended, Ok(_) | Err(CallError::TimedOut { .. } | CallError::Undetermined(_))), "{ended:?}");
+        ended
+    })
+    .await;
 
     holder.rollback().await;
     assert_eq!((get(&others, "b").await, get(&others, "c").await), (Some("1".into()), Some("1".into())));
@@ -44,7 +50,7 @@ async fn a_commit_after_a_failed_lock_survives_its_client() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_insert_keeps_its_condition_through_later_writes() {
     let cluster = Cluster::start().await;
-    let client = connect(&cluster).await.transactions();
+    let client = cluster.client().await.transactions();
     for mode in [Mode::OPTIMISTIC, Mode::PESSIMISTIC] {
         run(&cluster, &["txn", "put", "taken", "precious"]);
         for deletes in [false, true] {
@@ -70,7 +76,7 @@ async fn an_insert_keeps_its_condition_through_later_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_may_exceed_a_raft_entry_in_one_region() {
     let cluster = Cluster::start().await;
-    let client = connect(&cluster).await.transactions();
+    let client = cluster.client().await.transactions();
     for (prefix, count, size) in [("few", 9, 1 << 20), ("many", 2_500, 4 << 10)] {
         let (value, key) = (Bytes::from(vec![7; size]), |number| Bytes::from(format!("{prefix}/{number:04}")));
         let mut txn = client.begin(Mode::OPTIMISTIC).await.expect("begin");

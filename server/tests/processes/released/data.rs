@@ -11,13 +11,12 @@ use futures_util::TryStreamExt;
 use proto::etcdserverpb::{RangeRequest, kv_client::KvClient};
 use serde::Deserialize;
 use storage::hex::hex;
+use test_cluster::ctl::run_json;
+use test_cluster::process::program;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Options, TIMEOUT, status};
 
 use super::{read, record};
-use crate::cluster::process::program;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options, START_BOUND, status};
-use crate::own_client::connect;
-use crate::splits::look;
 
 type Pairs = BTreeMap<String, String>;
 
@@ -108,9 +107,9 @@ async fn each_backup_of_aacd2bc2_restores() {
     for (number, expected) in ["1", "2", "3"].into_iter().zip(chain) {
         let cluster = Cluster::start().await;
         tinykv(&["--scheduler", cluster.scheduler_addr(), "restore", "--backup", number]);
-        compare(&cluster, &connect(&cluster).await, &expected).await;
+        compare(&cluster, &cluster.client().await, &expected).await;
         for (keyspace, property) in [("shop", "keyspace_level"), ("old", "disabled")] {
-            let shown = look(&cluster, &["keyspace", "show", keyspace]).to_string();
+            let shown = run_json(&cluster, &["keyspace", "show", keyspace]).to_string();
             assert!(shown.to_lowercase().contains(property), "{shown}");
         }
     }
@@ -118,15 +117,15 @@ async fn each_backup_of_aacd2bc2_restores() {
 
 async fn opens(release: &str) {
     // Garbage collection would resolve the old locks and remove the old versions before the test sees them.
-    let store_config = Some("[gc]\nkeep = \"0s\"\n".to_owned());
-    let mut cluster = Cluster::prepare(Options { store_config, ..Options::default() });
+    let store_config = "[gc]\nkeep = \"0s\"\n";
+    let mut cluster = Cluster::prepare(Options::default().store_config(store_config));
     let mut expected = unpack(release, &cluster);
     start(&mut cluster).await;
 
-    let locks = look(&cluster, &["txn", "lock", "list"]);
+    let locks = run_json(&cluster, &["txn", "lock", "list"]);
     let locked: Vec<_> = locks.as_array().expect("a list").iter().map(|lock| lock["key"].clone()).collect();
     assert_eq!(locked, expected.locks, "locked keys");
-    let client = connect(&cluster).await;
+    let client = cluster.client().await;
     compare(&cluster, &client, &expected).await;
 
     client.raw().put("r-new", "raw").await.expect("raw put");
@@ -136,9 +135,9 @@ async fn opens(release: &str) {
 
     // A migration must survive a crash, and must not run twice.
     cluster.kill_scheduler();
-    (0..cluster.len()).for_each(|store| cluster.kill_store(store));
+    (0..cluster.store_count()).for_each(|store| cluster.kill_store(store));
     start(&mut cluster).await;
-    compare(&cluster, &connect(&cluster).await, &expected).await;
+    compare(&cluster, &cluster.client().await, &expected).await;
 }
 
 fn extract(archive: &Path, directory: &Path) {
@@ -158,8 +157,8 @@ fn unpack(release: &str, cluster: &Cluster) -> Expected {
 
 async fn start(cluster: &mut Cluster) {
     cluster.start_scheduler().await;
-    (0..cluster.len()).for_each(|store| cluster.start_store(store));
-    cluster.wait_serving(START_BOUND).await;
+    (0..cluster.store_count()).for_each(|store| cluster.start_store(store));
+    cluster.wait_serving(TIMEOUT).await;
 }
 
 async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
@@ -205,9 +204,9 @@ async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
         assert_eq!(&regions.iter().map(|(region, _)| hex(&region.start_key)).collect::<Vec<_>>(), starts, "regions");
     }
     // The reads above went to leaders; the followers must have opened their replicas too.
-    wait_until("every store to apply the same entries in every region", START_BOUND, || async {
+    wait_until("every store to apply the same entries in every region", TIMEOUT, || async {
         let mut stores = Vec::new();
-        for store in 0..cluster.len() {
+        for store in 0..cluster.store_count() {
             stores.push(status::positions(cluster.status_addr(store)).await?);
         }
         let agree = stores.iter().all(|positions| positions.len() == regions.len() && *positions == stores[0]);

@@ -2,10 +2,12 @@
 
 use std::process::Command;
 
+use test_cluster::process::program;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, TIMEOUT};
+
 use super::{RELEASES, RENAMED_KEYS, read, record, root};
-use crate::cluster::process::program;
-use crate::cluster::status::http_get;
-use crate::cluster::{Cluster, START_BOUND, wait::wait_until};
 
 const NONE: [&str; 0] = [];
 /// Make targets that `make handout` removes from the students' tree.
@@ -107,7 +109,7 @@ async fn routes_and_metrics_are_served() {
     let cluster = Cluster::start().await;
     let located = cluster.locate(b"a").await;
     let address = |process: &str| if process == "store" { cluster.status_addr(0) } else { cluster.scheduler_addr() };
-    wait_until("the store to be ready", START_BOUND, || http_get(cluster.status_addr(0), "/ready")).await;
+    wait_until("the store to be ready", TIMEOUT, || http_get(cluster.status_addr(0), "/ready")).await;
     let mut missing = Vec::new();
     for entry in entries("routes.txt") {
         let path = entry[1].replace("{store}", &located.leader.store_id.to_string());
@@ -120,7 +122,7 @@ async fn routes_and_metrics_are_served() {
     {
         let source = read(&root().join(source));
         // Some gauges appear with the first heartbeat.
-        wait_until("every released metric", START_BOUND, || async {
+        wait_until("every released metric", TIMEOUT, || async {
             let exported = http_get(address(process), "/metrics").await?;
             let is_missing = |entry: &Vec<String>| match (&entry[1], entry[2].as_str()) {
                 (name, "lazy") => !source.contains(&format!("\"{name}\"")),

@@ -7,6 +7,8 @@
 //! **Shared keys** have many writers. Every write is recorded with its start and, if it was acknowledged, its end. The final
 //! value must be of a write that no acknowledged write followed entirely: that is linearizability of the last read.
 
+#![expect(clippy::disallowed_methods, reason = "a writer records a timeout as an unknown outcome")]
+
 pub mod own;
 pub mod shared;
 

@@ -12,7 +12,6 @@ use tikv_client::{Transaction, TransactionClient, TransactionOptions};
 
 use super::load::Worker;
 use super::workers::{only_undetermined, range};
-use crate::transactions::loose;
 
 const ACCOUNTS: u64 = 16;
 const TELLERS: u64 = 3;
@@ -132,7 +131,7 @@ impl OfficialTeller {
         let is_pessimistic = number.is_multiple_of(2);
         let kind =
             if is_pessimistic { TransactionOptions::new_pessimistic() } else { TransactionOptions::new_optimistic() };
-        let mut txn = client.begin_with_options(loose(kind)).await?;
+        let mut txn = client.begin_with_options(kind.drop_check(tikv_client::CheckLevel::None)).await?;
         if let Err(error) = Self::change(&mut txn, number, is_pessimistic).await {
             txn.rollback().await?;
             return Err(error);

@@ -6,13 +6,13 @@
 use client::{CallError, Client, Mode, Transaction};
 use futures_util::future::join;
 use storage::codec::encode_bytes;
+use test_cluster::Cluster;
+use test_cluster::rpc::Located;
+use test_cluster::wait::wait_until;
 
 use super::load::Load;
 use super::workers::only_undetermined;
 use super::{BOUND, Release, Version, bank, store_id};
-use crate::cluster::Cluster;
-use crate::cluster::rpc::Located;
-use crate::cluster::wait::wait_until;
 
 const DEADLOCK_KEYS: [&str; 2] = ["lock/a", "lock/z"];
 const GARBAGE_KEY: &str = "garbage";

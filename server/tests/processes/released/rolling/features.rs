@@ -5,11 +5,10 @@ use proto::featurepb::ExactSplits;
 use proto::format;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockRequest};
 use storage::codec::encode_bytes;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Member, rpc};
 
 use super::{BOUND, Release, Version, exchanges, options, store_id};
-use crate::cluster::versions::Member;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, rpc};
 
 const SHARED_KEY: &str = "lock/shared";
 
@@ -60,9 +59,10 @@ pub async fn wait_for_no_problem(cluster: &Cluster) {
 pub async fn assert_off(release: Release, cluster: &Cluster, client: &Client) {
     let (mut stores, mut schedulers) = (Vec::new(), 0);
     for member in cluster.members().into_iter().filter(|member| !cluster.is_current(*member)) {
-        match member {
-            Member::Store(number) => stores.push(store_id(cluster, number).await),
-            Member::Scheduler(_) => schedulers += 1,
+        if let Member::Store(number) = member {
+            stores.push(store_id(cluster, number).await);
+        } else {
+            schedulers += 1;
         }
     }
     stores.sort_unstable();

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use client::Mode;
+use test_cluster::Cluster;
+use test_cluster::wait::wait_until;
 use tokio::task::JoinHandle;
 
 use super::bank::{Auditor, Feed, OfficialTeller, Teller};
 use super::workers::{Etcd, OfficialRaw, Raw};
 use super::{BOUND, connect};
-use crate::cluster::Cluster;
-use crate::cluster::wait::wait_until;
 
 /// Between two attempts of a worker. It limits the load, so that the test also runs on two cores.
 const PACE: Duration = Duration::from_millis(40);

@@ -2,6 +2,8 @@
 //!
 //! `TINYKV_RELEASED_PROGRAMS` has a directory with the programs of each; `scripts/released.sh` builds them.
 
+#![expect(clippy::disallowed_methods, reason = "a client with default limits must be served")]
+
 mod bank;
 mod exchanges;
 mod features;
@@ -15,12 +17,11 @@ use std::time::Duration;
 
 use client::Client;
 use slog::{Discard, Logger, o};
+use test_cluster::process::program;
+use test_cluster::status::http_get;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Member, Options};
 
-use crate::cluster::process::program;
-use crate::cluster::status::http_get;
-use crate::cluster::versions::Member;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options};
 use load::Load;
 
 /// The limit of every wait. It only has to end a test that is stuck.
@@ -82,7 +83,7 @@ fn released_programs(release: Release) -> PathBuf {
 }
 
 fn options(schedulers: usize) -> Options {
-    Options { schedulers, store_config: Some(STORE_CONFIG.to_owned()), ..Options::default() }
+    Options::default().schedulers(schedulers).store_config(STORE_CONFIG)
 }
 
 async fn connect(cluster: &Cluster) -> Client {
@@ -96,27 +97,15 @@ async fn store_id(cluster: &Cluster, number: usize) -> u64 {
 }
 
 async fn stop(cluster: &mut Cluster, member: Member) {
-    let status = match member {
-        Member::Scheduler(number) => cluster.stop_scheduler_number(number).await,
-        Member::Store(number) => cluster.stop_store(number).await,
-    };
+    let status = cluster.stop_member(member).await;
     assert!(status.success(), "{member:?} ended with {status}");
 }
 
 /// Starts a member, and waits for `/ready` if its program has that route.
 async fn start(cluster: &mut Cluster, member: Member) {
-    let address = match member {
-        Member::Scheduler(number) => {
-            cluster.start_scheduler_number(number).await;
-            cluster.scheduler_addrs().swap_remove(number)
-        }
-        Member::Store(number) => {
-            cluster.start_store(number);
-            cluster.status_addr(number).to_owned()
-        }
-    };
+    cluster.start_member(member).await;
     if cluster.is_current(member) {
-        wait_until(&format!("{member:?} to be ready"), BOUND, || http_get(&address, "/ready")).await;
+        wait_until(&format!("{member:?} to be ready"), BOUND, || cluster.probe_ready(member)).await;
     }
 }
 
@@ -175,10 +164,10 @@ async fn assert_equal_replicas(mut cluster: Cluster) {
     // Without a scheduler, GC writes nothing between the stops of two stores.
     (0..cluster.scheduler_addrs().len()).for_each(|number| cluster.kill_scheduler_number(number));
     cluster.wait_equal_applied(BOUND).await;
-    for number in 0..cluster.len() {
+    for number in 0..cluster.store_count() {
         stop(&mut cluster, Member::Store(number)).await;
     }
-    assert!(crate::cluster::engine::assert_equal_data(&cluster) > 0);
+    assert!(crate::engine::assert_equal_data(&cluster) > 0);
 }
 
 /// Defines the tests of one release.

@@ -4,23 +4,15 @@ use std::path::Path;
 use std::process::Command;
 
 use proto::format::{CURRENT, FIRST};
+use test_cluster::process::Process;
+use test_cluster::wait::wait_until;
+use test_cluster::{Cluster, Member};
 
 use super::features::{wait_for_current_format, wait_for_no_problem};
 use super::{BOUND, Release, Version, connect, exchanges, options, released_programs, start, stop, store_id, upgrade};
-use crate::cluster::process::Process;
-use crate::cluster::versions::Member;
-use crate::cluster::wait::wait_until;
-use crate::cluster::{Cluster, Options};
 
 const STORE: Member = Member::Store(2);
 const SCHEDULER: Member = Member::Scheduler(2);
-
-fn directory_of(cluster: &Cluster, member: Member) -> std::path::PathBuf {
-    match member {
-        Member::Scheduler(number) => cluster.scheduler_dir(number),
-        Member::Store(number) => cluster.data_dir(number).to_owned(),
-    }
-}
 
 fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("run cp").success());
@@ -28,10 +20,7 @@ fn copy(from: &Path, to: &Path) {
 
 /// Runs the released program in the place of a stopped member, and checks that it fails with these words.
 async fn assert_refused(release: Release, cluster: &Cluster, member: Member, directory: &Path, words: &str) {
-    let (name, mut arguments) = match member {
-        Member::Scheduler(number) => ("tinykv-scheduler", cluster.scheduler_args(number)),
-        Member::Store(number) => ("tinykv-server", cluster.store_args(number)),
-    };
+    let (name, mut arguments) = cluster.command_of(member);
     let mut set = |flag: &str, value: String| {
         let position = arguments.iter().position(|argument| argument == flag).expect("the flag");
         arguments[position + 1] = value;
@@ -39,7 +28,7 @@ async fn assert_refused(release: Release, cluster: &Cluster, member: Member, dir
     set("--data-dir", directory.display().to_string());
     if directory.ends_with("empty") {
         // A new member may not take the address of an existing one.
-        set("--addr", crate::cluster::ports::free_address());
+        set("--addr", test_cluster::ports::free_address());
     }
     let log = tempfile::NamedTempFile::new_in(cluster.folder()).expect("a log file");
     let mut process = Process::spawn(name, &Version::Released(release).program(name), &arguments, log.path());
@@ -58,7 +47,7 @@ pub async fn is_closed_after_the_upgrade(release: Release) {
     client.raw().put("key", "value").await.expect("put");
     for member in [STORE, SCHEDULER] {
         stop(&mut cluster, member).await;
-        copy(&directory_of(&cluster, member), &old_copy(member));
+        copy(&cluster.directory_of(member), &old_copy(member));
         start(&mut cluster, member).await;
     }
     cluster.wait_serving(BOUND).await;
@@ -77,7 +66,7 @@ pub async fn is_closed_after_the_upgrade(release: Release) {
         [(STORE, about_store, "was copied"), (SCHEDULER, about_scheduler, too_old)]
     {
         stop(&mut cluster, member).await;
-        assert_refused(release, &cluster, member, &directory_of(&cluster, member), about_upgraded).await;
+        assert_refused(release, &cluster, member, &cluster.directory_of(member), about_upgraded).await;
         assert_refused(release, &cluster, member, &empty, too_old).await;
         std::fs::remove_dir_all(&empty).expect("remove the directory");
         assert_refused(release, &cluster, member, &old_copy(member), about_copy).await;
@@ -90,7 +79,7 @@ pub async fn is_closed_after_the_upgrade(release: Release) {
 
 pub async fn is_open_before_the_format_rises(release: Release) {
     // The scheduler has to rebuild replicas.
-    let options = Options { scheduler_args: Vec::new(), ..options(3) };
+    let options = options(3).scheduler_args(Vec::new());
     let mut cluster = Cluster::start_from(&released_programs(release), options).await;
     let client = connect(&cluster).await;
     client.raw().put("key", "value").await.expect("put");
@@ -108,7 +97,7 @@ pub async fn is_open_before_the_format_rises(release: Release) {
     {
         stop(&mut cluster, member).await;
         Version::Current.ctl(&cluster, &removal).await;
-        std::fs::remove_dir_all(directory_of(&cluster, member)).expect("remove the directory");
+        std::fs::remove_dir_all(cluster.directory_of(member)).expect("remove the directory");
         cluster.set_programs(member, Some(&released_programs(release)));
         start(&mut cluster, member).await;
     }

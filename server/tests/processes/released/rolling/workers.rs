@@ -4,11 +4,11 @@ use bytes::Bytes;
 use client::{CallError, Client, Pair, RawClient};
 use futures_util::TryStreamExt;
 use proto::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};
+use test_cluster::wait::wait_until;
 use tonic::transport::Endpoint;
 
 use super::BOUND;
 use super::load::Worker;
-use crate::cluster::wait::wait_until;
 
 fn pair(prefix: &str, number: u64) -> Pair {
     (format!("{prefix}/{number:08}").into(), format!("value {number}").into())

@@ -1,0 +1,53 @@
+//! The size and the settings of a cluster.
+
+use std::path::PathBuf;
+
+/// What a cluster is made of. By default, three stores and one scheduler that leaves replicas and leaders to the test.
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub(crate) stores: usize,
+    pub(crate) schedulers: usize,
+    pub(crate) store_config: Option<String>,
+    pub(crate) scheduler_args: Vec<String>,
+    pub(crate) open_files: Option<u32>,
+    pub(crate) parent: Option<PathBuf>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        let scheduler_args = vec!["--manual".to_owned()];
+        Options { stores: 3, schedulers: 1, store_config: None, scheduler_args, open_files: None, parent: None }
+    }
+}
+
+impl Options {
+    /// The number of stores.
+    pub fn stores(self, stores: usize) -> Self {
+        Self { stores, ..self }
+    }
+
+    /// The number of schedulers.
+    pub fn schedulers(self, schedulers: usize) -> Self {
+        Self { schedulers, ..self }
+    }
+
+    /// The text of every store's configuration file.
+    pub fn store_config(self, toml: impl Into<String>) -> Self {
+        Self { store_config: Some(toml.into()), ..self }
+    }
+
+    /// Further arguments of the schedulers, in place of `--manual`.
+    pub fn scheduler_args(self, scheduler_args: Vec<String>) -> Self {
+        Self { scheduler_args, ..self }
+    }
+
+    /// Limits the open files of each process.
+    pub fn open_files(self, limit: u32) -> Self {
+        Self { open_files: Some(limit), ..self }
+    }
+
+    /// Where to create the cluster's directory, in place of [`default_parent`](crate::default_parent).
+    pub fn parent(self, directory: impl Into<PathBuf>) -> Self {
+        Self { parent: Some(directory.into()), ..self }
+    }
+}

@@ -1,0 +1,71 @@
+//! Network partitions. Each member listens behind a [`Proxy`], which stops the traffic of chosen processes.
+
+use crate::proxy::Proxy;
+use crate::{Cluster, Member, Options};
+
+impl Cluster {
+    /// Starts a cluster with a proxy in front of each scheduler and store, for [`Cluster::cut_off`].
+    pub async fn start_with_proxies(options: Options) -> Self {
+        Self::prepare_with_proxies(options).await.start_all().await
+    }
+
+    /// Starts only the proxies.
+    pub async fn prepare_with_proxies(options: Options) -> Self {
+        let mut cluster = Self::prepare(options);
+        let schedulers = cluster.schedulers.iter_mut().map(|scheduler| (&mut scheduler.addr, &mut scheduler.proxy));
+        for (addr, slot) in schedulers.chain(cluster.stores.iter_mut().map(|store| (&mut store.addr, &mut store.proxy)))
+        {
+            let proxy = Proxy::start(addr.clone()).await;
+            let behind = std::mem::replace(addr, proxy.addr().to_owned());
+            *slot = Some((proxy, behind));
+        }
+        cluster
+    }
+
+    /// The address behind a store's proxy, which no cut affects.
+    pub fn store_addr_behind_proxy(&self, number: usize) -> &str {
+        &self.stores[number].proxy.as_ref().expect("a cluster with proxies").1
+    }
+
+    /// From now on exactly these stores cannot reach scheduler `number`.
+    pub fn cut_off(&self, number: usize, stores: &[usize]) {
+        let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");
+        let pids: Vec<u32> = stores.iter().map(|store| self.store_pid(*store).expect("a running store")).collect();
+        proxy.cut(&pids);
+    }
+
+    /// From now on only the test's own clients cannot reach scheduler `number`.
+    pub fn cut_off_clients(&self, number: usize) {
+        let (proxy, _) = self.schedulers[number].proxy.as_ref().expect("a cluster with proxies");
+        proxy.cut(&[std::process::id()]);
+    }
+
+    /// From now on only the test's own clients cannot reach store `number`; or they can again.
+    pub fn cut_clients_from_store(&self, number: usize, is_cut: bool) {
+        let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
+        proxy.cut(Vec::from_iter(is_cut.then(std::process::id)).as_slice());
+    }
+
+    /// From now on exactly these stores cannot reach store `number`.
+    pub fn cut_stores_from_store(&self, number: usize, stores: &[usize]) {
+        let (proxy, _) = self.stores[number].proxy.as_ref().expect("a cluster with proxies");
+        let pids: Vec<u32> = stores.iter().map(|store| self.store_pid(*store).expect("a running store")).collect();
+        proxy.cut(&pids);
+    }
+
+    /// From now on, exactly the links between `member` and `others` are cut, in both directions.
+    pub fn partition(&mut self, member: Member, others: &[Member]) {
+        for target in self.members() {
+            let is_cut = |source: &Member| {
+                (target == member && others.contains(source)) || (*source == member && others.contains(&target))
+            };
+            let sources = self.members().into_iter().filter(is_cut);
+            let pids: Vec<u32> = sources.filter_map(|source| Some(self.process_of(source).as_ref()?.pid())).collect();
+            let proxy = match target {
+                Member::Scheduler(number) => &self.schedulers[number].proxy,
+                Member::Store(number) => &self.stores[number].proxy,
+            };
+            proxy.as_ref().expect("a cluster with proxies").0.cut(&pids);
+        }
+    }
+}
