@@ -7,6 +7,9 @@
 # longer occurs. It sees removed libraries, Cargo features and items, and additions that break callers. It does not see
 # a changed parameter, return or field type, or an item that moves behind a feature.
 #
+# It also fails on an unreleased public struct or enum that could not grow once released, and if the workspace does not
+# compile without its `compat` modules.
+#
 # The first run installs cargo-semver-checks into ~/.cache/tinykv and documents the releases. Later runs document only
 # the working tree, and compare only the libraries whose items have changed.
 set -euo pipefail
@@ -120,6 +123,30 @@ findings() {
   done
 }
 
+# Prints the public types that no release has and that cannot gain a field or variant. A type is released if any of its
+# paths is. Generated protobuf types are exempt, because they grow through `Extended`.
+closed_new_types() {
+  local release
+  for release in "${RELEASES[@]}"; do
+    jq -r -f scripts/check-api-types.jq "$CACHE/$release"/*.json
+  done >"$WORK/released-types"
+  jq -r -f scripts/check-api-types.jq "$CACHE/current"/*.json >"$WORK/types"
+  jq -r '.paths as $paths | .index[] | select(.span.filename // "" | contains("/src/generated/"))
+    | $paths[.id | tostring].path // empty | join("::")' "$WORK"/build/doc/{proto,eraftpb}.json >"$WORK/generated"
+  awk 'FILENAME == ARGV[1] { released[$1]; next }
+       FILENAME == ARGV[2] { exempt[$1]; next }
+       $1 in released { exempt[$2] }
+       $3 == "closed" { closed[$2] }
+       END { for (type in closed) if (!(type in exempt)) print type }' "$WORK"/{released-types,generated,types} | sort
+}
+
+# Unlike RUSTFLAGS, Clippy's arguments reach only the workspace's crates, so the dependencies of `make lint` are reused.
+# Warnings are off, because code that only `compat` calls is unused here.
+compile_without_compat() {
+  cargo clippy --quiet --keep-going --profile quick --workspace --features xtask/upkeep --all-targets -- \
+    --cfg without_compat --cap-lints allow
+}
+
 require_releases
 scripts/setup.sh rocksdb api
 export PATH="$PATH:$HOME/.cargo/bin"
@@ -151,5 +178,14 @@ fi
 if [[ -n $stale ]]; then
   printf '%s\n' "These exceptions no longer occur. Remove them from $EXCEPTIONS:" "$stale" >&2
 fi
-[[ -z $unexpected$stale ]] || die "the public API check failed"
+closed_new_types >"$WORK/closed"
+closed=$(<"$WORK/closed")
+if [[ -n $closed ]]; then
+  printf '%s\n' "These new types could not grow. Add #[non_exhaustive] or a private field, or make them pub(crate):" \
+    "$closed" >&2
+fi
+
+say "compiling without the compat modules"
+compile_without_compat || die "the workspace does not compile with --cfg without_compat; use the items' current paths"
+[[ -z $unexpected$stale$closed ]] || die "the public API check failed"
 say "the public API is compatible, apart from $(wc -l <"$WORK/exceptions") listed exceptions"
