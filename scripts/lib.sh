@@ -54,6 +54,13 @@ target_folder() {
   cargo metadata --format-version 1 --no-deps | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 
+# Where scripts/setup.sh installs the linters. The name changes with their pinned versions.
+linters_folder() {
+  local digest
+  digest=$(cat scripts/linters/{install.sh,package-lock.json,requirements.txt} | sha256sum)
+  echo "${XDG_CACHE_HOME:-$HOME/.cache}/tinykv/linters-${digest:0:16}"
+}
+
 # Ends the script if the target folder holds what another copy of the tree has built. cargo tells the crates of two copies apart by their
 # place in the tree alone, so in a shared folder it takes one copy's builds for the other's, without a word.
 claim_target_folder() {

@@ -73,13 +73,4 @@ users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut 
 features=$(cargo tree "${PROGRAM_PACKAGES[@]}" -e normal --prefix none --format '{p} ,{f},')
 if grep -E ',(test|test-util),' <<<"$features"; then die "the programs must not be built with the test features listed above"; fi
 keep_crates quick lint
-say "scripts"
-scripts=(scripts/*.sh)
-if [[ -f .ci/run ]]; then scripts+=(.ci/run); fi # The handout has none.
-if [[ -d deploy ]]; then scripts+=(deploy/debian/{postinst,prerm,postrm}); fi
-for script in "${scripts[@]}"; do bash -n "$script"; done
-if command -v shellcheck >/dev/null; then
-  shellcheck -x "${scripts[@]}"
-else
-  echo "    shellcheck is not installed: only the syntax of the scripts was checked"
-fi
+scripts/lint-languages.sh

@@ -20,6 +20,7 @@
 #   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs
+#   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -123,9 +124,14 @@ missing_packages() {
         if ((EUID == 0)) && ! has mount; then echo mount; fi
         ;;
       grading) if ! has bwrap; then echo bubblewrap; fi ;;
+      lint-shell | lint-javascript | lint-go | lint-python | lint-deployment)
+        if ! has flock; then echo util-linux; fi
+        if [[ $task == lint-shell && -z $(conda_client) ]] && ! has shellcheck; then echo shellcheck; fi
+        if [[ $task == lint-javascript ]] && ! has npm; then echo npm; fi
+        ;;
       book | s3) ;; # see install_mdbook and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }
@@ -170,11 +176,16 @@ conda_client() {
   done
 }
 
+#   create_conda_environment DIRECTORY PACKAGE ...
+create_conda_environment() {
+  "$(conda_client)" create -q -y -p "$1" -c conda-forge --override-channels "${@:2}"
+}
+
 # Installs a program from conda-forge, and links it into a directory that make puts first in PATH.
 install_from_conda() {
   local directory=$HOME/.cache/tinykv/$1
   say "installing $1 with $(conda_client) into $directory"
-  "$(conda_client)" create -q -y -p "$directory" -c conda-forge --override-channels "$1"
+  create_conda_environment "$directory" "$1"
   mkdir -p "$HOME/.cargo/bin"
   ln -sf "$directory/bin/$1" "$HOME/.cargo/bin/$1"
 }
@@ -206,3 +217,10 @@ check_cargo_runs
 if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
 if [[ " $* " == *" s3 "* ]] && ! has_s3_server; then install_rclone; fi
+if [[ " $*" == *" lint-"* ]]; then
+  # shellcheck source=scripts/linters/install.sh
+  source scripts/linters/install.sh
+  for task in "$@"; do
+    if [[ $task == lint-* ]]; then install_linters "${task#lint-}"; fi
+  done
+fi
