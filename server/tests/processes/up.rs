@@ -66,7 +66,7 @@ async fn it_serves_official_clients_keeps_its_data_and_stops_what_it_started() {
     let (directory, port) = (tempfile::tempdir().unwrap(), free_port().to_string());
     let (data, scheduler) = (directory.path().join("my data"), format!("127.0.0.1:{port}"));
     let mut up = Up::start(&data, &["--port", &port]).await;
-    let client = clients::txn(vec![scheduler.clone()]).await;
+    let client = clients::txn(vec![scheduler.clone()]).await.unwrap();
     let mut txn = clients::begin(&client).await;
     txn.put("hello".to_owned(), "world".to_owned()).await.unwrap();
     txn.commit().await.unwrap();

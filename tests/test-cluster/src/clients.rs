@@ -25,10 +25,9 @@ pub async fn raw(schedulers: Vec<String>, config: Config) -> tikv_client::Result
     Ok(RawClient::new_with_config(schedulers, config.with_timeout(TIMEOUT)).await?.with_backoff(BACKOFF))
 }
 
-/// The official transactional client. Its retry budget is set per transaction: see [`optimistic`].
-pub async fn txn(schedulers: Vec<String>) -> TransactionClient {
-    let connect = || TransactionClient::new_with_config(schedulers.clone(), Config::default().with_timeout(TIMEOUT));
-    retry("the official client to connect", connect).await
+/// The official transactional client. Makes one attempt to connect. [`optimistic`] sets a transaction's retry budget.
+pub async fn txn(schedulers: Vec<String>) -> tikv_client::Result<TransactionClient> {
+    TransactionClient::new_with_config(schedulers, Config::default().with_timeout(TIMEOUT)).await
 }
 
 /// Options of an optimistic transaction that waits for leaders and locks, and may be dropped unfinished.
@@ -72,7 +71,7 @@ impl Cluster {
 
     /// The official transactional client.
     pub async fn txn_client(&self) -> TransactionClient {
-        txn(self.scheduler_addrs()).await
+        retry("the official client to connect", || txn(self.scheduler_addrs())).await
     }
 
     /// The official raw client.
