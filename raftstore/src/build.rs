@@ -1,4 +1,4 @@
-//! The making of a store: its stages, and the queues between them. A driver then runs the stages.
+//! Constructs a store's stages and the queues between them. A driver then runs the stages.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::{
 
 /// The stages of a store.
 pub struct StoreParts<E: Engine, T: Transport> {
-    /// Way to the peers.
+    /// The router to the peers.
     pub router: Router<E>,
     /// The raft stage.
     pub pollers: Vec<RaftPoller<E, T>>,
@@ -39,7 +39,8 @@ pub struct StoreParts<E: Engine, T: Transport> {
 /// Loads the store whose data is in `engines` and makes its stages.
 ///
 /// # Errors
-/// [`Error::Config`] for settings that make no sense, [`Error::Corrupted`] for data that makes none, the engines' errors.
+/// [`Error::Config`] for settings that make no sense, [`Error::Corrupted`] for data that makes none, the engines'
+/// errors.
 pub fn build<E: Engine, T: Transport>(
     config: Config,
     layout: Layout,

@@ -1,8 +1,7 @@
-//! What clients ask of a region, and how they get their answer.
+//! The commands that clients send to a region, and their callbacks.
 //!
-//! An answer comes through a callback that is called exactly once (invariant S-CB-ONCE), on a stage's thread: it must hand the
-//! value on and return, not work with it. A command that is dropped with its callback uncalled (the store stops) has an unknown
-//! outcome; whoever waits sees its channel close.
+//! A callback is called exactly once (invariant S-CB-ONCE), on a stage's thread, so it must only pass the result on. If
+//! the store stops, the callback is dropped and the result is undetermined.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use storage::{CasOutcome, CompareAndSwap, Modify};
 
 use crate::{error::Result, refusal::Refusal, region};
 
-/// Whom a request is for, as its sender believes. Checked before anything else is done with the request.
+/// The region and peer that a request addresses. It is checked first.
 #[derive(Clone, Debug, Default)]
 pub struct RequestHeader {
     /// The region.
@@ -69,7 +68,7 @@ impl Write {
         }
     }
 
-    /// Checks that all its keys lie in the region. Asked when it comes in and, again, when it is applied (invariant S-KEY-APPLY).
+    /// Checks that all keys are in the region, before the proposal and again at apply (invariant S-KEY-APPLY).
     ///
     /// # Errors
     /// [`Refusal::KeyNotInRegion`] for the first key outside.
@@ -85,40 +84,40 @@ impl Write {
     }
 }
 
-/// Answer to a write: what a compare-and-swap has found, or the reason why nothing took effect.
+/// Receives the result of a write, which for a compare-and-swap includes its outcome.
 pub type WriteCallback = Box<dyn FnOnce(Result<Option<CasOutcome>, Refusal>) + Send>;
 
-/// Something to write, and who waits for it.
+/// A write and its callback.
 pub struct WriteCommand {
-    /// Whom it is for.
+    /// The addressee.
     pub header: RequestHeader,
     /// What to write.
     pub write: Write,
-    /// Where the answer goes.
+    /// Receives the result.
     pub callback: WriteCallback,
 }
 
-/// Answer to an admin command: what came of it, or the reason why it changed nothing.
+/// Receives the result of an admin command.
 pub type AdminCallback = Box<dyn FnOnce(Result<raft_cmdpb::AdminResponse, Refusal>) + Send>;
 
 /// A change of the region itself, or of its log.
 pub struct AdminCommand {
-    /// Whom it is for.
+    /// The addressee.
     pub header: RequestHeader,
     /// What to do.
     pub request: raft_cmdpb::AdminRequest,
-    /// Where the answer goes.
+    /// Receives the result.
     pub callback: AdminCallback,
 }
 
-/// Answer to a read: a view of the region that holds every write acknowledged before the read was made.
+/// Receives the result of a read: a snapshot with every write that was acknowledged before the read began.
 pub type ReadCallback<S> = Box<dyn FnOnce(Result<RegionSnapshot<S>, Refusal>) + Send>;
 
-/// A linearizable read. It is answered with a snapshot and makes no log entry.
+/// A linearizable read. It returns a snapshot and appends no log entry.
 pub struct ReadCommand<S> {
-    /// Whom it is for.
+    /// The addressee.
     pub header: RequestHeader,
-    /// Where the answer goes.
+    /// Receives the result.
     pub callback: ReadCallback<S>,
 }
 
@@ -129,6 +128,6 @@ pub struct RegionSnapshot<S> {
     pub snapshot: S,
     /// The region as it was at that point, read from the snapshot itself (invariant S-READ-REGION).
     pub region: Arc<metapb::Region>,
-    /// The term of the leader that answered. A write that depends on what was read is proposed for this term, or not at all.
+    /// The leader's term. A write that depends on this read is proposed only in that term.
     pub term: u64,
 }

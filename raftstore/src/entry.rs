@@ -1,8 +1,7 @@
-//! What an entry of the log carries: how a command becomes one, and what is read back from it. Both directions are here, and nowhere else.
+//! Encodes commands as log entries, and decodes them.
 //!
-//! Whether this version can apply an entry depends on the entry alone. It is asked when the entry is applied, where the answer has to be yes, because a
-//! replica that skips an entry is none. Therefore it is also asked before: an entry that comes from another store and that nobody could apply is not
-//! taken in, or it would end one store after the other.
+//! A replica must apply every committed entry, so one that it cannot decode stops the store. Received entries are
+//! therefore checked before they are appended; otherwise a single bad entry would stop every replica.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
@@ -30,11 +29,11 @@ pub struct Command {
     pub body: Body,
 }
 
-/// See [`Command`].
+/// The operation of a [`Command`].
 pub enum Body {
     /// Data is written.
     Write(Write),
-    /// The region itself, or its log, is changed. For a change of members, with what raft has to be told.
+    /// An admin command and, for a conf change, its form for raft-core.
     Admin(Box<AdminRequest>, Option<ConfChangeV2>),
 }
 
@@ -82,7 +81,8 @@ pub fn decode(entry: &Entry) -> Result<Command, String> {
     Ok(Command { epoch, rule, body })
 }
 
-/// Whether all entries of a message can be applied. Returns the largest id that they bring with them; see [`largest_id`].
+/// Whether all entries of a message can be applied. Returns the largest id that they bring with them; see
+/// [`largest_id`].
 ///
 /// # Errors
 /// Which one cannot, and why.
@@ -101,7 +101,7 @@ pub fn check_all(message: &Message) -> Result<u64, String> {
 /// # Errors
 /// Why this version cannot apply it.
 pub fn largest_id_of(entry: &Entry) -> Result<u64, String> {
-    // Without a place in the log it is no entry: so the question of a reader travels.
+    // An entry with index 0 only carries the context of a ReadIndex request.
     if entry.index == 0 || entry.data.is_empty() {
         return Ok(0);
     }
@@ -111,8 +111,7 @@ pub fn largest_id_of(entry: &Entry) -> Result<u64, String> {
     })
 }
 
-/// The largest id of a region, a peer or a store that a command brings with it; 0 if it brings none. They are in use as soon as the command stands in a log: it
-/// may be applied at any time.
+/// The largest region, peer or store id in a command, or 0. An id is in use as soon as its command is in a log.
 pub fn largest_id(admin: &AdminRequest) -> u64 {
     let splits = admin.splits.iter().flat_map(|splits| &splits.requests);
     let parts = splits.flat_map(|split| split.new_peer_ids.iter().chain([&split.new_region_id]).copied());

@@ -1,7 +1,7 @@
 //! The outside of a store, as traits: the network, the scheduler, the clock, the two engines.
 //!
-//! Production implements them with sockets and RocksDB (crate `server`), the simulator with queues and memory. Calls come from
-//! the stage that holds the value; none of them may block on the network.
+//! Production implements them with sockets and RocksDB (crate `server`), the simulator with queues and memory. Calls
+//! come from the stage that holds the value; none of them may block on the network.
 
 use proto::{metapb, pdpb, raft_serverpb::RaftMessage};
 use storage::Engine;
@@ -17,7 +17,7 @@ pub struct Engines<E: Engine> {
 
 /// The time by which leases are counted.
 pub trait Clock: Send + Sync + 'static {
-    /// Nanoseconds since some moment in the past. Never goes back, not set by people, and counts while the machine sleeps.
+    /// Nanoseconds since some moment in the past. The clock is monotonic, and advances while the machine is suspended.
     fn now(&self) -> u64;
 }
 
@@ -27,8 +27,9 @@ pub trait Clock: Send + Sync + 'static {
 pub trait Transport: Clone + Send + 'static {
     /// Queues a message for the store of its `to_peer`. Never blocks; a full queue loses the message.
     ///
-    /// A message with a snapshot takes the snapshot's files along ([`crate::snapshot::SnapshotStore::source`]) and is handed over
-    /// there when they have arrived whole. How it went is told to [`crate::Router::snapshot_status`], in any case.
+    /// A message with a snapshot takes the snapshot's files along ([`crate::snapshot::SnapshotStore::source`]) and is
+    /// handed over there when they have arrived whole. How it went is told to [`crate::Router::snapshot_status`], in
+    /// any case.
     fn send(&mut self, message: RaftMessage);
     /// Called once after each round: what was queued should leave now.
     fn flush(&mut self);
@@ -37,44 +38,42 @@ pub trait Transport: Clone + Send + 'static {
 /// Ids for the new regions of a split, one set for each; or why there are none.
 pub type SplitIds = std::result::Result<Vec<pdpb::SplitId>, String>;
 
-/// Takes the answer to [`SchedulerLink::ask_split`].
+/// Receives the response to [`SchedulerLink::ask_split`].
 pub type SplitIdsCallback = Box<dyn FnOnce(SplitIds) + Send>;
 
 /// A region as the scheduler knows it.
 #[derive(Clone, Debug, Default)]
 pub struct KnownRegion {
-    /// What its leader told last, of what was applied. Only the id, if that has told nothing.
+    /// The applied state in its leader's last heartbeat. Only the id, if there was none.
     pub region: metapb::Region,
     /// All stores that were removed from the cluster for good.
     pub removed_stores: Vec<u64>,
     /// All others.
     pub stores: Vec<u64>,
-    /// The regions that have keys of the one that was asked for, as who asks knows it.
+    /// The regions that now overlap the range in the request.
     pub heirs: Vec<metapb::Region>,
 }
 
-/// Takes the answer to [`SchedulerLink::ask_region`].
+/// Receives the response to [`SchedulerLink::ask_region`].
 pub type RegionCallback = Box<dyn FnOnce(KnownRegion) + Send>;
 
 /// Called when the scheduler has responded to [`SchedulerLink::probe`].
 pub type ProbeCallback = Box<dyn FnOnce() + Send>;
 
-/// Reports and questions to the scheduler. No call waits. Reports are fire and forget: a lost one is made up for by the next.
+/// Heartbeats and requests to the scheduler. No call blocks. A lost heartbeat is superseded by the next.
 pub trait SchedulerLink: Send + Sync + 'static {
     /// A leader's report about its region. `header` is left empty for the link to fill in, and `interval` is in ticks.
     fn region_heartbeat(&self, heartbeat: pdpb::RegionHeartbeatRequest);
     /// The store's report about itself.
     fn store_heartbeat(&self, stats: pdpb::StoreStats);
-    /// Asks for the ids of a split of `region` into `new_regions` more. The answer may come at any time, or never; who asks does not
-    /// wait for ever.
+    /// Requests the ids for `new_regions` new parts of `region`. The response may never come, so callers time out.
     fn ask_split(&self, region: metapb::Region, new_regions: u32, callback: SplitIdsCallback);
-    /// Asks for a region as the scheduler knows it. `region`: as it is known here; only its id, if nothing else is. Without an answer from there the callback is
-    /// dropped.
+    /// Requests the scheduler's record of a region. `region` is this store's view, which may be only an id. Without a
+    /// response the callback is dropped.
     fn ask_region(&self, region: &metapb::Region, callback: RegionCallback);
-    /// All parts of a region that was split, in key order, told by its leader.
+    /// A leader reports all parts of a split, in key order.
     fn report_split(&self, parts: Vec<metapb::Region>);
-    /// Has the scheduler let this start of the store in? As long as it has not, another process may be the store, and this one work on a copy of its
-    /// data.
+    /// Whether the scheduler has admitted this process. Until then, it may be running on a copy of another's data.
     fn has_admitted(&self) -> bool;
     /// Checks that the scheduler gives this store timestamps. Calls `on_success` if it does, and drops it otherwise.
     ///

@@ -12,8 +12,9 @@
 //!
 //! - The index never decreases.
 //! - Each change starts from the region that the previous change produced.
-//! - [`EventKind::BecameLeader`] and [`EventKind::SteppedDown`] alternate, with increasing terms. A leader's proposals follow its `BecameLeader`.
-//!   They may also follow its `SteppedDown`, because committed entries are applied under any leader.
+//! - [`EventKind::BecameLeader`] and [`EventKind::SteppedDown`] alternate, with increasing terms. A leader's proposals
+//!   follow its `BecameLeader`. They may also follow its `SteppedDown`, because committed entries are applied under any
+//!   leader.
 //!
 //! Writes produce events only in regions that have a subscription ([`Router::follow`](crate::Router::follow)).
 

@@ -1,7 +1,7 @@
-//! What the scheduler orders in its answer to a leader's report, as an admin command for that leader.
+//! Turns the scheduler's operator steps into admin commands.
 //!
-//! An order names the epoch that it was made for and the peer it is meant for; whoever is somebody else by now refuses it. The scheduler repeats
-//! what it wants with every report until it sees it done, so nobody waits for the answer.
+//! A step names its epoch and its peer, so a stale one is rejected. The scheduler repeats it in every heartbeat
+//! response until it sees the effect, and never waits for the command's result.
 
 use proto::{
     pdpb::{ChangePeer, RegionHeartbeatResponse},
@@ -13,29 +13,29 @@ use proto::{
 
 use crate::{command::RequestHeader, ext::hooks};
 
-/// The command that an answer orders; `None` if it orders nothing.
-pub fn command_of(answer: RegionHeartbeatResponse) -> Option<(RequestHeader, AdminRequest)> {
+/// The admin command for the operator step in a heartbeat response, if it has one.
+pub fn command_of(response: RegionHeartbeatResponse) -> Option<(RequestHeader, AdminRequest)> {
     let header = RequestHeader {
-        region_id: answer.region_id,
-        epoch: answer.region_epoch.unwrap_or_default(),
-        peer: answer.target_peer.unwrap_or_default(),
+        region_id: response.region_id,
+        epoch: response.region_epoch.unwrap_or_default(),
+        peer: response.target_peer.unwrap_or_default(),
         ..Default::default()
     };
-    let request = if let Some(transfer) = answer.transfer_leader {
+    let request = if let Some(transfer) = response.transfer_leader {
         let transfer_leader = Some(TransferLeaderRequest { peer: transfer.peer, peers: transfer.peers });
         AdminRequest { cmd_type: AdminCmdType::TransferLeader as i32, transfer_leader, ..Default::default() }
-    } else if let Some(request) = hooks::command_of(&answer) {
+    } else if let Some(request) = hooks::command_of(&response) {
         request
-    } else if let Some(change) = answer.change_peer {
+    } else if let Some(change) = response.change_peer {
         let change_peer = Some(change_of(change));
         AdminRequest { cmd_type: AdminCmdType::ChangePeer as i32, change_peer, ..Default::default() }
-    } else if let Some(split) = answer.split_region {
-        // Without keys it is cut in the middle.
+    } else if let Some(split) = response.split_region {
+        // Without keys the region is split in the middle.
         let requests = split.keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() });
         let splits = Some(BatchSplitRequest { requests: requests.collect(), ..Default::default() });
         AdminRequest { cmd_type: AdminCmdType::BatchSplit as i32, splits, ..Default::default() }
     } else {
-        let changes = answer.change_peer_v2?.changes.into_iter().map(change_of).collect();
+        let changes = response.change_peer_v2?.changes.into_iter().map(change_of).collect();
         let change_peer_v2 = Some(ChangePeerV2Request { changes });
         AdminRequest { cmd_type: AdminCmdType::ChangePeerV2 as i32, change_peer_v2, ..Default::default() }
     };
@@ -62,25 +62,25 @@ mod tests {
         let change = |id: u64| ChangePeer { peer: Some(peer(id)), change_type: ConfChangeType::RemoveNode as i32 };
         let epoch = RegionEpoch { conf_ver: 4, version: 2 };
         let region_epoch = Some(epoch);
-        let answer =
+        let response =
             RegionHeartbeatResponse { region_id: 7, region_epoch, target_peer: Some(peer(1)), ..Default::default() };
-        assert!(command_of(answer.clone()).is_none(), "nothing is ordered");
+        assert!(command_of(response.clone()).is_none(), "nothing is ordered");
         let transfer_leader = Some(TransferLeader { peer: Some(peer(2)), ..Default::default() });
-        let (header, request) = command_of(RegionHeartbeatResponse { transfer_leader, ..answer.clone() }).unwrap();
+        let (header, request) = command_of(RegionHeartbeatResponse { transfer_leader, ..response.clone() }).unwrap();
         assert_eq!((header.region_id, header.epoch, header.peer), (7, epoch, peer(1)));
         assert_eq!(request.transfer_leader.unwrap().peer, Some(peer(2)));
         let (_, request) =
-            command_of(RegionHeartbeatResponse { change_peer: Some(change(3)), ..answer.clone() }).unwrap();
+            command_of(RegionHeartbeatResponse { change_peer: Some(change(3)), ..response.clone() }).unwrap();
         assert_eq!((request.cmd_type(), request.change_peer.unwrap().peer), (AdminCmdType::ChangePeer, Some(peer(3))));
         let split_region = Some(SplitRegion { keys: vec!["k".into()], ..Default::default() });
-        let (_, request) = command_of(RegionHeartbeatResponse { split_region, ..answer.clone() }).unwrap();
+        let (_, request) = command_of(RegionHeartbeatResponse { split_region, ..response.clone() }).unwrap();
         assert_eq!(request.splits.unwrap().requests[0].split_key, "k");
         let split_region =
             Some(SplitRegion { policy: proto::extpb::CheckPolicyExt::Assign as i32, ..Default::default() });
-        let (_, request) = command_of(RegionHeartbeatResponse { split_region, ..answer.clone() }).unwrap();
+        let (_, request) = command_of(RegionHeartbeatResponse { split_region, ..response.clone() }).unwrap();
         assert_eq!(request, crate::ext::keyspace::command());
         let change_peer_v2 = Some(ChangePeerV2 { changes: vec![change(3), change(4)] });
-        let (_, request) = command_of(RegionHeartbeatResponse { change_peer_v2, ..answer }).unwrap();
+        let (_, request) = command_of(RegionHeartbeatResponse { change_peer_v2, ..response }).unwrap();
         assert_eq!(request.change_peer_v2.unwrap().changes.len(), 2);
     }
 }

@@ -1,11 +1,10 @@
-//! The raft stage: takes peers out of their mailboxes, lets them work, and does what they want done.
+//! The Raft stage: takes peers out of their mailboxes, runs them, and dispatches their effects.
 //!
-//! Owner: a poller thread each. All peers of a round share one flush of the transport and, downstream, one fsync.
+//! Owner: one thread per poller. All peers of a round share one flush of the transport and, downstream, one fsync.
 //!
-//! Order in a round, for each peer: messages that may leave go to the transport, committed entries to the apply worker, write
-//! tasks to the log writer. After the last peer the transport is flushed, and a poller that writes for itself syncs now. Only then
-//! the peers go back into their mailboxes: from there another poller may take them, and write what comes after what is not
-//! written yet (invariant R-PERSIST-ORDER).
+//! A round sends each peer's messages, and queues its tasks for the apply worker and the log writer. It then flushes
+//! the transport, and a poller without a separate log writer syncs. Only then do the peers return to their mailboxes,
+//! so no other poller can write a later `Ready` first (invariant R-PERSIST-ORDER).
 
 use std::sync::Arc;
 
@@ -47,13 +46,13 @@ impl<E: Engine> Clone for Downstream<E> {
 /// What a round came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Round {
-    /// So many mailboxes were handled.
+    /// The number of mailboxes that were handled.
     Handled(usize),
     /// The poller was asked to stop.
     Stop,
 }
 
-/// See the module.
+/// The stage that runs peers.
 pub struct RaftPoller<E: Engine, T: Transport> {
     pub(crate) context: Arc<PeerContext<E>>,
     pub(crate) router: Router<E>,
@@ -103,7 +102,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
     /// # Errors
     /// See [`RaftPoller::round`].
     pub fn round_from(&mut self, first: ReadyMailbox<E>, max_regions: usize) -> Result<Round> {
-        // Signs of life must not wait behind a long queue: the other stores would take this one for dead, and wake still more regions.
+        // The store's own messages must not wait in a long queue: other stores would consider it dead, and add load.
         if self.ready.len() >= self.context.config.regions_per_round {
             self.handle(self.router.store_mailbox())?;
             self.transport.flush();
@@ -134,7 +133,8 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         self.finish_round()
     }
 
-    /// Handles one mailbox of a round; [`RaftPoller::finish_round`] has to follow. Returns false if the poller was asked to stop.
+    /// Handles one mailbox of a round; [`RaftPoller::finish_round`] has to follow. Returns false if the poller was
+    /// asked to stop.
     ///
     /// # Errors
     /// See [`RaftPoller::round`].
@@ -173,7 +173,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             let collect_snapshots = taken.machine.on_tick(&self.router, &mut messages);
             messages.into_iter().for_each(|message| self.transport.send(message));
             if collect_snapshots {
-                // A worker that has stopped after an error has told the driver.
+                // The send fails only after the worker has reported a fatal error.
                 let _ = self.downstream.background.send(Task::CollectSnapshots);
             }
         }
@@ -214,7 +214,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         for task in effects.apply {
             task.assert_own_entries();
             let worker = task.region_id() as usize % self.downstream.apply.len();
-            // A worker that has stopped after an error has told the driver; nothing can be applied any more.
+            // The send fails only after the worker has reported a fatal error.
             let _ = self.downstream.apply[worker].send(task);
         }
         effects.persist.iter().for_each(PersistTask::assert_whole);
@@ -261,7 +261,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
         }
     }
 
-    /// Ends a round: what was sent leaves, what is to be written is written, and the peers go back into their mailboxes.
+    /// Ends a round: flushes the transport, writes any inline tasks, and returns the peers to their mailboxes.
     ///
     /// # Errors
     /// See [`RaftPoller::round`].

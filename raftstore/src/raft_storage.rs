@@ -1,8 +1,8 @@
 //! [`KvStorage`] over the replicated regions of this store.
 //!
-//! What a lease allows is read at once, on the calling thread. Any other command goes to its region's mailbox with a callback that completes a
-//! future; no thread waits. A command whose callback is dropped (the store stops, the region goes away) ends as [`storage::Error::Stopped`]: for a
-//! write the outcome is unknown.
+//! What a lease allows is read at once, on the calling thread. Any other command goes to its region's mailbox with a
+//! callback that completes a future; no thread waits. A command whose callback is dropped (the store stops, the region
+//! goes away) ends as [`storage::Error::Stopped`]: for a write the outcome is unknown.
 
 use std::sync::Arc;
 
@@ -19,8 +19,9 @@ use crate::{
     ext::{flashback, lease::View},
 };
 
-/// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that the client looks up the
-/// leader again: a store that is cut off from the scheduler gives up its leaderships, and its commands fail before they could notice that.
+/// The error for a command that needs a timestamp which the store cannot get. It is a `NotLeader` region error, so that
+/// the client looks up the leader again: a store that is cut off from the scheduler gives up its leaderships, and its
+/// commands fail before they could notice that.
 pub fn no_timestamp(cause: &str) -> Error {
     Error::Region(Box::new(errorpb::Error {
         message: format!("no timestamp: {cause}; check that this store can reach the scheduler"),

@@ -1,4 +1,5 @@
-//! Applies admin commands. The outcome depends only on replicated state and the entry, so it is the same on every replica.
+//! Applies admin commands. The outcome depends only on replicated state and the entry, so it is the same on every
+//! replica.
 
 use std::sync::Arc;
 
@@ -50,6 +51,7 @@ impl<E: Engine> ApplyWorker<E> {
                 response.compact_log = Some(CompactLogResponse {});
             }
             (AdminCmdType::BatchSplit, _, Some(split)) => {
+                // The hook calls `split::parts_of`.
                 let regions = match hooks::split_parts(&region.region, entry.term, split) {
                     Ok(parts) => parts,
                     Err(refused) => return Ok(Err(refused)),

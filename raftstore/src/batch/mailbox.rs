@@ -1,13 +1,14 @@
 //! One mailbox: a queue of messages and a slot in which the state machine rests.
 //!
-//! Owner: shared by all senders and pollers. Invariants: the mailbox stands in the ready queue at most once; a state machine is
-//! taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is put back. The store's own
-//! mailbox is the exception to both: it may be handled ahead of its turn, and then queued again while its old place remains. Who finds its
-//! slot empty leaves the rest to the poller that puts the machine back.
+//! Owner: shared by all senders and pollers. Invariants: the mailbox stands in the ready queue at most once; a state
+//! machine is taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is
+//! put back. The store's own mailbox is the exception to both: it may be handled ahead of its turn, and then queued
+//! again while its old place remains. Who finds its slot empty leaves the rest to the poller that puts the machine
+//! back.
 //!
-//! A sender writes `length` and then asks `notified`; a poller that lets go writes `notified` and then asks `length`. Sequential
-//! consistency makes sure that at least one of the two sees the other; with anything weaker both may miss each other and the
-//! message waits for ever.
+//! A sender writes `length` and then asks `notified`; a poller that lets go writes `notified` and then asks `length`.
+//! Sequential consistency makes sure that at least one of the two sees the other; with anything weaker both may miss
+//! each other and the message waits for ever.
 
 use std::{
     collections::VecDeque,
@@ -40,11 +41,11 @@ pub struct Mailbox<F, M> {
     /// Stands in the ready queue, or is with a poller.
     notified: AtomicBool,
     ticks_due: AtomicU64,
-    /// The machine is gone for good: nobody will handle what is in the queue.
+    /// The state machine is destroyed, and the queue will not be handled.
     closed: AtomicBool,
-    /// What arrives should gather. A hint: nothing depends on when others see it.
+    /// Whether messages should accumulate before they are handled. It is only a hint.
     prefers_batching: AtomicBool,
-    /// The machine needs no ticks. Changed by whoever has it.
+    /// Whether the state machine needs no ticks. Only its poller changes this.
     asleep: AtomicBool,
     machine: Mutex<Option<Box<F>>>,
     #[cfg(not(without_compat))]
@@ -105,22 +106,22 @@ impl<F, M> Mailbox<F, M> {
         self.ticks_due.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// `Some` if a tick was asked for since the last call. Ticks that nobody came to handle are one; the number is how many were missed that way.
+    /// Takes the due ticks as one. Returns how many were missed that way, or `None` if none is due.
     pub fn take_tick(&self) -> Option<u64> {
         self.ticks_due.swap(0, Ordering::AcqRel).checked_sub(1)
     }
 
-    /// Notes whether what arrives should gather before it is handled.
+    /// Records whether messages should accumulate before they are handled.
     pub fn set_prefers_batching(&self, prefers_batching: bool) {
         self.prefers_batching.store(prefers_batching, Ordering::Relaxed);
     }
 
-    /// Should what arrives gather before it is handled?
+    /// Whether messages should accumulate before they are handled.
     pub fn prefers_batching(&self) -> bool {
         self.prefers_batching.load(Ordering::Relaxed)
     }
 
-    /// Notes whether the machine needs no ticks. Returns whether that is news.
+    /// Records whether the state machine needs no ticks. Returns whether that has changed.
     pub fn set_asleep(&self, asleep: bool) -> bool {
         let is_news = self.is_asleep() != asleep;
         if is_news {
@@ -130,7 +131,7 @@ impl<F, M> Mailbox<F, M> {
         is_news
     }
 
-    /// Does the machine need no ticks?
+    /// Whether the state machine needs no ticks.
     pub fn is_asleep(&self) -> bool {
         self.asleep.load(Ordering::Relaxed)
     }
@@ -142,12 +143,12 @@ impl<F, M> Mailbox<F, M> {
         Some(message)
     }
 
-    /// Notes that the machine is gone. Whoever sends afterwards, and whoever closes, has to empty the queue.
+    /// Records that the state machine is destroyed. The caller, and every later sender, must empty the queue.
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
     }
 
-    /// Is the machine gone?
+    /// Whether the state machine is destroyed.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
     }
@@ -179,8 +180,8 @@ impl<F, M> Mailbox<F, M> {
         self.machine.lock().expect("invariant: the lock is not poisoned")
     }
 
-    /// Puts the state machine back. True if something arrived meanwhile and the caller has to queue the mailbox again: this
-    /// closes the race between "nothing left to do" and a message that came just then.
+    /// Puts the state machine back. True if something arrived meanwhile and the caller has to queue the mailbox again:
+    /// this closes the race between "nothing left to do" and a message that came just then.
     #[must_use]
     pub fn release(&self, machine: Box<F>) -> bool {
         *self.slot() = Some(machine);

@@ -37,7 +37,7 @@ pub type StoreMailbox<E> = Mailbox<Box<dyn StoreHandler<E>>, StoreMessage>;
 
 /// The store's own state machine, for what belongs to no region.
 pub trait StoreHandler<E: Engine>: Send {
-    /// One tick of the raft clock; adds what is to be sent. Returns whether it is time to look for snapshot files that nobody needs.
+    /// Handles a tick, and adds the messages to send. Returns whether unused snapshot files should be deleted now.
     fn on_tick(&mut self, router: &Router<E>, messages: &mut Vec<RaftMessage>) -> bool;
 
     /// Handles a message that found no peer. Returns what is to be sent.
@@ -62,10 +62,11 @@ pub enum ReadyMailbox<E: Engine> {
     Stop,
 }
 
-/// A way past the ready queue: whoever brings a message lets the peer work at once, on its own thread.
+/// Bypasses the ready queue: the sender of a message runs the peer at once, on its own thread.
 ///
-/// While a store has little to do, most of the time that a request takes is threads waking each other up. This saves the wake-up of a
-/// poller. A store that is busy is better off with the queue, where messages gather and are handled together.
+/// While a store has little to do, most of the time that a request takes is threads waking each other up. This saves
+/// the wake-up of a poller. A store that is busy is better off with the queue, where messages gather and are handled
+/// together.
 pub trait Shortcut<E: Engine>: Send + Sync {
     /// Handles a claimed mailbox, or gives it back to be queued: a poller is at work, or the caller is one.
     fn handle(&self, ready: ReadyMailbox<E>) -> Option<ReadyMailbox<E>>;
@@ -91,7 +92,7 @@ struct Shared<E: Engine> {
     ext: RouterExtensions<E>,
 }
 
-/// Way to the peers of a store. Cheap to clone.
+/// Routes messages to the peers of a store. Cheap to clone.
 pub struct Router<E: Engine> {
     shared: Arc<Shared<E>>,
 }
@@ -129,7 +130,7 @@ impl<E: Engine> Router<E> {
         (Router { shared: Arc::new(shared) }, receiver)
     }
 
-    /// Adds a peer. A second one for the same region breaks the rule of one peer a store and region.
+    /// Adds a peer. Panics if its region already has one on this store.
     pub fn register(&self, peer: Box<Peer<E>>) {
         let region_id = peer.region_id();
         let mailbox = Mailbox::new(peer, self.shared.capacity);
@@ -141,21 +142,22 @@ impl<E: Engine> Router<E> {
         assert!(before.is_none(), "invariant S-META-AGREE: region {region_id} has two peers on one store");
     }
 
-    /// Adds a peer that has come into being while the store runs, lets it begin, and gives it the vote that came too early for it.
+    /// Adds a peer to a running store, schedules it, and delivers its buffered vote request.
     pub fn start(&self, peer: Box<Peer<E>>) {
         let region_id = peer.region_id();
         self.register(peer);
         if let Some(mailbox) = self.mailbox(region_id) {
             self.notify(region_id, &mailbox);
         }
-        // After the registration: the store machine keeps votes under the same lock, and only for regions without a mailbox.
+        // After the registration: the store machine keeps votes under the same lock, and only for regions without a
+        // mailbox.
         let vote = self.shared.meta.lock().take_early_vote(region_id);
         if let Some(vote) = vote {
             self.raft_message(vote);
         }
     }
 
-    /// A peer is gone: nobody finds it any more, and what has come for it is refused.
+    /// Unregisters a destroyed peer, and rejects its queued messages.
     pub fn close(&self, region_id: u64, mailbox: &PeerMailbox<E>) {
         self.peers_mut().remove(&region_id);
         self.awake().remove(&region_id);
@@ -175,7 +177,7 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// Has the region a peer here?
+    /// Whether the region has a peer on this store.
     pub fn has_peer(&self, region_id: u64) -> bool {
         self.peers().contains_key(&region_id)
     }
@@ -185,7 +187,7 @@ impl<E: Engine> Router<E> {
         &self.shared.meta
     }
 
-    /// Who is told what becomes of its regions.
+    /// The subscribers to region events.
     pub fn subscribers(&self) -> &Arc<Subscribers> {
         &self.shared.subscribers
     }
@@ -216,7 +218,7 @@ impl<E: Engine> Router<E> {
         let _ = self.shared.shortcut.set(shortcut);
     }
 
-    /// Sees to it that a message which was just pushed is handled.
+    /// Schedules a mailbox that has just received a message.
     fn notify(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>) {
         if mailbox.is_closed() {
             return self.empty(region_id, mailbox);
@@ -234,15 +236,15 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// The same for what came to all peers at once: the caller has the others to think of.
+    /// Schedules a mailbox without the shortcut, for a caller that has many to notify.
     fn notify_by_queue(&self, mailbox: &Arc<PeerMailbox<E>>) {
         if mailbox.claim() {
             self.requeue(ReadyMailbox::Peer(mailbox.clone()));
         }
     }
 
-    /// Has mailboxes handled that became ready at the same time: in one round if a poller is idle, and otherwise through
-    /// the queue. One by one, each would wake a thread and send a frame of its own.
+    /// Has mailboxes handled that became ready at the same time: in one round if a poller is idle, and otherwise
+    /// through the queue. One by one, each would wake a thread and send a frame of its own.
     fn notify_together(&self, mailboxes: Vec<Arc<PeerMailbox<E>>>) {
         let Some(shortcut) = self.shared.shortcut.get() else {
             return mailboxes.iter().for_each(|mailbox| self.notify_by_queue(mailbox));
@@ -274,7 +276,7 @@ impl<E: Engine> Router<E> {
         let _ = self.shared.ready.send(ready);
     }
 
-    /// Proposes a write to a region; its callback gets every answer, also that of a refusal.
+    /// Proposes a write to a region. Its callback gets the result or the error.
     ///
     /// A lack of disk space is [`Refusal::ServerIsBusy`], and only raw values count as new data.
     /// [`RaftStorage`](crate::RaftStorage) also classifies the writes of transactions, and returns `DiskFull`.
@@ -286,7 +288,7 @@ impl<E: Engine> Router<E> {
         self.send_command(command.header.region_id, PeerMessage::Write(command));
     }
 
-    /// Reads from a region; its callback gets every answer, also that of a refusal. Under a lease it is called at once, on the calling thread.
+    /// Reads from a region. Its callback gets the result or the error, possibly at once and on the calling thread.
     pub fn read(&self, command: ReadCommand<E::Snapshot>) {
         match hooks::read_locally(self, &command.header) {
             Some(view) => (command.callback)(Ok(view)),
@@ -294,12 +296,12 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// The same for a read that no lease allows: a quorum has to confirm the leader first.
+    /// Like [`Router::read`], but a quorum always confirms the leader first.
     pub fn read_index(&self, command: ReadCommand<E::Snapshot>) {
         self.send_command(command.header.region_id, PeerMessage::Read(command));
     }
 
-    /// Proposes a change of a region itself; its callback gets every answer, also that of a refusal.
+    /// Proposes an admin command. Its callback gets the result or the error.
     pub fn admin(&self, command: AdminCommand) {
         self.send_command(command.header.region_id, PeerMessage::Admin(Box::new(command)));
     }
@@ -318,7 +320,7 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// Hands in a message from another store. A full mailbox loses it, as the network may.
+    /// Delivers a message from another store. A full mailbox drops it, as the network may.
     pub fn raft_message(&self, message: RaftMessage) {
         match self.mailbox(message.region_id) {
             Some(mailbox) => self.push_raft(message.region_id, &mailbox, PeerMessage::Raft(Box::new(message))),
@@ -326,7 +328,7 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// The same for all messages of a frame.
+    /// Delivers all messages of a frame.
     pub fn raft_messages(&self, messages: impl IntoIterator<Item = RaftMessage>) {
         let mut mailboxes = Vec::new();
         for message in messages {
@@ -344,7 +346,7 @@ impl<E: Engine> Router<E> {
         self.notify_together(mailboxes);
     }
 
-    /// The same for a message with a snapshot, which has arrived with all that belongs to it.
+    /// Delivers a snapshot message together with its received files.
     pub fn snapshot(&self, received: ReceivedSnapshot) {
         let region_id = received.message.region_id;
         match self.mailbox(region_id) {
@@ -367,14 +369,14 @@ impl<E: Engine> Router<E> {
         self.notify_store();
     }
 
-    /// Hands in what the store itself has asked the scheduler for.
+    /// Delivers the scheduler's response to a request of the store itself.
     pub fn store_answer(&self, message: StoreMessage) {
         self.shared.store.push(message);
         self.notify_store();
     }
 
-    /// Hands in what must not be lost, such as the result of work that the region itself gave out. If the peer is at rest, it may work at once, on
-    /// the caller's thread ([`Shortcut`]).
+    /// Delivers a message that must not be dropped, such as the result of a task. An idle peer may handle it at once,
+    /// on the caller's thread ([`Shortcut`]).
     ///
     /// # Errors
     /// [`Refusal::RegionNotFound`] if the region is gone; its work no longer matters then.
@@ -389,19 +391,18 @@ impl<E: Engine> Router<E> {
         Ok(())
     }
 
-    /// Tells a region how sending a snapshot to one of its peers went. Has to be called once for each snapshot that was handed to
-    /// the transport.
+    /// Reports the result of sending a snapshot. The transport must call it once for each snapshot.
     pub fn snapshot_status(&self, region_id: u64, to_peer: u64, ok: bool) {
         // A region that is gone meanwhile no longer cares.
         let _ = self.deliver(region_id, PeerMessage::SnapshotStatus { to_peer, ok });
     }
 
-    /// Tells a region what the scheduler knows of it. One that is gone no longer cares.
+    /// Delivers the scheduler's record of a region, if the region still has a peer here.
     pub fn region_known(&self, known: KnownRegion) {
         let _ = self.deliver(known.region.id, PeerMessage::RegionKnown(Box::new(known)));
     }
 
-    /// Tells the regions that are awake that messages to a store were lost.
+    /// Notifies the peers that get ticks that messages to a store were lost.
     pub fn unreachable(&self, store_id: u64) {
         for mailbox in self.awake().values() {
             if mailbox.try_push(PeerMessage::Unreachable { store_id }).is_ok() {
@@ -410,7 +411,7 @@ impl<E: Engine> Router<E> {
         }
     }
 
-    /// Tells all regions something that none of them may miss.
+    /// Delivers a message to every peer, even if its mailbox is full.
     pub(crate) fn broadcast(&self, message: impl Fn() -> PeerMessage<E::Snapshot>) {
         for mailbox in self.peers().values() {
             mailbox.push(message());

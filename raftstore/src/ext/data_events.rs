@@ -1,7 +1,7 @@
-//! What is told of the data, to those who follow a region.
+//! Emits events for the writes to a region that has a subscription.
 //!
-//! The batch says what an entry has written. If what that has replaced is wanted as well, the entry begins a new batch, so that the engine says what was there
-//! before.
+//! An entry's writes are read from the batch. If the subscriber also wants the replaced values, the entry starts a new
+//! batch, so that the engine has exactly those values.
 
 use proto::eraftpb::Entry;
 use storage::{Cf, Engine, Modify};
@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl<E: Engine> ApplyWorker<E> {
-    /// Somebody wants to know more of the data from now on, or less.
+    /// Sets how much detail the events for a region's writes have.
     pub(crate) fn follow(&mut self, region_id: u64, interest: Interest) -> Result<()> {
         if let Some(mut region) = self.take_region(region_id)? {
             region.ext.interest = interest;
@@ -28,7 +28,8 @@ impl<E: Engine> ApplyWorker<E> {
         Ok(())
     }
 
-    /// Returns where in the batch the changes of the next entry will begin. A compare-and-swap begins a new batch anyway.
+    /// Returns where in the batch the changes of the next entry will begin. A compare-and-swap begins a new batch
+    /// anyway.
     pub(crate) fn begin_followed(&mut self, region: &ApplyRegion, write: &Write) -> Result<usize> {
         if region.ext.interest == Interest::Replaced || matches!(write, Write::CompareAndSwap(_)) {
             put_apply_state(&mut self.batch, region.region.id, &region.state);
@@ -37,7 +38,7 @@ impl<E: Engine> ApplyWorker<E> {
         Ok(self.batch.ops().len())
     }
 
-    /// Tells what the entry has written, which is all that the batch holds behind `from`.
+    /// Emits the entry's writes, which are the batch's operations starting at `from`.
     pub(crate) fn emit_writes(&mut self, region: &mut ApplyRegion, entry: &Entry, from: usize) -> Result<()> {
         let kind = match self.writes(region, from) {
             Ok(writes) => EventKind::Written(writes),
@@ -76,8 +77,8 @@ impl<E: Engine> ApplyWorker<E> {
 }
 
 impl<E: Engine> Router<E> {
-    /// Has the subscribers told of the data that is written to a region. [`EventKind::Followed`](crate::event::EventKind::Followed) says from where on; if a
-    /// snapshot comes first, ask again.
+    /// Switches the events for a region's writes on or off. [`Followed`](crate::event::EventKind::Followed) gives their
+    /// first index. A snapshot ends them, and the caller must then repeat the call.
     ///
     /// # Errors
     /// [`Refusal::RegionNotFound`].

@@ -1,9 +1,8 @@
-//! The end of a leadership: of all that a store has, before it stops, and of a replica whose data is damaged (see `damage.rs`).
+//! Gives up a leadership, before a graceful shutdown or because the replica is corrupted.
 //!
-//! A store that stops while it leads leaves its regions without a leader for an election timeout, and the writes on their way without an
-//! answer. So whoever stops a store in order asks its peers to hand over first. A leader gives way to the member that lacks least of the
-//! log, tries again with every tick while nothing comes of it, and answers when somebody else leads and none of its own clients waits. How
-//! long that may take is for the asker to decide.
+//! A leader that simply stops leaves its region unavailable for an election timeout, and its pending writes
+//! undetermined. So it transfers leadership to the best successor, and retries at every tick. The drain is complete
+//! when another peer leads and no proposal is pending. The caller sets the timeout.
 
 use slog::debug;
 use storage::Engine;
@@ -15,13 +14,13 @@ use crate::{
     refusal::Refusal,
 };
 
-/// Who waits for the end of this peer's leadership.
+/// The progress of giving up a leadership.
 #[derive(Default)]
 pub(crate) struct Drain {
     waiting: Vec<HandedOver>,
-    /// Somebody else was told to lead, and has to be heard of before it is over.
+    /// A transfer has begun, so the drain ends only when a new leader is known.
     begun: bool,
-    /// Whose turn it was last. If nothing came of it, another one's turn is next.
+    /// The target of the last transfer.
     tried: u64,
 }
 
@@ -38,7 +37,7 @@ impl<E: Engine> Peer<E> {
         self.continue_drain();
     }
 
-    /// Tells somebody to lead, unless somebody was told already. Called with every tick.
+    /// Starts a transfer if one is needed and none is running. Called at every tick.
     pub(crate) fn continue_drain(&mut self) {
         if !self.must_drain() || !self.is_leader() || self.node.raft.transfer_target().is_some() {
             return;
@@ -62,12 +61,12 @@ impl<E: Engine> Peer<E> {
         self.ext.is_corrupted || self.ext.drain.is_waited_for()
     }
 
-    /// Was this member told to lead, and does not?
+    /// Whether this peer was the target of the last transfer.
     pub(crate) fn was_tried(&self, id: u64) -> bool {
         self.ext.drain.tried == id
     }
 
-    /// Tells whoever waits, once it is over or there is nobody to hand over to.
+    /// Calls the callbacks once the drain is complete, or if there is no successor.
     pub(crate) fn finish_drain(&mut self) {
         if !self.ext.drain.is_waited_for() {
             return;
@@ -83,8 +82,8 @@ impl<E: Engine> Peer<E> {
 }
 
 impl<E: Engine> Router<E> {
-    /// Asks the peer of a region to let somebody else lead, because this store is about to stop. `done` is called when it does not lead any more and
-    /// owes no client an answer; dropped if the region is gone.
+    /// Asks a region's peer to transfer leadership before a shutdown. `done` is called when it no longer leads and has
+    /// no pending proposals, and is dropped if the peer is destroyed.
     pub fn hand_over(&self, region_id: u64, done: HandedOver) {
         let _ = self.deliver(region_id, PeerMessage::HandOver(done));
     }

@@ -1,13 +1,12 @@
-//! Flashback: a region is taken back to an earlier version of its data, and is closed for everybody else meanwhile.
+//! Flashback: while a region's data is reverted to an earlier version, the region rejects all other requests.
 //!
-//! `PrepareFlashback` closes it, `FinishFlashback` opens it again. Both are entries of the log, and the region itself says for whom it is closed. So it stays closed
-//! after a change of leader and after a restart, and all its parts are closed if it is split.
+//! `PrepareFlashback` and `FinishFlashback` are log entries that set and clear a mark in the region. The mark therefore
+//! survives leader changes and restarts, and all parts of a split inherit it.
 //!
-//! Both move the version of the region, as a split does. So what was read or promised while it was open is not written when it is closed, and the other way round: it
-//! names another version. For the same reason leases end, and locks that only the leader had go into the log before. Requests that name the present version are
-//! checked against the region as it is ([`check`]).
+//! Both increase the version, so a write that was checked before the command fails after it. For the same reason leases
+//! end, and in-memory locks are logged first. Requests with the current version must pass [`check`].
 //!
-//! Stale reads go on. They are as of a time before the region was closed, and whatever a flashback writes is younger.
+//! Stale reads continue: their timestamps precede the flashback and everything that it writes.
 
 use std::sync::Arc;
 
@@ -31,7 +30,7 @@ use crate::{
     refusal::Refusal,
 };
 
-/// Is the region open to the flashback that began at `start_ts`, or, if that is 0, to everybody?
+/// Checks that a region accepts the flashback with this `start_ts` or, for 0, ordinary requests.
 /// [`proto::flashback::ANY`] always passes.
 ///
 /// # Errors
@@ -46,7 +45,7 @@ pub fn check(region: &Region, start_ts: u64) -> Result<(), Refusal> {
     }
 }
 
-/// The command that closes a region for everybody but the flashback that began at `start_ts`. Without one it opens the region.
+/// The `PrepareFlashback` command for `start_ts`, or `FinishFlashback` for `None`.
 pub fn command(start_ts: Option<u64>) -> AdminRequest {
     match start_ts {
         Some(start_ts) => AdminRequest {
@@ -62,7 +61,7 @@ pub fn command(start_ts: Option<u64>) -> AdminRequest {
     }
 }
 
-/// The region behind such a command. Whoever comes last has it: a flashback that was given up is in nobody's way.
+/// The region after such a command. The last one wins, so an abandoned flashback blocks no later one.
 pub fn region_after(region: &Region, request: &AdminRequest) -> Region {
     let epoch = region.region_epoch.unwrap_or_default();
     Region {

@@ -1,9 +1,9 @@
 //! The admin command that assigns a region to a keyspace ([`proto::keyspace`]).
 //!
-//! The scheduler orders it for a region that covers exactly one range of a keyspace. When the entry is applied, an empty
-//! region gets the keyspace's mark in its version. Any other region only gets a higher version, from which the scheduler
-//! concludes that the range holds API V1 data. Either way, a write that was checked against the old version fails, so no
-//! V1 write follows the emptiness check.
+//! The scheduler orders it for a region that covers exactly one range of a keyspace. When the entry is applied, an
+//! empty region gets the keyspace's mark in its version. Any other region only gets a higher version, from which the
+//! scheduler concludes that the range holds API V1 data. Either way, a write that was checked against the old version
+//! fails, so no V1 write follows the emptiness check.
 //!
 //! Invariant S-KEYSPACE: a region is marked only while it is empty, and its mark never changes.
 

@@ -1,12 +1,10 @@
-//! Which other stores live.
+//! Tracks which other stores are alive, because hibernating followers would not notice that their leader has failed.
 //!
-//! Members of a region that sleeps say nothing to each other, so none of them would notice that the leader is gone. Stores do that for them: a small
-//! message goes from each of them to each other one, as often as a leader's heartbeat, however many regions there are.
+//! Stores ping each other once per Raft heartbeat interval, however many regions they share. A store is dead after two
+//! election timeouts without a ping, and has restarted if its counter decreases. All peers are notified of both, and of
+//! a store's return ([`PeerMessage::Neighbour`]).
 //!
-//! A store that was not heard for two election timeouts counts as dead. One that has begun to count anew was started again, and its peers have
-//! forgotten that they lead. Both is told to all peers here, and so is that a store is back ([`PeerMessage::Neighbour`]).
-//!
-//! The same message carries the sender's [`Contact`] with the scheduler, its [`DiskState`] and its [`LatencyReport`].
+//! A ping also carries the sender's contact with the scheduler, its [`DiskState`] and its disk latency.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,18 +27,18 @@ use super::{
 };
 use crate::{batch::Router, config::Config, message::PeerMessage, meta::SharedMeta};
 
-/// The stores that are heard. A peer looks before it relies on one, and is told of every later change.
+/// The stores whose pings arrive. A peer checks it before it relies on a store, and is notified of later changes.
 #[derive(Debug, Default)]
 pub struct LivingStores {
     heard: Mutex<BTreeSet<u64>>,
-    /// Of this store and of those that are heard.
+    /// Of this store and of the live ones.
     contacts: Mutex<BTreeMap<u64, Contact>>,
     /// Whether this store is cut off. Every leader reads it at every tick, so it needs no lock.
     is_cut_off: AtomicBool,
 }
 
 impl LivingStores {
-    /// Is this store heard?
+    /// Whether a store is alive.
     pub fn contains(&self, store_id: u64) -> bool {
         self.lock().contains(&store_id)
     }
@@ -90,12 +88,14 @@ impl Neighbours {
         Neighbours { store_id, pause, patience, members: BTreeSet::new(), heard: BTreeMap::new(), living }
     }
 
-    /// Whose regions this store has part in. It may be told late: until then nobody relies on hearing a new one.
+    /// Sets the stores that share a region with this one. A delay is safe: no peer relies on a store before its first
+    /// ping.
     pub(crate) fn set_members(&mut self, members: BTreeSet<u64>) {
         self.members = members;
     }
 
-    /// Records the contact of this or another store. Notifies the peers if a hibernating leader may now have a store to transfer leadership to.
+    /// Records the contact of this or another store. Notifies the peers if a hibernating leader may now have a store to
+    /// transfer leadership to.
     pub(crate) fn set_contact<E: Engine>(&self, store_id: u64, contact: Contact, router: &Router<E>) {
         if self.living.contacts().insert(store_id, contact) == Some(contact) {
             return;
@@ -103,7 +103,8 @@ impl Neighbours {
         if store_id == self.store_id {
             self.living.is_cut_off.store(contact == Contact::CutOff, Ordering::Relaxed);
         }
-        // That store's leaders may not hear this one, and then hibernate on. Their followers wake, and elect another leader if they must.
+        // That store's leaders may not hear this one, and then hibernate on. Their followers wake, and elect another
+        // leader if they must.
         if contact == Contact::CutOff && self.living.contact(self.store_id) == Contact::Connected {
             router.broadcast(|| PeerMessage::Neighbour { store_id, lives: false });
         }
@@ -114,7 +115,7 @@ impl Neighbours {
         }
     }
 
-    /// One tick: finds out who is silent, and returns what is to be sent.
+    /// Detects silent stores, and returns the pings to send.
     pub(crate) fn tick<E: Engine>(&mut self, now: u64, router: &Router<E>) -> Vec<RaftMessage> {
         let patience = self.patience;
         let is_silent = |heard: &Heard| heard.at + patience <= now;
@@ -129,7 +130,7 @@ impl Neighbours {
         }
         let unheard = self.members.iter().filter(|id| **id != self.store_id && !self.heard.contains_key(id));
         *router.meta().unheard_stores() = unheard.copied().collect();
-        // Who is not heard may be away for long.
+        // A dead store is pinged less often.
         let pause = |store_id| if self.heard.contains_key(store_id) { self.pause } else { patience };
         let others: BTreeSet<&u64> = self.members.iter().chain(self.heard.keys()).collect();
         let others = others.into_iter().filter(|to| **to != self.store_id && now.is_multiple_of(pause(to)));
@@ -150,7 +151,7 @@ impl Neighbours {
         RaftMessage { from_peer: peer(self.store_id), to_peer: peer(to), extra_msg, extra_ctx, ..Default::default() }
     }
 
-    /// Another store lives.
+    /// Handles another store's ping.
     pub(crate) fn hear<E: Engine>(&mut self, message: &RaftMessage, now: u64, router: &Router<E>) {
         let (Some(from), Some(sign)) = (&message.from_peer, &message.extra_msg) else { return };
         let store_id = from.store_id;
@@ -176,7 +177,7 @@ impl Neighbours {
     }
 }
 
-/// Is this a sign of life of a store, and no message for a region?
+/// Whether a message is a store's ping.
 pub(crate) fn is_liveness_ping(message: &RaftMessage) -> bool {
     message.extra_msg.as_ref().is_some_and(|extra| extra.r#type() == ExtraMessageType::MsgStoreAlive)
 }

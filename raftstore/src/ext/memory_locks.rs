@@ -1,7 +1,7 @@
-//! The locks that only this leader has ([`storage::ext::in_memory_locks`]), as far as its peer decides about them.
+//! The peer's part in [in-memory pessimistic locks](storage::ext::in_memory_locks), which last only while it leads.
 //!
-//! They begin and end with the leadership. Before somebody else may lead any of their keys, by a transfer or a split, they go into the log, and all
-//! later ones do as well until it is over. What is written to a lock in the meantime comes behind them in the log, or is refused.
+//! Before a transfer or a version change can give their keys another leader, the locks are proposed, and new ones go to
+//! the log until that is over. A concurrent write to a lock follows them in the log, or is rejected.
 
 use storage::{Engine, ext::in_memory_locks::InMemoryLocks};
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl<E: Engine> Peer<E> {
-    /// See [`Peer::on_event`]. When the version of the region moves, the locks from before are in the engine.
+    /// Handles an event; see [`Peer::on_event`]. When the version changes, the earlier locks are in the engine.
     pub(crate) fn update_memory_locks(&mut self, event: &RegionEvent) {
         let (region_id, is_leader) = (self.region.id, self.is_leader());
         match &event.kind {
@@ -39,7 +39,7 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Has nothing come of what the locks had to go into the log for? Called with every tick.
+    /// Keeps locks in memory again if the transfer or version change has failed. Called at every tick.
     pub(crate) fn resume_memory_locks(&mut self) {
         let is_moving = self.node.raft.transfer_target().is_some()
             || self.proposals.changes.overtaking(EpochRule::DATA).is_some()

@@ -1,29 +1,18 @@
-//! Reads of followers: any replica answers, and nobody can tell which one it was.
+//! Linearizable reads on followers.
 //!
-//! ```text
-//! client ─► follower ──► leader: still leads, by its lease or a quorum
-//!              │◄─ index ──┘ everything that is committed, as soon as it is applied there
-//!              └─ applied up to the index: engine snapshot ─► client
-//! ```
+//! A follower requests a read index from the leader, which confirms its leadership by its lease or a quorum. The
+//! follower serves the read once it has applied that index, so it sees every write acknowledged before the request.
 //!
-//! # Why time never goes back
+//! It may see more, and later reads must see that too, including lease reads from the leader's engine. Invariant: **no
+//! follower is ahead of the leader's engine.** A leader announces a commit only after applying it
+//! (`raft_core::Config::tell_only_applied`), which delays no client. A new leader reads only after applying an entry of
+//! its own term, which follows all that its predecessors announced. A later read on another follower gets a read index
+//! that is at least as high as any announced commit.
 //!
-//! What was acknowledged before the leader is asked is committed there by then. So the follower's snapshot has it.
-//!
-//! The snapshot may have more, and what one reader has seen, all later ones have to see. Those of the leader ask nobody, if there is a lease: they look
-//! into its engine. So **no follower may be ahead of the leader's engine.** A leader does not tell what is committed before it has applied it
-//! (`raft_core::Config::tell_only_applied`). That costs nothing, as no client waits for a follower to apply. It holds across a change of leaders, too: who is new
-//! reads only when an entry of its own term is applied, and that lies behind all that an earlier leader can have told. And a later reader of another follower asks
-//! after this one was answered, when the leader has committed at least as much as it has told.
-//!
-//! # Details
-//!
-//! - A transaction that reads at a timestamp may not find out later that somebody was committed before it. The leader is told the timestamp, and sees to that
-//!   (`storage::ext::async_commit`).
-//! - A question or its answer may be lost, so it is asked again. Its number comes from the clock: the answer to a question from before a restart
-//!   is not taken for one to a later question.
-//! - The epoch is checked in the snapshot alone: a follower may be behind the client, and is not when it has caught up.
-//! - While a snapshot of raft replaces the data there is nothing to be read.
+//! - The request carries the transaction's read timestamp, so that the leader allows no later commit below it.
+//! - Lost requests are repeated. Their ids come from the clock, so a response from before a restart matches none.
+//! - The epoch is checked only in the engine snapshot, because the follower may lag until then.
+//! - A follower serves no reads while it restores a Raft snapshot.
 
 use proto::{eraftpb::Message, keyspace};
 use storage::{Engine, ext::async_commit::Concurrency};
@@ -37,11 +26,11 @@ use crate::{
     refusal::Refusal,
 };
 
-/// Questions of followers that may wait for promised commits. They ask again.
+/// The limit on ReadIndex requests that wait for async commits. Followers repeat the others.
 const MAX_DEFERRED: usize = 64;
 
 impl<E: Engine> Peer<E> {
-    /// A client would like to read here, whoever leads.
+    /// Handles a read that any replica may serve.
     pub(crate) fn on_replica_read(&mut self, command: ReadCommand<E::Snapshot>, ts: u64) {
         match self.is_leader() {
             true => self.on_read(command),
@@ -56,13 +45,13 @@ impl<E: Engine> Peer<E> {
         if self.ext.is_corrupted || is_foreign { Err(self.not_leader()) } else { Ok(()) }
     }
 
-    /// A follower asks its leader what its readers have to see.
+    /// Handles a follower's ReadIndex request.
     pub(crate) fn on_forwarded_read(&mut self, message: Message) {
         if !self.is_leader() {
             return;
         }
-        let question = message.entries.first().and_then(|entry| ReadContext::decode(&entry.data));
-        let ts = question.map_or(0, |question| question.ts);
+        let context = message.entries.first().and_then(|entry| ReadContext::decode(&entry.data));
+        let ts = context.map_or(0, |context| context.ts);
         if ts > 0 && !self.context.concurrency.read_on_replica(&self.region, ts) {
             if self.ext.deferred_reads.len() < MAX_DEFERRED {
                 self.ext.deferred_reads.push(message);
@@ -77,24 +66,24 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Looks at the questions again that had to wait.
+    /// Retries the requests that waited for async commits.
     pub(crate) fn retry_forwarded_reads(&mut self) {
-        for question in std::mem::take(&mut self.ext.deferred_reads) {
-            self.on_forwarded_read(question);
+        for context in std::mem::take(&mut self.ext.deferred_reads) {
+            self.on_forwarded_read(context);
         }
     }
 
-    /// What a follower has asked its leader may be lost. Called with every tick.
+    /// Repeats a follower's ReadIndex requests, which may have been lost. Called at every tick.
     pub(crate) fn resend_read_index(&mut self) {
-        let (now, patience) = (self.ticks.now(), self.context.config.heartbeat_ticks as u64);
+        let (now, timeout) = (self.ticks.now(), self.context.config.heartbeat_ticks as u64);
         if self.is_leader() {
             return;
         }
-        let unanswered = self.reads.rounds.iter_mut().filter(|round| round.index.is_none());
-        for round in unanswered.filter(|round| round.sent + patience <= now) {
+        let unconfirmed = self.reads.rounds.iter_mut().filter(|round| round.index.is_none());
+        for round in unconfirmed.filter(|round| round.sent + timeout <= now) {
             round.sent = now;
             // Without a leader it is lost once more.
-            let _ = self.node.forward_read(round.question.encode());
+            let _ = self.node.forward_read(round.context.encode());
         }
     }
 }
@@ -105,7 +94,7 @@ impl<E: Engine> Router<E> {
         &self.ext().concurrency
     }
 
-    /// The same for a client who takes any replica. If it is one of a transaction, `ts` is the timestamp at which that reads.
+    /// Reads from this store's replica, whether or not it leads. `ts` is a transaction's read timestamp, or 0.
     pub fn read_replica(&self, command: ReadCommand<E::Snapshot>, ts: u64) {
         self.send_command(command.header.region_id, PeerMessage::ReplicaRead { command, ts });
     }

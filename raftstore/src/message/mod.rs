@@ -27,20 +27,20 @@ pub use persist::PersistTask;
 #[doc(no_inline)]
 pub use crate::compat::Applied;
 
-/// Called when a peer has handed over its leadership; dropped without a call if the peer is gone.
+/// Called when a peer has transferred its leadership; dropped if the peer is destroyed.
 pub type HandedOver = Box<dyn FnOnce() + Send>;
 
 /// What comes into the mailbox of a peer.
 pub enum PeerMessage<S> {
     /// From a peer of the same region on another store.
     Raft(Box<RaftMessage>),
-    /// The same, with a snapshot.
+    /// A Raft message with a snapshot and its files.
     Snapshot(Box<ReceivedSnapshot>),
     /// From a client.
     Write(WriteCommand),
     /// From a client.
     Read(ReadCommand<S>),
-    /// From a client who takes any replica.
+    /// From a client that accepts any replica.
     ReplicaRead {
         /// The read.
         command: ReadCommand<S>,
@@ -63,22 +63,22 @@ pub enum PeerMessage<S> {
         /// The index.
         to: u64,
     },
-    /// From a background worker: the size of the region, and where to cut it.
+    /// From a background worker: the region's size and split keys.
     SplitChecked(SplitChecked),
     /// From the scheduler: ids for a split.
     SplitIds {
-        /// Number of the question that this answers.
+        /// The sequence number of the request.
         question: u64,
-        /// The answer.
+        /// The response.
         ids: SplitIds,
     },
     /// From the scheduler: the region as it knows it.
     RegionKnown(Box<KnownRegion>),
-    /// From whoever wants to know of the data that is written.
+    /// From a subscriber to the region's writes.
     Follow(Interest),
-    /// From whoever is about to stop the store: somebody else has to lead.
+    /// From the driver, before a shutdown: transfer leadership.
     HandOver(HandedOver),
-    /// From whoever has read data of the region, or tried to: some of it is damaged.
+    /// From a reader of the region's data: some of it is corrupted.
     Damaged {
         /// The peer whose data it is; 0 if that is not known.
         peer_id: u64,
@@ -103,7 +103,7 @@ pub enum PeerMessage<S> {
     SnapshotRestored {
         /// The snapshot.
         id: SnapshotId,
-        /// False if its tables are damaged; the data is neither the old nor the new one then.
+        /// False if its SST files are corrupted, which leaves neither the old data nor the new.
         ok: bool,
     },
     /// From the transport: how sending a snapshot went.
@@ -118,17 +118,17 @@ pub enum PeerMessage<S> {
         /// The store.
         store_id: u64,
     },
-    /// From the store: another one is not heard any more, or has been started again; or it is back.
+    /// From the store: another store has become silent, has restarted, or is back.
     Neighbour {
         /// The other store.
         store_id: u64,
-        /// Whether it is heard.
+        /// Whether it is alive.
         lives: bool,
     },
 }
 
 impl<S> PeerMessage<S> {
-    /// Ends a message that nobody will handle. A client learns why; from everyone else it is as if the network had lost it.
+    /// Discards the message. A client's callback gets `reason`.
     pub fn refuse(self, reason: Refusal) {
         match self {
             PeerMessage::Write(command) => (command.callback)(Err(reason)),
@@ -160,11 +160,11 @@ impl<S> PeerMessage<S> {
 pub enum StoreMessage {
     /// A raft message for a region of which the store has no peer.
     Raft(Box<RaftMessage>),
-    /// From the scheduler: a region as it knows it, whose replica here is out of order.
+    /// From the scheduler: its record of a region whose replica here is unavailable.
     RegionKnown(Box<Region>),
 }
 
-/// What a walk over a region came to.
+/// The result of a split check.
 #[derive(Clone, Debug)]
 pub struct SplitChecked {
     /// Its number among those of the peer.

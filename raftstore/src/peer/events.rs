@@ -66,13 +66,13 @@ impl<E: Engine> Peer<E> {
         self.update_raft(&event);
         let uninitialized = self.update_region_map(&mut event)?;
         self.update_region(&event);
-        let made = effects.created.len();
+        let first_new = effects.created.len();
         self.start_parts(&event, &uninitialized, effects)?;
         let not_leader = self.not_leader();
         self.splits.on_event(&event, &not_leader);
         self.proposals.on_event(&event, &not_leader, &self.context.metrics);
         self.reads.on_event(&event, &not_leader);
-        hooks::on_event(self, &event, &mut effects.created[made..])?;
+        hooks::on_event(self, &event, &mut effects.created[first_new..])?;
         effects.tasks.extend(self.log_gc.on_event(&event));
         self.on_peer_removed(&event, effects);
         self.report(&event, effects);

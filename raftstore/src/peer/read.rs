@@ -1,12 +1,10 @@
-//! Reads through ReadIndex: linearizable, without a log entry. Those that come here found no lease ([`crate::ext::lease`]); the answer to a round is also
-//! what opens and extends that. A follower asks its leader instead of a quorum (`replica_read.rs`); everything else is the same.
+//! Linearizable reads through ReadIndex, without a log entry (Raft thesis, 6.4).
 //!
-//! Reads that wait together share one round: the leader notes its commit index, asks a quorum whether it still leads, and when
-//! they have said so and that index is applied, takes one engine snapshot for all of them (Raft thesis, 6.4).
+//! Queued reads share one round. The leader records its commit index, and a quorum confirms that it still leads. Once
+//! that index is applied, one engine snapshot serves all reads of the round.
 //!
-//! A read that finds the leader not ready (no commit in its own term yet) waits for a bounded number of ticks: shortly after an
-//! election this is the better answer than an error. A read never changes anything, so whenever leadership is in doubt it is
-//! refused and the client asks again elsewhere.
+//! A new leader must first commit an entry of its own term, so reads wait for a bounded number of ticks. A read has no
+//! effect, so it is rejected whenever leadership is in doubt, and the client retries elsewhere.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -26,17 +24,17 @@ use crate::{
     refusal::Refusal,
 };
 
-/// Read rounds of a region that may be under way at once. Reads that come meanwhile share the next one.
+/// The limit on a region's rounds in flight. Further reads share the next one.
 const MAX_ROUNDS: usize = 4;
 /// Reads of a region that may wait for a round.
 const MAX_WAITING: usize = 8192;
 
-/// What a read round sends along, and gets back with the answer.
+/// The context of a ReadIndex request, which its response returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadContext {
     /// The round.
     pub(crate) round: u64,
-    /// The newest timestamp at which somebody reads; 0 if nobody does.
+    /// The highest `ts` of the round's reads.
     pub(crate) ts: u64,
 }
 
@@ -53,19 +51,19 @@ impl ReadContext {
 
 struct Waiting<S> {
     command: ReadCommand<S>,
-    /// The timestamp at which a transaction reads here, of whom another store has to hear that leads; or 0.
+    /// A transaction's read timestamp, if a leader on another store must learn it; otherwise 0.
     ts: u64,
-    /// The tick at which the client is told that there is no leader ready.
+    /// The tick at which the read fails if no leader is ready.
     deadline: u64,
 }
 
 pub(crate) struct ReadRound<S> {
-    pub(crate) question: ReadContext,
+    pub(crate) context: ReadContext,
     /// Commit index that has to be applied first; unknown until a quorum has confirmed the leader.
     pub(crate) index: Option<u64>,
-    /// When a quorum was asked, by the store's clock. The word of another leader says nothing about a lease of this peer.
-    pub(crate) asked: Option<u64>,
-    /// The tick at which the question left last.
+    /// When the round started, by the store's clock. `None` if this peer was not the leader.
+    pub(crate) started: Option<u64>,
+    /// The tick at which the request was last sent.
     pub(crate) sent: u64,
     reads: Vec<Waiting<S>>,
 }
@@ -75,7 +73,7 @@ pub(crate) struct ReadQueue<S> {
     waiting: Vec<Waiting<S>>,
     pub(crate) rounds: VecDeque<ReadRound<S>>,
     last_id: u64,
-    /// The next round takes place even if nobody waits for it.
+    /// Whether the next round starts even without reads.
     force_round: bool,
 }
 
@@ -91,39 +89,39 @@ impl<S> ReadQueue<S> {
         rounds.chain(std::mem::take(&mut self.waiting)).map(|waiting| waiting.command).collect()
     }
 
-    /// See [`Peer::on_event`]. `not_leader` is for everybody who reads from this peer.
+    /// Handles an event; see [`Peer::on_event`]. A deposed leader's reads fail with `not_leader`.
     pub(crate) fn on_event(&mut self, event: &RegionEvent, not_leader: &Refusal) {
         match event.kind {
             EventKind::SteppedDown => self.refuse(not_leader),
-            // Whom it has asked as a follower does not lead any more.
+            // The previous leader will not respond to the rounds that this peer forwarded.
             EventKind::BecameLeader => {
                 let rounds = std::mem::take(&mut self.rounds).into_iter();
-                let (answered, lost) = rounds.partition::<VecDeque<_>, _>(|round| round.index.is_some());
-                self.rounds = answered;
+                let (confirmed, lost) = rounds.partition::<VecDeque<_>, _>(|round| round.index.is_some());
+                self.rounds = confirmed;
                 self.waiting.extend(lost.into_iter().flat_map(|round| round.reads));
             }
             _ => {}
         }
     }
 
-    /// The lease needs a round.
+    /// Starts the next round even without reads.
     pub(crate) fn force_round(&mut self) {
         self.force_round = true;
     }
 
-    /// Nobody reads from this peer any more.
+    /// Fails all pending reads.
     pub(crate) fn refuse(&mut self, refusal: &Refusal) {
         for command in self.take_all() {
             (command.callback)(Err(refusal.clone()));
         }
     }
 
-    /// Is nobody to be asked or answered?
+    /// Whether no read and no round is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.rounds.is_empty() && !self.force_round
     }
 
-    /// How many clients wait for an answer.
+    /// How many reads are pending.
     pub(crate) fn waiting_readers(&self) -> usize {
         self.waiting.len() + self.rounds.iter().map(|r| r.reads.len()).sum::<usize>()
     }
@@ -163,58 +161,58 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Lets the waiting reads share one ReadIndex round, unless enough rounds are under way.
+    /// Starts one ReadIndex round for the queued reads, unless too many rounds are in flight.
     pub(crate) fn start_read_round(&mut self) {
         let is_forced = std::mem::take(&mut self.reads.force_round);
         if (self.reads.waiting.is_empty() && !is_forced) || self.reads.rounds.len() >= MAX_ROUNDS {
             return;
         }
-        // Before the question leaves: what a quorum promises, it promises from when it gets that.
+        // The time is read first, so that every confirmation is later.
         let now = hooks::now(self);
         let id = now.max(self.reads.last_id + 1);
         let ts = self.reads.waiting.iter().map(|waiting| waiting.ts).max().unwrap_or_default();
-        let question = ReadContext { round: id, ts };
-        if self.node.forward_read(question.encode()).is_err() {
+        let context = ReadContext { round: id, ts };
+        if self.node.forward_read(context.encode()).is_err() {
             return; // no leader, or one that is not ready yet: the next role change or tick decides about them
         }
         self.reads.last_id = id;
         self.context.metrics.read_rounds.inc();
-        let (asked, sent) = (self.is_leader().then_some(now), self.ticks.now());
+        let (started, sent) = (self.is_leader().then_some(now), self.ticks.now());
         let reads = std::mem::take(&mut self.reads.waiting);
-        self.reads.rounds.push_back(ReadRound { question, index: None, asked, sent, reads });
+        self.reads.rounds.push_back(ReadRound { context, index: None, started, sent, reads });
     }
 
     /// A quorum, or the leader itself, has confirmed that it leads, for the rounds of these contexts.
     pub(crate) fn on_read_states(&mut self, states: Vec<ReadState>) {
         for state in states {
             let Some(ReadContext { round: id, .. }) = ReadContext::decode(&state.request_ctx) else { continue };
-            // A round answered out of order leaves the earlier ones as they are: their answers are still to come.
-            if let Some(round) = self.reads.rounds.iter_mut().find(|r| r.question.round == id) {
+            // Responses may be reordered, so earlier rounds keep waiting for their own.
+            if let Some(round) = self.reads.rounds.iter_mut().find(|r| r.context.round == id) {
                 round.index = Some(state.index);
             }
         }
     }
 
-    /// Answers all rounds whose index is applied, from one snapshot.
+    /// Serves all rounds whose read index is applied, from one engine snapshot.
     pub(crate) fn serve_reads(&mut self) -> Result<()> {
         let applied = self.applied_index();
-        let can_answer = |round: &ReadRound<E::Snapshot>| round.index.is_some_and(|index| index <= applied);
-        if !self.reads.rounds.iter().any(can_answer) {
+        let can_serve = |round: &ReadRound<E::Snapshot>| round.index.is_some_and(|index| index <= applied);
+        if !self.reads.rounds.iter().any(can_serve) {
             return Ok(());
         }
-        let (answered, rest): (VecDeque<_>, _) =
-            std::mem::take(&mut self.reads.rounds).into_iter().partition(can_answer);
+        let (confirmed, rest): (VecDeque<_>, _) =
+            std::mem::take(&mut self.reads.rounds).into_iter().partition(can_serve);
         self.reads.rounds = rest;
-        if let Some(asked) = answered.iter().filter_map(|round| round.asked).max() {
-            hooks::on_read_confirmed(self, asked);
+        if let Some(started) = confirmed.iter().filter_map(|round| round.started).max() {
+            hooks::on_read_confirmed(self, started);
         }
-        if answered.iter().all(|round| round.reads.is_empty()) {
+        if confirmed.iter().all(|round| round.reads.is_empty()) {
             return Ok(());
         }
         let snapshot = self.context.engines.kv.snapshot();
         let region = region_in(&snapshot, self.region.id)?.map(Arc::new);
-        self.traffic.read(answered.iter().map(|round| round.reads.len() as u64).sum());
-        for Waiting { command, .. } in answered.into_iter().flat_map(|r| r.reads) {
+        self.traffic.read(confirmed.iter().map(|round| round.reads.len() as u64).sum());
+        for Waiting { command, .. } in confirmed.into_iter().flat_map(|r| r.reads) {
             let Some(region) = region.clone() else {
                 (command.callback)(Err(Refusal::RegionNotFound { region_id: self.region.id }));
                 continue;
@@ -231,7 +229,7 @@ impl<E: Engine> Peer<E> {
         Ok(())
     }
 
-    /// Checks a read against the region in the snapshot, which may be ahead of what this peer was told.
+    /// Checks a read against the region in the snapshot, which may be newer than the peer's.
     fn check_snapshot(&self, region: &Region, header: &RequestHeader) -> Result<(), Refusal> {
         EpochRule::DATA.check(region, &header.epoch).map_err(|error| match *self.region == *region {
             true => Refusal::EpochNotMatch { current: self.current_regions() },
@@ -240,7 +238,7 @@ impl<E: Engine> Peer<E> {
         hooks::check_region(region, header)
     }
 
-    /// Refuses the reads that have waited too long for a leader that is ready; on a follower also those for which one was asked in vain.
+    /// Fails the queued reads that have timed out and, on a follower, also those in flight.
     pub(crate) fn expire_waiting_reads(&mut self) {
         if self.reads.is_idle() {
             return;
@@ -268,8 +266,8 @@ mod tests {
 
     #[test]
     fn a_question_comes_back_as_it_was_sent() {
-        let question = ReadContext { round: 7, ts: u64::MAX - 1 };
-        assert_eq!(ReadContext::decode(&question.encode()), Some(question));
+        let context = ReadContext { round: 7, ts: u64::MAX - 1 };
+        assert_eq!(ReadContext::decode(&context.encode()), Some(context));
         for strange in [&[][..], &[0; 8], &[0; 17]] {
             assert_eq!(ReadContext::decode(strange), None);
         }

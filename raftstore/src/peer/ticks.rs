@@ -1,5 +1,4 @@
-//! What a peer does from time to time, by name. All of it is counted in ticks of the raft clock; the driver decides how long a
-//! tick is.
+//! The schedule of a peer's periodic work, in ticks. The driver decides how long a tick is.
 
 use crate::config::Config;
 
@@ -10,9 +9,9 @@ pub enum PeerTick {
     Raft,
     /// A leader reports its region to the scheduler.
     RegionHeartbeat,
-    /// A leader looks whether its log can be compacted.
+    /// A leader checks whether its log can be compacted.
     LogGc,
-    /// A leader looks whether its region is too large.
+    /// A leader checks whether its region is too large.
     SplitCheck,
 }
 
@@ -35,7 +34,7 @@ impl PeerTick {
 #[derive(Debug)]
 pub(crate) struct Ticks {
     now: u64,
-    /// Peers of different regions do the same thing at different ticks, so that a store does not do everything at once. Missed ticks are added to it.
+    /// Spreads the periodic work of different regions over different ticks. Missed ticks are added to it.
     offset: u64,
 }
 

@@ -1,7 +1,7 @@
-//! The snapshot that raft-core asks for: not there at first, being made, there.
+//! Tracks the snapshot that raft-core has requested.
 //!
-//! raft-core asks through a shared reference and may be told "not yet"; it asks again with a later heartbeat. So the wish is
-//! noted here, the peer takes it up at the end of its round, and one answer is kept until raft-core asks again.
+//! raft-core asks through a shared reference, and retries at a later heartbeat if there is no snapshot yet. The request
+//! is recorded here, the peer starts the generation at the end of its round, and the result waits for the retry.
 
 use std::cell::RefCell;
 
@@ -21,7 +21,7 @@ enum State {
     Ready(Box<Snapshot>),
 }
 
-/// See the module.
+/// The progress of a peer's snapshot generation.
 #[derive(Debug, Default)]
 pub(super) struct Generation {
     state: RefCell<State>,
@@ -43,7 +43,7 @@ impl Generation {
         None
     }
 
-    /// Takes up the wish, if there is one that nobody has taken up.
+    /// Takes raft-core's request, unless a generation is already running.
     pub(super) fn take_up(&mut self) -> Option<Ticket> {
         let state = self.state.get_mut();
         if !matches!(state, State::Wanted) {
@@ -54,7 +54,7 @@ impl Generation {
         Some(ticket)
     }
 
-    /// What became of the wish. Ignored if it is no longer wanted.
+    /// Records the result of a generation, unless it was cancelled.
     pub(super) fn made(&mut self, ticket: &Ticket, snapshot: Option<Box<Snapshot>>) {
         let state = self.state.get_mut();
         if matches!(state, State::Running(running) if running.is(ticket)) {
@@ -74,7 +74,7 @@ impl Generation {
         }
     }
 
-    /// Nobody wants a snapshot any more.
+    /// Cancels the generation, or discards its result.
     pub(super) fn cancel(&mut self) {
         if let State::Running(ticket) = std::mem::take(self.state.get_mut()) {
             ticket.cancel();

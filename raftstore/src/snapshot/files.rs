@@ -1,10 +1,12 @@
 //! Who owns what a snapshot has on the disk.
 //!
-//! Each attempt to make or to receive a snapshot has a name of its own, which no other attempt ever has, not even one for the same snapshot.
-//! Its files and tables begin with that name and belong to one value, [`OwnedFiles`], from the first byte to the end of their use. Nobody else
-//! writes them, and nobody removes them before their owner gives them up, which is what dropping it means (invariant SNAP-OWNER).
+//! Each attempt to make or to receive a snapshot has a name of its own, which no other attempt ever has, not even one
+//! for the same snapshot. Its files and tables begin with that name and belong to one value, [`OwnedFiles`], from the
+//! first byte to the end of their use. Nobody else writes them, and nobody removes them before their owner gives them
+//! up, which is what dropping it means (invariant SNAP-OWNER).
 //!
-//! Removal comes later, because an owner may be dropped by a thread that must not wait for the disk: what was given up is [`Garbage`].
+//! Removal comes later, because an owner may be dropped by a thread that must not wait for the disk: what was given up
+//! is [`Garbage`].
 
 use std::sync::{
     Arc, Mutex, MutexGuard,
@@ -54,8 +56,8 @@ impl Place {
         Garbage { place: self.clone(), names: std::mem::take(&mut self.given_up()) }
     }
 
-    /// Whatever has a name of ours. Nobody may own anything yet: this is for the start of a store. Later attempts have higher numbers, because a
-    /// crash may bring back what is removed now.
+    /// Whatever has a name of ours. Nobody may own anything yet: this is for the start of a store. Later attempts have
+    /// higher numbers, because a crash may bring back what is removed now.
     pub(crate) fn everything(self: &Arc<Self>) -> Result<Garbage> {
         let files = self.dir.list()?.into_iter().map(|file| stem(&file).to_owned());
         let mut names: Vec<String> = files.chain(self.tables.names()?).filter(|name| is_ours(name)).collect();
@@ -66,7 +68,8 @@ impl Place {
         Ok(Garbage { place: self.clone(), names })
     }
 
-    /// Removes all files and tables of a name; returns how many there were. The meta file first: what is left without it is no snapshot.
+    /// Removes all files and tables of a name; returns how many there were. The meta file first: what is left without
+    /// it is no snapshot.
     fn remove(&self, name: &str) -> Result<usize> {
         let mut files = self.dir.list()?;
         files.retain(|file| stem(file) == name);

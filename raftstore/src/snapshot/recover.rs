@@ -1,12 +1,12 @@
-//! What a start makes of a snapshot that was being restored when the store stopped.
+//! Finishes, at startup, a restore that a crash has interrupted.
 //!
-//! The kv engine says Applying and holds a copy of the raft state. If the raft engine was not written any more, the copy is the
-//! newer one: the log is cleared and the raft state put in its place, as the log writer would have done. Then the data is replaced,
-//! from the beginning. All of it can be repeated, and happens before the peer is loaded, so nobody sees a region in between.
+//! The KV engine has the state `Applying` and a copy of the Raft state. If the copy is newer than the Raft engine's
+//! state, the log is cleared as the log writer would have done. The data is then replaced from the beginning. Every
+//! step is idempotent, and precedes the loading of the peer.
 //!
-//! If the snapshot is not whole, the region's replica here is out of order, and that is final: the copy of the raft state goes, and without it no
-//! later start tries again. By then the region may have been split, and this store may have a part of it that the snapshot would wipe out.
-//! Whatever may pass, an error of the disk for example, ends the start instead, before anything is decided.
+//! An incomplete snapshot makes the replica permanently unavailable: the copy is deleted, so no later start retries. By
+//! then the store may hold a part of the range that has split off, which the snapshot would overwrite. A possibly
+//! transient error fails the start instead.
 
 use prost::Message;
 use proto::raft_serverpb::{RaftApplyState, RaftLocalState, RegionLocalState};
@@ -21,7 +21,7 @@ use crate::{
     records::{clear_log, read},
 };
 
-/// Brings a region in state Applying to its end. Returns whether it is whole then.
+/// Finishes the restore of a region in state `Applying`. Returns false if its snapshot is incomplete.
 ///
 /// # Errors
 /// All of them are fatal for the start; those of the disk may be gone at the next one.

@@ -1,12 +1,14 @@
-//! What a store has of snapshots: files of those that are made here, tables of the kv engine of those that were received.
+//! What a store has of snapshots: files of those that are made here, tables of the kv engine of those that were
+//! received.
 //!
 //! ```text
-//! file gen_REGION_TERM_INDEX_NUMBER.CF.data    made here
-//! tables rev_REGION_TERM_INDEX_NUMBER          received       file rev_REGION_TERM_INDEX_NUMBER.meta    complete and verified
+//! file gen_REGION_TERM_INDEX_NUMBER.CF.data    made here tables rev_REGION_TERM_INDEX_NUMBER          received
+//! file rev_REGION_TERM_INDEX_NUMBER.meta    complete and verified
 //! ```
 //!
-//! A snapshot that was made here is *offered* until one transfer has read it, however that went, or nobody has fetched it for a while. So one whose files
-//! are damaged is offered once. A received one belongs to whoever has the [`ReceivedSnapshot`], from the network to the restore.
+//! A snapshot that was made here is *offered* until one transfer has read it, however that went, or nobody has fetched
+//! it for a while. So one whose files are damaged is offered once. A received one belongs to whoever has the
+//! [`ReceivedSnapshot`], from the network to the restore.
 //!
 //! Offers are not remembered over a restart: they were made for a leader that is no more.
 
@@ -47,7 +49,8 @@ pub struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// The snapshots in `dir`, which holds nothing else, and in the tables of the kv engine. There may be one such value at a time.
+    /// The snapshots in `dir`, which holds nothing else, and in the tables of the kv engine. There may be one such
+    /// value at a time.
     pub fn new(dir: Arc<dyn SnapshotDir>, kv: impl Engine) -> Self {
         SnapshotStore { place: Place::new(dir, Arc::new(kv)), offers: Arc::default() }
     }
@@ -85,7 +88,8 @@ impl SnapshotStore {
         Ok(self.place.dir.open(file)?)
     }
 
-    /// A transfer has read a snapshot. Its files go as soon as no other one reads them: what is not on the disk yet need not get there.
+    /// A transfer has read a snapshot. Its files go as soon as no other one reads them: what is not on the disk yet
+    /// need not get there.
     pub(super) fn withdraw(&self, id: SnapshotId, made: Arc<Made>) {
         let mut offers = self.offers();
         if offers.get(&id).is_some_and(|offer| Arc::ptr_eq(&offer.made, &made)) {

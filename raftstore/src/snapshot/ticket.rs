@@ -1,28 +1,28 @@
-//! The wish for a snapshot, on its way through the stages.
+//! The handle through which a peer cancels the generation of a snapshot.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
-/// A snapshot on its way through the stages, and whether anybody still wants it.
+/// A shared handle to one snapshot generation.
 #[derive(Clone, Debug, Default)]
 pub struct Ticket {
     shared: Arc<(AtomicBool, AtomicU64)>,
 }
 
 impl Ticket {
-    /// Says that nobody wants the snapshot any more.
+    /// Cancels the generation.
     pub fn cancel(&self) {
         self.shared.0.store(true, Ordering::Relaxed);
     }
 
-    /// Has somebody said so?
+    /// Whether the generation was cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.shared.0.load(Ordering::Relaxed)
     }
 
-    /// Notes of which index the snapshot will be.
+    /// Records the snapshot's index.
     pub fn set_index(&self, index: u64) {
         self.shared.1.store(index, Ordering::Relaxed);
     }
@@ -32,7 +32,7 @@ impl Ticket {
         Some(self.shared.1.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
-    /// Is this the same snapshot?
+    /// Whether both handles belong to the same generation.
     pub fn is(&self, other: &Ticket) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }

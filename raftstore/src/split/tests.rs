@@ -310,7 +310,8 @@ fn sizes_follow_what_is_applied_and_are_never_below_zero() {
     assert!(size.is_check_due(&limits(1_000, 500)));
 }
 
-/// A region that is split, or replaced by a snapshot, is another one: what a walk finds in the old one says nothing about it.
+/// A region that is split, or replaced by a snapshot, is another one: what a walk finds in the old one says nothing
+/// about it.
 #[test]
 fn a_walk_that_the_region_has_outlived_tells_nothing() {
     let mut size = RegionSize::default();

@@ -18,7 +18,7 @@ use crate::{
     peer::PeerContext,
 };
 
-/// See the module.
+/// The state machine that sends store heartbeats and creates peers for incoming messages.
 pub struct StoreMachine {
     pub(crate) store_id: u64,
     pub(crate) heartbeat_ticks: u64,

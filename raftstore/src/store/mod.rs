@@ -1,4 +1,5 @@
-//! The store itself: its identity, its first regions, the loading of its peers, and messages for regions that have no peer here.
+//! The store itself: its identity, its first regions, the loading of its peers, and messages for regions that have no
+//! peer here.
 
 pub mod bootstrap;
 mod create;

@@ -1,13 +1,13 @@
 //! Work that may take long, away from the raft and apply stages.
 //!
-//! Owner: the background threads; all of them take tasks from one queue. A task is a plain value, and what came of it goes back
-//! to the region's mailbox as a message. The queue is bounded by its senders: a peer hands out one task of a kind at a time, and
-//! waits for its result before the next.
+//! Owner: the background threads; all of them take tasks from one queue. A task is a plain value, and what came of it
+//! goes back to the region's mailbox as a message. The queue is bounded by its senders: a peer hands out one task of a
+//! kind at a time, and waits for its result before the next.
 //!
 //! | task | file | what it does |
 //! |---|---|---|
 //! | [`Task::LogGc`] | `log_gc.rs` | deletes the log entries that were compacted |
-//! | [`Task::SplitCheck`] | `split_check.rs` | walks over a region that may be too large |
+//! | [`Task::SplitCheck`] | `split_check.rs` | scans a region that may be too large |
 //! | [`Task::Generate`] | `generate.rs` | writes the files of a snapshot |
 //! | [`Task::Restore`] | `restore.rs` | replaces a region's data by a received snapshot |
 //! | [`Task::CollectSnapshots`] | here | removes snapshot files that nobody needs |
@@ -32,7 +32,7 @@ use crate::{batch::Router, config::Config, env::Engines, error::Result, snapshot
 /// Tasks that are taken into one round, so that they can share a sync.
 const TASKS_PER_ROUND: usize = 64;
 
-/// See the module.
+/// A background worker.
 #[derive(Clone)]
 pub struct Worker<E: Engine> {
     engines: Engines<E>,

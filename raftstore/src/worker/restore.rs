@@ -1,4 +1,4 @@
-//! Has a received snapshot restored, and tells the region how it went.
+//! Restores a received snapshot, and reports the result to the peer.
 
 use bytes::Bytes;
 use slog::error;

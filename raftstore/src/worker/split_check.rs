@@ -1,5 +1,5 @@
-//! Walks over a region that may be too large. Reads a snapshot and writes nothing; so it needs no order with anything else, and its
-//! result is advice that the peer checks against what the region is by then.
+//! Scans a region for its size and split keys. The scan only reads, and the peer checks that its result is still
+//! current.
 
 use storage::Engine;
 
@@ -13,6 +13,7 @@ use crate::{
 impl<E: Engine> Worker<E> {
     pub(super) fn check_split(&self, task: &SplitCheckTask) -> Result<()> {
         let SplitCheckTask { region, walk, limits, policy } = task;
+        // The hook calls `split::check_region`.
         let found = match hooks::scan_region(&self.router, &self.engines.kv.snapshot(), region, limits, *policy) {
             Ok(found) => found,
             Err(error) => return hooks::on_scan_error(&self.router, region.id, error),

@@ -1,4 +1,4 @@
-//! The scan for split keys while exact splits are allowed ([`super::exact`]).
+//! The scan for split keys while exact splits are allowed ([`super`]).
 //!
 //! It first looks for encodings with [`check_region`], and scans again only if those do not divide the region.
 

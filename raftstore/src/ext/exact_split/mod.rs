@@ -3,8 +3,9 @@
 //! Official transactional clients decode the boundaries of every region that they use. So an exact boundary comes with
 //! two *guards*, the encodings just below and above its gap, and only the regions between those are undecodable.
 //!
-//! Invariants (S-SPLIT-KEY): no boundary lies inside a transactional key, and the boundaries of a keyspace's regions are
-//! encodings. A leader proposes an exact split only while the cluster allows it; applying one does not depend on that.
+//! Invariants (S-SPLIT-KEY): no boundary lies inside a transactional key, and the boundaries of a keyspace's regions
+//! are encodings. A leader proposes an exact split only while the cluster allows it; applying one does not depend on
+//! that.
 
 mod checker;
 #[cfg(test)]

@@ -17,8 +17,8 @@ use crate::{
 const MAX_CHECKED_BYTES: u64 = 16 << 20;
 
 impl<E: Engine> Peer<E> {
-    /// Proposes the deletes of an [`expiry::deletion`](crate::ext::expiry::deletion) whose keys are unchanged. All earlier
-    /// writes must be in the log.
+    /// Proposes the deletes of an [`expiry::deletion`](crate::ext::expiry::deletion) whose keys are unchanged. All
+    /// earlier writes must be in the log.
     pub(crate) fn propose_expiry(&mut self, mut changes: Vec<Modify>, callback: WriteCallback) {
         let Some(written) = snapshot_index(&changes).and_then(|index| self.raw_keys_put_after(index)) else {
             let reason = format!("region {} has changed too much since the scan for expired keys", self.region.id);

@@ -1,24 +1,20 @@
-//! Regions that nobody uses sleep: their members get no ticks and say nothing to each other.
+//! Hibernation: the peers of an idle region get no regular ticks and exchange no heartbeats.
 //!
-//! ```text
-//! leader, when nobody has wanted anything for `hibernate_ticks`
-//!   │── MsgHibernateRequest { last index } ──► member: applied all of it, has nothing to do, hears the leader's store: sleeps
-//!   │◄─ MsgHibernateResponse { last index } ─────┘
-//!   └─ all have answered: sleeps
-//! ```
+//! After `hibernate_ticks` idle ticks the leader sends `MsgHibernateRequest` with its last index. A follower that has
+//! applied that index, is idle, and knows the leader's store to be alive hibernates and responds. The leader hibernates
+//! when all live followers have responded.
 //!
-//! Any message but those of an idle region wakes a peer. A leader that wakes sends heartbeats at once. What is left are those that get no message:
+//! Any message other than this idle traffic wakes a peer, and a woken leader sends heartbeats at once. Three cases
+//! produce no such message:
 //!
-//! - **The leader is gone.** A member sleeps as long as it hears the leader's *store* ([`LivingStores`](crate::store::LivingStores)). When that is
-//!   silent, or was started again, the member wakes, misses its leader, and stands for election like any other.
-//! - **A member was away** while the others fell asleep. They do that only without members whose stores are dead; when the store is back, the leader wakes.
-//! - **The leader has forgotten the member**, or leads no more, and the word of that was lost. So a member asks it now and then, and wakes if there is
-//!   no answer, or if the leader has more in its log.
+//! - **The leader fails.** A follower wakes when the leader's store is silent or has restarted ([`super::liveness`]).
+//! - **A member's store was down.** The leader wakes when that store is back.
+//! - **A follower missed its removal or a leader change.** It checks with its leader periodically, and wakes if there
+//!   is no response or the leader's log has grown.
 //!
-//! Time stands still for who sleeps. So what a member has promised its leader holds for longer than it would have to, never shorter; the leader's
-//! lease ends when it falls asleep.
-//!
-//! A leader that sleeps goes on reporting its region to the scheduler, whose orders come with the answers.
+//! Owner: the peer. Its Raft clock stops, so a follower withholds its vote for longer than a lease needs, never
+//! shorter. The leader's lease ends, but its region heartbeats continue, because their responses carry the operator
+//! steps.
 
 pub(super) mod round;
 
@@ -37,14 +33,14 @@ use crate::{
     peer::{Effects, Peer, admin::log_gc::ENTRIES_KEPT},
 };
 
-/// A member that sleeps asks its leader with every so manieth report that would be due.
+/// A hibernating follower checks its leader once in this many turns.
 const TURNS_PER_LEADER_CHECK: u64 = 4;
 
 /// After a read, a region stays awake for one part in so many of `hibernate_ticks`. A read leaves no work behind, and
 /// waking costs less than a second of heartbeats.
 const SHARE_AFTER_A_READ: u64 = 8;
 
-/// See the module.
+/// A peer's hibernation state.
 #[derive(Default)]
 pub(crate) struct Hibernation {
     asleep: bool,
@@ -52,23 +48,24 @@ pub(crate) struct Hibernation {
     idle: u64,
     /// The last index of the log at the previous tick.
     last_index: u64,
-    /// Of a leader: the members that sleep already.
+    /// Of a leader: the followers that already hibernate.
     agreed: Vec<u64>,
-    /// Of a leader that sleeps: some member was away.
+    /// Of a hibernating leader: some member's store was down.
     has_absent_member: bool,
-    /// Of a member that sleeps: how often it had its turn.
+    /// Of a hibernating follower: how many turns it has had.
     turns: u64,
-    /// Of a member that sleeps: its leader has not answered yet.
-    asks: bool,
+    /// Of a hibernating follower: the leader has not responded to its check.
+    awaits_leader: bool,
 }
 
 impl<E: Engine> Peer<E> {
-    /// Does it need no ticks? It gets one in each round, which on a store with few regions is when a report to the scheduler is due.
+    /// Whether the peer hibernates. It then gets only one tick per turn, which on a store with few regions is once per
+    /// region heartbeat.
     pub fn is_asleep(&self) -> bool {
         self.ext.hibernation.asleep && self.is_serving()
     }
 
-    /// A message has come.
+    /// Wakes the peer, unless the message is idle traffic.
     pub(crate) fn wake_on_message(&mut self, message: &PeerMessage<E::Snapshot>) {
         let wakes = match message {
             PeerMessage::Raft(message) => !self.is_idle_traffic(message),
@@ -125,7 +122,7 @@ impl<E: Engine> Peer<E> {
         after.saturating_sub((after / SHARE_AFTER_A_READ).max(2 * election))
     }
 
-    /// One tick of a peer that is awake. A leader asks the others to sleep when the time has come, and again after an election timeout.
+    /// Counts an idle tick. After enough of them a leader asks its followers to hibernate, once per election timeout.
     pub(crate) fn maybe_hibernate(&mut self, missed: u64, effects: &mut Effects<E>) {
         let (after, pause) = (self.context.config.hibernate_ticks, self.context.config.election_ticks as u64);
         let last_index = self.node.raft.last_index();
@@ -133,7 +130,7 @@ impl<E: Engine> Peer<E> {
             self.ext.hibernation.idle = 0;
         }
         self.ext.hibernation.idle += 1;
-        // Missed ticks bring the first question nearer. After it the members need their time to answer.
+        // Missed ticks count only until the first request, because the followers need time to respond.
         self.ext.hibernation.idle += missed.min(after.saturating_sub(self.ext.hibernation.idle));
         if self.ext.lease.is_used() {
             self.ext.hibernation.idle = self.ext.hibernation.idle.min(self.idle_after_a_read());
@@ -174,14 +171,14 @@ impl<E: Engine> Peer<E> {
         debug!(self.logger, "hibernating"; "is_leader" => self.is_leader());
         self.context.metrics.peers_fallen_asleep.inc();
         let applied = self.applied_index();
-        // What was asked for since the last tick stays for one more.
+        // The entry cache evicts only at the second idle tick.
         for _ in 0..2 {
             self.node.mut_store().on_tick(applied);
         }
         effects.statuses.push(self.status());
     }
 
-    /// Is the whole log applied and on disk, and does nobody wait for anything?
+    /// Whether the whole log is applied and durable, and no work is pending.
     fn is_idle(&self) -> bool {
         let raft = &self.node.raft;
         let last = raft.last_index();
@@ -205,7 +202,7 @@ impl<E: Engine> Peer<E> {
             && !self.awaits_redirected_clients()
     }
 
-    /// Has a leader nothing to see to? Of members whose stores are dead it expects nothing.
+    /// Whether a leader has no duties left. Followers on dead stores do not count.
     fn is_idle_leader(&self) -> bool {
         let tracker = self.node.raft.tracker();
         let last = self.node.raft.last_index();
@@ -220,7 +217,7 @@ impl<E: Engine> Peer<E> {
             && !self.has_log_to_compact()
     }
 
-    /// Something that Raft does not know.
+    /// Handles the messages of hibernation, and ignores others.
     pub(crate) fn on_hibernation_message(
         &mut self,
         from: metapb::Peer,
@@ -253,14 +250,14 @@ impl<E: Engine> Peer<E> {
                 effects.messages.push(self.extra_message(from, ExtraMessageType::MsgCheckStalePeerResponse, last));
             }
             ExtraMessageType::MsgCheckStalePeerResponse if is_of_leader && message.index == last => {
-                self.ext.hibernation.asks = false;
+                self.ext.hibernation.awaits_leader = false;
             }
             ExtraMessageType::MsgCheckStalePeerResponse => self.wake(),
             _ => {}
         }
     }
 
-    /// The tick that a peer gets while it sleeps.
+    /// Handles the turn of a hibernating peer.
     pub(crate) fn tick_hibernated(&mut self, effects: &mut Effects<E>) {
         if self.is_leader() && self.awaits_exact_split() {
             self.wake();
@@ -269,13 +266,13 @@ impl<E: Engine> Peer<E> {
             effects.heartbeats.push(self.heartbeat());
             return;
         }
-        if self.ext.hibernation.asks {
+        if self.ext.hibernation.awaits_leader {
             return self.wake();
         }
         self.ext.hibernation.turns += 1;
         let leader = self.region.peers.iter().find(|peer| peer.id == self.leadership.leader_id).copied();
         if let Some(leader) = leader.filter(|_| self.ext.hibernation.turns.is_multiple_of(TURNS_PER_LEADER_CHECK)) {
-            self.ext.hibernation.asks = true;
+            self.ext.hibernation.awaits_leader = true;
             effects.messages.push(self.extra_message(leader, ExtraMessageType::MsgCheckStalePeer, 0));
         }
     }
@@ -294,7 +291,8 @@ impl<E: Engine> Peer<E> {
         if size.has_removals() && self.ext.unsplittable.is_none() {
             return true;
         }
-        // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its exercise.
+        // Without project 3B no region is ever scanned, so testing that first keeps earlier projects out of its
+        // exercise.
         self.splits.is_pending() || size.is_scanning() || !size.is_known() || self.is_split_check_due()
     }
 }

@@ -1,6 +1,6 @@
-//! The way around all peers of a store, a few in each tick: those that sleep get no other tick.
+//! Gives the hibernating peers of a store their turns, a few in each tick.
 //!
-//! Owner: the router, for whoever ticks.
+//! Owner: the router, on the thread that ticks it.
 
 use std::{ops::Bound, sync::Arc};
 
@@ -8,10 +8,10 @@ use storage::Engine;
 
 use crate::batch::{PeerMailbox, Router};
 
-/// The most peers that have their turn in one tick. With more of them the round takes longer, and those that sleep cost no more.
+/// The limit on turns in one tick. More peers make the round longer, not a tick more expensive.
 const TURNS_OF_A_TICK: u64 = 16;
 
-/// See the module.
+/// The position in the round-robin over a store's peers.
 pub(crate) struct Round {
     /// How many ticks it takes at least.
     shortest: u64,
@@ -39,7 +39,7 @@ impl Round {
 }
 
 impl<E: Engine> Router<E> {
-    /// Notes whether a peer sleeps. Called by the poller that has it.
+    /// Records whether a peer hibernates. Only its poller may call this.
     pub fn set_asleep(&self, region_id: u64, mailbox: &Arc<PeerMailbox<E>>, asleep: bool) {
         match (mailbox.set_asleep(asleep), asleep) {
             (false, _) => {}

@@ -1,10 +1,12 @@
 //! Keeps a leader's lease safe when its followers have other election timeouts.
 //!
-//! A follower that responds to a leader withholds its vote for its *own* election timeout. Each response therefore carries a grant: the longest
-//! lease that the follower's settings support. A follower of an earlier release sends none, which counts as zero.
+//! A follower that responds to a leader withholds its vote for its *own* election timeout. Each response therefore
+//! carries a grant: the longest lease that the follower's settings support. A follower of an earlier release sends
+//! none, which counts as zero.
 //!
 //! Owner: the peer. Invariants:
-//! - A lease that starts at time `t` is no longer than any grant received at or after `t`. The quorum that confirmed it is among those responses.
+//! - A lease that starts at time `t` is no longer than any grant received at or after `t`. The quorum that confirmed it
+//!   is among those responses.
 //! - A restarted peer neither votes nor campaigns until the longest grant that any settings allow has expired.
 
 use proto::{eraftpb::MessageType, extpb::Envelope, raft_serverpb::RaftMessage};
@@ -12,7 +14,8 @@ use storage::Engine;
 
 use crate::peer::Peer;
 
-/// The recent grants that were shorter than this store's own lease, as length and time of arrival. Both increase along the list.
+/// The recent grants that were shorter than this store's own lease, as length and time of arrival. Both increase along
+/// the list.
 #[derive(Default)]
 pub(crate) struct ShortGrants(Vec<(u64, u64)>);
 

@@ -1,13 +1,11 @@
-//! When a leader has a lease (see [`crate::ext::lease`]).
+//! Opens, extends and ends a leader's lease.
 //!
-//! It opens and is extended when a read round is answered: a quorum has confirmed the leader since the round began, and everything that was
-//! committed by then is applied here. A write that is applied here says the same, since it was proposed. So only a region that is read and not written
-//! needs rounds: while somebody reads under the lease, the leader asks again in time. It ends
+//! A completed ReadIndex round or an applied write extends it: both show that a quorum has confirmed the leader, and
+//! that all earlier commits are applied. A region that is only read renews its lease with extra rounds. The lease ends:
 //!
-//! - with the leadership, and with the peer;
-//! - when somebody is ordered to campaign. The order may arrive late, and whoever gets it waits for no timeout; so there is no other
-//!   lease in this term, whatever becomes of the order;
-//! - when a change of the region is proposed, until that is applied: the region that the lease names is the one in the snapshots.
+//! - when the leader steps down or is destroyed;
+//! - for the rest of the term, when the leader sends `MsgTimeoutNow`, which may arrive late and bypasses all timeouts;
+//! - from the proposal of an epoch change until it is applied.
 
 use std::sync::Arc;
 
@@ -25,12 +23,12 @@ pub(crate) struct LeaseHolder {
     lease: Option<Arc<Lease>>,
     /// Index of a write that is not applied yet, and when it was about to be proposed.
     write: Option<(u64, u64)>,
-    /// Somebody was ordered to campaign in this term.
+    /// Whether the leader has sent `MsgTimeoutNow` in this term.
     is_revoked: bool,
 }
 
 impl LeaseHolder {
-    /// See [`Peer::on_event`].
+    /// Handles an event; see [`Peer::on_event`].
     pub(crate) fn on_event<E: Engine>(&mut self, event: &RegionEvent, leases: &Leases<E>) {
         match event.kind {
             EventKind::BecameLeader => self.is_revoked = false,
@@ -42,17 +40,17 @@ impl LeaseHolder {
         }
     }
 
-    /// May somebody rely on it at this moment? It is in use then.
+    /// Whether the lease is valid now. Marks it as used.
     pub(crate) fn allows<E: Engine>(&self, leases: &Leases<E>) -> bool {
         self.lease.as_ref().is_some_and(|lease| leases.allows(lease))
     }
 
-    /// Has somebody read under it since it was renewed?
+    /// Whether a read has used the lease since its renewal.
     pub(crate) fn is_used(&self) -> bool {
         self.lease.as_ref().is_some_and(|lease| lease.is_used())
     }
 
-    /// Nobody reads under it from now on.
+    /// Ends the lease.
     pub(crate) fn end<E: Engine>(&mut self, leases: &Leases<E>) {
         if let Some(lease) = self.lease.take() {
             lease.end();
@@ -65,7 +63,7 @@ impl LeaseHolder {
         self.lease.as_ref().map_or(0, |lease| lease.take_reads())
     }
 
-    /// An order to campaign is about to leave.
+    /// Ends the lease for this term, before `MsgTimeoutNow` is sent.
     pub(crate) fn revoke<E: Engine>(&mut self, leases: &Leases<E>) {
         self.is_revoked = true;
         self.end(leases);
@@ -73,9 +71,9 @@ impl LeaseHolder {
 }
 
 impl<E: Engine> Peer<E> {
-    /// A quorum has answered what was asked at this time, and what was committed by then is applied.
-    pub(crate) fn extend_lease(&mut self, asked: u64) {
-        let Some(until) = self.lease_end(asked) else { return };
+    /// A quorum has confirmed a request sent at this time, and all that was committed by then is applied.
+    pub(crate) fn extend_lease(&mut self, started: u64) {
+        let Some(until) = self.lease_end(started) else { return };
         if self.ext.lease.is_revoked || !self.is_leader() || !self.proposals.changes.is_empty() || self.is_frozen() {
             return;
         }
@@ -88,16 +86,16 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Writes were proposed, the first of them after this time. One at a time is followed.
-    pub(crate) fn track_write(&mut self, asked: u64) {
+    pub(crate) fn track_write(&mut self, started: u64) {
         if self.ext.lease.write.is_none() {
-            self.ext.lease.write = Some((self.node.raft.last_index(), asked));
+            self.ext.lease.write = Some((self.node.raft.last_index(), started));
         }
     }
 
     /// Everything up to this index is applied.
     pub(crate) fn extend_lease_by_writes(&mut self, applied: u64) {
-        if let Some((_, asked)) = self.ext.lease.write.take_if(|(index, _)| *index <= applied) {
-            self.extend_lease(asked);
+        if let Some((_, started)) = self.ext.lease.write.take_if(|(index, _)| *index <= applied) {
+            self.extend_lease(started);
         }
     }
 
@@ -108,7 +106,7 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Asks again before the lease runs out, if somebody reads under it. Called with every tick.
+    /// Requests a ReadIndex round if a lease in use is about to expire. Called at every tick.
     pub(crate) fn renew_lease(&mut self) {
         let Some(lease) = &self.ext.lease.lease else { return };
         if self.context.leases.runs_out(lease) && lease.take_use() {

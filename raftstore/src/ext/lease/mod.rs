@@ -1,36 +1,25 @@
-//! Leases: reads that ask nobody.
+//! Leader leases, under which any thread reads a region without a mailbox, a lock or a quorum.
 //!
-//! Whoever hears a leader votes for nobody else for an election timeout. So when a quorum has answered a leader, nobody else can be elected until
-//! that much time has passed since it *asked*, and everything that was acknowledged by then is in its own engine. Under such a lease any thread
-//! of the store reads from the region by itself: no mailbox, no other thread, no lock.
+//! A follower that receives a leader's message withholds its vote for an election timeout. So once a quorum has
+//! responded, no other leader can be elected until that long after the request was *sent*. The peer opens, extends and
+//! ends the lease (`holder.rs`).
 //!
-//! ```text
-//! peer (peer/lease.rs) ── opens, extends, ends ──→ Lease { region, term, until } ←── looks it up, at every read ── any thread
-//! ```
+//! A read finds the lease, takes the engine snapshot, and only then checks the time. A lease that is valid then was
+//! valid at the snapshot. In the other order, the thread could pause after the check, and read data that a new leader
+//! has overwritten.
 //!
-//! The order of a read is what makes it right:
-//!
-//! 1. the lease is found,
-//! 2. the engine's snapshot is taken,
-//! 3. the time is read, and the lease must not be over by then.
-//!
-//! If the lease is good at the third step, it was at the second one, so nobody else had answered clients until then. Whatever happens to the thread
-//! afterwards, the answer was right at a moment between question and answer. With the snapshot last, the thread may sleep in between, and read what
-//! another leader has replaced meanwhile.
-//!
-//! Reads that have come together share a snapshot ([`View`]). Each of them looks its lease up among those that were there before the snapshot: under one
-//! that was opened later, the region may have been written elsewhere in between.
+//! Reads that arrive together share a snapshot ([`View`]). They use only leases that were opened before it, because
+//! another leader may have written between the snapshot and a later lease.
 //!
 //! Invariants:
-//! - S-LEASE: while a lease is good, nobody leads the region in a later term.
-//! - S-READ-REGION: a lease ends for good before anything is proposed that changes its region. So a snapshot that was taken under it has the
-//!   region as the lease knows it.
 //!
-//! Settings may differ between stores. Each response of a follower states the longest lease that it supports, and the leader uses the shortest one
-//! (`peer/grants.rs`).
+//! - S-LEASE: while a lease is valid, the region has no leader of a later term.
+//! - S-READ-REGION: a lease ends before a proposal that changes its region leaves the peer. So every snapshot under it
+//!   has the lease's region.
 //!
-//! Clocks may differ, but not by more than [`Config::max_clock_drift`](crate::Config::max_clock_drift). A clock that jumps ahead ends leases early,
-//! which is harmless.
+//! Settings may differ between stores. Each follower's response states the longest lease that it supports, and the
+//! leader uses the shortest (`grants.rs`). Clock rates may differ by up to [`Config::max_clock_drift`]. A clock that
+//! jumps ahead only ends leases early.
 
 pub(super) mod grants;
 pub(super) mod holder;
@@ -62,8 +51,8 @@ use crate::{
     refusal::Refusal,
 };
 
-/// The permission to read from a region, in one term and as long as the region stays what it is. Its peer extends it; once ended, it is over for
-/// good, and the next one is another value.
+/// The permission to read a region locally, in one term and one epoch. Its peer extends it. An ended lease is never
+/// reopened.
 #[derive(Debug)]
 pub struct Lease {
     region: Arc<metapb::Region>,
@@ -71,7 +60,7 @@ pub struct Lease {
     term: u64,
     /// By the store's clock; 0 once it has ended.
     until: AtomicU64,
-    /// Somebody has read under it since its peer last looked.
+    /// Whether a read has used it since its peer last checked.
     used: AtomicBool,
     /// How many have read under it since its peer last reported to the scheduler.
     reads: AtomicU64,
@@ -93,7 +82,7 @@ impl Lease {
         self.region.id
     }
 
-    /// Only forward: answers may come in another order than the questions.
+    /// Never shortens the lease, because responses may be reordered.
     pub(crate) fn extend(&self, until: u64) {
         self.until.fetch_max(until, Ordering::Release);
     }
@@ -102,12 +91,12 @@ impl Lease {
         self.until.store(0, Ordering::Release);
     }
 
-    /// Has somebody read under it since the last [`Lease::take_use`]?
+    /// Whether a read has used it since the last [`Lease::take_use`].
     pub(crate) fn is_used(&self) -> bool {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// The same, and forgets it.
+    /// Returns and resets [`Lease::is_used`].
     pub(crate) fn take_use(&self) -> bool {
         self.is_used() && self.used.swap(false, Ordering::Relaxed)
     }
@@ -127,7 +116,7 @@ impl Lease {
         }
     }
 
-    /// Is the request for this peer, this term and this region? If not, the peer itself says what is wrong.
+    /// Whether the request matches this peer, term and region. If not, the peer itself returns the error.
     fn suits(&self, header: &RequestHeader) -> bool {
         let (asked, own) = (&header.peer, &self.peer);
         (asked.store_id == 0 || (asked.store_id, asked.id) == (own.store_id, own.id))
@@ -158,7 +147,7 @@ impl<E: Engine> Readable<E> {
     }
 }
 
-/// What reads see that have all come before it was made: the leases of that moment, and one snapshot, taken when the first of them needs it.
+/// The leases at one moment, and a lazily taken engine snapshot. Reads that arrived before that moment share it.
 pub struct View<E: Engine> {
     /// `None` if the store had stopped.
     readable: Option<Arc<Readable<E>>>,
@@ -167,7 +156,7 @@ pub struct View<E: Engine> {
 
 struct Timing {
     clock: Arc<dyn Clock>,
-    /// How long after its question a lease is good, in nanoseconds.
+    /// The length of a lease in nanoseconds, counted from the request that a quorum confirmed.
     length: u64,
     /// The encoded [`Envelope`] that grants a lease of that length to a leader on another store.
     grant: Bytes,
@@ -201,15 +190,15 @@ impl<E: Engine> Leases<E> {
         self.readable.load().as_ref().map(|readable| readable.kv.clone())
     }
 
-    /// Enables leases for a store with these settings whose tick takes `tick`. Call it before the first tick. Unlike [`Leases::start`], it is
-    /// also safe if the store had a longer election timeout before its restart.
+    /// Enables leases for a store with these settings whose tick takes `tick`. Call it before the first tick. Unlike
+    /// [`Leases::start`], it is also safe if the store had a longer election timeout before its restart.
     pub fn start_with(&self, clock: Arc<dyn Clock>, config: &Config, tick: Duration) {
         let _ = self.restart_delay_ticks.set(config.restart_delay_ticks(tick));
         self.start(clock, config.lease(tick));
     }
 
-    /// From now on leaders of this store have leases of this length ([`Config::lease`](crate::Config::lease)). Without this call, and without any length, they
-    /// have none. A second call changes nothing.
+    /// From now on leaders of this store have leases of this length ([`Config::lease`]). Without
+    /// this call, and without any length, they have none. A second call changes nothing.
     pub fn start(&self, clock: Arc<dyn Clock>, length: Duration) {
         if !length.is_zero() {
             let length = length.as_nanos() as u64;
@@ -239,12 +228,12 @@ impl<E: Engine> Leases<E> {
         self.timing.get().map_or(0, |timing| timing.length)
     }
 
-    /// Is so little left of a lease that its peer should ask again?
+    /// Whether less than half of a lease is left, so that it should be renewed.
     pub(crate) fn runs_out(&self, lease: &Lease) -> bool {
         self.timing.get().is_some_and(|timing| !lease.is_good_at(timing.clock.now() + timing.length / 2))
     }
 
-    /// Does this lease allow a read now? Notes that it is used.
+    /// Whether a lease is valid now. Marks it as used.
     pub(crate) fn allows(&self, lease: &Lease) -> bool {
         lease.note_use();
         lease.is_good_at(self.now())
@@ -265,36 +254,36 @@ impl<E: Engine> Leases<E> {
         });
     }
 
-    /// The store has stopped: nobody reads any more, and the engine can be closed.
+    /// Ends all local reads and releases the engine.
     pub(crate) fn stop(&self) {
         self.readable.store(None);
     }
 
-    /// How long a region can still be read here without asking anybody.
+    /// The remaining time of a region's lease.
     pub fn left(&self, region_id: u64) -> Option<Duration> {
         let readable = self.readable.load();
         let until = readable.as_ref()?.leases.get(&region_id)?.until.load(Ordering::Acquire);
         until.checked_sub(self.now()).filter(|left| *left > 0).map(Duration::from_nanos)
     }
 
-    /// The term in which a region can be read here at this moment without asking anybody.
+    /// The term of a region's lease, if it is valid now.
     pub fn term_of(&self, region_id: u64) -> Option<u64> {
         let readable = self.readable.load();
         let lease = readable.as_ref()?.leases.get(&region_id)?;
         lease.is_good_at(self.now()).then_some(lease.term)
     }
 
-    /// Reads from a region, if that is possible without asking anybody.
+    /// Reads from a region, if it has a valid lease.
     pub fn read(&self, header: &RequestHeader) -> Option<RegionSnapshot<E::Snapshot>> {
         self.finish(self.begin(header)?)
     }
 
-    /// The same for one of several that share a view.
+    /// Like [`Leases::read`], with a shared view.
     pub fn read_in(&self, view: &View<E>, header: &RequestHeader) -> Option<RegionSnapshot<E::Snapshot>> {
         self.finish(self.begin_in(view, header)?)
     }
 
-    /// The region as this store has it, whoever leads it, and however far behind this replica is.
+    /// Reads the local replica, whether or not it leads, and however stale it is.
     ///
     /// # Errors
     /// The engine's; inside, why the region cannot be read here.
@@ -321,14 +310,14 @@ impl<E: Engine> Leases<E> {
         Some(LocalRead { lease, snapshot: readable.kv.snapshot() })
     }
 
-    /// The same for one of several that share a view.
+    /// Like [`Leases::begin`], with a shared view.
     pub fn begin_in(&self, view: &View<E>, header: &RequestHeader) -> Option<LocalRead<E::Snapshot>> {
         let readable = view.readable.as_ref()?;
         let lease = readable.find(header, &self.metrics)?.clone();
         Some(LocalRead { lease, snapshot: view.snapshot.get_or_init(|| readable.kv.snapshot()).clone() })
     }
 
-    /// The second half: was the lease good when the snapshot was taken?
+    /// The second half of a read: checks that the lease was valid when the snapshot was taken.
     pub fn finish(&self, read: LocalRead<E::Snapshot>) -> Option<RegionSnapshot<E::Snapshot>> {
         let LocalRead { lease, snapshot } = read;
         lease.note_use();
@@ -344,7 +333,7 @@ impl<E: Engine> Leases<E> {
 }
 
 impl<E: Engine> Router<E> {
-    /// What can be read here without asking anybody.
+    /// The leases of this store's leaders.
     pub fn leases(&self) -> &Leases<E> {
         &self.ext().leases
     }

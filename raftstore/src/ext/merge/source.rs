@@ -11,7 +11,7 @@
 //! | has a later epoch, or is gone | votes for a rollback, which the leader proposes when a quorum has voted |
 //!
 //! One vote proves nothing: a snapshot may have taken that store's target past the commit and a later split. But a
-//! quorum has learned of the commit before the target's epoch can change again (`merge_target.rs`).
+//! quorum has learned of the commit before the target's epoch can change again (`target.rs`).
 
 use std::collections::BTreeSet;
 
@@ -265,7 +265,8 @@ impl<E: Engine> Peer<E> {
         if known.heirs.iter().any(|heir| !has_quorum_without(heir, is_lost)) {
             return false;
         }
-        // A target that is still to apply the commit needs this region's data, and one that has applied it has the data.
+        // A target that is still to apply the commit needs this region's data, and one that has applied it has the
+        // data.
         let kv = self.context.engines.kv.snapshot();
         let (Ok(Some(own)), Ok(of_target)) = (region_state(&kv, self.region.id), region_state(&kv, target.id)) else {
             return false;

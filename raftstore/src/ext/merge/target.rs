@@ -49,8 +49,8 @@ impl<E: Engine> Peer<E> {
         true
     }
 
-    /// Whether an overlapped region was merged into this one before the snapshot of `region`. Each merge since this peer
-    /// became a member has needed a frozen source on this store, so the keys cannot have come another way.
+    /// Whether an overlapped region was merged into this one before the snapshot of `region`. Each merge since this
+    /// peer became a member has needed a frozen source on this store, so the keys cannot have come another way.
     fn was_absorbed(&self, record: &RegionLocalState, region: &Region) -> bool {
         let version = |region: &Region| region.region_epoch.unwrap_or_default().version;
         let target = record.merge_state.as_ref().and_then(|state| state.target.as_ref());

@@ -2,9 +2,9 @@
 //!
 //! Owner: the store machine, which probes the scheduler and publishes the result to its peers and to other stores.
 //!
-//! Invariant: a store stops being [`Contact::Connected`] well before it is [`Contact::CutOff`], and is connected again only well after its probes
-//! succeed again. Leadership moves only from a store that is cut off to one that is connected, so an outage of the scheduler itself, which all
-//! stores notice at slightly different times, moves nothing.
+//! Invariant: a store stops being [`Contact::Connected`] well before it is [`Contact::CutOff`], and is connected again
+//! only well after its probes succeed again. Leadership moves only from a store that is cut off to one that is
+//! connected, so an outage of the scheduler itself, which all stores notice at slightly different times, moves nothing.
 
 use std::sync::{
     Arc,

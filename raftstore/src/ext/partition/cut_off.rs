@@ -1,9 +1,10 @@
 //! Moves leadership away from a store that cannot reach the scheduler, and keeps it away.
 //!
-//! Such a store gets no timestamps, so it serves no transactions, and no operator step reaches it. Its leaders act by themselves.
+//! Such a store gets no timestamps, so it serves no transactions, and no operator step reaches it. Its leaders act by
+//! themselves.
 //!
-//! Owner: the peer. Invariant: a transfer that starts here goes to a voter whose store is [`Contact::Connected`]. If there is none, the leader
-//! stays and goes on serving raw requests.
+//! Owner: the peer. Invariant: a transfer that starts here goes to a voter whose store is [`Contact::Connected`]. If
+//! there is none, the leader stays and goes on serving raw requests.
 
 use proto::metapb::{self, PeerRole};
 use slog::{debug, warn};
@@ -78,7 +79,8 @@ impl<E: Engine> Peer<E> {
         matches!(contact, Some(Contact::CutOff | Contact::Recovering))
     }
 
-    /// Rejects a requested transfer to a peer that would serve less than this one. The scheduler takes much longer to notice a partition.
+    /// Rejects a requested transfer to a peer that would serve less than this one. The scheduler takes much longer to
+    /// notice a partition.
     pub(crate) fn check_reachable(&self, target: u64) -> Result<(), Refusal> {
         let problem = if self.is_on_cut_off_store(target) && self.is_connected(self.context.store_id) {
             "its store cannot reach the scheduler"

@@ -1,11 +1,11 @@
 //! Moves leadership away from a leader that its followers reach and clients do not.
 //!
-//! A client that cannot reach the leader tries the followers, which redirect it to the leader again. A follower reports its redirects to the
-//! leader. If the reports keep coming and no client does, the leader transfers leadership to a reporting follower, and tells it why. Both
-//! messages are `MsgRegionWakeUp`, which earlier releases ignore.
+//! A client that cannot reach the leader tries the followers, which redirect it to the leader again. A follower reports
+//! its redirects to the leader. If the reports keep coming and no client does, the leader transfers leadership to a
+//! reporting follower, and tells it why. Both messages are `MsgRegionWakeUp`, which earlier releases ignore.
 //!
-//! Owner: the peer. Invariant: any client request at the leader cancels the reports so far, so clients on both sides of a partition cannot pull
-//! leadership back and forth.
+//! Owner: the peer. Invariant: any client request at the leader cancels the reports so far, so clients on both sides of
+//! a partition cannot pull leadership back and forth.
 
 use proto::{
     metapb,
@@ -22,7 +22,8 @@ const LEADER_UNREACHABLE: ExtraMessageType = ExtraMessageType::MsgRegionWakeUp;
 
 /// Ticks between two reports of a follower, at least.
 const REPORT_TICKS: u64 = 5;
-/// A leader is unreachable after this many reports over this many ticks. A single report may arrive after the client that it is about.
+/// A leader is unreachable after this many reports over this many ticks. A single report may arrive after the client
+/// that it is about.
 const UNREACHABLE_REPORTS: u32 = 3;
 const UNREACHABLE_TICKS: u64 = 80;
 /// Reports that are further apart than this many ticks are unrelated.
@@ -63,7 +64,8 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Forgets the reports if they are old, or if clients read under the lease, which bypasses the peer. Called at every tick.
+    /// Forgets the reports if they are old, or if clients read under the lease, which bypasses the peer. Called at
+    /// every tick.
     pub(crate) fn expire_redirects(&mut self) {
         let Some(reports) = self.ext.redirects.reports else { return };
         if !self.is_leader() || self.ext.lease.is_used() || self.ticks.now() - reports.last_tick > MAX_GAP_TICKS {

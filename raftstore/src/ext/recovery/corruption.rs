@@ -1,19 +1,16 @@
-//! A replica whose data is damaged: a table file of the kv engine cannot be read any more, here and on no other store.
+//! Keeps a corrupted replica from leading until the scheduler replaces it.
 //!
-//! Whoever meets the damage tells the peer: readers of its snapshots, background workers, the apply worker. From then on the replica steps back,
-//! and waits for the scheduler to replace it, which learns of it from the store's report ([`crate::meta::StoreMeta::damaged`]):
+//! The reader that finds an unreadable SST file notifies the peer, and the store heartbeat notifies the scheduler.
 //!
-//! - While it leads, it hands over, again with every tick (see `hand_over.rs`). Until somebody takes over it answers what can be read.
-//! - It does not lead because somebody tells it to.
-//! - It is elected only if nobody else's log is as good: then it has to bring the others up to date. Healthy voters see to that
-//!   (`raft_core::Config::priority`).
-//! - It goes on voting and keeping the log. The log is whole, and the region may need it for its majority.
+//! - A corrupted leader transfers leadership, and serves what is readable until then.
+//! - The replica ignores `MsgTimeoutNow`. Healthy voters elect it only if no other log is as up to date.
+//! - It still votes and appends, because its log is intact and the quorum may need it.
 //!
-//! The log may be damaged, too: a disk that was set back to an older state has forgotten what the replica has acknowledged. The leader's heartbeats
-//! tell, as they name no commit index that the replica has not acknowledged. Such a replica neither votes nor campaigns: it might help a leader that
-//! lacks what was committed.
+//! A disk that was restored to an older state has lost acknowledged entries. A heartbeat reveals that, because its
+//! commit index never exceeds the match index. Such a replica neither votes nor campaigns: it could elect a leader that
+//! lacks committed entries.
 //!
-//! None of this is on disk. After a restart the next reader finds the damage again.
+//! Owner: the peer. None of this is persisted; after a restart, the next read finds the corruption again.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +24,7 @@ use crate::{batch::Router, message::PeerMessage, meta::StoreMeta, peer::Peer, st
 pub(crate) const LOW_PRIORITY: i64 = -1;
 
 impl<E: Engine> Peer<E> {
-    /// Somebody could not read data of peer `peer_id` (0: of whichever is here).
+    /// A reader has found corrupted data of the peer `peer_id`; 0 stands for the current one.
     pub(crate) fn on_corruption(&mut self, peer_id: u64, reason: &str) {
         if self.ext.is_corrupted || !self.is_initialized() || (peer_id != 0 && peer_id != self.peer.id) {
             return;
@@ -66,12 +63,12 @@ impl<E: Engine> Peer<E> {
         message.commit = 0;
     }
 
-    /// Does its log lack what it has acknowledged? A new leader may bring it back.
+    /// Whether the log lacks entries that the peer has acknowledged. A new leader may restore them.
     pub(crate) fn has_lost_entries(&self) -> bool {
         self.ext.acknowledged > self.node.raft.last_index()
     }
 
-    /// Is this something that only a healthier member may do?
+    /// Whether a corrupted replica must ignore this election message.
     pub(crate) fn abstains_from(&self, message: &Message) -> bool {
         match message.msg_type() {
             MessageType::MsgTimeoutNow => self.ext.is_corrupted,
@@ -80,7 +77,7 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Says from time to time that nobody has taken over.
+    /// Logs that a corrupted replica still leads.
     pub(crate) fn log_corrupted_leader(&self) {
         if self.ext.is_corrupted {
             error!(
@@ -92,7 +89,7 @@ impl<E: Engine> Peer<E> {
 }
 
 impl<E: Engine> Router<E> {
-    /// Tells a region that data of its peer `peer_id` (0: of whichever is here) cannot be read: another replica has to serve it.
+    /// Reports corrupted data of a region's peer `peer_id`; 0 stands for the current one.
     pub fn damaged(&self, region_id: u64, peer_id: u64, reason: String) {
         // A region that is gone meanwhile no longer cares.
         let _ = self.deliver(region_id, PeerMessage::Damaged { peer_id, reason });

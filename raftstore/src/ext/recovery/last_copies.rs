@@ -1,10 +1,9 @@
-//! Keys that may be nowhere else when they are taken from this store.
+//! Quarantines a removed peer's data if it may be the last copy.
 //!
-//! A store that was away while its region was split has the keys of all parts in one replica. Then each part goes its own way: the one with this replica's id may
-//! be moved away, while another one still counts on this store, and has no replica here yet, as the old one is in its way. If the others of that part are lost,
-//! these old pairs are the last ones. So they are set aside before they go ([`crate::store::aside`]).
+//! A replica that has missed a split holds the keys of all parts. One part may still list this store, but have no
+//! replica here because the old one overlaps it. If that part loses its other replicas, only the old data is left.
 //!
-//! Only the scheduler knows the parts. Who has missed a split believes nobody else that it has to go.
+//! Only the scheduler knows all parts, so such a peer accepts its removal only from the scheduler.
 
 use proto::{metapb::Region, raft_serverpb::RaftMessage};
 use storage::Engine;
@@ -16,7 +15,7 @@ use crate::{
 };
 
 impl<E: Engine> Peer<E> {
-    /// Does the sender know more parts of the region than this peer?
+    /// Whether the sender has a higher version of the region.
     pub(crate) fn has_missed_a_split(&self, message: &RaftMessage) -> bool {
         let version = |epoch: Option<proto::metapb::RegionEpoch>| epoch.unwrap_or_default().version;
         self.is_initialized() && version(message.region_epoch) > version(self.region.region_epoch)

@@ -1,23 +1,19 @@
-//! A region most of whose replicas are lost for good: those that are left go on with what they have, once people have said that the lost ones never come
-//! back, by removing their stores.
+//! Lets the survivors continue after most replicas of a region are lost, once an operator has removed their stores.
 //!
-//! ```text
-//! no leader for a while    ─→ the peer asks the scheduler (`destroy.rs`), and is told which stores were removed, and which are there
-//! some members are lost    ─→ it asks every store that is there for its replica of the region
-//! twice: nothing newer     ─→ if too few voters are left, Raft counts the lost ones no longer ([`raft_core::RawNode::exclude_lost_members`])
-//! the region has a leader  ─→ its report makes the scheduler remove the lost members
-//! ```
+//! - A peer without a leader asks the scheduler, and learns which stores were removed.
+//! - If members are lost, it queries every remaining store for its replica of the region.
+//! - If two queries find nothing newer and the survivors are no quorum, Raft stops counting the lost members.
+//! - The new leader's heartbeat makes the scheduler remove them.
 //!
-//! All stores are asked and not only the members, because nobody who is left may know the newest ones: the lost ones may have added a replica and written
-//! to it, and told nobody before they died. Who has an older replica waits until its vote is asked for; with the question it hears what is committed. A
-//! store that does not answer is waited for, also one that only the region's members tell of: the scheduler may be a new one, with which it has not
-//! registered yet.
+//! All stores are queried, because the lost members may have added a replica that no survivor knows. An older replica
+//! waits for a vote request, which tells it what is committed. Every store must respond, including one that only the
+//! region lists: it may not have registered with a new scheduler yet.
 //!
-//! A member on a store that is there may have no replica: the lost ones had removed it, or it never got one, and perhaps cannot, as its store has missed the
-//! split that made the region. It has nothing to say, and counts as lost. Nobody but the next leader knows that it has to be removed.
+//! A member on a live store may have no replica, because it was removed or its store has missed the region's split. It
+//! counts as lost, and only the next leader knows that it must be removed.
 //!
-//! A peer that has missed a split does not go on: others may serve a part of its keys, and who has such a part says so. When a snapshot takes that part
-//! from it, its store sets the pairs aside, as they may be the last ones.
+//! A peer that has missed a split does not continue, because other regions may serve some of its keys. When a snapshot
+//! takes those keys from it, they are quarantined.
 //!
 //! Merges, flashbacks and assignments raise the version without taking keys from the region. A peer that has missed
 //! only those continues, and its leader raises the version, because the scheduler and clients ignore an older one.
@@ -55,14 +51,15 @@ pub(crate) struct Losses {
     stores: Vec<u64>,
     /// Members without a replica, on stores that are there.
     gone: Vec<u64>,
-    /// Stores that have not told yet which replica they have.
+    /// The stores that have not responded to the query.
     silent: BTreeSet<u64>,
-    /// The tick at which they were asked.
-    asked: u64,
-    /// When all had told, and most voters were lost: that tick, and the lost members. Nothing has changed since.
+    /// The tick of the query.
+    queried_at: u64,
+    /// The tick at which all responses first showed the current loss, and the lost members.
     ///
-    /// A store that hangs may answer before it reads the snapshot that the lost ones had sent it. An election timeout later it has.
-    told: Option<(u64, Vec<u64>)>,
+    /// A store that hangs may answer before it reads the snapshot that the lost ones had sent it. An election timeout
+    /// later it has.
+    confirmed: Option<(u64, Vec<u64>)>,
     /// The scheduler's record of the region, if its version is higher than this peer's.
     newer: Option<Box<Region>>,
 }
@@ -79,7 +76,7 @@ fn version(region: &Region) -> u64 {
 }
 
 impl<E: Engine> Peer<E> {
-    /// Asks all stores, if some that had a replica were removed and nobody leads.
+    /// Queries all stores if the region has no leader and some of its stores were removed.
     pub(crate) fn ask_for_newer_replicas(&mut self, known: &KnownRegion, effects: &mut Effects<E>) {
         if !self.is_leader_missing() {
             return;
@@ -90,10 +87,10 @@ impl<E: Engine> Peer<E> {
         let is_lost = |id: &u64| known.removed_stores.contains(id);
         let is_there = |id: &u64| *id != self.peer.store_id && !is_lost(id);
         let silent = known.stores.iter().copied().chain(members.clone()).filter(is_there).collect();
-        // Who was silent may have hung since all had told.
-        let told = self.ext.losses.told.take().filter(|_| self.ext.losses.silent.is_empty());
-        let (stores, asked) = (known.removed_stores.clone(), self.ticks.now());
-        let losses = Losses { stores, gone: Vec::new(), silent, asked, told, newer };
+        // A store that did not respond may have hung since the loss was first confirmed.
+        let confirmed = self.ext.losses.confirmed.take().filter(|_| self.ext.losses.silent.is_empty());
+        let (stores, queried_at) = (known.removed_stores.clone(), self.ticks.now());
+        let losses = Losses { stores, gone: Vec::new(), silent, queried_at, confirmed, newer };
         if is_outdated || !members.any(|store_id| is_lost(&store_id)) {
             return;
         }
@@ -107,7 +104,7 @@ impl<E: Engine> Peer<E> {
             extra_msg: Some(ExtraMessage {
                 r#type: ExtraMessageType::MsgReplicaRequest as i32,
                 index: self.region.id,
-                question: self.question(*store_id, asked),
+                question: self.nonce(*store_id, queried_at),
                 ..Default::default()
             }),
             ..Default::default()
@@ -122,7 +119,7 @@ impl<E: Engine> Peer<E> {
             && self.context.meta.features().require_format(format::THIRD, "merges").is_ok()
     }
 
-    /// Proposes a version above that of the lost state `newer`; see [`crate::split::with_unseen_version`].
+    /// Proposes a version above that of the lost state `newer`; see [`super::with_unseen_version`].
     fn supersede(&mut self, newer: &Region) {
         // The log may still hold the missed commands. A frozen source gets its version from its rollback.
         if self.node.raft.log_term(self.applied_index()) != Some(self.node.raft.term()) || self.is_frozen() {
@@ -137,19 +134,19 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// The number that a store has to repeat in its answer. Nobody can guess it, not even a store that was asked at the same tick.
-    fn question(&self, store_id: u64, tick: u64) -> u64 {
+    /// The nonce that a store must repeat in its response. Not even a store queried at the same tick can guess it.
+    fn nonce(&self, store_id: u64, tick: u64) -> u64 {
         let mut number = DefaultHasher::new();
         (self.context.config.seed, self.region.id, store_id, tick).hash(&mut number);
         number.finish()
     }
 
     /// A store has said which state of the region it has, if any.
-    pub(crate) fn on_replica_response(&mut self, store_id: u64, answer: &ExtraMessage) {
-        if answer.question != self.question(store_id, self.ext.losses.asked) {
+    pub(crate) fn on_replica_response(&mut self, store_id: u64, response: &ExtraMessage) {
+        if response.question != self.nonce(store_id, self.ext.losses.queried_at) {
             return;
         }
-        let (own, theirs) = (self.region.region_epoch.unwrap_or_default(), answer.region_epoch);
+        let (own, theirs) = (self.region.region_epoch.unwrap_or_default(), response.region_epoch);
         if theirs.is_some_and(|theirs| theirs.conf_ver > own.conf_ver || theirs.version > own.version) {
             return info!(self.logger, "waiting for a newer replica"; "store" => store_id, "epoch" => crate::display::epoch(theirs));
         }
@@ -164,18 +161,18 @@ impl<E: Engine> Peer<E> {
         if !self.ext.losses.silent.is_empty() {
             return;
         }
-        // Who hears a leader has lost nothing, whatever others say of their replicas.
+        // A region with a leader has a majority, whatever the stores report.
         if !self.is_leader_missing() {
-            self.ext.losses.told = None;
+            self.ext.losses.confirmed = None;
             return;
         }
         let (now, lost) = (self.ticks.now(), self.ext.losses.members(&self.region));
         let voters = &self.node.raft.tracker().configuration().voters;
         if voters.vote_result(|id| Some(!lost.contains(&id))) != VoteResult::Lost {
-            self.ext.losses.told = None;
+            self.ext.losses.confirmed = None;
             return;
         }
-        match &self.ext.losses.told {
+        match &self.ext.losses.confirmed {
             Some((tick, before)) if *before == lost => {
                 if now >= tick + self.context.config.election_ticks as u64 {
                     error!(self.logger, "majority of replicas lost; continuing with the survivors' data"; "lost_peers" => ?lost);
@@ -185,17 +182,18 @@ impl<E: Engine> Peer<E> {
                     self.ext.acknowledged = 0;
                 }
             }
-            _ => self.ext.losses.told = Some((now, lost)),
+            _ => self.ext.losses.confirmed = Some((now, lost)),
         }
     }
 
-    /// Members change. The lost ones may have wanted a replica on one of their own stores, and the log says so only now. One that was gone may come back.
+    /// Updates the lost members for a conf change. It may add a peer on a lost store, or remove one that had no
+    /// replica.
     pub(crate) fn count_lost_in(&mut self, region: &Region) {
         self.ext.losses.gone.retain(|id| region.peers.iter().any(|member| member.id == *id));
         self.node.update_lost_members(&self.ext.losses.members(region));
     }
 
-    /// The other parts of a region that is split while most of its replicas are lost have lost theirs on the same stores. They need not ask anybody.
+    /// Gives the new regions of a split their parent's lost members, so that they need no query of their own.
     pub(crate) fn pass_losses_on(&self, parts: &mut [Box<Self>]) {
         if !self.node.raft.tracker().needs_all() {
             return;
@@ -213,14 +211,13 @@ impl<E: Engine> Peer<E> {
         }
     }
 
-    /// Somebody leads, and brings those up to date that were gone.
+    /// Counts the members without a replica again, because the new leader will send them snapshots.
     pub(crate) fn count_gone_again(&mut self) {
         self.ext.losses.gone.clear();
         self.node.update_lost_members(&self.ext.losses.members(&self.region));
     }
 
-    /// The leader of a region that has gone on without others removes a member that has no replica. Elsewhere that one will get its snapshot. Called like
-    /// [`Peer::leave_joint`].
+    /// After a majority loss, the leader removes a member that has no replica. Called like [`Peer::leave_joint`].
     ///
     /// It supersedes a lost version first: once the region has a quorum again, no peer asks the scheduler for it.
     pub(crate) fn remove_gone(&mut self) {
@@ -253,6 +250,6 @@ impl Tombstone {
         message.extra_msg.as_ref().filter(|extra| extra.r#type() == ExtraMessageType::MsgCheckStalePeer)?;
         let (msg_type, term) = (MessageType::MsgRequestPreVote as i32, self.removed_by.1 + 1);
         let pre_vote = Some(Message { msg_type, term, ..Default::default() });
-        self.answer(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
+        self.response(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
     }
 }

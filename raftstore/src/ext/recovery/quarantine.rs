@@ -1,17 +1,14 @@
-//! Data that belongs to no region: a start sets it aside before anybody can come upon it.
+//! Quarantines data that belongs to no region, or that a replica gives up although it may be the last copy.
 //!
-//! Some of it is explained: a crash while a snapshot made a region smaller leaves what the region had before, and other stores have what
-//! became of it. The rest is not, and may be all that is left of it, for example when a scheduler that was set back has given out ids a second
-//! time. A start cannot tell the two apart, so it deletes neither: the pairs move out of the key space into tables beside the engine, under a name
-//! (`aside-1`, `aside-2`, …) that nothing but people ever removes.
+//! A crash during a restore that shrinks a region leaves harmless orphans. Other orphans may be irreplaceable, for
+//! example after a restored scheduler has reused ids. Startup cannot tell them apart, so it moves all of them to SST
+//! files named `aside-1`, `aside-2` and so on, which only an operator deletes.
 //!
-//! Tables are what the engine can write without reading anything into memory, and take in again as they are ([`Engine::ingest`]). The other
-//! choice, records in the engine, would be compacted and cached with the data for ever. The space is that which the pairs had before.
+//! SST files are written without buffering, and can be [ingested](Engine::ingest) again. Records in the engine would be
+//! compacted and cached for ever.
 //!
-//! The same is done with keys that are taken from a replica, by a snapshot or with its end, when there may be no other one (`peer/last_copies.rs`).
-//!
-//! Owner: the start, before any stage runs; or whoever is about to remove the pairs. Order: the tables are durable before the pairs go, so a crash in between leaves both, and the next
-//! start sets the pairs aside again under the next name.
+//! Owner: startup, or the stage that is about to delete the data. Invariant: the files are durable before the deletion.
+//! After a crash in between, the next start quarantines the data again under a new name.
 
 use std::sync::{Arc, Mutex};
 
@@ -32,7 +29,7 @@ fn number(name: &str) -> Option<u64> {
     name.strip_prefix(PREFIX)?.parse().ok()
 }
 
-/// The names under which data was set aside, the oldest first.
+/// The names of the quarantined data sets, oldest first.
 ///
 /// # Errors
 /// Those of the engine.
@@ -47,7 +44,7 @@ pub fn sorted(mut names: Vec<String>) -> Vec<String> {
     names
 }
 
-/// Sets aside what the kv engine has in these ranges, which are in key order and do not overlap; an empty end is unbounded.
+/// Moves the data in these ranges to quarantine. They are disjoint and in key order; an empty end is unbounded.
 pub(crate) fn move_ranges<E: Engine>(
     kv: &E,
     ranges: &[(Bytes, Bytes)],
@@ -61,7 +58,7 @@ pub(crate) fn move_ranges<E: Engine>(
     }
 }
 
-/// The same for what somebody else is about to remove. Returns its removal.
+/// Copies the data in these ranges to quarantine. Returns the batch that would delete it.
 pub(crate) fn copy_ranges<E: Engine>(
     kv: &E,
     ranges: &[(Bytes, Bytes)],

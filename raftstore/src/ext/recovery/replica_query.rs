@@ -1,8 +1,8 @@
-//! A peer of another store asks which replica of its region this one has. It does so when most of the members it knows are lost (`peer/lost_majority.rs`).
+//! Responds to a peer that has lost its majority and asks for this store's replica of its region.
 //!
-//! The record on disk answers: it is there before a replica acknowledges anything. So a damaged replica counts as well, although it cannot vote: it may have
-//! what nobody else has, and only people can decide to go on without it. Who asks may have been away while the region was split, and the store may have a
-//! part of it, or be about to get a newer state in a snapshot. Then the answer tells of that.
+//! The response comes from the record on disk, which precedes any acknowledgement. So a corrupted replica counts too:
+//! it may hold unique data, which only an operator may give up. If the store has or is restoring a newer state or a
+//! split-off part of the region, the response has that epoch.
 
 use proto::{
     metapb::{Peer, Region},
@@ -23,7 +23,7 @@ pub(crate) fn asked_for(message: &RaftMessage) -> Option<u64> {
     (extra.r#type() == ExtraMessageType::MsgReplicaRequest).then_some(extra.index)
 }
 
-/// The answer to such a message.
+/// The response to a replica query.
 pub(crate) fn respond<E: Engine>(
     region_id: u64,
     message: &RaftMessage,

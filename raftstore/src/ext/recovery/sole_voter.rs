@@ -1,8 +1,7 @@
-//! The only voter of a region needs nobody to be elected. So nobody notices if two processes do that, each on its copy of the store's folder: both
-//! would take writes, and one of them be refused later, with all that it has acknowledged.
+//! Delays the election of a region's only voter until the scheduler has admitted its store.
 //!
-//! In all other regions the members notice: a copy asks for votes in the name of the store, and the answers go to the address that the others
-//! know. Here only the scheduler can tell the two apart. A peer that is alone, and does not lead yet, waits until it has let this start of the store in.
+//! Two processes on copies of one data directory would otherwise both acknowledge writes, and those of one would be
+//! lost. With more voters that cannot happen, because votes go only to the store's registered address.
 
 use proto::metapb::PeerRole;
 use storage::Engine;
@@ -10,7 +9,7 @@ use storage::Engine;
 use crate::peer::Peer;
 
 impl<E: Engine> Peer<E> {
-    /// Has it nobody to ask, although somebody has to be asked?
+    /// Whether this sole voter must delay its election until the scheduler admits its store.
     pub(crate) fn awaits_admission(&self) -> bool {
         !self.is_leader() && self.has_the_only_vote() && !self.context.scheduler.has_admitted()
     }

@@ -1,14 +1,12 @@
-//! Replicas that are out of order: their old data was gone when the snapshot that was to replace it turned out to be damaged, or part of their
-//! data was lost with a damaged table, or their log was ([`mark_unavailable`]).
+//! Replicas without usable state: a restore has failed, or their data or log was lost ([`mark_unavailable`]).
 //!
-//! A start finds the record of such a replica and nothing to go with it, so there is no peer: nobody votes, answers or asks. The store reports the
-//! region as damaged, and the scheduler has the replica replaced. It ends here, when the store hears of a younger peer of the region on this
-//! store, or that the region has none here any more. A replica that works does not believe such news from just anybody; this one has nothing to
-//! lose.
+//! Startup creates no peer for such a replica. The store reports it, and the scheduler replaces it. It is destroyed
+//! when a message addresses a newer peer on this store, or the region no longer lists the store. It has nothing to
+//! lose, so it trusts any sender.
 //!
-//! Order (invariant WRITE-ORDER): the tombstone and the removal of the data are synced, then the log goes. All of it happens under the lock of the
-//! store's regions, although that waits for the disk: the range of the replica is not on the map, so neighbours may have taken parts of it, and
-//! what is removed must not be taken meanwhile.
+//! The tombstone and the deletion of the data are synced before the log is deleted (invariant WRITE-ORDER). The region
+//! map stays locked during these writes: the replica's range is not in the map, so another region could otherwise take
+//! keys that are about to be deleted.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
@@ -35,7 +33,7 @@ use crate::{
     store::StoreMachine,
 };
 
-/// The record of a region whose replica here is out of order, if there is no peer of it.
+/// Whether a record without a peer belongs to an unavailable replica.
 pub(crate) fn is_unavailable(record: Option<&RegionLocalState>) -> bool {
     record.is_some_and(|record| match record.state() {
         PeerState::Applying | PeerState::Unavailable => true,
@@ -43,7 +41,7 @@ pub(crate) fn is_unavailable(record: Option<&RegionLocalState>) -> bool {
     })
 }
 
-/// Notes, durably, that the data or the log of these regions is not whole on this store. To be called while no store works with the engine.
+/// Durably marks replicas whose data or log is incomplete as unavailable. The store must be stopped.
 ///
 /// # Errors
 /// Those of the engine.
@@ -55,7 +53,7 @@ pub fn mark_unavailable<E: Engine>(kv: &E, regions: impl Iterator<Item = RegionL
     Ok(kv.write(batch, Durability::Sync)?)
 }
 
-/// Is `younger` a peer that comes after that of the record? Ids of peers only grow.
+/// Whether `younger` is a later peer than the record's. Peer ids only increase.
 pub(crate) fn is_replaced_by(record: &RegionLocalState, store_id: u64, younger: u64) -> bool {
     let old = record.region.as_ref().and_then(|region| peer_on_store(region, store_id));
     old.map_or(0, |old| old.id) < younger
@@ -86,7 +84,7 @@ pub(crate) fn destroy<E: Engine>(
     region_state(&context.engines.kv, region.id)
 }
 
-/// The region as the scheduler knows it: has it a peer here?
+/// Destroys an unavailable replica if the scheduler's newer record has no peer on this store.
 pub(crate) fn on_region_known<E: Engine>(region: &Region, router: &Router<E>, context: &PeerContext<E>) -> Result<()> {
     let record = region_state(&context.engines.kv, region.id)?;
     let Some(record) = record.filter(|record| is_unavailable(Some(record)) && !router.has_peer(region.id)) else {
@@ -128,7 +126,7 @@ impl StoreMeta {
 }
 
 impl StoreMachine {
-    /// A replica without a peer cannot ask by itself whether it is still wanted.
+    /// Asks the scheduler whether the unavailable replicas are still members; they have no peer to do that.
     pub(crate) fn query_unavailable<E: Engine>(&self, router: &Router<E>) {
         for region_id in self.ext.corrupted.iter().filter(|id| !router.has_peer(**id)) {
             let router = router.clone();

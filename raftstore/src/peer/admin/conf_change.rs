@@ -61,7 +61,8 @@ impl<E: Engine> Peer<E> {
     }
 
     /// The best target for a transfer, among the other peers that vote both now and in `next`. It prefers, in this
-    /// order, a peer that was not just tried, is being replicated to, is on the healthiest store, and has the longest log.
+    /// order, a peer that was not just tried, is being replicated to, is on the healthiest store, and has the longest
+    /// log.
     pub(crate) fn best_successor(&self, next: &Region) -> Option<u64> {
         let voters = conf_state(next).voters;
         let now = self.node.raft.tracker().voters();

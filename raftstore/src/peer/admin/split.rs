@@ -58,7 +58,7 @@ struct PendingSplit {
 #[derive(Default)]
 pub(crate) struct Splits {
     pub(crate) size: RegionSize,
-    asked: Option<PendingSplit>,
+    pending: Option<PendingSplit>,
     questions: u64,
     /// The callback of a request to split in the middle, which waits for the scan.
     halving: Option<AdminCallback>,
@@ -91,8 +91,8 @@ impl Splits {
 
     /// Fails the splits that are not yet proposed.
     pub(crate) fn refuse(&mut self, refusal: &Refusal) {
-        if let Some(asked) = self.asked.take() {
-            asked.waiting.refuse(refusal.clone());
+        if let Some(pending) = self.pending.take() {
+            pending.waiting.refuse(refusal.clone());
         }
         if let Some(callback) = self.halving.take() {
             callback(Err(refusal.clone()));
@@ -101,14 +101,14 @@ impl Splits {
 
     /// Whether a requested split is not yet proposed.
     pub(crate) fn is_pending(&self) -> bool {
-        self.asked.is_some() || self.halving.is_some()
+        self.pending.is_some() || self.halving.is_some()
     }
 }
 
 impl<E: Engine> Peer<E> {
     /// Whether a split waits for its ids, or a change of the version is proposed and not yet applied.
     pub fn is_splitting(&self) -> bool {
-        self.splits.asked.is_some() || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
+        self.splits.pending.is_some() || self.proposals.changes.overtaking(EpochRule::DATA).is_some()
     }
 
     /// The region's approximate bytes and keys. As in TiKV's heartbeats, zero bytes mean that the size is unknown, and
@@ -136,7 +136,7 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn on_split_check_tick(&mut self, effects: &mut Effects<E>) {
         self.splits.size.on_check_tick();
         let now = self.ticks.now();
-        if let Some(late) = self.splits.asked.take_if(|asked| asked.deadline <= now) {
+        if let Some(late) = self.splits.pending.take_if(|pending| pending.deadline <= now) {
             let reason = "timed out waiting for the scheduler to allocate ids for the split";
             late.waiting.refuse(Refusal::ServerIsBusy { reason: reason.to_owned() });
         }
@@ -191,6 +191,7 @@ impl<E: Engine> Peer<E> {
             return self.start_scan(CutPolicy::Half, effects);
         }
         let keys = request.requests.into_iter().map(|new| new.split_key).collect();
+        // The hook calls `split::check_split_keys`.
         match hooks::split_keys(self, keys) {
             Ok(keys) => self.request_ids(keys, Waiting::Admin(callback), effects),
             Err(error) => callback(Err(error)),
@@ -243,19 +244,21 @@ impl<E: Engine> Peer<E> {
             BatchSplitRequest { requests, right_derive: self.context.config.right_derive, ..Default::default() };
         let deadline = self.ticks.now() + self.context.config.split_wait_ticks;
         let (region, known_id) = (self.region.clone(), self.context.meta.lock().largest_id());
-        self.splits.asked = Some(PendingSplit { question, region, request, waiting, deadline, known_id });
+        self.splits.pending = Some(PendingSplit { question, region, request, waiting, deadline, known_id });
     }
 
     /// Rejects ids that this store knows to be in use. The scheduler learns the other stores' ids before it allocates
     /// any.
     pub(crate) fn check_allocated_ids(&self, question: u64, ids: SplitIds) -> SplitIds {
         let ids = ids?;
-        let Some(asked) = self.splits.asked.as_ref().filter(|asked| asked.question == question) else { return Ok(ids) };
+        let Some(pending) = self.splits.pending.as_ref().filter(|pending| pending.question == question) else {
+            return Ok(ids);
+        };
         let each = || ids.iter().flat_map(|ids| ids.new_peer_ids.iter().chain([&ids.new_region_id]).copied());
-        if let Some(used) = each().find(|id| *id <= asked.known_id) {
+        if let Some(used) = each().find(|id| *id <= pending.known_id) {
             error!(self.logger, "the scheduler allocated an id twice; was it restored from an old backup?";
-                "id" => used, "largest_known_id" => asked.known_id);
-            return Err(format!("allocated id {used}, but ids up to {} are in use", asked.known_id));
+                "id" => used, "largest_known_id" => pending.known_id);
+            return Err(format!("allocated id {used}, but ids up to {} are in use", pending.known_id));
         }
         let mut meta = self.context.meta.lock();
         each().for_each(|id| meta.note_id(id));
@@ -266,8 +269,8 @@ impl<E: Engine> Peer<E> {
     /// Handles the scheduler's response to the request with the number `question`.
     pub(crate) fn on_split_ids(&mut self, question: u64, ids: SplitIds) {
         // lab:begin 3B split::on_split_ids  hint="a late response changes nothing; otherwise the waiting split is proposed with these ids, or fails if the ids are unusable, the peer is deposed or the epoch has changed"
-        let Some(asked) = self.splits.asked.take_if(|asked| asked.question == question) else { return };
-        let PendingSplit { region, mut request, waiting, .. } = asked;
+        let Some(pending) = self.splits.pending.take_if(|pending| pending.question == question) else { return };
+        let PendingSplit { region, mut request, waiting, .. } = pending;
         let ids = match ids {
             Ok(ids) if ids.len() == request.requests.len() => ids,
             Ok(ids) => {

@@ -1,4 +1,4 @@
-//! What a peer tells people and the scheduler about itself.
+//! A peer's status for monitoring, and a leader's region heartbeats.
 
 pub(super) mod traffic;
 
@@ -36,12 +36,12 @@ pub struct PeerStatus {
     pub applied: u64,
     /// Last index of its log.
     pub last: u64,
-    /// Nobody uses the region, and its members sleep.
+    /// Whether the peer hibernates.
     pub asleep: bool,
 }
 
 impl<E: Engine> Peer<E> {
-    /// See [`Peer::on_event`]: what the scheduler and people are told at once.
+    /// Handles an event; see [`Peer::on_event`]. Logs it, and reports it to the scheduler at once.
     pub(crate) fn report(&mut self, event: &RegionEvent, effects: &mut Effects<E>) {
         let metrics = &self.context.metrics;
         match &event.kind {
@@ -98,8 +98,7 @@ impl<E: Engine> Peer<E> {
         self.region.peers.iter().filter(|peer| peer.id != self.peer.id).filter(lags).copied().collect()
     }
 
-    /// The scheduler waits for a peer that lags behind before it orders more: it is told at once when one has caught up. Others may be gone
-    /// for good.
+    /// Sends a heartbeat as soon as any lagging peer has caught up, because the scheduler's next step waits for that.
     pub(crate) fn report_caught_up(&mut self, effects: &mut Effects<E>) {
         if self.lagging.is_empty() || !self.is_leader() {
             return;

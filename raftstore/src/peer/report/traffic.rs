@@ -1,6 +1,4 @@
-//! How much is read and written in a region. The scheduler is told, so that a few busy regions are not all led from one store.
-//!
-//! Counted by the leader: keys that applied entries wrote, and keys that reads visited ([`crate::read_load`]).
+//! Counts the keys that a leader reads and writes, so that the scheduler can spread hot regions over the stores.
 
 use proto::pdpb::TimeInterval;
 
