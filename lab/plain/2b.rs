@@ -54,31 +54,22 @@ for proposal in std::mem::take(&mut self.proposed) {
 won
 // lab:end
 
-// lab:begin 2B apply::apply_entries  hint="a damaged region skips its remaining entries, and nothing is counted"
-let mut proposals = proposals.into_iter().peekable();
+// lab:begin 2B apply::apply_entries  hint="the proposals are searched, and nothing is counted"
 for entry in entries {
-    if region.damaged {
-        continue;
-    }
-    let result = self.execute(region, &entry);
-    if let Err(Error::Damaged { region_id, reason }) = result {
-        self.router.damaged(region_id, region.peer.id, reason);
-        region.damaged = true;
-        continue;
-    }
-    let waiting = match proposals.next_if(|proposal| proposal.index == entry.index) {
+    let outcome = self.execute(region, &entry)?;
+    let position = proposals.iter().position(|proposal| proposal.index == entry.index);
+    let waiting = match position.and_then(|at| proposals.remove(at)) {
         Some(proposal) => proposal.waiting,
         None => Waiting::Nobody,
     };
-    let outcome = result?;
     region.state.applied_index = entry.index;
     region.changed = true;
-    self.answer(waiting, outcome);
+    self.queue_response(waiting, outcome);
     if region.removed_by.is_some() {
         break;
     }
 }
-for proposal in proposals {
+while let Some(proposal) = proposals.pop_front() {
     proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id: region.region.id });
 }
 Ok(())

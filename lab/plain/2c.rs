@@ -57,7 +57,7 @@ let Ok((region, _)) = decode_data(snapshot) else { return false };
 let is_member = region.id == self.region.id && region.peers.iter().any(|peer| peer.id == self.peer.id);
 let theirs = region.region_epoch.unwrap_or_default();
 let ours = self.region.region_epoch.unwrap_or_default();
-if !is_member || !names_members(snapshot, &region) || theirs.version < ours.version || theirs.conf_ver < ours.conf_ver {
+if !is_member || !conf_state_matches(snapshot, &region) || theirs.version < ours.version || theirs.conf_ver < ours.conf_ver {
     return false;
 }
 self.context.meta.lock().reserve(Arc::new(region)).is_ok()
@@ -73,7 +73,7 @@ for cf in Cf::DATA {
     }
 }
 kv.write(batch, Durability::Sync)?;
-take_in(kv, tables)?;
+ingest(kv, tables)?;
 let mut batch = WriteBatch::new();
 put_region(&mut batch, region, PeerState::Normal);
 batch.delete(Cf::Raft, keys::snapshot_raft_state(id.region_id));

@@ -32,7 +32,7 @@ Ok(parts)
 // lab:begin 3B split::cut_by_limits  hint="the whole region is walked over, and judged at the end"
 let mut found = Checked::default();
 let (mut part, mut part_before) = (Part::default(), Part::default());
-walk(reader, region, |before, key, bytes| {
+scan(reader, region, |before, key, bytes| {
     if part.bytes >= limits.split_bytes || part.keys >= limits.split_keys {
         if let Some(bound) = bound_between(before, key) {
             found.cuts.push(bound);
@@ -55,21 +55,16 @@ found.cuts.truncate(limits.max_cuts);
 Ok(found)
 // lab:end
 
-// lab:begin 3B apply::split  hint="the records first, then the news"
-let parts = match parts_of(&with_unseen_version(&region.region, entry.term), request) {
-    Ok(parts) => parts,
-    Err(refused) => return Ok(Err(refused)),
-};
+// lab:begin 3B apply::split  hint="the records first, then the event"
 let (mut all, mut skipped) = (Vec::new(), Vec::new());
 let before = region.region.clone();
 region.split_off.clear();
 for part in parts {
-    let part = Arc::new(part);
     if part.id == before.id {
         put_region(&mut self.batch, &part, PeerState::Normal);
         region.region = part.clone();
     } else {
-        if self.is_here_already(&part)? {
+        if self.has_newer_state(&part)? {
             skipped.push(part.id);
         } else {
             put_first_state(&mut self.batch, &part);
@@ -79,7 +74,7 @@ for part in parts {
     all.push(part);
 }
 self.must_sync = true;
-let cause = Cause::Split(Split { parts: all.clone(), skipped });
-region.tell(entry, What::Changed(Change { cause, before, after: region.region.clone() }));
-Ok(Ok(all))
+let cause = ChangeCause::Split(Split { parts: all, skipped });
+region.emit(entry, EventKind::Changed(RegionChange { cause, before, after: region.region.clone() }));
+Ok(())
 // lab:end

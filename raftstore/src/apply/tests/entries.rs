@@ -8,7 +8,7 @@ use storage::{Cf, CompareAndSwap, Reader};
 
 use super::{Applier, TERM, task};
 use crate::{
-    Error, Write,
+    Write,
     batch::Mail,
     event::EventKind,
     fixture::{REGION, keys_in, no_op, raw_put, region},
@@ -38,16 +38,11 @@ fn nothing_is_applied_after_an_entry_that_reads_corrupted_data_2b() {
     for key in ["e", "f"] {
         assert!(kv.get(Cf::Raw, key.as_bytes()).unwrap().is_none(), "the put of {key} follows the failed entry");
     }
-    match result {
-        // Stopping the whole store is correct too.
-        Err(error) => assert!(matches!(error, Error::Damaged { .. }), "the error must be returned unchanged: {error}"),
-        Ok(()) => {
-            let expected = ["6: Ok", "7: OutcomeUnknown", "8: OutcomeUnknown", "9: OutcomeUnknown"];
-            assert_eq!(applier.responses.take(), expected, "other replicas may still apply entries 7 to 9");
-            let is_notified = applier.store.delivered().iter().any(|it| matches!(it, PeerMessage::Damaged { .. }));
-            assert!(is_notified, "the worker stopped applying the region, but did not call router.damaged");
-        }
-    }
+    result.expect("the error must be returned unchanged, so that only this region stops");
+    let expected = ["6: Ok", "7: OutcomeUnknown", "8: OutcomeUnknown", "9: OutcomeUnknown"];
+    assert_eq!(applier.responses.take(), expected, "after an error, the proposals of entries 7 and 8 must stay queued");
+    let is_notified = applier.store.delivered().iter().any(|it| matches!(it, PeerMessage::Damaged { .. }));
+    assert!(is_notified, "the worker stopped applying the region, but did not call router.damaged");
 }
 
 #[test]

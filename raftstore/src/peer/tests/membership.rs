@@ -59,7 +59,7 @@ fn verdict(peer: &mut Peer, message: RaftMessage) -> &'static str {
     let mut effects = Effects::default();
     match peer.check_message(message, &mut effects) {
         Some(_) => "Handle",
-        None if !peer.is_serving() => "Leave",
+        None if !peer.is_serving() => "Destroy",
         None if !effects.membership_questions.is_empty() => "CheckMembership",
         None if effects.messages.iter().any(|sent| sent.is_tombstone) => "NotifySender",
         None => "Drop",
@@ -77,12 +77,12 @@ fn uninitialized() -> Peer {
 fn a_message_is_judged_by_its_peer_ids_and_its_conf_ver_3b() {
     // The sender, the addressee, the sender's conf_ver and is_tombstone; the verdicts with and without a region.
     for (from, to, conf_ver, is_tombstone, expected) in [
-        (12, 31, 7, false, ["Leave", "Leave"]),
-        (14, 31, 7, false, ["CheckMembership", "Leave"]),
+        (12, 31, 7, false, ["Destroy", "Destroy"]),
+        (14, 31, 7, false, ["CheckMembership", "Destroy"]),
         (12, 11, 5, false, ["Drop", "Drop"]),
         (12, 11, 6, true, ["Drop", "Drop"]),
-        (12, 21, 6, true, ["Leave", "Leave"]),
-        (14, 21, 6, true, ["CheckMembership", "Leave"]),
+        (12, 21, 6, true, ["Destroy", "Destroy"]),
+        (14, 21, 6, true, ["CheckMembership", "Destroy"]),
         (12, 21, 5, true, ["Drop", "Drop"]),
         (12, 21, 4, true, ["Drop", "Drop"]),
         (14, 21, 4, false, ["NotifySender", "Handle"]),
