@@ -5,9 +5,8 @@ use proto::metapb::{Peer, Region};
 use raft_core::Role;
 use raftstore::peer::PeerStatus;
 use raftstore::region::contains_key;
-use storage::CasOutcome;
-use storage::Cf;
 use storage::raw::value;
+use storage::{CasOutcome, Cf};
 
 use super::driver::{Pending, Reaction, header};
 use super::{Cluster, PATIENCE};

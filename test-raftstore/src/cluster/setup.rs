@@ -1,9 +1,9 @@
-//! What a lab test runs on: how many stores, which settings, and what the environment asks for.
+//! The stores and settings of a graded test, and the environment variables that choose how it runs.
 //!
-//! | variable | values | default |
+//! | Variable | Values | Default |
 //! |---|---|---|
-//! | `DRIVER` | `sim`: one thread, virtual time, everything follows from the seed; `threads`: the driver of production | what the engine needs, `sim` with `mem` |
-//! | `ENGINE` | `mem`: the engine in memory, which models what a crash loses; `rocksdb`: folders on disk, on threads alone | `mem` |
+//! | `DRIVER` | `sim`: deterministic, in virtual time; `threads`: as in production | `sim` if the engine allows it |
+//! | `ENGINE` | `mem`, which models what a crash loses; `rocksdb`, which needs `threads` | `mem` |
 //! | `SEEDS` | `7` or `0..50` | ten seeds with `sim`, one with `threads` |
 
 use std::env::{self, VarError};

@@ -23,7 +23,6 @@ use crate::rng::SeededRng;
 use crate::show::{Show, listed};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
-use crate::verdict::FailureKind;
 
 /// How often a scheduler is followed by another one in a run, at the most.
 const SCHEDULERS: u32 = 3;
@@ -90,10 +89,6 @@ fn voters(region: &Region) -> impl Iterator<Item = Peer> {
     region.peers.iter().copied().filter(|peer| peer.role() != PeerRole::Learner)
 }
 
-fn broken(id: &'static str, details: String) -> Broken {
-    Broken { kind: FailureKind::Safety, id, details }
-}
-
 impl Simulation {
     /// A store has reported, and the scheduler looks at the cluster.
     pub(crate) fn run_scheduler(&mut self, store: u64, now_ms: u64) -> Result<(), Broken> {
@@ -106,14 +101,14 @@ impl Simulation {
         }
         let (decisions, orders) = self.scheduler.look_around(store, now_ms);
         if let Some(replaced) = self.scheduler.replaced_operator() {
-            return Err(broken("P-ONE", format!("a running operator was replaced by another: {replaced}")));
+            return Err(Broken::safety("P-ONE", format!("a running operator was replaced by another: {replaced}")));
         }
         let scene = (self.scheduler.regions().len(), self.scheduler.unfit_stores());
         if self.phase == RunPhase::Faults || scene != self.ext.placement.scene {
             self.ext.placement.scene = scene;
             self.ext.placement.left.clear();
         }
-        self.ext.placement.check_back(&decisions).map_err(|details| broken("P-BACK", details))?;
+        self.ext.placement.check_back(&decisions).map_err(|details| Broken::safety("P-BACK", details))?;
         for (store, order) in orders {
             self.check_operator_step(&order)?;
             self.send_operator_step(store, order);
@@ -136,7 +131,7 @@ impl Simulation {
                 list(&before),
                 list(&after)
             );
-            return Err(broken("P-RESUME", details));
+            return Err(Broken::safety("P-RESUME", details));
         }
         self.report_again();
         Ok(())
@@ -150,7 +145,7 @@ impl Simulation {
         let wanted = self.scheduler.wanted_replicas();
         if region.peers.len() > wanted + 1 {
             let details = format!("{} has more than one surplus replica; configured replicas: {wanted}", region.show());
-            return Err(broken("P-ONE", details));
+            return Err(Broken::safety("P-ONE", details));
         }
         let unfit = self.scheduler.unfit_stores();
         let has_data = |peer: &Peer| self.view.region(region.id).all(|seen| seen.peer != peer.id || seen.last > 0);
@@ -158,7 +153,7 @@ impl Simulation {
         let before = voters(region).filter(&is_good).count();
         let after = voters_after(region, answer).iter().filter(|peer| is_good(peer)).count();
         match after < before.min(wanted) {
-            true => Err(broken(
+            true => Err(Broken::safety(
                 "P-HEALTHY",
                 format!(
                     "region {}: an operator step reduces the healthy voters from {before} to {after}\n\

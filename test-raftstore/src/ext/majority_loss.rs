@@ -20,7 +20,6 @@ use crate::sim::client::Client;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::store::SimStore;
-use crate::verdict::FailureKind;
 use crate::view::{DurableEntry, PeerKey, PeerView};
 
 /// A store must be silent for half a minute before it can be declared lost.
@@ -164,7 +163,7 @@ impl Simulation {
                 let details = format!(
                     "region {region}: committed entry {index} of term {term} was on a surviving store, but is lost"
                 );
-                return Err(Broken { kind: FailureKind::Safety, id: "S-LEFT", details });
+                return Err(Broken::safety("S-LEFT", details));
             }
         }
         Ok(())

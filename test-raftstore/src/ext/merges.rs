@@ -2,7 +2,7 @@
 //!
 //! | id | rule |
 //! |---|---|
-//! | S-MERGE | a merge is committed or rolled back, never both: no store has a later state of a region that was absorbed |
+//! | S-MERGE | a merge is committed or rolled back, never both: no store has a later state of an absorbed region |
 //! | L-MERGE | after healing, no region stays frozen, and no peer of an absorbed region remains |
 //!
 //! `region_history.rs` checks what each command makes of a region.
@@ -22,7 +22,6 @@ use crate::show::Show;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::finish::RunPhase;
-use crate::verdict::FailureKind;
 
 /// What the merges of a run came to.
 #[derive(Clone, Copy, Debug, Default)]
@@ -129,7 +128,7 @@ impl Simulation {
     /// Checks S-MERGE on a store's records. A store that has just frozen a replica may crash, and so miss the commit.
     pub(crate) fn check_merges(&mut self, store: u64, states: &[RegionLocalState]) -> Result<(), Broken> {
         let checked = self.ext.merges.check(store, states);
-        let has_frozen = checked.map_err(|details| Broken { kind: FailureKind::Safety, id: "S-MERGE", details })?;
+        let has_frozen = checked.map_err(|details| Broken::safety("S-MERGE", details))?;
         if has_frozen && self.phase == RunPhase::Faults && self.ext.merges.rng.chance(self.targeted_crash_permille) {
             let (incarnation, micros) = (self.stores[&store].incarnation, self.ext.merges.rng.within(0..=15_000));
             self.push_in(micros, Event::Die { store, incarnation });

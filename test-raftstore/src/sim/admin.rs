@@ -6,7 +6,6 @@ use proto::raft_cmdpb::AdminRequest;
 use raftstore::AdminCommand;
 use raftstore::split::bound_for_raw;
 
-use super::client::requests::header;
 use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::external::External;
@@ -14,6 +13,7 @@ use super::finish::RunPhase;
 use super::hooks::{Ext, Hooks};
 use super::members::describe_admin;
 use super::world::CallId;
+use crate::cluster::driver::header;
 use crate::cluster::regions::split_request_at;
 
 /// The mean interval of the administrator's requests, in microseconds.
@@ -67,8 +67,7 @@ impl Simulation {
             None => self.note("ordered", store, region.id, vec![("what", describe_admin(&request).into())]),
         }
         self.outstanding.insert(call, (store, incarnation));
-        let peer = region.peers.iter().find(|peer| peer.store_id == store).copied().unwrap_or_default();
-        router.admin(AdminCommand { header: header(region, peer), request, callback: self.answers.on_admin(call) });
+        router.admin(AdminCommand { header: header(region, store), request, callback: self.answers.on_admin(call) });
         self.after_step(store, &[])
     }
 

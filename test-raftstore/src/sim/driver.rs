@@ -53,6 +53,12 @@ pub(crate) struct Broken {
     pub details: String,
 }
 
+impl Broken {
+    pub(crate) fn safety(id: &'static str, details: String) -> Self {
+        Self { kind: FailureKind::Safety, id, details }
+    }
+}
+
 impl From<Violation> for Broken {
     fn from(violation: Violation) -> Self {
         Self { kind: FailureKind::Safety, id: violation.id, details: violation.message }

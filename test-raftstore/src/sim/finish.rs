@@ -13,8 +13,7 @@ use super::checks::size::is_too_large;
 use super::client::{Client, Errand};
 use super::driver::{Broken, Simulation};
 use super::event::Event;
-use super::hooks::Ending;
-use super::hooks::{Ext, Hooks};
+use super::hooks::{Ending, Ext, Hooks};
 use super::store::SimStore;
 use crate::faults::HEALTHY_SYNC;
 use crate::linearizability::{self, Verdict};
@@ -231,7 +230,7 @@ impl Simulation {
     /// Equal logs, fully applied, must have made equal data.
     pub(crate) fn check_replicas(&self) -> Result<(), Broken> {
         if let Err(details) = check_cover(&self.newest_regions()) {
-            return Err(Broken { kind: FailureKind::Safety, id: "S-COVER", details });
+            return Err(Broken::safety("S-COVER", details));
         }
         self.check_destroyed_peers()?;
         for region in self.scheduler.regions() {
@@ -243,7 +242,7 @@ impl Simulation {
                     digests.iter().map(|(store, digest)| format!("store {store} has checksum {digest:016x}")).collect();
                 let details =
                     format!("region {}: same log applied, but different data: {}", region.id, sums.join(", "));
-                return Err(Broken { kind: FailureKind::Safety, id: "R-APPLY-SAME", details });
+                return Err(Broken::safety("R-APPLY-SAME", details));
             }
         }
         Ok(())

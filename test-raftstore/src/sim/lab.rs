@@ -54,7 +54,7 @@ impl Simulation {
             let complaint = self.clients.values().find_map(|client| client.work.as_ref()?.complaint());
             if let Some(complaint) = complaint {
                 let details = complaint.to_owned();
-                return Err(Broken { kind: FailureKind::Safety, id: "CLIENT-READ", details });
+                return Err(Broken::safety("CLIENT-READ", details));
             }
         }
         self.clock.advance_to(end);

@@ -15,13 +15,13 @@ use raftstore::orders::command_of;
 use scheduler::state::OperatorKind;
 
 use super::admin::ADMIN;
-use super::checks::regions::in_short;
 use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::external::External;
 use super::finish::RunPhase;
 use super::hooks::{Ext, Hooks};
 use super::world::CallId;
+use crate::show::Show;
 use crate::sim::world::Node;
 
 #[cfg(not(without_compat))]
@@ -174,7 +174,7 @@ impl Simulation {
             return Some(("L-CONF", format!("the scheduler's operator has not finished: {operator}")));
         }
         if let Some(region) = regions.iter().find(|region| is_joint(region)) {
-            return Some(("L-CONF", format!("{} is still in a joint configuration", in_short(region))));
+            return Some(("L-CONF", format!("{} is still in a joint configuration", region.show())));
         }
         if let Some(unsettled) = Ext::unsettled_regions(self, &regions) {
             return Some(unsettled);

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::admin::ADMIN;
-use super::checks::regions::{check_cover, in_short};
+use super::checks::regions::check_cover;
 use super::driver::{Broken, Simulation};
 use super::finish::RunPhase;
 use super::hooks::{Ext, Hooks};
@@ -45,7 +45,7 @@ impl Simulation {
             let _ = writeln!(details, "{reason}");
         }
         if let Some(region) = too_large {
-            let _ = writeln!(details, "{} exceeds its size limit", in_short(&region));
+            let _ = writeln!(details, "{} exceeds its size limit", region.show());
         }
         if let Err(gap) = check_cover(&self.scheduler.regions()) {
             let _ = writeln!(details, "the scheduler does not know all regions: {gap}");

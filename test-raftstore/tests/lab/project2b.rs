@@ -23,7 +23,7 @@ fn unreliable_2b() {
 #[test]
 fn one_partition_2b() {
     run("one_partition_2b", &Setup::new(5), |cluster| {
-        // The leader is on the side of three: it goes on, and the other side learns nothing.
+        // The leader is in the majority: it keeps committing, and the minority receives nothing.
         let leader = cluster.leader("k1");
         let others: Vec<u64> = cluster.stores().into_iter().filter(|store| *store != leader).collect();
         let (with_leader, without) = others.split_at(2);
@@ -37,7 +37,7 @@ fn one_partition_2b() {
             cluster.expect_stored("partitioned from the leader", *store, "k1", None);
         }
 
-        // The leader is on the side of two: the three others, of which two have to catch up first, choose another one.
+        // The leader is in the minority. The other three elect a new one, although two of them lag behind.
         let old_side = [leader, with_leader[0]];
         let new_side = [with_leader[1], without[0], without[1]];
         let region = cluster.region("k1");
@@ -60,7 +60,7 @@ fn one_partition_2b() {
     });
 }
 
-/// A leader without a majority may refuse a read or keep silent. It must not answer from what it has.
+/// A leader without a quorum may reject a read or not respond. It must not serve its own, stale data.
 fn deposed_leader_does_not_answer(cluster: &mut Cluster, store: u64, region: &Region) {
     if let Reaction::Answered(Ok(value)) = cluster.read_at(store, region, "k1", 2 * ELECTION) {
         let value = value.show();

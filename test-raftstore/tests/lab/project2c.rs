@@ -20,7 +20,7 @@ fn one_snapshot_2c() {
         let away = cluster.stores().into_iter().find(|store| *store != leader).unwrap_or_default();
         cluster.wait_stored(away, "k2", Some("v2"));
 
-        // While a store is away, the log goes on without it.
+        // While a store is unreachable, the leader compacts the entries that it lacks.
         cluster.isolate(away);
         cluster.delete("k2");
         for number in 0..15 {
@@ -29,7 +29,7 @@ fn one_snapshot_2c() {
         cluster.leave_behind(away, "k1");
         cluster.expect_stored("isolated", away, "k2", Some("v2"));
 
-        // A snapshot brings what is new, and takes what is gone.
+        // Restoring a snapshot adds the new keys, and removes the deleted ones.
         let before = cluster.snapshots();
         cluster.reconnect();
         caught_up(cluster, away);

@@ -1,4 +1,4 @@
-//! Project 3B: leaders that are moved, members that come and go, regions that are split.
+//! Project 3B: leader transfers, conf changes and region splits.
 
 use bytes::Bytes;
 use raftstore::Refusal;
@@ -19,7 +19,7 @@ fn one_split_3b() {
         let parent = cluster.region("k000");
         cluster.expect_same("the region of k099, before any split", cluster.region("k099"), parent.clone());
 
-        // A store that is away learns of the split later, from its log.
+        // An unreachable store applies the split later, from its log.
         let leader = cluster.leader("k000");
         let away = cluster.stores().into_iter().find(|store| *store != leader).unwrap_or_default();
         cluster.isolate(away);
@@ -48,7 +48,7 @@ fn one_split_3b() {
     });
 }
 
-/// A key of the right part is refused by the left one.
+/// The left region rejects a key of the right one.
 fn wrong_region_is_refused(cluster: &mut Cluster) {
     let (leader, left) = (cluster.leader("k000"), cluster.region("k000"));
     match cluster.write_at(leader, &left, "k099", "lost", PATIENCE) {
@@ -91,7 +91,7 @@ fn split_unreliable_recover_3b() {
 
 #[test]
 fn split_under_way_3b() {
-    // A write and a scan that were made for a region before it was split must not take effect in the wrong part, nor get lost.
+    // A write or scan with the epoch from before a split must neither run in the wrong region nor get lost.
     run("split_under_way_3b", &Setup::new(3), |cluster| {
         for key in ["a", "h", "m", "t"] {
             cluster.put(key, "before");
@@ -100,7 +100,7 @@ fn split_under_way_3b() {
         cluster.split("h");
         cluster.split("m");
         for key in ["a", "h", "t"] {
-            // What was made for the old region is told what the regions are now.
+            // A request with the old epoch gets the current regions in its error.
             match cluster.write_at(leader, &old, key, "lost", ELECTION) {
                 Reaction::Answered(Err(Refusal::EpochNotMatch { current })) => {
                     let known = current.iter().any(|region| region.id == cluster.region("a").id || region.id == old.id);
@@ -137,13 +137,13 @@ fn transfer_leader_3b() {
             cluster.put(&format!("k{store}"), "v");
             cluster.must_get("k0", "v");
         }
-        // A transfer to a store that cannot be reached is given up, and the region goes on.
+        // A transfer to an unreachable store is aborted, and the region keeps serving.
         let away = cluster.leader("k0") % 5 + 1;
         cluster.isolate(away);
         cluster.ask_transfer("k0", away);
         cluster.put("k6", "v");
         cluster.reconnect();
-        // It is not told again before it has been heard.
+        // The leader accepts another transfer to that peer only after it has heard from it.
         cluster.wait_stored(away, "k6", Some("v"));
         cluster.put("k7", "v");
         cluster.transfer_leader("k0", away);
@@ -165,7 +165,7 @@ fn basic_conf_change_3b() {
             cluster.expect_stored("not a member", store, "k1", None);
         }
 
-        // A new member gets what was there before it, and what comes.
+        // A new peer receives both the existing data and later writes.
         cluster.add_peer("k0", 2);
         cluster.wait_stored(2, "k1", Some("v1"));
         cluster.put("k2", "v2");
@@ -173,7 +173,7 @@ fn basic_conf_change_3b() {
         let epoch = cluster.region("k0").region_epoch.unwrap_or_default();
         assert!(epoch.conf_ver > 5, "{epoch:?}");
 
-        // A member that goes leaves nothing behind.
+        // A removed peer leaves no data behind.
         cluster.add_peer("k0", 3);
         cluster.remove_peer("k0", 2);
         cluster.put("k3", "v3");
@@ -221,7 +221,7 @@ fn conf_change_remove_leader_3b() {
         cluster.put("k2", "v2");
         cluster.wait_stored(1, "k2", Some("v2"));
 
-        // Of two members the leader goes, while the network loses what it can: the other one must not wait for the votes of both.
+        // The leader of two peers is removed under heavy message loss. The other must not end up needing both votes.
         for store in [2, 3, 4] {
             cluster.remove_peer("k0", store);
         }

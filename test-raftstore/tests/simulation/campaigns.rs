@@ -53,7 +53,8 @@ fn seeds_that_found_bugs_are_clean() {
     run_clean(302..303, &Settings::auto_schedule());
     // A store just above the mean gave a replica away, and got one back from a fuller store.
     run_clean(201_109..201_110, &Settings::auto_schedule());
-    // While moves to the lightest stores were delayed, a store above the mean got back a replica that it had given away.
+    // While moves to the lightest stores were delayed, a store above the mean got back a replica that it had given
+    // away.
     run_clean(11..12, &Settings::auto_schedule());
     // A store stopped after answering all its clients, with a log compaction still in progress.
     run_clean(1_162..1_163, &Settings::campaign());

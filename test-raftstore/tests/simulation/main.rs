@@ -15,12 +15,10 @@ use test_raftstore::sim::Settings;
 use test_raftstore::sim::campaign::{self, Totals};
 use test_raftstore::trace::default_folder;
 
-/// Five stores that are cut off from each other all the time, while nothing else goes wrong. So there are leaders that are deposed, do not know it, and
-/// have clients.
+/// Five stores under constant partitions and no other fault, so that stale leaders still have clients.
 fn leaders_cut_off(name: &str) -> Settings {
     let faults = Some(FaultMix { partitions: true, ..FaultMix::NONE });
-    let base = Settings::three_stores(name);
-    base.with(|it| {
+    Settings::three_stores(name).with(|it| {
         it.stores = Some(5);
         it.replicas = Some(5);
         it.conf_changes = false;
@@ -28,7 +26,8 @@ fn leaders_cut_off(name: &str) -> Settings {
     })
 }
 
-/// Five stores that hardly wait for a leader, on a slow network. So several stand for election in the same term, and some have crashed since they voted.
+/// Five stores with short election timeouts on a slow network, so that a term has several candidates, and some voters
+/// crash after voting.
 fn contested_elections(name: &str) -> Settings {
     let config = Config { election_ticks: 3, heartbeat_ticks: 1, hibernate_ticks: 0, ..Config::default() };
     let config =

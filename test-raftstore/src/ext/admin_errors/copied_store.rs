@@ -15,7 +15,6 @@ use super::{CLUSTER_ID, ident};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::settings::NOMINAL_TICK;
 use crate::sim::store::SimStore;
-use crate::verdict::FailureKind;
 
 impl Simulation {
     /// Copies the folder of a store that runs, and starts a second process on it.
@@ -42,7 +41,7 @@ impl Simulation {
             false => Ok(()),
             true => {
                 let details = format!("the scheduler registered a copy of store {store} while the original is running");
-                Err(Broken { kind: FailureKind::Safety, id: "S-ONE-START", details })
+                Err(Broken::safety("S-ONE-START", details))
             }
         }
     }

@@ -13,9 +13,9 @@ use raftstore::{Write, WriteCommand};
 use storage::Modify;
 
 use crate::clock::VirtualTime;
+use crate::cluster::driver::header;
 use crate::ext::ExtEvent;
 use crate::show::Show;
-use crate::sim::client::requests::header;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
 use crate::sim::settings::NOMINAL_TICK;
@@ -62,7 +62,7 @@ impl Outsider {
             led.region.id,
             led.region.peers.show()
         );
-        Err(Broken { kind: FailureKind::Safety, id: "S-ONE-START", details })
+        Err(Broken::safety("S-ONE-START", details))
     }
 
     /// Has something written, wherever it leads.
@@ -73,7 +73,7 @@ impl Outsider {
             let write = Write::Changes(vec![change(&region)]);
             // Nobody waits for the answer.
             let callback = Box::new(|_| ());
-            running.parts.router.write(WriteCommand { header: header(&region, *own), write, callback });
+            running.parts.router.write(WriteCommand { header: header(&region, own.store_id), write, callback });
         }
     }
 }

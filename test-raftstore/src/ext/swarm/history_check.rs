@@ -25,7 +25,6 @@ use crate::ext::workload::Checker;
 use crate::show::Show;
 use crate::sim::driver::{Broken, Simulation};
 use crate::snapshot_isolation::{Fate, History, Read, Transaction, Violation, broken, time};
-use crate::verdict::FailureKind;
 
 /// What the programs were told, besides the history of their transactions.
 #[derive(Default)]
@@ -84,7 +83,7 @@ impl Checker for HistoryCheck {
         if sim.ext.surviving.is_some() {
             return Ok(()); // A lost majority takes acknowledged writes with it.
         }
-        self.check(sim).map_err(|it| Broken { kind: FailureKind::Safety, id: it.rule, details: it.to_string() })
+        self.check(sim).map_err(|it| Broken::safety(it.rule, it.to_string()))
     }
 }
 

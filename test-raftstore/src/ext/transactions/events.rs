@@ -12,7 +12,6 @@ use super::tasks::{Owner, TaskId};
 use crate::ext::ExtEvent;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
-use crate::verdict::FailureKind;
 use storage::raw::Limits;
 use storage::txn::TxnStore;
 use storage::txn::lock_waits::LockWaits;
@@ -123,7 +122,7 @@ impl Simulation {
         self.ext.transactions.desk.history().forget_before(self.ext.transactions.desk.gc.safe_point());
         self.ext.transactions.tasks.poll(task);
         if let Some((id, details)) = self.ext.transactions.desk.violation.take() {
-            return Err(Broken { kind: FailureKind::Safety, id, details });
+            return Err(Broken::safety(id, details));
         }
         for wish in self.ext.transactions.desk.take() {
             self.carry_out(wish);

@@ -8,7 +8,6 @@ use super::tasks::Owner;
 use super::{AUDITOR, CallCounts, TransactionCounters, Transactions};
 use crate::sim::driver::{Broken, Simulation};
 use crate::snapshot_isolation::{Fate, Violation, check};
-use crate::verdict::FailureKind;
 
 impl Transactions {
     /// No client begins another transaction.
@@ -106,11 +105,7 @@ impl Simulation {
 
     /// The history of all transactions is one of snapshot isolation.
     pub(crate) fn check_transactions(&self) -> Result<TransactionCounters, Broken> {
-        let broken = |violation: Violation| Broken {
-            kind: FailureKind::Safety,
-            id: violation.rule,
-            details: violation.to_string(),
-        };
+        let broken = |violation: Violation| Broken::safety(violation.rule, violation.to_string());
         let mut counters = self.ext.transactions.check().map_err(broken)?;
         for running in self.stores.values().filter_map(|store| store.running.as_ref()) {
             let router = &running.parts.router;

@@ -1,9 +1,8 @@
 //! Keys and values that a SQL layer could have written, and a reader who asks for them as one does: with a plan, for the rows of a table.
 
 use bytes::Bytes;
-use coprocessor::Dag;
 use coprocessor::datum::{self, Datum, int_to_ordered};
-use coprocessor::row;
+use coprocessor::{Dag, row};
 use prost::Message;
 use proto::coprocessor::{KeyRange, Request};
 use proto::kvrpcpb::{KeyError, KvPair};

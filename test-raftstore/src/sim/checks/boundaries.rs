@@ -1,11 +1,9 @@
-//! Rules about region boundaries and the marks of keyspaces, checked on the records of every store.
+//! The invariants of region boundaries and keyspace marks, checked on the records of every store.
 //!
-//! | id | rule |
-//! |---|---|
-//! | S-SPLIT-KEY | no boundary is inside a transactional key; a region with an undecodable boundary does not reach past the encodings around that gap |
-//! | S-KEYSPACE | a marked region is inside its keyspace's range and has encoded boundaries; every later region of that range has the mark |
-//!
-//! `region_history.rs` checks the rest of S-KEYSPACE: a region is marked exactly if it is empty at its assignment.
+//! - S-SPLIT-KEY: no boundary is inside a transactional key. A region with an undecodable boundary does not reach past
+//!   the encodings around that gap.
+//! - S-KEYSPACE: a marked region is inside its keyspace's range and has encoded boundaries. Every later region of that
+//!   range has the mark. `region_history.rs` checks that a region is marked exactly if it is empty at its assignment.
 
 use std::collections::BTreeMap;
 

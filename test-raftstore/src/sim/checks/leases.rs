@@ -10,7 +10,6 @@ use raftstore::keys;
 use storage::{Cf, Reader};
 
 use crate::sim::driver::{Broken, Simulation};
-use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 
 /// Microseconds after a restart in which a lease may still rest on the store's previous settings.
@@ -52,9 +51,7 @@ impl Simulation {
         let running = self.stores.iter().filter_map(|(id, store)| Some((*id, store.running.as_ref()?)));
         let leases = running.filter_map(|(id, running)| Some((id, running.parts.router.leases().term_of(region)?)));
         let leases: Vec<(u64, u64)> = leases.collect();
-        let broken = |id| {
-            move |details| Broken { kind: FailureKind::Safety, id, details: format!("region {region}: {details}") }
-        };
+        let broken = |id| move |details| Broken::safety(id, format!("region {region}: {details}"));
         check(leases.iter().copied(), newest).map_err(broken("S-LEASE"))?;
         if leases.is_empty() {
             return Ok(());

@@ -12,7 +12,6 @@ use raftstore::peer::Peer;
 use raftstore::store::StoreMeta;
 use storage::{Cf, Reader};
 
-use super::regions::in_short;
 use crate::show::{Show, peer_or_none};
 use crate::sim::disk::SimDisk;
 
@@ -48,12 +47,12 @@ pub fn check_peer(
     if in_map != Some(peer.region()) || meta.uninitialized(id).is_some() {
         return Err(format!(
             "the peer has {}\nthe store's region map has {}",
-            in_short(peer.region()),
-            in_map.map_or_else(|| "nothing".to_owned(), in_short)
+            peer.region().show(),
+            in_map.map_or_else(|| "nothing".to_owned(), Show::show)
         ));
     }
     if !meta.overlapping(&peer.region().start_key, &peer.region().end_key).any(|region| region.id == id) {
-        return Err(format!("{} is missing from the store's key index", in_short(peer.region())));
+        return Err(format!("{} is missing from the store's key index", peer.region().show()));
     }
     let applied = kv.get(Cf::Raft, &keys::apply_state(id)).ok().flatten();
     let applied = applied.and_then(|value| RaftApplyState::decode(value).ok());
@@ -63,8 +62,8 @@ pub fn check_peer(
         Some(region) if region != peer.region() => Err(format!(
             "at applied index {}, the peer has {}\nthe RegionLocalState on disk has {}",
             peer.applied_index(),
-            in_short(peer.region()),
-            in_short(region)
+            peer.region().show(),
+            region.show()
         )),
         _ => Ok(()),
     }
@@ -76,7 +75,7 @@ pub fn check_peer(
 /// One that has none.
 pub fn check_map(meta: &StoreMeta, has_peer: impl Fn(u64) -> bool) -> Result<(), String> {
     let lost = meta.overlapping(b"", b"").find(|region| !has_peer(region.id));
-    lost.map_or(Ok(()), |region| Err(format!("{} is in the store's region map, but has no peer", in_short(region))))
+    lost.map_or(Ok(()), |region| Err(format!("{} is in the store's region map, but has no peer", region.show())))
 }
 
 /// Checks the records of regions that are being restored.
@@ -87,9 +86,7 @@ pub fn check_restoring(store: u64, states: &[RegionLocalState]) -> Result<(), St
     let is_member = |region: &Region| region.peers.iter().any(|peer| peer.store_id == store);
     let restoring = states.iter().filter(|state| state.state() == PeerState::Applying);
     match restoring.filter_map(|state| state.region.as_ref()).find(|region| !is_member(region)) {
-        Some(region) => {
-            Err(format!("store {store} is restoring a snapshot of {}, but is not a member", in_short(region)))
-        }
+        Some(region) => Err(format!("store {store} is restoring a snapshot of {}, but is not a member", region.show())),
         None => Ok(()),
     }
 }

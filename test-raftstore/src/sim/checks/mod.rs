@@ -31,7 +31,6 @@ use self::size::check_bound;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::hooks::{Ext, Hooks};
 use crate::sim::store::records::{Records, in_use, of_region};
-use crate::verdict::FailureKind;
 use crate::view::PeerKey;
 
 impl Simulation {
@@ -40,7 +39,7 @@ impl Simulation {
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
         let states = sim_store.region_states();
         let hole = in_use(&states).into_iter().find_map(|region| sim_store.check_log_on_disk(region.id).err());
-        hole.map_or(Ok(()), |details| Err(Broken { kind: FailureKind::Safety, id: "WRITE-ORDER", details }))
+        hole.map_or(Ok(()), |details| Err(Broken::safety("WRITE-ORDER", details)))
     }
 
     /// Checks the records of a store's regions, unless they are those that were checked last. Returns them.
@@ -51,14 +50,15 @@ impl Simulation {
         if last.is_some_and(|last| Arc::ptr_eq(&last, &states)) {
             return Ok(states);
         }
-        let broken = |id, details| Broken { kind: FailureKind::Safety, id, details };
-        check_restoring(store, &states).map_err(|details| broken("S-SNAP-RANGE", details))?;
+        check_restoring(store, &states).map_err(|details| Broken::safety("S-SNAP-RANGE", details))?;
         // A neighbour may take over the range of an unavailable replica.
         let mut intact = in_use(&states);
         intact.retain(|it| of_region(&states, it.id).is_some_and(|state| state.state() != PeerState::Unavailable));
         let checked = self.region_records.check(store, &intact);
-        checked.map_err(|(id, details)| broken(id, details))?;
-        self.region_records.check_boundaries(store, &in_use(&states)).map_err(|(id, details)| broken(id, details))?;
+        checked.map_err(|(id, details)| Broken::safety(id, details))?;
+        self.region_records
+            .check_boundaries(store, &in_use(&states))
+            .map_err(|(id, details)| Broken::safety(id, details))?;
         Ext::check_records(self, store, &states)?;
         self.check_members(store, &states)?;
         Ok(states)
@@ -68,16 +68,15 @@ impl Simulation {
     pub(crate) fn check_applied_state(&mut self, store: u64) -> Result<(), Broken> {
         let states = self.check_regions(store)?;
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
-        let broken = |id, details| Broken { kind: FailureKind::Safety, id, details };
         let Engines { kv, raft } = &sim_store.engines;
         // While a snapshot is being restored there is neither the old data nor the new.
         let whole = states.iter().filter(|state| matches!(state.state(), PeerState::Normal | PeerState::Merging));
         for region in whole.filter_map(|state| state.region.as_ref()) {
             let checked = self.applied_states.check(store, region, kv);
-            let Some(applied) = checked.map_err(|details| broken("R-APPLY-SAME", details))? else { continue };
+            let Some(applied) = checked.map_err(|details| Broken::safety("R-APPLY-SAME", details))? else { continue };
             Ext::on_applied(sim_store, region, applied);
             let checked = self.region_history.check(region, applied, raft, kv);
-            checked.map_err(|(id, details)| broken(id, format!("store {store}: {details}")))?;
+            checked.map_err(|(id, details)| Broken::safety(id, format!("store {store}: {details}")))?;
         }
         Ok(())
     }

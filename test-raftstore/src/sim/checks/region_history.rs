@@ -1,17 +1,15 @@
-//! What the log makes of a region, worked out a second time beside the stores: the commands of each region's log are
-//! followed once, in order, and every store must come to the same region at the same index.
+//! Replays each region's log independently of the stores. Every store must reach the same region at the same index.
 //!
-//! | id | rule | from |
-//! |---|---|---|
-//! | S-EPOCH-APPLY | a command whose epoch is not that of the region at its place in the log changes nothing, on no store; one whose epoch fits makes the same of the region everywhere | Raft, section 5.4.3; TiKV, `check_region_epoch` on apply |
-//! | S-KEY-PROPOSE | no entry writes outside of the region whose epoch it names: whoever shares it would be refused for what another one has asked | TiKV, checks before a proposal |
-//! | S-KEY-APPLY | what is written by a region lies in its range at that index | TiKV, `check_key_in_region` on apply |
-//! | S-KEYSPACE | an assignment marks a region exactly if it is empty at that index | `raftstore/src/assignment.rs` |
-//! | S-ONCE | what a client asks for is carried out once: who hears that an attempt was lost may try again, so it must not come later | Raft, section 8 |
+//! | Id | Invariant |
+//! |---|---|
+//! | S-EPOCH-APPLY | a command with a stale epoch changes nothing; any other has the same effect on every store |
+//! | S-KEY-PROPOSE | no entry writes outside the region of its epoch, which would fail the requests batched with it |
+//! | S-KEY-APPLY | a region writes only keys that are in its range at that index |
+//! | S-KEYSPACE | an assignment marks a region exactly if it is empty at that index |
+//! | S-ONCE | a request that was reported as failed never takes effect, because its client retries (Raft, section 8) |
 //!
-//! The entries are read from the store that comes to an index first, right after it has applied them: its log cannot
-//! have let go of them yet, and nobody was told of the outcome. So a value that is refused there can be nowhere on that
-//! store, for no client writes a value twice before it is told so.
+//! Entries are read from the first store that applies them, before it can compact them or any client learns their
+//! outcome. No client has retried yet, so a rejected value must be nowhere on that store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,17 +20,13 @@ use proto::keyspace;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, RaftCmdRequest, Request};
 use proto::raft_serverpb::RegionLocalState;
-use raftstore::assignment;
-use raftstore::flashback;
-use raftstore::keys;
 use raftstore::membership::{changes_of, decode, region_after};
-use raftstore::merge;
 use raftstore::region::contains_key;
 use raftstore::split::{exact::parts_of, with_unseen_version};
+use raftstore::{assignment, flashback, keys, merge};
 use storage::{Cf, Reader};
 
 use super::applied_state::summarize;
-use super::regions::in_short;
 use crate::show::{Show, quoted};
 use crate::sim::disk::SimDisk;
 use crate::sim::hooks::{Ext, Hooks};
@@ -70,12 +64,12 @@ impl Course {
                 return Ok(Writes::Refused(command.requests));
             }
             if self.prepared_at.is_some() {
-                return Err(format!("entry {} writes to {}, which is frozen", entry.index, in_short(now)));
+                return Err(format!("entry {} writes to {}, which is frozen", entry.index, now.show()));
             }
             return match command.requests.iter().find(|request| !is_inside(now, request)) {
                 Some(request) => {
                     let key = quoted(key_of(request).unwrap_or_default());
-                    Err(format!("entry {} writes key {key}, which is outside {}", entry.index, in_short(now)))
+                    Err(format!("entry {} writes key {key}, which is outside {}", entry.index, now.show()))
                 }
                 None => Ok(Writes::Done(command.requests)),
             };
@@ -149,7 +143,7 @@ impl RegionHistory {
             let writes = course.follow(&entry, is_empty).map_err(|details| ("S-KEY-PROPOSE", details))?;
             if self.values_are_unique {
                 check_writes(writes, &mut self.written, kv).map_err(|(id, details)| {
-                    let region = course.at(index).map(in_short).unwrap_or_default();
+                    let region = course.at(index).map(Show::show).unwrap_or_default();
                     (id, format!("entry {index}, applied to {region}: {details}"))
                 })?;
             }
@@ -169,8 +163,8 @@ impl RegionHistory {
                 },
                 format!(
                     "at applied index {applied}, the log should result in {}\nbut the store has {}",
-                    in_short(expected),
-                    in_short(region)
+                    expected.show(),
+                    region.show()
                 ),
             )),
             _ => Ok(()),

@@ -1,11 +1,11 @@
-//! Rules about the regions of all stores, checked on their records after every apply and restart.
+//! The invariants of the regions of all stores, checked on their records after every apply and restart.
 //!
-//! | id | rule |
+//! | Id | Invariant |
 //! |---|---|
 //! | S-DISJOINT | the regions of a store do not overlap |
-//! | S-EPOCH | on a store, no part of a region's epoch ever goes back; everywhere, a region of one epoch has one range and one set of peers |
+//! | S-EPOCH | a region's epoch never decreases on a store, and determines its range and peers on all stores |
 //! | S-SPLIT-IDS | a peer id belongs to one region and one store |
-//! | S-END | a peer with data that did not apply its own removal has its tombstone only if its region goes on without it somewhere |
+//! | S-END | an initialised peer is destroyed only if some store has applied its removal |
 //! | S-COVER | at the end, the newest regions cover the key space without gap or overlap |
 
 use std::collections::BTreeMap;
@@ -66,9 +66,7 @@ impl RegionRecords {
         });
         match lives_on {
             true => Ok(()),
-            false => {
-                Err(format!("peer {} of {} was destroyed, but no conf change removed it", peer.id, in_short(region)))
-            }
+            false => Err(format!("peer {} of {} was destroyed, but no conf change removed it", peer.id, region.show())),
         }
     }
 
@@ -85,7 +83,7 @@ impl RegionRecords {
         }
         let known = self.known.entry((region.id, epoch.version, epoch.conf_ver)).or_insert_with(|| region.clone());
         if known != region {
-            return Err(format!("{}\nhas the same epoch as, but differs from, {}", in_short(region), in_short(known)));
+            return Err(format!("{}\nhas the same epoch as, but differs from, {}", region.show(), known.show()));
         }
         Ok(())
     }
@@ -94,7 +92,7 @@ impl RegionRecords {
         for peer in &region.peers {
             let place = *self.peers.entry(peer.id).or_insert((region.id, peer.store_id));
             if place != (region.id, peer.store_id) {
-                let ((other, store), region) = (place, in_short(region));
+                let ((other, store), region) = (place, region.show());
                 return Err(format!(
                     "{region} has {}, but that id belongs to region {other} on store {store}",
                     peer.show()
@@ -103,11 +101,6 @@ impl RegionRecords {
         }
         Ok(())
     }
-}
-
-/// A region in a line: its keys, its epoch, and its peers.
-pub fn in_short(region: &Region) -> String {
-    region.show()
 }
 
 fn sorted<'a>(regions: &[&'a Region]) -> Vec<&'a Region> {
@@ -119,7 +112,7 @@ fn sorted<'a>(regions: &[&'a Region]) -> Vec<&'a Region> {
 fn check_disjoint(regions: &[&Region]) -> Result<(), String> {
     let overlap = |pair: &[&Region]| pair[0].end_key.is_empty() || pair[0].end_key > pair[1].start_key;
     match sorted(regions).windows(2).find(|pair| overlap(pair)) {
-        Some(pair) => Err(format!("{}\noverlaps {}", in_short(pair[0]), in_short(pair[1]))),
+        Some(pair) => Err(format!("{}\noverlaps {}", pair[0].show(), pair[1].show())),
         None => Ok(()),
     }
 }
@@ -134,7 +127,7 @@ pub fn check_cover(regions: &[Region]) -> Result<(), String> {
         if covered_to != Some(&region.start_key[..]) {
             return Err(format!(
                 "{} does not start where the previous region ends, at {}",
-                in_short(region),
+                region.show(),
                 covered_to.map_or_else(|| "the end of the key space".to_owned(), quoted)
             ));
         }

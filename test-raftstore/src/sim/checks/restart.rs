@@ -8,7 +8,6 @@ use crate::sim::checks::tombstones::check_no_data;
 use crate::sim::checks::write_order::check_log_owners;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::store::records::in_use;
-use crate::verdict::FailureKind;
 
 impl Simulation {
     /// S-RESTART-EQ: each region on disk has a peer. That includes regions whose restore was interrupted, because the
@@ -25,7 +24,7 @@ impl Simulation {
                     "store {id} has region {region} in state {} on disk, but it started peers for regions {loaded:?}",
                     state.state().as_str_name()
                 );
-                return Err(Broken { kind: FailureKind::Safety, id: "S-RESTART-EQ", details });
+                return Err(Broken::safety("S-RESTART-EQ", details));
             }
         }
         Ok(())
@@ -42,17 +41,13 @@ impl Simulation {
         }
         let (known, on_disk) = (known.unwrap_or_default(), on_disk.unwrap_or_default());
         let details = format!("store {id} takes {known} as its largest id, but its disk has id {on_disk}");
-        Err(Broken { kind: FailureKind::Safety, id: "S-IDS", details })
+        Err(Broken::safety("S-IDS", details))
     }
 
     /// WRITE-ORDER: each log on disk has its region on disk.
     pub(crate) fn check_log_owners(&self, id: u64) -> Result<(), Broken> {
         let checked = self.stores.get(&id).map_or(Ok(()), |store| check_log_owners(&store.engines));
-        let broken = |details| Broken {
-            kind: FailureKind::Safety,
-            id: "WRITE-ORDER",
-            details: format!("store {id}: {details}"),
-        };
+        let broken = |details| Broken::safety("WRITE-ORDER", format!("store {id}: {details}"));
         checked.map_err(broken)
     }
 
@@ -60,8 +55,7 @@ impl Simulation {
     pub(crate) fn check_stray_data(&self, id: u64) -> Result<(), Broken> {
         let Some(store) = self.stores.get(&id) else { return Ok(()) };
         let left = check_no_data(&store.engines.kv, &Region::default(), &in_use(&store.region_states()));
-        let broken =
-            |details| Broken { kind: FailureKind::Safety, id: "S-TOMB", details: format!("store {id}: {details}") };
+        let broken = |details| Broken::safety("S-TOMB", format!("store {id}: {details}"));
         left.map_err(broken)
     }
 }

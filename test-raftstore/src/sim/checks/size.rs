@@ -1,12 +1,11 @@
-//! Rules about how large regions are.
+//! The invariants of region sizes.
 //!
-//! | id | rule |
+//! | Id | Invariant |
 //! |---|---|
-//! | S-SIZE | a region is no larger than the upper bound that its peer has for it: what the last walk found, and all that was put since |
-//! | L-SPLIT | after healing, no region stays larger than the limits allow, unless there is no place to cut it |
+//! | S-SIZE | a region does not exceed its peer's upper bound: the last scanned size plus all later puts |
+//! | L-SPLIT | after healing, no region stays above the size limits, unless it has no valid split key |
 //!
-//! Both say what `raftstore/src/split/size.rs` promises. The estimate beside the bound promises nothing: a put may
-//! overwrite, and a delete may hit nothing.
+//! A peer's size estimate guarantees nothing, because a put may overwrite a key, and a delete may find none.
 
 use proto::metapb::Region;
 use raftstore::split::{CutPolicy, SplitLimits, check_region, check_region_exactly};

@@ -14,7 +14,6 @@ use raftstore::region::contains_key;
 use storage::{Cf, Reader};
 
 use crate::show::{Show, counted};
-use crate::sim::checks::regions::in_short;
 use crate::sim::disk::{SimDisk, pairs};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
@@ -23,7 +22,6 @@ use crate::sim::hooks::{Ext, Hooks};
 use crate::sim::members::is_joint;
 use crate::sim::store::SimStore;
 use crate::sim::store::records::in_use;
-use crate::verdict::FailureKind;
 
 /// The peers that were removed from each store.
 #[derive(Debug, Default)]
@@ -58,7 +56,7 @@ impl Tombstones {
                         "S-TOMB",
                         format!(
                             "store {store}: the tombstone of peer {id} of {} replaced that of newer peer {removed_id}",
-                            in_short(region)
+                            region.show()
                         ),
                     ));
                 }
@@ -67,7 +65,7 @@ impl Tombstones {
                 continue;
             }
             let Some(own) = region.peers.iter().find(|peer| peer.store_id == store) else {
-                let (region, state) = (in_short(region), state.state().as_str_name());
+                let (region, state) = (region.show(), state.state().as_str_name());
                 return Err(("S-MEMBER", format!("store {store} has {region} in state {state}, but is not a member")));
             };
             if own.id <= removed_id {
@@ -76,7 +74,7 @@ impl Tombstones {
                     format!(
                         "store {store} has peer {} of {} after it removed peer {removed_id}",
                         own.id,
-                        in_short(region)
+                        region.show()
                     ),
                 ));
             }
@@ -146,12 +144,12 @@ impl Simulation {
     pub(crate) fn check_members(&mut self, store: u64, states: &[RegionLocalState]) -> Result<(), Broken> {
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
         let incarnation = sim_store.incarnation;
-        let broken = |(id, details)| Broken { kind: FailureKind::Safety, id, details };
+        let broken = |(id, details)| Broken::safety(id, details);
         let news = states.iter().filter(|state| self.tombstones.is_new(store, state));
         for buried in news.filter_map(|state| state.region.as_ref()).filter(|region| !region.peers.is_empty()) {
             let left = check_no_data(&sim_store.engines.kv, buried, &in_use(states));
             left.map_err(|details| {
-                broken(("S-TOMB", format!("store {store} removed its peer of {}: {details}", in_short(buried))))
+                broken(("S-TOMB", format!("store {store} removed its peer of {}: {details}", buried.show())))
             })?;
         }
         // The stores that applied the removal may have been lost.
@@ -175,11 +173,7 @@ impl Simulation {
     /// At the end nothing is left of removed peers.
     pub(crate) fn check_destroyed_peers(&self) -> Result<(), Broken> {
         self.stores.values().try_for_each(|store| {
-            let broken = |details: String| Broken {
-                kind: FailureKind::Safety,
-                id: "S-TOMB",
-                details: format!("store {}: {details}", store.id),
-            };
+            let broken = |details: String| Broken::safety("S-TOMB", format!("store {}: {details}", store.id));
             tombstones(store)
                 .into_iter()
                 .try_for_each(|region| check_destroyed(&store.engines.raft, &store.engines.kv, region).map_err(broken))

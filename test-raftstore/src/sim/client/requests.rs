@@ -1,9 +1,10 @@
 //! Clients' calls: on their way to a store, in it, and back.
 
-use proto::metapb::{Peer, Region};
-use raftstore::{RequestHeader, WriteCommand};
+use proto::metapb::Region;
+use raftstore::WriteCommand;
 
 use super::{Current, Reply, covers, read, read_from, write_request, written};
+use crate::cluster::driver::header;
 use crate::history::{Answer, OperationId, Outcome};
 use crate::sim::checks::acknowledgement::PriorValue;
 use crate::sim::checks::reads::check_read;
@@ -14,8 +15,7 @@ use crate::sim::external::External;
 use crate::sim::finish::RunPhase;
 use crate::sim::hooks::{Ext, Hooks};
 use crate::sim::settings::{InjectedBug, NOMINAL_TICK};
-use crate::sim::world::Node;
-use crate::sim::world::{CallId, StoreAnswer};
+use crate::sim::world::{CallId, Node, StoreAnswer};
 use crate::verdict::FailureKind;
 use crate::view::PeerRole;
 
@@ -104,8 +104,7 @@ impl Simulation {
             );
         };
         let router = running.parts.router.clone();
-        let peer = region.peers.iter().find(|peer| peer.store_id == store).copied().unwrap_or_default();
-        let header = header(region, peer);
+        let header = header(region, store);
         self.note("arrive", store, region.id, vec![("client", call.client.into()), ("call", call.call.into())]);
         self.outstanding.insert(call, (store, incarnation));
         match write_request(&current.operation) {
@@ -143,12 +142,12 @@ impl Simulation {
             }
             if let StoreAnswer::Untrue(details) = answer {
                 let details = format!("store {store}: {details}");
-                return Err(Broken { kind: FailureKind::Safety, id: "S-ANSWER", details });
+                return Err(Broken::safety("S-ANSWER", details));
             }
             if let StoreAnswer::Read(Ok(read)) = &answer {
                 check_read(read).map_err(|details| {
                     let details = format!("store {store}: {details}");
-                    Broken { kind: FailureKind::Safety, id: "S-READ-REGION", details }
+                    Broken::safety("S-READ-REGION", details)
                 })?;
             }
             self.reply(call, store, answer);
@@ -267,8 +266,4 @@ impl Simulation {
         let pause = if self.rest.contains(&(now + pause)) { self.rest.end - now + pause } else { pause };
         self.push_in(pause, Event::ClientNext { client: id });
     }
-}
-
-pub(crate) fn header(region: &Region, peer: Peer) -> RequestHeader {
-    RequestHeader { region_id: region.id, epoch: region.region_epoch.unwrap_or_default(), peer, ..Default::default() }
 }

@@ -6,7 +6,6 @@ pub(crate) mod transfers;
 use raftstore::metrics::Metrics;
 
 use super::driver::{Broken, Simulation};
-use crate::verdict::FailureKind;
 
 /// What became of the snapshots of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,6 +84,6 @@ impl Simulation {
             return Ok(());
         }
         let details = format!("store {store} lost SST files of a received snapshot before restoring it");
-        Err(Broken { kind: FailureKind::Safety, id: "SNAP-OWNER", details })
+        Err(Broken::safety("SNAP-OWNER", details))
     }
 }

@@ -16,7 +16,6 @@ use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::{Event, Queued};
 use crate::sim::finish::RunPhase;
 use crate::trace::Field;
-use crate::verdict::FailureKind;
 
 /// Bytes of a piece of a snapshot.
 const CHUNK_BYTES: usize = 256;
@@ -206,7 +205,7 @@ impl Simulation {
                 "store {to} accepted a bad snapshot of region {region}: {}; bytes missing: {missing}",
                 fault.describe()
             );
-            return Err(Broken { kind: FailureKind::Safety, id: "SNAP-WHOLE", details });
+            return Err(Broken::safety("SNAP-WHOLE", details));
         }
         self.snapshots.arrived += 1;
         if self.phase == RunPhase::Faults && self.crash_rng.chance(self.targeted_crash_permille) {

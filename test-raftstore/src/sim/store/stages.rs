@@ -9,8 +9,7 @@ use raftstore::store::check_sender;
 
 use super::pollers::Lent;
 use super::threads::Stage;
-use super::{CLUSTER_ID, ident};
-use super::{Polled, Running, Stores};
+use super::{CLUSTER_ID, Polled, Running, Stores, ident};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::hooks::{Ext, Hooks};
@@ -81,7 +80,7 @@ impl Simulation {
     fn check_polled(&mut self, Polled { key, observed, checked }: Polled) -> Result<Option<PeerKey>, Broken> {
         checked.and_then(|()| self.check_size(key)).map_err(|(id, details)| {
             let details = format!("store {} region {}: {details}", key.store, key.region);
-            Broken { kind: FailureKind::Safety, id, details }
+            Broken::safety(id, details)
         })?;
         self.note_role(key, observed.leadership_before);
         self.view.departed.drain(..).for_each(|departed| self.trace.depart(departed));
@@ -103,7 +102,7 @@ impl Simulation {
         let Lent { pollers, failed, broken } = running.pollers.take_lent();
         if let Some(details) = broken {
             let details = format!("store {store}: {details}");
-            return Err(Broken { kind: FailureKind::Safety, id: "R-OWN-DISK", details });
+            return Err(Broken::safety("R-OWN-DISK", details));
         }
         let polled: Vec<Polled> = pollers.iter().flat_map(|poller| sim_store.look(*poller, &mut self.view)).collect();
         let finished =
@@ -232,7 +231,7 @@ impl Simulation {
         self.invariants.check(&self.view, &[changed, &lent].concat(), &Disks([&self.stores, &self.lost]))?;
         let outbox = self.stores.get(&store).map(|store| store.outbox.clone()).unwrap_or_default();
         if let Some(details) = outbox.broken() {
-            return Err(Broken { kind: FailureKind::Safety, id: "R-PROMISE", details });
+            return Err(Broken::safety("R-PROMISE", details));
         }
         let messages = outbox.take();
         for message in messages {

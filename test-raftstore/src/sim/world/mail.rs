@@ -6,8 +6,7 @@ use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::finish::RunPhase;
 use crate::sim::hooks::{Ext, Hooks};
-use crate::sim::world::Node;
-use crate::sim::world::SchedulerMail;
+use crate::sim::world::{Node, SchedulerMail};
 
 /// The delay of a store heartbeat, in microseconds.
 const STORE_MAIL: u64 = 1_000;

@@ -17,7 +17,6 @@ use super::Pace;
 use crate::ext::workload::Workload;
 use crate::sim::disk::SimDisk;
 use crate::sim::driver::{Broken, Simulation};
-use crate::verdict::FailureKind;
 
 type SimScan = Scan<<SimDisk as Engine>::Snapshot>;
 
@@ -73,7 +72,7 @@ impl Workload for RegionChecks {
             });
             if results.len() > known && compare(region, results).has_mismatch() {
                 let details = format!("the check of region {} found a mismatch; by peer: {results:?}", region.id);
-                return Err(Broken { kind: FailureKind::Safety, id: "A-CHECK", details });
+                return Err(Broken::safety("A-CHECK", details));
             }
         }
         self.checks.retain(|check| !check.waiting.is_empty() || !check.scans.is_empty());

@@ -20,7 +20,6 @@ use super::{Pace, note, now_ms};
 use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
-use crate::verdict::FailureKind;
 
 const HOUR_MS: i64 = 3_600_000;
 /// The true wall time at which a run starts, so that a clock can be behind.
@@ -118,7 +117,7 @@ impl WrongClocks {
 }
 
 fn violation(details: String) -> Broken {
-    Broken { kind: FailureKind::Safety, id: "A-CLOCK", details }
+    Broken::safety("A-CLOCK", details)
 }
 
 fn name(member: u64) -> String {

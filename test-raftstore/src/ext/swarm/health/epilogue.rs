@@ -12,7 +12,6 @@ use super::now_ms;
 use super::outage_check::BOUND_MS;
 use crate::ext::workload::Workload;
 use crate::sim::driver::{Broken, Simulation};
-use crate::verdict::FailureKind;
 use crate::view::PeerRole::Leader;
 
 /// Long enough for idle regions to hibernate.
@@ -119,7 +118,7 @@ impl Workload for Epilogue {
                 self.phase = Phase::Healing;
                 sim.network.heal();
                 match false_problem(sim).filter(|_| scenario == Scenario::NoFault) {
-                    Some(details) => Err(Broken { kind: FailureKind::Safety, id: "H-HEALED", details }),
+                    Some(details) => Err(Broken::safety("H-HEALED", details)),
                     None => Ok(()),
                 }
             }

@@ -13,7 +13,6 @@ use super::super::run::Run;
 use super::now_ms;
 use crate::ext::workload::Checker;
 use crate::sim::driver::{Broken, Simulation};
-use crate::verdict::FailureKind;
 use crate::view::{PeerKey, PeerRole, PeerView};
 
 pub(super) const BOUND_MS: u64 = 30_000;
@@ -68,7 +67,7 @@ impl OutageCheck {
                     "region {id} has not served since {since_ms} ms ({reason:?}), but no critical problem names it: \
                      {problems:#?}"
                 );
-                return Err(Broken { kind: FailureKind::Safety, id: "H-NAMED", details });
+                return Err(Broken::safety("H-NAMED", details));
             }
             self.run.had_long_outage.set(true);
         }
