@@ -15,8 +15,9 @@ use proto::{
     cdcpb::{DuplicateRequest, Error, event::Row},
     errorpb::{EpochNotMatch, NotLeader},
     keyspace::of_region,
+    metapb::Region,
 };
-use raftstore::event::{Cause, Change, DataChange, Event, What};
+use raftstore::event::{ChangeCause, DataChange, EventKind, RegionEvent};
 
 use crate::{
     Open,
@@ -130,28 +131,29 @@ impl<H: History> Feeds<H> {
         self.subscriptions.is_empty()
     }
 
-    /// The next event of a region.
-    pub fn take(&mut self, event: &Event) {
+    /// Handles the next event of a region.
+    pub fn on_event(&mut self, event: &RegionEvent) {
         let region_id = event.region_id;
-        let error = match &event.what {
-            What::Written(changes) => return self.written(region_id, event.index, changes),
-            What::Changed(Change { cause: Cause::Split(split), .. }) => {
-                let current_regions = split.parts.iter().map(|part| (**part).clone()).collect();
-                Error { epoch_not_match: Some(EpochNotMatch { current_regions }), ..Default::default() }
-            }
-            // The subscriptions are those of API V1, which must not see what is written from now on.
-            What::Changed(Change { before, after, .. }) if of_region(before) != of_region(after) => {
-                let current_regions = vec![(**after).clone()];
-                Error { epoch_not_match: Some(EpochNotMatch { current_regions }), ..Default::default() }
-            }
-            What::Deposed | What::Changed(Change { cause: Cause::Snapshot(_), .. }) => {
-                Error { not_leader: Some(NotLeader { region_id, leader: None }), ..Default::default() }
-            }
-            What::Removed => gone(region_id),
-            // Who leads on with other members has the same keys.
-            What::Changed(_) | What::Followed { .. } | What::LogCompacted(_) | What::Leads | What::HandsOver { .. } => {
-                return;
-            }
+        let not_leader = || Error { not_leader: Some(NotLeader { region_id, leader: None }), ..Default::default() };
+        let epoch_not_match = |regions: &[Arc<Region>]| {
+            let current_regions = regions.iter().map(|region| (**region).clone()).collect();
+            Error { epoch_not_match: Some(EpochNotMatch { current_regions }), ..Default::default() }
+        };
+        let error = match &event.kind {
+            EventKind::Written(changes) => return self.written(region_id, event.index, changes),
+            EventKind::Changed(change) => match change.successors() {
+                Some(successors) => epoch_not_match(successors),
+                // The subscriptions are those of API V1, which must not see what is written from now on.
+                None if of_region(&change.before) != of_region(&change.after) => {
+                    epoch_not_match(std::slice::from_ref(&change.after))
+                }
+                None if matches!(change.cause, ChangeCause::Snapshot(_)) => not_leader(),
+                // The leader still has the same keys.
+                None => return,
+            },
+            EventKind::SteppedDown => not_leader(),
+            EventKind::Removed => gone(region_id),
+            _ => return,
         };
         self.end_region(region_id, &error);
     }

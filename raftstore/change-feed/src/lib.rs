@@ -39,6 +39,8 @@
 //! timestamp has either written its versions or still holds its locks. The region is then resolved up to the timestamp
 //! or up to its oldest lock, whichever is lower.
 
+#[cfg(not(without_compat))]
+mod compat;
 pub mod errors;
 mod feeds;
 mod locks;

@@ -41,13 +41,13 @@ fn read<E: Engine>(
 ) {
     let header = RequestHeader { region_id, epoch, flashback, ..RequestHeader::default() };
     let callback = Box::new(move |read: Result<_, _>| then(read.map_err(|refusal| confine(refused(&refusal), epoch))));
-    router.read_after_a_round(ReadCommand { header, callback });
+    router.read_index(ReadCommand { header, callback });
 }
 
 /// Removes the regions outside a subscription's keyspace from its error. Their boundaries are user keys.
 fn confine(mut error: Error, epoch: RegionEpoch) -> Error {
     if let (Some(mismatch), Some(id)) = (&mut error.epoch_not_match, keyspace::of_epoch(Some(epoch))) {
-        storage::keyspace::retain_regions_of(id, &mut mismatch.current_regions);
+        storage::ext::keyspace::retain_regions_of(id, &mut mismatch.current_regions);
     }
     error
 }

@@ -1,11 +1,11 @@
-//! Drives the deletion of expired raw keys ([`raftstore::expiry`]).
+//! Drives the deletion of expired raw keys ([`raftstore::ext::expiry`]).
 //!
 //! Invariant: a key is deleted only after it has expired by both the store's and the scheduler's clock. A deletion is
 //! final, so one clock that is far ahead must not cause it.
 
 use std::cell::Cell;
 
-use raftstore::expiry::{Expirer, Sweep};
+use raftstore::ext::expiry::{Expirer, Sweep};
 use slog::debug;
 use storage::Engine;
 use storage::kv::AnyStorage;

@@ -1,6 +1,6 @@
 //! S-FEED: a subscriber to a region's data receives every write, in order, with the value that it replaced.
 //!
-//! The checker works like a change feed. It waits until the store has applied the index in [`What::Followed`], reads
+//! The checker works like a change feed. It waits until the store has applied the index in [`EventKind::Followed`], reads
 //! the region once, and applies the events of later entries. So it always knows what the next write must replace.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use proto::metapb::Region;
-use raftstore::event::{Cause, DataChange, Event, Interest, Subscriber, What};
+use raftstore::event::{ChangeCause, DataChange, EventKind, EventSubscriber, Interest, RegionEvent};
+use raftstore::ext::ExtensionCause::CommitMerge;
 use storage::{Cf, Modify, Reader};
 
 use crate::show::Show;
@@ -20,7 +21,7 @@ type Data = BTreeMap<(Cf, Bytes), Bytes>;
 /// A region that is followed.
 enum Feed {
     /// The region has to be read when everything up to this index is applied.
-    Promised(u64),
+    Waiting(u64),
     /// The index at which it was read, and its data after all later events.
     Reading(u64, Data),
 }
@@ -44,7 +45,7 @@ impl FeedCheck {
     pub fn read(&self, region: &Region, applied: u64, kv: &SimDisk) {
         let mut feeds = self.feeds();
         let Some(feed) = feeds.regions.get_mut(&region.id) else { return };
-        if !matches!(feed, Feed::Promised(after) if *after <= applied) {
+        if !matches!(feed, Feed::Waiting(after) if *after <= applied) {
             return;
         }
         let upper = (!region.end_key.is_empty()).then_some(&region.end_key[..]);
@@ -63,7 +64,7 @@ impl FeedCheck {
 }
 
 /// Applies a write, and checks the value that it replaces.
-fn take_in(data: &mut Data, change: &DataChange) -> Result<(), String> {
+fn apply(data: &mut Data, change: &DataChange) -> Result<(), String> {
     let (place, value) = match &change.op {
         Modify::Put { cf, key, value } => ((*cf, key.clone()), Some(value.clone())),
         Modify::Delete { cf, key } => ((*cf, key.clone()), None),
@@ -88,21 +89,23 @@ fn take_in(data: &mut Data, change: &DataChange) -> Result<(), String> {
     Ok(())
 }
 
-impl Subscriber for FeedCheck {
-    fn take(&self, event: &Event) {
+impl EventSubscriber for FeedCheck {
+    fn on_event(&self, event: &RegionEvent) {
         let Feeds { regions, broken } = &mut *self.feeds();
-        match &event.what {
-            What::Followed { interest: Interest::Replaced, after } => {
-                regions.insert(event.region_id, Feed::Promised(*after));
+        match &event.kind {
+            EventKind::Followed { interest: Interest::Replaced, after } => {
+                regions.insert(event.region_id, Feed::Waiting(*after));
             }
-            What::Followed { .. } | What::Removed => drop(regions.remove(&event.region_id)),
-            What::Changed(change) if matches!(change.cause, Cause::Snapshot(_)) || change.absorbs() => {
+            EventKind::Followed { .. } | EventKind::Removed => drop(regions.remove(&event.region_id)),
+            EventKind::Changed(change)
+                if matches!(change.cause, ChangeCause::Snapshot(_) | ChangeCause::Extension(CommitMerge)) =>
+            {
                 regions.remove(&event.region_id);
             }
-            What::Written(changes) => {
+            EventKind::Written(changes) => {
                 let Some(Feed::Reading(read, data)) = regions.get_mut(&event.region_id) else { return };
                 if event.index > *read
-                    && let Err(details) = changes.iter().try_for_each(|change| take_in(data, change))
+                    && let Err(details) = changes.iter().try_for_each(|change| apply(data, change))
                 {
                     broken.get_or_insert(format!("region {} at index {}: {details}", event.region_id, event.index));
                 }
@@ -118,7 +121,7 @@ impl Simulation {
         let Some(store) = self.stores.get_mut(&store) else { return };
         let Some(running) = &store.running else { return };
         store.ext.feeds = Arc::default();
-        running.parts.router.subscribers().add(store.ext.feeds.clone());
+        running.parts.router.subscribers().subscribe(store.ext.feeds.clone());
     }
 
     /// In half of the seeds, the checker follows most regions that the administrator works on.
@@ -137,13 +140,13 @@ mod tests {
 
     use super::*;
 
-    fn tell(feeds: &FeedCheck, index: u64, what: What) {
-        feeds.take(&Event { region_id: 1, index, term: 6, what });
+    fn emit(feeds: &FeedCheck, index: u64, kind: EventKind) {
+        feeds.on_event(&RegionEvent::new(1, index, 6, kind));
     }
 
-    fn put(value: &'static str, replaced: Option<&'static str>) -> What {
+    fn put(value: &'static str, replaced: Option<&'static str>) -> EventKind {
         let op = Modify::Put { cf: Cf::Raw, key: "k".into(), value: value.into() };
-        What::Written(vec![DataChange { op, replaced: replaced.map(Bytes::from) }])
+        EventKind::Written(vec![DataChange { op, replaced: replaced.map(Bytes::from) }])
     }
 
     #[test]
@@ -153,15 +156,15 @@ mod tests {
         batch.put(Cf::Raw, "k", "first");
         kv.write(batch, Durability::Buffered).unwrap();
         let feeds = FeedCheck::default();
-        tell(&feeds, 5, What::Followed { interest: Interest::Replaced, after: 7 });
+        emit(&feeds, 5, EventKind::Followed { interest: Interest::Replaced, after: 7 });
         feeds.read(&region, 6, &kv);
-        tell(&feeds, 7, put("first", None));
+        emit(&feeds, 7, put("first", None));
         feeds.read(&region, 8, &kv);
-        tell(&feeds, 8, put("first", None));
-        tell(&feeds, 9, put("second", Some("first")));
-        tell(&feeds, 10, put("third", Some("second")));
+        emit(&feeds, 8, put("first", None));
+        emit(&feeds, 9, put("second", Some("first")));
+        emit(&feeds, 10, put("third", Some("second")));
         assert_eq!(feeds.check(), Ok(()));
-        tell(&feeds, 12, put("fifth", Some("fourth")));
+        emit(&feeds, 12, put("fifth", Some("fourth")));
         assert!(feeds.check().unwrap_err().contains("at index 12"));
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::keyspace::{self, Mode};
 use proto::metapb::Region;
 use proto::raft_cmdpb::AdminRequest;
-use raftstore::assignment;
+use raftstore::ext::keyspace as assignment;
 use raftstore::region::contains_key;
 use storage::codec::encode_bytes;
 

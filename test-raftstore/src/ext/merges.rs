@@ -13,7 +13,7 @@ use proto::merge::{boundary_obstacle, obstacle};
 use proto::metapb::{PeerRole, Region};
 use proto::raft_cmdpb::AdminRequest;
 use proto::raft_serverpb::{PeerState, RegionLocalState};
-use raftstore::merge;
+use raftstore::ext::merge;
 use raftstore::region::peer_on_store;
 use scheduler::state::OperatorKind;
 

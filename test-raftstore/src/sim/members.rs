@@ -197,7 +197,7 @@ impl Simulation {
 
 /// An admin command as it appears in the trace.
 pub(crate) fn describe_admin(request: &AdminRequest) -> String {
-    if raftstore::assignment::is_command(request) {
+    if raftstore::ext::keyspace::is_command(request) {
         return "Assign".to_owned();
     }
     let changes = request.change_peer.iter().chain(request.change_peer_v2.iter().flat_map(|joint| &joint.changes));

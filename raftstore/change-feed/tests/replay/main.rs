@@ -9,11 +9,12 @@ use std::sync::Arc;
 
 use change_feed::{Address, News, Told, Wanted};
 use proptest::prelude::*;
+use proto::EpochVersion;
 use proto::cdcpb::change_data_request::KvApi;
-use proto::keyspace::marked_version;
 use proto::kvrpcpb::Op;
 use proto::metapb::{Region, RegionEpoch};
-use raftstore::event::{Cause, Change, Event, What};
+use raftstore::event::{ChangeCause, EventKind, RegionChange, RegionEvent};
+use raftstore::ext::ExtensionCause;
 use storage::mvcc::Key;
 
 use self::world::{Input, KEYS, REGION, World};
@@ -80,7 +81,7 @@ fn who_asks_for_a_part_of_the_keys_is_held_up_by_no_others() {
     world.confirm();
     for input in std::mem::take(&mut *world.storage.inputs.lock().unwrap()) {
         match input {
-            Input::Event(event) => world.feeds.take(&event),
+            Input::Event(event) => world.feeds.on_event(&event),
             Input::Confirm(ts) => world.feeds.confirm(REGION, ts),
         }
     }
@@ -119,7 +120,7 @@ fn everything(request_id: u64) -> Wanted {
 
 #[test]
 fn only_a_txn_kv_feed_sees_the_data_of_a_keyspace_but_all_are_resolved() {
-    let marked = marked_version(1, 7);
+    let marked = EpochVersion::new(1).with_keyspace(7).get();
     for (kv_api, version, sees_data) in
         [(KvApi::TiDb, 1, true), (KvApi::TiDb, marked, false), (KvApi::TxnKv, marked, true)]
     {
@@ -133,7 +134,7 @@ fn only_a_txn_kv_feed_sees_the_data_of_a_keyspace_but_all_are_resolved() {
         world.confirm();
         for input in std::mem::take(&mut *world.storage.inputs.lock().unwrap()) {
             match input {
-                Input::Event(event) => world.feeds.take(&event),
+                Input::Event(event) => world.feeds.on_event(&event),
                 Input::Confirm(ts) => world.feeds.confirm(REGION, ts),
             }
         }
@@ -153,8 +154,12 @@ fn an_assignment_ends_subscriptions_and_shows_no_region_to_an_unverified_one() {
         Arc::new(Region { id: REGION, region_epoch: Some(RegionEpoch { conf_ver: 1, version }), ..Default::default() })
     };
     let mut regions_after = |version| {
-        let what = What::Changed(Change { cause: Cause::Flashback, before: region(1), after: region(version) });
-        world.feeds.take(&Event { region_id: REGION, index: 1, term: 1, what });
+        let kind = EventKind::Changed(RegionChange::new(
+            ChangeCause::Extension(ExtensionCause::Flashback),
+            region(1),
+            region(version),
+        ));
+        world.feeds.on_event(&RegionEvent::new(REGION, 1, 1, kind));
         let regions = |told: Told| match told.news {
             News::Ended(error) => error.epoch_not_match.unwrap().current_regions.len(),
             news => panic!("{news:?}"),
@@ -162,7 +167,7 @@ fn an_assignment_ends_subscriptions_and_shows_no_region_to_an_unverified_one() {
         world.feeds.take_told().into_iter().map(regions).collect::<Vec<_>>()
     };
     assert!(regions_after(2).is_empty());
-    assert_eq!(regions_after(marked_version(2, 7)), [1, 0]);
+    assert_eq!(regions_after(EpochVersion::new(2).with_keyspace(7).get()), [1, 0]);
 }
 
 fn start(world: &mut World, wanted: Wanted) {
@@ -174,7 +179,8 @@ fn start(world: &mut World, wanted: Wanted) {
 #[test]
 fn only_a_subscription_without_keys_is_resolved_without_its_region() {
     let mut world = World::new();
-    let hidden = everything(1).visible_to(KvApi::TiDb, RegionEpoch { conf_ver: 1, version: marked_version(1, 7) });
+    let hidden = everything(1)
+        .visible_to(KvApi::TiDb, RegionEpoch { conf_ver: 1, version: EpochVersion::new(1).with_keyspace(7).get() });
     start(&mut world, hidden.clone());
     start(&mut world, everything(2));
     world.feeds.take_told();

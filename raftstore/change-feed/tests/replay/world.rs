@@ -21,13 +21,14 @@ use proto::{
     },
     metapb,
 };
-use raftstore::event::{DataChange, Event, What};
-use storage::{
-    CasOutcome, CompareAndSwap, Engine, Held, MemEngine, Modify, RegionReader, Result, Standalone, Storage,
-    mvcc::{Scanner, View},
-    raw::{Limits, Unlimited},
-    txn::{Command, TxnStore},
-};
+use raftstore::event::{DataChange, EventKind, RegionEvent};
+use storage::ext::{Replica, Unreplicated};
+use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
+use storage::mvcc::{Scanner, View};
+use storage::raw::{Limits, Unlimited};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
+use storage::{CasOutcome, CompareAndSwap, Engine, MemEngine, Modify, RegionReader, Result, Standalone};
 
 use super::Step;
 
@@ -37,7 +38,7 @@ type Snapshot = <MemEngine as Engine>::Snapshot;
 
 /// What has happened, in order, and was not told yet.
 pub enum Input {
-    Event(Event),
+    Event(RegionEvent),
     Confirm(u64),
 }
 
@@ -49,28 +50,36 @@ pub struct Observed {
     pub inputs: Arc<Mutex<VecDeque<Input>>>,
 }
 
-impl Storage for Observed {
+impl KvStorage for Observed {
     type Reader = Snapshot;
 
-    async fn reader(&self, ctx: &Context) -> Result<RegionReader<Snapshot>> {
-        self.inner.reader(ctx).await
+    async fn reader(&self, ctx: &Context, from: ReadFrom) -> Result<RegionReader<Snapshot>> {
+        self.inner.reader(ctx, from).await
     }
 
-    async fn write_holding(&self, ctx: &Context, changes: Vec<Modify>, held: Held) -> Result<()> {
+    async fn write(&self, ctx: &Context, changes: Vec<Modify>, guard: Option<WriteGuard>) -> Result<()> {
         let index = self.index.fetch_add(1, Ordering::Relaxed) + 1;
         let told = changes.iter().map(|op| DataChange { op: op.clone(), replaced: None }).collect();
-        self.put(index, What::Written(told));
-        self.inner.write_holding(ctx, changes, held).await
+        self.put(index, EventKind::Written(told));
+        self.inner.write(ctx, changes, guard).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> Result<CasOutcome> {
         self.inner.compare_and_swap(ctx, cas).await
     }
+
+    fn scoped(&self, _scope: Scope) -> Self {
+        self.clone()
+    }
+
+    fn replica(&self) -> impl Replica<Self::Reader> {
+        Unreplicated::default()
+    }
 }
 
 impl Observed {
-    fn put(&self, index: u64, what: What) {
-        self.inputs.lock().unwrap().push_back(Input::Event(Event { region_id: REGION, index, term: 1, what }));
+    fn put(&self, index: u64, kind: EventKind) {
+        self.inputs.lock().unwrap().push_back(Input::Event(RegionEvent::new(REGION, index, 1, kind)));
     }
 }
 
@@ -140,7 +149,7 @@ impl World {
         self.clock.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn run<C: Command>(&self, command: C) -> C::Answer {
+    fn run<C: AnyCommand>(&self, command: C) -> C::Response {
         block_on(self.store.run(&Context::default(), command, &Unlimited))
     }
 
@@ -246,7 +255,7 @@ impl World {
             Step::Deliver { count } => self.deliver(count),
             Step::Scan { rows } => self.scan(rows),
             Step::Confirm => self.confirm(),
-            Step::Depose => self.storage.put(self.storage.index.load(Ordering::Relaxed), What::Deposed),
+            Step::Depose => self.storage.put(self.storage.index.load(Ordering::Relaxed), EventKind::SteppedDown),
         }
     }
 
@@ -267,14 +276,14 @@ impl World {
 
     pub fn confirm(&self) {
         let ts = block_on(self.store.feed_timestamp()).unwrap();
-        block_on(self.store.settle_region(REGION, ts));
+        block_on(self.store.wait_for_commits(REGION, ts));
         self.storage.inputs.lock().unwrap().push_back(Input::Confirm(ts));
     }
 
     fn deliver(&mut self, count: usize) {
         for _ in 0..count {
             match self.storage.inputs.lock().unwrap().pop_front() {
-                Some(Input::Event(event)) => self.feeds.take(&event),
+                Some(Input::Event(event)) => self.feeds.on_event(&event),
                 Some(Input::Confirm(ts)) => self.feeds.confirm(REGION, ts),
                 None => {}
             }

@@ -4,7 +4,7 @@ use proto::{
     format,
     pdpb::{GcBarrierInfo, GlobalGcBarrierInfo},
 };
-use scheduler::state::GcCaller;
+use scheduler::ext::gc::GcCaller;
 use storage::{Cf, mvcc::timestamp};
 use store_gc::Settings;
 

@@ -149,7 +149,7 @@ impl World {
             response.given().unwrap().splits.unwrap().regions
         };
         let parts = admin(&first, split);
-        let regions = [parts[0].clone(), admin(&parts[1], raftstore::assignment::command()).remove(0)];
+        let regions = [parts[0].clone(), admin(&parts[1], raftstore::ext::keyspace::command()).remove(0)];
         let shared = Rc::new(Shared {
             scheduler: RefCell::new(before_any_gc(&cluster)),
             cut_off: RefCell::default(),

@@ -1,6 +1,6 @@
 //! The scenarios of merges. The region of the key "a" is the source, and the region of "z" is the target.
 
-use raftstore::merge;
+use raftstore::ext::merge;
 
 use super::scenarios::{FOLLOWER, LEADER, OTHER, begin, end};
 use super::watch::Watch;

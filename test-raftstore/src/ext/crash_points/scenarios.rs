@@ -4,8 +4,10 @@
 //! A script holds whether or not a store crashes for some ticks in the window. It runs on one seed: up to the crash everything is as it was
 //! when the changes were counted.
 
-use proto::keyspace::{Mode, marked_version};
-use raftstore::{Config, assignment};
+use proto::EpochVersion;
+use proto::keyspace::Mode;
+use raftstore::Config;
+use raftstore::ext::keyspace as assignment;
 
 use super::merges;
 use super::watch::Watch;
@@ -293,7 +295,7 @@ fn assign(cluster: &mut Cluster, watch: &Watch) {
     }
     cluster.put(empty, "v2");
     end(cluster, watch);
-    for (key, value, version) in [(empty, "v2", marked_version(5, 1)), (occupied, "v1", 5)] {
+    for (key, value, version) in [(empty, "v2", EpochVersion::new(5).with_keyspace(1).get()), (occupied, "v1", 5)] {
         cluster.must_get(key, value);
         let found = cluster.region(key).region_epoch.unwrap_or_default().version;
         cluster.expect_eq("epoch version after the assignment", found, version);

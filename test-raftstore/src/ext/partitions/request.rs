@@ -13,10 +13,12 @@ use proto::metapb::Region;
 use raftstore::raft_storage::no_timestamp;
 use raftstore::region::contains_key;
 use raftstore::{RaftStorage, Router};
+use storage::ext::async_commit::Timestamps;
+use storage::kv::{AnyStorage, ReadFrom};
 use storage::mvcc::{Key, timestamp};
 use storage::raw::{Limits, Unlimited};
-use storage::txn::{Timestamps, TxnStore};
-use storage::{Cf, Error, Modify, Reader, Storage};
+use storage::txn::TxnStore;
+use storage::{Cf, Error, Modify, Reader};
 
 use crate::show::Show;
 use crate::sim::disk::SimDisk;
@@ -90,8 +92,10 @@ pub fn send(target: Target, ctx: Context, router: Router<SimDisk>, oracle: Oracl
     let value = Bytes::from(format!("trial {}", oracle.next()));
     match target {
         Target::Raw(key) => Box::pin(async move {
-            storage.write(&ctx, vec![Modify::Put { cf: Cf::Raw, key: key.clone(), value: value.clone() }]).await?;
-            let read = storage.reader(&ctx).await?.reader.get(Cf::Raw, &key)?;
+            storage
+                .write(&ctx, vec![Modify::Put { cf: Cf::Raw, key: key.clone(), value: value.clone() }], None)
+                .await?;
+            let read = storage.reader(&ctx, ReadFrom::Leader).await?.reader.get(Cf::Raw, &key)?;
             require(read == Some(value), &read)
         }),
         Target::Transactional(key) => Box::pin(async move {

@@ -3,7 +3,9 @@
 use client_core::maintenance::ScopeSafePoint;
 use proto::metapb::Store;
 use proto::pdpb::RegionHeartbeatResponse;
-use scheduler::state::{Cluster, GcCaller, NewKeyspace};
+use scheduler::ext::gc::GcCaller;
+use scheduler::ext::keyspaces::NewKeyspace;
+use scheduler::state::Cluster;
 use storage::MemEngine;
 
 use super::{SimScheduler, lock};
@@ -52,7 +54,7 @@ impl SimScheduler {
     /// The orders for new keyspaces that are due, each with the store of the region's leader.
     pub(crate) fn keyspace_orders(&self, now_ms: u64) -> Vec<(u64, RegionHeartbeatResponse)> {
         let mut state = lock(&self.state);
-        if state.is_down { Vec::new() } else { state.cluster.keyspace_orders(now_ms) }
+        if state.is_down { Vec::new() } else { state.cluster.dispatch_keyspaces(now_ms) }
     }
 
     /// The highest GC safe point that a keyspace, or API V1, has ever had.

@@ -115,7 +115,7 @@ impl SimScheduler {
         let mut state = lock(&self.state);
         let (max_peer_count, schedule) = (state.cluster.config().max_peer_count, *state.cluster.schedule());
         let options = Options { new_cluster_id: None, max_peer_count, schedule };
-        let is_current = state.cluster.check_heard().is_ok();
+        let is_current = state.cluster.check_stores_reported().is_ok();
         state.cluster = Cluster::open(state.ext.disk.clone(), options).expect("invariant: memory does not fail");
         if is_current {
             state.cluster.mark_state_current();

@@ -31,11 +31,11 @@ impl SimScheduler {
         if state.is_down {
             return Default::default();
         }
-        let changed = state.cluster.new_orders(store_id, now_ms).into_iter().map(|order| (store_id, order));
+        let changed = state.cluster.dispatch_changed(store_id, now_ms).into_iter().map(|order| (store_id, order));
         let mut orders: Vec<_> = changed.collect();
         // A scheduler that cannot allocate ids yet decides nothing.
-        let decisions = state.cluster.look_around(now_ms).unwrap_or_default();
-        orders.extend(decisions.iter().filter_map(|decision| state.cluster.order_now(decision.region_id, now_ms)));
+        let decisions = state.cluster.schedule_round(now_ms).unwrap_or_default();
+        orders.extend(decisions.iter().filter_map(|decision| state.cluster.dispatch_now(decision.region_id, now_ms)));
         (decisions, orders)
     }
 
@@ -77,13 +77,13 @@ impl SimScheduler {
 
     /// The scheduler's explanation of a region's placement.
     pub fn why(&self, region_id: u64, now_ms: u64) -> String {
-        lock(&self.state).cluster.why_region(region_id, now_ms).unwrap_or_default()
+        lock(&self.state).cluster.explain_region(region_id, now_ms).unwrap_or_default()
     }
 
     /// Declares a store permanently lost. Returns whether the scheduler accepts that.
     pub fn give_up(&self, store: u64, now_ms: u64) -> bool {
         let mut state = lock(&self.state);
-        !state.is_down && state.cluster.give_up_store(store, now_ms).is_ok()
+        !state.is_down && state.cluster.declare_store_lost(store, now_ms).is_ok()
     }
 
     /// Whether a running operator removes a region's peer from this store.

@@ -14,7 +14,7 @@ use change_feed::{
 use futures_channel::oneshot;
 use futures_util::future::join_all;
 use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, Error, Event as Sent, ResolvedTs, event};
-use raftstore::event::{Event, Subscriber};
+use raftstore::event::{EventSubscriber, RegionEvent};
 use raftstore::{RegionSnapshot, Router};
 
 use super::desk::Commands;
@@ -40,7 +40,7 @@ pub struct Fetch {
 }
 
 enum Input {
-    Event(Event),
+    Event(RegionEvent),
     Opened(u64, Result<RegionSnapshot<StoreSnapshot>, Error>),
     Confirmed { region: u64, ts: u64 },
 }
@@ -58,8 +58,8 @@ impl Inbox {
     }
 }
 
-impl Subscriber for Inbox {
-    fn take(&self, event: &Event) {
+impl EventSubscriber for Inbox {
+    fn on_event(&self, event: &RegionEvent) {
         if self.is_used.load(Ordering::Relaxed) {
             self.inputs().push_back(Input::Event(event.clone()));
         }
@@ -100,7 +100,7 @@ impl ChangeService {
     /// Those of a store that has just been started.
     pub fn new(router: Router<SimDisk>, kv: SimDisk) -> Self {
         let inbox = Arc::new(Inbox::default());
-        router.subscribers().add(inbox.clone());
+        router.subscribers().subscribe(inbox.clone());
         let (feeds, streams, scans) = (Feeds::new(Versions(kv)), BTreeMap::new(), BTreeMap::new());
         Self { router, inbox, state: RefCell::new(State { feeds, streams, scans }) }
     }
@@ -156,7 +156,7 @@ impl ChangeService {
         let Ok(ts) = commands.feed_timestamp().await else { return };
         self.state.borrow_mut().feeds.confirm_empty(ts);
         join_all(regions.into_iter().map(|region| async move {
-            commands.settle_region(region, ts).await;
+            commands.wait_for_commits(region, ts).await;
             let (inbox, (done, answer)) = (self.inbox.clone(), oneshot::channel::<()>());
             region::confirm(&self.router, region, move || {
                 inbox.inputs().push_back(Input::Confirmed { region, ts });
@@ -171,7 +171,7 @@ impl ChangeService {
 impl State {
     fn look_at(&mut self, input: Input, commands: &Commands) {
         match input {
-            Input::Event(event) => self.feeds.take(&event),
+            Input::Event(event) => self.feeds.on_event(&event),
             Input::Confirmed { region, ts } => self.feeds.confirm(region, ts),
             Input::Opened(number, Err(error)) => self.feeds.end(number, error),
             Input::Opened(number, Ok(snapshot)) => {

@@ -10,9 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures_channel::oneshot;
 use proto::kvrpcpb::Context;
 use raftstore::RaftStorage;
+use storage::ext::RegionCommand;
+use storage::ext::async_commit::Timestamps;
+use storage::ext::lock_wait::{Sleep, Timer};
 use storage::raw::Unlimited;
-use storage::txn::lock_waits::{Sleep, Timer};
-use storage::txn::{Chore, Command, Timestamps, TxnStore};
+use storage::txn::TxnStore;
+use storage::txn::command::AnyCommand;
 
 use super::changes::{ChangeService, Fetch};
 use super::own_client::{GcWorld, Tenants};
@@ -53,7 +56,7 @@ pub struct Letter {
 
 impl Letter {
     /// A command with the context that its sender gives it.
-    pub fn new<C: Command + Clone>(ctx: Context, command: C) -> Self {
+    pub fn new<C: AnyCommand + Clone>(ctx: Context, command: C) -> Self {
         let name = std::any::type_name::<C>().rsplit("::").next().unwrap_or_default();
         Self::for_work(name, ctx.region_id, move |service| {
             let (ctx, command) = (ctx.clone(), command.clone());
@@ -62,11 +65,11 @@ impl Letter {
     }
 
     /// A request that works its way through a region.
-    pub fn for_chore<C: Chore + Clone>(ctx: Context, chore: C) -> Self {
+    pub fn for_chore<C: RegionCommand + Clone>(ctx: Context, chore: C) -> Self {
         let name = std::any::type_name::<C>().rsplit("::").next().unwrap_or_default();
         Self::for_work(name, ctx.region_id, move |service| {
             let (ctx, chore) = (ctx.clone(), chore.clone());
-            async move { service.commands.carry_out(&ctx, chore).await }
+            async move { service.commands.run_on_region(&ctx, chore).await }
         })
     }
 

@@ -12,9 +12,9 @@ use super::tasks::{Owner, TaskId};
 use crate::ext::ExtEvent;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
+use storage::ext::lock_wait::LockWaits;
 use storage::raw::Limits;
 use storage::txn::TxnStore;
-use storage::txn::lock_waits::LockWaits;
 
 /// How long a client waits for an answer before it sends the command again, in microseconds.
 const PATIENCE: u64 = 200_000;

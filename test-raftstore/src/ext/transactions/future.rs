@@ -10,7 +10,7 @@ use coprocessor::Dag;
 use proto::coprocessor::Request;
 use proto::kvrpcpb::*;
 use storage::mvcc::timestamp;
-use storage::txn::Command;
+use storage::txn::command::AnyCommand;
 
 use super::port::{Port, Step};
 use super::queries;
@@ -68,7 +68,7 @@ impl Port {
         }
     }
 
-    async fn send_made_up<C: Command<Answer: std::fmt::Debug>>(&mut self, key: &Bytes, command: C) -> Step<()> {
+    async fn send_made_up<C: AnyCommand<Response: std::fmt::Debug>>(&mut self, key: &Bytes, command: C) -> Step<()> {
         let region = self.region_of(key).await?;
         if let Some(response) = self.send(&region, command, false).await? {
             let response = format!("{response:?}");

@@ -14,7 +14,8 @@ use proto::kvrpcpb::Context;
 use proto::metapb::Region;
 use raftstore::region::contains_key;
 use storage::mvcc::Key;
-use storage::txn::{Answer, Command};
+use storage::txn::TxnResponse;
+use storage::txn::command::AnyCommand;
 
 use super::desk::{Desk, Letter, Wish};
 use crate::rng::SeededRng;
@@ -109,11 +110,11 @@ impl Port {
     }
 
     /// Sends a command to each region that has some of the keys, until all have answered. Returns the answers with their keys.
-    pub async fn ask<C: Command + Clone>(
+    pub async fn ask<C: AnyCommand + Clone>(
         &mut self,
         keys: &[Bytes],
         command: impl Fn(&[Bytes]) -> C,
-    ) -> Step<Vec<(Vec<Bytes>, C::Answer)>> {
+    ) -> Step<Vec<(Vec<Bytes>, C::Response)>> {
         let (mut parts, mut answers, mut is_retry) = (vec![keys.to_vec()], Vec::new(), false);
         while let Some(part) = parts.pop() {
             let Some(first) = part.first() else { continue };
@@ -132,22 +133,22 @@ impl Port {
     }
 
     /// Sends a command about a single key until it is answered.
-    pub async fn ask_for<C: Command + Clone>(&mut self, key: &Bytes, command: C) -> Step<C::Answer> {
+    pub async fn ask_for<C: AnyCommand + Clone>(&mut self, key: &Bytes, command: C) -> Step<C::Response> {
         let mut answers = self.ask(std::slice::from_ref(key), |_| command.clone()).await?;
         let (_, answer) = answers.pop().expect("invariant: one key has one region");
         Ok(answer)
     }
 
     /// Sends a command once. `None` if it got lost or came to the wrong place; the client knows better then, and has waited a little.
-    pub async fn send<C: Command + Clone>(
+    pub async fn send<C: AnyCommand + Clone>(
         &mut self,
         region: &Region,
         mut command: C,
         is_retry: bool,
-    ) -> Step<Option<C::Answer>> {
+    ) -> Step<Option<C::Response>> {
         self.may_die()?;
         // Any replica may be read. Some answer by themselves, if the reader began a while ago.
-        let replica = if C::WRITES || self.rng.chance(600) { None } else { self.rng.pick(&region.peers) };
+        let replica = if C::KIND.writes() || self.rng.chance(600) { None } else { self.rng.pick(&region.peers) };
         let stale_read = replica.is_some() && self.rng.chance(500);
         let (leader, replica_read) = (self.regions.choose_store(region, &mut self.rng), replica.is_some());
         let store = replica.map_or(leader, |peer| peer.store_id);
@@ -164,13 +165,13 @@ impl Port {
         self.desk.wish(Wish::Send { client: self.client, store, letter: Letter::new(ctx, command), reply });
         self.may_die()?;
         let answer = answer.await.ok().map(|answer| {
-            *answer.downcast::<C::Answer>().unwrap_or_else(|_| panic!("invariant: a command has one type of answer"))
+            *answer.downcast::<C::Response>().unwrap_or_else(|_| panic!("invariant: a command has one type of answer"))
         });
         // A store may reject such a read in many forms. The own client's programs check those.
-        if !C::WRITES && self.start_ts < self.scheduler.highest_safe_point(None) {
+        if !C::KIND.writes() && self.start_ts < self.scheduler.highest_safe_point(None) {
             return Err(Stop::Aborted);
         }
-        match answer.as_ref().map(C::Answer::region_error) {
+        match answer.as_ref().map(C::Response::region_error) {
             Some(None) if replica_read => {
                 self.desk.counters().elsewhere += 1;
                 self.desk.counters().stale += u64::from(stale_read);

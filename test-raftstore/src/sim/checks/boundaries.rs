@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proto::keyspace::{self, plain_version};
 use proto::metapb::Region;
+use proto::{EpochVersion, keyspace};
 use storage::boundary::{Place, below_gap};
 use storage::codec::encode_bytes;
 
@@ -48,7 +48,7 @@ impl Marks {
                 }
             }
         }
-        let version = plain_version(region.region_epoch.unwrap_or_default().version);
+        let version = EpochVersion::of(region).without_keyspace();
         if let Some(id) = mark {
             let mut ranges = keyspace::Mode::ALL.into_iter().map(|mode| mode.bounds(id));
             let Some(bounds) = ranges.find(|(start, end)| is_within(region, start, end)) else {
@@ -66,7 +66,7 @@ impl Marks {
 
 #[cfg(test)]
 mod tests {
-    use proto::keyspace::{Mode, marked_version};
+    use proto::keyspace::Mode;
     use proto::metapb::RegionEpoch;
 
     use super::*;
@@ -83,9 +83,9 @@ mod tests {
         assert_eq!(verdict(("session:1".into(), "session:2".into()), 1), "held");
         assert_eq!(verdict((Bytes::new(), "session:2".into()), 1), "S-SPLIT-KEY");
         assert_eq!(verdict((storage::mvcc::Key::new(b"k").at(1), Bytes::new()), 1), "S-SPLIT-KEY");
-        assert_eq!(verdict(Mode::Raw.bounds(1), marked_version(4, 1)), "held");
+        assert_eq!(verdict(Mode::Raw.bounds(1), EpochVersion::new(4).with_keyspace(1).get()), "held");
         assert_eq!(verdict(Mode::Raw.bounds(1), 3), "held", "a replica that lags");
         assert_eq!(verdict(Mode::Raw.bounds(1), 5), "S-KEYSPACE");
-        assert_eq!(verdict(Mode::Raw.bounds(2), marked_version(4, 1)), "S-KEYSPACE");
+        assert_eq!(verdict(Mode::Raw.bounds(2), EpochVersion::new(4).with_keyspace(1).get()), "S-KEYSPACE");
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use proto::metapb::Region;
-use raftstore::event::{Event, Subscriber, What};
+use raftstore::event::{EventKind, EventSubscriber, RegionEvent};
 
 use crate::show::Show;
 
@@ -22,21 +22,21 @@ struct Stream {
 }
 
 impl Stream {
-    fn take(&mut self, event: &Event) -> Result<(), String> {
-        let removed_by_others = event.what == What::Removed && event.index == 0;
+    fn on_event(&mut self, event: &RegionEvent) -> Result<(), String> {
+        let removed_by_others = event.kind == EventKind::Removed && event.index == 0;
         if event.index < self.index && !removed_by_others {
             return Err(format!("index {} comes after index {}", event.index, self.index));
         }
         self.index = event.index;
-        match &event.what {
-            What::Changed(change) => {
+        match &event.kind {
+            EventKind::Changed(change) => {
                 if self.region.as_ref().is_some_and(|region| *region != change.before) {
                     let (start, left) = (change.before.show(), self.region.as_deref().show());
                     return Err(format!("the change starts from {start}, but the change before it resulted in {left}"));
                 }
                 self.region = Some(change.after.clone());
             }
-            What::Leads if self.leads || event.term <= self.term => {
+            EventKind::BecameLeader if self.leads || event.term <= self.term => {
                 return Err(format!(
                     "the peer becomes leader in term {}, but has led term {} and {}",
                     event.term,
@@ -44,9 +44,9 @@ impl Stream {
                     if self.leads { "has not stepped down" } else { "needs a later term" }
                 ));
             }
-            What::Leads => (self.leads, self.term) = (true, event.term),
-            What::Deposed if !self.leads => return Err("the peer steps down, but was not leader".to_owned()),
-            What::Deposed => self.leads = false,
+            EventKind::BecameLeader => (self.leads, self.term) = (true, event.term),
+            EventKind::SteppedDown if !self.leads => return Err("the peer steps down, but was not leader".to_owned()),
+            EventKind::SteppedDown => self.leads = false,
             _ => {}
         }
         Ok(())
@@ -69,59 +69,70 @@ impl StreamCheck {
     /// # Errors
     /// The first event that was not.
     pub fn check(&self) -> Result<(), String> {
-        let told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        told.broken.clone().map_or(Ok(()), Err)
+        let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.broken.clone().map_or(Ok(()), Err)
     }
 }
 
-impl Subscriber for StreamCheck {
-    fn take(&self, event: &Event) {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let checked = told.streams.entry(event.region_id).or_default().take(event);
+impl EventSubscriber for StreamCheck {
+    fn on_event(&self, event: &RegionEvent) {
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let checked = seen.streams.entry(event.region_id).or_default().on_event(event);
         if let Err(details) = checked {
             let (region, index, term) = (event.region_id, event.index, event.term);
-            told.broken.get_or_insert(format!("event of region {region} at index {index}, term {term}: {details}"));
+            seen.broken.get_or_insert(format!("event of region {region} at index {index}, term {term}: {details}"));
         }
-        if event.what == What::Removed {
-            told.streams.remove(&event.region_id);
+        if event.kind == EventKind::Removed {
+            seen.streams.remove(&event.region_id);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use raftstore::event::{Cause, Change};
+    use raftstore::event::{ChangeCause, RegionChange};
     use raftstore::snapshot::SnapshotId;
 
     use super::*;
 
-    fn verdict(events: &[(u64, u64, What)]) -> Result<(), String> {
+    fn verdict(events: &[(u64, u64, EventKind)]) -> Result<(), String> {
         let check = StreamCheck::default();
-        let event = |(index, term, what): &(u64, u64, What)| Event {
-            region_id: 1,
-            index: *index,
-            term: *term,
-            what: what.clone(),
-        };
-        events.iter().map(event).for_each(|event| check.take(&event));
+        let event = |(index, term, kind): &(u64, u64, EventKind)| RegionEvent::new(1, *index, *term, kind.clone());
+        events.iter().map(event).for_each(|event| check.on_event(&event));
         check.check()
     }
 
-    fn change(before: u64, after: u64) -> What {
+    fn change(before: u64, after: u64) -> EventKind {
         let region = |id: u64| Arc::new(Region { id, ..Region::default() });
-        let cause = Cause::Snapshot(SnapshotId { region_id: 1, term: 5, index: 9 });
-        What::Changed(Change { cause, before: region(before), after: region(after) })
+        let cause = ChangeCause::Snapshot(SnapshotId { region_id: 1, term: 5, index: 9 });
+        EventKind::Changed(RegionChange::new(cause, region(before), region(after)))
     }
 
     #[test]
     fn a_stream_out_of_order_is_noticed() {
-        let good = [(5, 6, What::Leads), (9, 6, change(1, 2)), (9, 7, What::Deposed), (10, 6, change(2, 3))];
+        let good = [
+            (5, 6, EventKind::BecameLeader),
+            (9, 6, change(1, 2)),
+            (9, 7, EventKind::SteppedDown),
+            (10, 6, change(2, 3)),
+        ];
         assert_eq!(verdict(&good), Ok(()));
-        assert_eq!(verdict(&[&good[..], &[(12, 7, What::Removed), (3, 5, change(7, 8))]].concat()), Ok(()));
+        assert_eq!(verdict(&[&good[..], &[(12, 7, EventKind::Removed), (3, 5, change(7, 8))]].concat()), Ok(()));
         assert!(verdict(&[(9, 6, change(1, 2)), (8, 6, change(2, 3))]).unwrap_err().contains("comes after"));
         assert!(verdict(&[(9, 6, change(1, 2)), (10, 6, change(1, 3))]).unwrap_err().contains("before"));
-        assert!(verdict(&[(5, 6, What::Leads), (5, 7, What::Leads)]).unwrap_err().contains("has led"));
-        assert!(verdict(&[(5, 6, What::Leads), (5, 6, What::Deposed), (6, 6, What::Leads)]).is_err());
-        assert!(verdict(&[(5, 6, What::Deposed)]).is_err());
+        assert!(
+            verdict(&[(5, 6, EventKind::BecameLeader), (5, 7, EventKind::BecameLeader)])
+                .unwrap_err()
+                .contains("has led")
+        );
+        assert!(
+            verdict(&[
+                (5, 6, EventKind::BecameLeader),
+                (5, 6, EventKind::SteppedDown),
+                (6, 6, EventKind::BecameLeader)
+            ])
+            .is_err()
+        );
+        assert!(verdict(&[(5, 6, EventKind::SteppedDown)]).is_err());
     }
 }

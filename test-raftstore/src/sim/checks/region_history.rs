@@ -20,10 +20,12 @@ use proto::keyspace;
 use proto::metapb::{Region, RegionEpoch};
 use proto::raft_cmdpb::{AdminCmdType, AdminRequest, RaftCmdRequest, Request};
 use proto::raft_serverpb::RegionLocalState;
+use raftstore::ext::exact_split::parts_of;
+use raftstore::ext::recovery::with_unseen_version;
+use raftstore::ext::{flashback, keyspace as assignment, merge};
+use raftstore::keys;
 use raftstore::membership::{changes_of, decode, region_after};
 use raftstore::region::contains_key;
-use raftstore::split::{exact::parts_of, with_unseen_version};
-use raftstore::{assignment, flashback, keys, merge};
 use storage::{Cf, Reader};
 
 use super::applied_state::summarize;

@@ -8,7 +8,8 @@
 //! A peer's size estimate guarantees nothing, because a put may overwrite a key, and a delete may find none.
 
 use proto::metapb::Region;
-use raftstore::split::{CutPolicy, SplitLimits, check_region, check_region_exactly};
+use raftstore::ext::exact_split::check_region_exactly;
+use raftstore::split::{CutPolicy, SplitLimits, check_region};
 use storage::Reader;
 
 use crate::show::counted;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::metapb::Region;
-use raftstore::lease::{LocalRead, View};
+use raftstore::ext::lease::{LocalRead, View};
 use raftstore::{ReadCommand, RequestHeader};
 
 use crate::rng::SeededRng;
@@ -160,7 +160,7 @@ impl Simulation {
         match (read, self.draw_pause()) {
             (Some(read), Some(micros)) => self.hold_up(micros, ReadStep::Finish(asked, read)),
             (Some(read), None) => self.finish_read(asked, read),
-            (None, _) => self.read_after_a_round(asked),
+            (None, _) => self.read_index(asked),
         }
     }
 
@@ -173,15 +173,15 @@ impl Simulation {
             }
             None => {
                 self.local_reads.counters.too_late += 1;
-                self.read_after_a_round(asked);
+                self.read_index(asked);
             }
         }
     }
 
-    fn read_after_a_round(&mut self, ArrivedRead { call, store, incarnation, header, takes_any }: ArrivedRead) {
+    fn read_index(&mut self, ArrivedRead { call, store, incarnation, header, takes_any }: ArrivedRead) {
         let callback = self.answers.on_read(call);
         let Some(running) = self.running(store, incarnation) else { return };
         let (router, command) = (&running.parts.router, ReadCommand { header, callback });
-        if takes_any { router.read_replica(command, 0) } else { router.read_after_a_round(command) }
+        if takes_any { router.read_replica(command, 0) } else { router.read_index(command) }
     }
 }

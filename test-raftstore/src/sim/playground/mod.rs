@@ -223,7 +223,8 @@ impl Simulation {
         let mut others = self.scheduler.regions().into_iter().filter(|other| self.is_shown_region(other.id));
         let is_adjacent = |other: &Region| other.start_key == source.end_key || other.end_key == source.start_key;
         let Some(target) = others.rfind(is_adjacent) else { return Ok(()) };
-        let _answer: Pending<_> = self.admin_at(leader, header(&source, leader), raftstore::merge::prepare(target))?;
+        let _answer: Pending<_> =
+            self.admin_at(leader, header(&source, leader), raftstore::ext::merge::prepare(target))?;
         Ok(())
     }
 

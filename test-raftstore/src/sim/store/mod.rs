@@ -196,7 +196,7 @@ impl SimStore {
             pollers.lend(&parts.router);
         }
         let (threads, stream) = (Threads::of(&parts, pollers.len()), Arc::new(StreamCheck::default()));
-        parts.router.subscribers().add(stream.clone());
+        parts.router.subscribers().subscribe(stream.clone());
         if let Some(clock) = &self.clock {
             parts.router.leases().start_with(clock.clone(), config, Duration::from_micros(self.configured_tick()));
         }

@@ -65,7 +65,7 @@ impl Simulation {
     fn send_without_content(&mut self, from: u64, message: RaftMessage) {
         let to = message.to_peer.map_or(0, |peer| peer.store_id);
         let kind = match &message.extra_msg {
-            Some(extra) if extra.r#type == raftstore::merge::FROZEN => "MsgFrozen",
+            Some(extra) if extra.r#type == proto::extpb::ExtraMessageTypeExt::MsgFrozen as i32 => "MsgFrozen",
             Some(extra) => extra.r#type().as_str_name(),
             None => "tombstone",
         };

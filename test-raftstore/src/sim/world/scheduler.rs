@@ -149,7 +149,7 @@ impl SimScheduler {
 
     /// Uses a built-in check for stale heartbeats, so that tests do not depend on project 3C.
     pub fn admit_what_is_newer(&self) {
-        lock(&self.state).cluster.admit_by(admit_newer);
+        lock(&self.state).cluster.set_admission_rule(admit_newer);
     }
 
     /// From now on the stores' probes wait for [`SimScheduler::answer_probes`] instead of being dropped.
@@ -197,7 +197,7 @@ impl SimScheduler {
             SchedulerMail::Store(stats) => state.store_heartbeat(*stats, now_ms),
             SchedulerMail::Heartbeat(heartbeat) => {
                 let answer = state.cluster.region_heartbeat(*heartbeat).ok()?;
-                return Some(state.cluster.add_order(answer, now_ms));
+                return Some(state.cluster.dispatch(answer, now_ms));
             }
             SchedulerMail::Split(parts) => drop(state.cluster.report_split(parts)),
             SchedulerMail::Region(asked, callback) => {

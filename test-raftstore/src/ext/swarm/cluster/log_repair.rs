@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use proto::raft_serverpb::PeerState;
 use raftstore::Engines;
-use raftstore::store::repair::reset_log;
+use raftstore::ext::recovery::repair::reset_log;
 use scheduler::state::OperatorKind;
 use storage::engine::mem::MemFault;
 

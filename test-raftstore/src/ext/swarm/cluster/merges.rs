@@ -71,7 +71,7 @@ impl Workload for Merges {
             return Ok(());
         }
         match sim.scheduler.leader(source.id).filter(|_| rng.chance(500)) {
-            Some(leader) => sim.send_admin(leader.store_id, source, raftstore::merge::prepare(target.clone())),
+            Some(leader) => sim.send_admin(leader.store_id, source, raftstore::ext::merge::prepare(target.clone())),
             None => {
                 let _may_be_rejected = sim.scheduler.call(|it| it.request_merge(source.id, target.id, now_ms(sim)));
                 Ok(())

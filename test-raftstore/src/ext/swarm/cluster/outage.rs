@@ -82,7 +82,7 @@ fn is_needed(sim: &Simulation, store: u64) -> bool {
     // With fewer than three replicas, a restarted scheduler allocates no ids until every store has reported.
     let blocks_ids = sim.scheduler.wanted_replicas() < 3
         && matches!(
-            sim.scheduler.call(|cluster| cluster.check_heard()),
+            sim.scheduler.call(|cluster| cluster.check_stores_reported()),
             Some(Err(Error::StoresNotHeard { stores })) if stores == [store]
         );
     blocks_ids || !is_dispensable(sim, store) || sim.newest_regions().iter().any(needs_it)

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use proto::checkpb::Digest;
 use proto::metapb::Region;
-use raftstore::consistency::{Scan, compare, marker};
+use raftstore::ext::consistency::{Scan, compare, marker};
 use storage::Engine;
 
 use super::super::run::Run;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use raftstore::records::recovery::{Report, combine};
+use raftstore::ext::recovery::scheduler::{Report, combine};
 use scheduler::ext::recovery::recover_from;
 use storage::MemEngine;
 use storage::mvcc::physical;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use scheduler::state::{Cluster, NewKeyspace};
+use scheduler::ext::keyspaces::NewKeyspace;
+use scheduler::state::Cluster;
 use storage::MemEngine;
 
 use super::super::run::Run;
@@ -58,12 +59,12 @@ impl Workload for Scheduling {
         let orders = sim.scheduler.call(|cluster| {
             self.keep_keyspaces(cluster, now_ms);
             // Without ids yet, both wait for the next turn, as in the scheduler's process.
-            sim.stores.keys().for_each(|store| drop(cluster.replace_damaged(*store, now_ms)));
-            let merging = cluster.look_for_merges(now_ms).unwrap_or_default();
-            let mut orders = cluster.keyspace_orders(now_ms);
-            orders.extend(merging.into_iter().filter_map(|region| cluster.order_now(region, now_ms)));
+            sim.stores.keys().for_each(|store| drop(cluster.replace_corrupted(*store, now_ms)));
+            let merging = cluster.schedule_merges(now_ms).unwrap_or_default();
+            let mut orders = cluster.dispatch_keyspaces(now_ms);
+            orders.extend(merging.into_iter().filter_map(|region| cluster.dispatch_now(region, now_ms)));
             for store in sim.stores.keys() {
-                orders.extend(cluster.new_orders(*store, now_ms).into_iter().map(|order| (*store, order)));
+                orders.extend(cluster.dispatch_changed(*store, now_ms).into_iter().map(|order| (*store, order)));
             }
             orders
         });

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use proto::metapb::Region;
-use raftstore::disk::DiskCondition;
+use raftstore::ext::disk::DiskCondition;
 use raftstore::membership::{conf_state, is_joint};
 use raftstore::region::peer_on_store;
 use raftstore::{RequestHeader, Write, WriteCommand};

@@ -9,7 +9,7 @@ mod outage_check;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use raftstore::health::HealthReporter;
+use raftstore::ext::health::HealthReporter;
 use scheduler::ext::health::TICK_MS;
 use scheduler::state::Cluster;
 

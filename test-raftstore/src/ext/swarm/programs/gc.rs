@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client_core::{Error, Result};
 use proto::pdpb::{GcBarrierInfo, GlobalGcBarrierInfo};
-use scheduler::state::GcCaller;
+use scheduler::ext::gc::GcCaller;
 
 use super::Client;
 

@@ -13,14 +13,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use client_core::{Cluster, Maintenance};
+use proto::EpochVersion;
 use proto::featurepb::StoreReport;
-use proto::keyspace::{Mode, marked_version};
+use proto::keyspace::Mode;
 use proto::kvrpcpb::{Context, GcRequest, LockInfo, Op};
 use proto::metapb::{Peer, Region, RegionEpoch, Store};
 use proto::pdpb::RegionHeartbeatRequest;
-use scheduler::state::{GcCaller, MANUAL, Options};
+use scheduler::ext::gc::GcCaller;
+use scheduler::state::{MANUAL, Options};
 use storage::MemEngine;
-use storage::txn::gc::SafePoint;
+use storage::ext::gc::SafePoint;
 
 use super::super::desk::Letter;
 use super::super::finish::in_doubt;
@@ -86,7 +88,8 @@ impl GcWorld {
             let report = StoreReport { store_id: 1, format: proto::format::CURRENT, ..Default::default() };
             scheduler.report_store(report).expect(KNOWN);
         }
-        let (region, leader) = (Some(region(Mode::Txn.bounds(id), marked_version(2, id))), Some(leader(first + 2)));
+        let (region, leader) =
+            (Some(region(Mode::Txn.bounds(id), EpochVersion::new(2).with_keyspace(id).get())), Some(leader(first + 2)));
         scheduler.region_heartbeat(RegionHeartbeatRequest { region, leader, ..Default::default() }).expect(KNOWN);
         let kind = if has_own_gc { "keyspace_level" } else { "unified" };
         let config = [("gc_management_type".to_owned(), kind.to_owned())].into();

@@ -8,9 +8,10 @@ use proto::errorpb;
 use proto::kvrpcpb::*;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
-use storage::keyspace::RawKeys;
+use storage::Error;
+use storage::ext::keyspace::RawKeys;
+use storage::kv::AnyStorage;
 use storage::raw::{Limits, Pair, RawStore, Scan};
-use storage::{Error, Storage};
 
 /// Builds a response from the result of a command, or from its error.
 macro_rules! respond {
@@ -23,7 +24,7 @@ macro_rules! respond {
 }
 
 /// Serves a raw request. `now` is the Unix time in seconds.
-pub(super) async fn serve<S: Storage>(storage: S, ctx: &Context, request: Outgoing, now: u64) -> Incoming {
+pub(super) async fn serve<S: AnyStorage>(storage: S, ctx: &Context, request: Outgoing, now: u64) -> Incoming {
     let raw = RawStore::new(RawKeys::new(storage), Limits::default(), Arc::new(move || now));
     let request = match request {
         Outgoing::Batched(request) => request,

@@ -21,11 +21,12 @@ use proto::kvrpcpb::{Context, ScanRequest, ScanResponse};
 use proto::pdpb;
 use proto::tikvpb::batch_commands_request::request::Cmd as Request;
 use proto::tikvpb::batch_commands_response::response::Cmd as Response;
-use scheduler::state::GcCaller;
+use scheduler::ext::gc::GcCaller;
 use send_wrapper::SendWrapper;
+use storage::MemEngine;
+use storage::ext::{RegionCommand, keyspace};
 use storage::raw::Unlimited;
-use storage::txn::{Chore, Command};
-use storage::{MemEngine, keyspace};
+use storage::txn::command::AnyCommand;
 
 use super::super::desk::{Desk, Letter, Reply, Service, Wish};
 use super::raw_store;
@@ -145,7 +146,7 @@ fn name_of<T>() -> &'static str {
 }
 
 /// A command that passes the store's checks of keyspaces, as that of any client does in production.
-fn command<C: Command + Clone>(ctx: Context, command: C) -> Letter {
+fn command<C: AnyCommand + Clone>(ctx: Context, command: C) -> Letter {
     Letter::for_work(name_of::<C>(), ctx.region_id, move |service| {
         let (ctx, command) = (ctx.clone(), command.clone());
         async move { keyspace::run(&service.commands, &ctx, command, &Unlimited).await }
@@ -153,10 +154,10 @@ fn command<C: Command + Clone>(ctx: Context, command: C) -> Letter {
 }
 
 /// The same for a command that works through a whole region.
-fn chore<C: Chore + Clone>(ctx: Context, chore: C) -> Letter {
+fn chore<C: RegionCommand + Clone>(ctx: Context, chore: C) -> Letter {
     Letter::for_work(name_of::<C>(), ctx.region_id, move |service| {
         let (ctx, chore) = (ctx.clone(), chore.clone());
-        async move { keyspace::carry_out(&service.commands, &ctx, chore).await }
+        async move { keyspace::run_on_region(&service.commands, &ctx, chore).await }
     })
 }
 
