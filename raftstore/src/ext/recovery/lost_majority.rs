@@ -250,6 +250,6 @@ impl Tombstone {
         message.extra_msg.as_ref().filter(|extra| extra.r#type() == ExtraMessageType::MsgCheckStalePeer)?;
         let (msg_type, term) = (MessageType::MsgRequestPreVote as i32, self.removed_by.1 + 1);
         let pre_vote = Some(Message { msg_type, term, ..Default::default() });
-        self.response(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
+        self.answer(&RaftMessage { message: pre_vote, ..message.clone() }).filter(|response| !response.is_tombstone)
     }
 }
