@@ -1,4 +1,4 @@
-//! Measures the free disk space and reports it to [`raftstore::disk`], which decides what the store accepts.
+//! Measures the free disk space and reports it to [`raftstore::ext::disk`], which decides what the store accepts.
 //!
 //! Owner: one task for each store. A standalone store has no raftstore, so [`Roomy`] checks its writes.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::kvrpcpb;
-use raftstore::disk::{DiskState, LocalDisk};
+use raftstore::ext::disk::{DiskState, LocalDisk};
 use slog::{Logger, error, info, warn};
 use storage::ext::Replica;
 use storage::kv::{AnyStorage, KvStorage, ReadFrom, Scope, WriteGuard};

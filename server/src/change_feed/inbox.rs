@@ -11,7 +11,7 @@ use bytes::Bytes;
 use change_feed::{Address, Open, Wanted};
 use proto::cdcpb;
 use proto::metapb::RegionEpoch;
-use raftstore::event::{Event, Subscriber, What};
+use raftstore::event::{EventKind, EventSubscriber, RegionEvent};
 
 use super::outlet::{Held, Memory, Outlet};
 
@@ -26,7 +26,7 @@ pub(super) enum Input {
     /// It is gone.
     Closed { stream: u64 },
     /// Something has happened to a region. What it takes is held until the worker has looked at it.
-    Event(Event, Held),
+    Event(RegionEvent, Held),
     /// Something has happened to a region, and there was no room for it.
     Missed { region_id: u64 },
     /// A scan has its snapshot.
@@ -74,13 +74,15 @@ impl Inbox {
     }
 }
 
-impl Subscriber for Inbox {
-    fn take(&self, event: &Event) {
+impl EventSubscriber for Inbox {
+    fn on_event(&self, event: &RegionEvent) {
         if self.subscriptions() == 0 {
             return;
         }
-        let bytes = match &event.what {
-            What::Written(changes) => changes.iter().map(|change| size_of_val(change) + change.op.size_bytes()).sum(),
+        let bytes = match &event.kind {
+            EventKind::Written(changes) => {
+                changes.iter().map(|change| size_of_val(change) + change.op.size_bytes()).sum()
+            }
             _ => 0,
         };
         self.put(match self.memory.hold(None, bytes) {

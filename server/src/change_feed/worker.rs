@@ -61,7 +61,7 @@ pub(crate) fn start<E: Engine, S: AnyStorage>(
 ) -> std::io::Result<(ChangeDataService, JoinHandle<()>)> {
     let (sender, inputs) = channel();
     let inbox = Arc::new(Inbox::new(sender, Memory::new(parts.memory, &parts.metrics.feed_bytes)));
-    parts.router.subscribers().add(inbox.clone());
+    parts.router.subscribers().subscribe(inbox.clone());
     let service = ChangeDataService::new(inbox.clone(), parts.cluster_id, &parts.metrics, stop.clone());
     tokio::spawn(keep_time(parts.store.clone(), inbox.clone(), stop));
     let clients = Clients { outlets: BTreeMap::new(), resolved: BTreeMap::new(), metrics: parts.metrics.clone() };
@@ -130,7 +130,7 @@ impl<E: Engine, S: AnyStorage> Worker<E, S> {
                 self.feeds.close(stream);
                 self.clients.outlets.remove(&stream);
             }
-            Input::Event(event, _held) => self.feeds.take(&event),
+            Input::Event(event, _held) => self.feeds.on_event(&event),
             Input::Missed { region_id } => self.feeds.missed(region_id),
             Input::Begin { number, index, locks } => self.feeds.begin(number, index, locks),
             Input::Initialized { number } => self.feeds.initialized(number),

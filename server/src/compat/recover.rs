@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use prost::Message;
 use proto::recoverypb::{RestoreRequest, RestoreResponse};
-use raftstore::records::recovery::Request;
+use raftstore::ext::recovery::scheduler::Request;
 
 use crate::ctl::recover::{gather, write};
 use crate::ctl::{Output, Result, rebuild_scheduler};

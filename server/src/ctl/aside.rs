@@ -1,10 +1,10 @@
-//! Data that starts of a store have set aside because it belonged to no region (`raftstore::store::aside`).
+//! The data that a store has [quarantined](quarantine) at a start, because it belonged to no region.
 //!
 //! The store may be running: the tables are never changed, and are read from copies.
 
 use std::path::Path;
 
-use raftstore::store::aside;
+use raftstore::ext::recovery::quarantine;
 use storage::raw::value;
 use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions};
 
@@ -22,7 +22,7 @@ pub fn show_aside(data: &Path, name: Option<&str>) -> Result<Output> {
         return Err(Error::DataDir { path: data.to_path_buf(), reason });
     }
     let Some(name) = name else {
-        let names = aside::sorted(RocksEngine::table_names_beside(&kv)?);
+        let names = quarantine::sorted(RocksEngine::table_names_beside(&kv)?);
         return Ok(Output::list(["name"], names.into_iter().map(|name| [name.into()])));
     };
     if !RocksEngine::table_names_beside(&kv)?.iter().any(|known| known.as_str() == name) {

@@ -13,7 +13,7 @@ use client::SchedulerClient;
 use prost::Message;
 use proto::metapb::{Peer, PeerRole, Region, RegionEpoch, Store};
 use proto::recoverypb::{GcState, RestoreResponse};
-use raftstore::records::recovery::{Report, Request, combine};
+use raftstore::ext::recovery::scheduler::{Report, Request, combine};
 use storage::hex::unhex;
 
 use super::status_port::read_status_page;

@@ -10,8 +10,8 @@ use proto::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType};
 use proto::metapb::Region;
 use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest};
 use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
+use raftstore::ext::recovery::scheduler::Report;
 use raftstore::keys;
-use raftstore::records::recovery::Report;
 use raftstore::store::region_states;
 use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions};
 
@@ -166,7 +166,7 @@ fn describe_command(command: &RaftCmdRequest) -> String {
         let keys = admin.splits.iter().flat_map(|splits| &splits.requests).map(|split| escape(&split.split_key));
         let id = |region: &Option<Region>| region.as_ref().map_or(0, |region| region.id);
         let detail = match (&admin.compact_log, &admin.prepare_merge, &admin.commit_merge) {
-            (Some(compact), ..) if raftstore::consistency::is_marker(compact) => " (marker of a check)".to_owned(),
+            (Some(compact), ..) if raftstore::ext::consistency::is_marker(compact) => " (marker of a check)".to_owned(),
             (Some(compact), ..) => format!(" up to {}", compact.compact_index),
             (_, Some(prepare), _) => format!(" into region {}", id(&prepare.target)),
             (.., Some(commit)) => format!(" of region {}", id(&commit.source)),

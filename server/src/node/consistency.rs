@@ -1,4 +1,4 @@
-//! `checkpb.Consistency`: a store's part of a [consistency check](raftstore::consistency).
+//! `checkpb.Consistency`: a store's part of a [consistency check](raftstore::ext::consistency).
 //!
 //! Owner: one task per check, which scans in the blocking pool. Invariant: the task releases its engine snapshot when
 //! the scan ends, the caller disconnects or the store stops, and it never waits for the caller while it holds one.
@@ -9,7 +9,7 @@ use std::time::Duration;
 use proto::checkpb::consistency_server::{Consistency, ConsistencyServer};
 use proto::checkpb::{CheckRequest, ChecksumResponse, Digest, MarkResponse};
 use proto::metapb::Peer;
-use raftstore::consistency::{Scan, marker};
+use raftstore::ext::consistency::{Scan, marker};
 use raftstore::{AdminCommand, RequestHeader, Router};
 use storage::{Engine, Reader};
 use tokio::sync::{Semaphore, mpsc, oneshot};

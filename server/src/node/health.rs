@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::SchedulerClient;
 use raftstore::Router;
-use raftstore::health::HealthReporter;
+use raftstore::ext::health::HealthReporter;
 use slog::{Logger, debug};
 use storage::Engine;
 

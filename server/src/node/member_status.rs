@@ -5,7 +5,7 @@ use std::sync::Arc;
 use client::SchedulerClient;
 use proto::metapb::PeerRole;
 use raftstore::Router;
-use raftstore::disk::DiskCondition;
+use raftstore::ext::disk::DiskCondition;
 use raftstore::peer::PeerStatus;
 use storage::Engine;
 use storage::hex::hex;

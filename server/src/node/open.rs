@@ -6,8 +6,8 @@ use std::time::Duration;
 use client::Endpoints;
 use listener::FileBudget;
 use raftstore::Engines;
+use raftstore::ext::recovery::repair::log_error;
 use raftstore::store::bootstrap::read_ident;
-use raftstore::store::repair::log_error;
 use security::Security;
 use slog::Logger;
 use storage::raw::WallClock;
@@ -41,7 +41,7 @@ pub async fn open_standalone_with(settings: &Settings, log: &Logger) -> Result<N
     (options.recycled_wal_files, options.primed_wal_files) = (raft_log.recycled_wal_files, raft_log.primed_wal_files);
     // Only here: a replica that lags may still have to apply a compare-and-swap that was decided before a pair expired, and would
     // decide otherwise than the others if a compaction had dropped the pair. So a replicated store deletes expired
-    // pairs through the log (`raftstore::expiry`).
+    // pairs through the log (`raftstore::ext::expiry`).
     options.expiry = Some(storage::engine::rocks::Expiry::new(Arc::new(|| SystemClock.unix_seconds())));
     let kv = open_engine(dir.kv(), options).await.map_err(|error| repair::kv_error(&dir, error))?;
     dir.mark_complete(None)?;

@@ -1,4 +1,5 @@
-//! Repairs a store with a corrupted engine. This module handles the files; [`raftstore::store::repair`] decides.
+//! Repairs a store with a corrupted engine. This module handles the files;
+//! [`raftstore::ext::recovery::repair`] decides.
 //!
 //! **A table file of the kv engine.** Newer data may hide the damage for long, but when RocksDB comes upon it while it merges tables, it refuses all
 //! writes from then on. The store cannot go on like that, and need not wait for anybody: it lets others lead, stops, and its process begins anew
@@ -20,8 +21,9 @@ use std::path::Path;
 
 use bytes::Bytes;
 use proto::raft_serverpb::PeerState;
-use raftstore::store::repair::{check_lossless_reset, kept_ranges, reset_log};
-use raftstore::store::{check_new_log, give_up, region_states};
+use raftstore::ext::recovery::repair::{check_lossless_reset, kept_ranges, reset_log};
+use raftstore::ext::recovery::{check_new_log, mark_unavailable};
+use raftstore::store::region_states;
 use slog::{Logger, error, info, warn};
 use storage::engine::folder::ACCEPT_LOSS;
 use storage::engine::rocks::{RocksRenewal, damaged_table, is_wal_corruption};
@@ -220,7 +222,7 @@ fn read(renewal: &RocksRenewal, cf: Cf, log: &Logger) -> Result<()> {
             "start_key" => hex(&part.range.0), "end_key" => hex(&part.range.1));
     }
     let lost = pairs.damaged.iter().filter_map(|position| parts[*position].state.clone());
-    give_up(renewal.engine(), lost).map_err(raftstore_error)?;
+    mark_unavailable(renewal.engine(), lost).map_err(raftstore_error)?;
     Ok(pairs.finish()?)
 }
 

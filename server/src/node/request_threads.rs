@@ -5,7 +5,7 @@
 //!
 //! Owner: the disk monitor, which samples them at every tick.
 
-use raftstore::disk::DiskMonitor;
+use raftstore::ext::disk::DiskMonitor;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Registers the worker threads of the current runtime.

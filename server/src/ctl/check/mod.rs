@@ -1,4 +1,4 @@
-//! `region check`: runs the [consistency check](raftstore::consistency) on one region after the other.
+//! `region check`: runs the [consistency check](raftstore::ext::consistency) on one region after the other.
 //!
 //! Owner: the command. Invariant: a check of all regions accounts for every key, even while regions split and merge,
 //! because it continues at the end of the range that the replicas have actually compared.
@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use proto::checkpb::CheckRequest;
 use proto::metapb::{Peer, Region};
 use proto::pdpb;
-use raftstore::consistency::{Comparison, compare};
+use raftstore::ext::consistency::{Comparison, compare};
 use raftstore::region::contains_key;
 use tonic::{Code, Status};
 

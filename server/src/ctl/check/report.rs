@@ -4,7 +4,7 @@
 
 use proto::checkpb::{CfDigest, Digest};
 use proto::metapb::{Peer, PeerRole, Region};
-use raftstore::consistency::{Comparison, Verdict};
+use raftstore::ext::consistency::{Comparison, Verdict};
 use serde_json::{Value, json};
 
 use crate::ctl::{Cell, Output};
