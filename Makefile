@@ -92,6 +92,8 @@ book-build: setup-book ## build the manual into target/book without opening it
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
 takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
+# A path as one word for the shell, with a leading ~/ expanded.
+quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
 no_hints = $(if $(filter 0,$(HINTS)),--no-hints)
 first_tools = test -e $(target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2
 
@@ -123,21 +125,25 @@ check-contract: setup-rust ## check that your Raft is deterministic, does not pa
 playground: setup-rust ## run a simulated cluster in the browser: cut links, crash stores, step forwards and backwards (PORT=8000)
 	@bash scripts/playground.sh serve
 
+.PHONY: upgrade
+upgrade: setup-rust ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
+	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab)))
+
 .PHONY: blank
 blank: setup-rust ## write a handout in which only one project's exercises are stubs (PROJECT=3b OUT=dir HINTS=0; LATER=1 includes the later projects)
-	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(no_hints) --out $(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir))
+	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
 
 .PHONY: handout
-handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir HINTS=0 TRACK=design RELEASE=2)
-	@$(xtask) handout $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(no_hints) --out $(or $(OUT),$(error OUT is required. Example: make handout OUT=dir))
+handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2)
+	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
 .PHONY: grade
 grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) $(xtask) grade $(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir))
+	@$(seeds_if_asked) $(xtask) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
 
 .PHONY: grade-class
 grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) $(xtask) grade --class $(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir)) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir))
+	@$(seeds_if_asked) $(xtask) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
 
 #### Test
 
@@ -252,6 +258,14 @@ check-blanks: setup-rust ## check that a project's graded tests fail without its
 .PHONY: check-grading
 check-grading: setup-grading ## check that the grading sandbox stops submissions that loop, exhaust memory, read the solution or write files
 	@$(xtask) check-grading
+
+.PHONY: check-handouts
+check-handouts: setup-rocksdb ## check that each release of the handout compiles, and passes its graded tests with the solution carried along (RELEASES="2a 3b full")
+	@$(xtask) check-handouts $(RELEASES)
+
+.PHONY: check-editions
+check-editions: setup-grading ## check that the grader gives every point to the solution of each edition of the handout (PROJECTS="1 2b")
+	@$(xtask) check-editions $(PROJECTS)
 
 .PHONY: check-plain
 check-plain: setup-rust ## check that a second solution passes the graded tests, or that they detect typical mistakes (PROJECTS="2b 3b" SEEDS=0..200 MISTAKES=1)

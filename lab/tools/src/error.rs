@@ -91,6 +91,15 @@ pub enum Error {
         /// Each with file and line, and the piece that stands there.
         places: Vec<String>,
     },
+    /// The repository lacks the sources of an earlier edition.
+    #[error(
+        "a submission without lab/release.json needs commit {commit}, which this repository lacks; \
+         run `git fetch --unshallow`, or grade in a clone with the full history"
+    )]
+    MissingHistory {
+        /// The edition's commit.
+        commit: &'static str,
+    },
     /// git could not be run.
     #[error("git: {0}")]
     Git(String),

@@ -11,11 +11,15 @@ use crate::{
 };
 
 /// The whole file.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Labs {
     /// What students do not get.
+    #[serde(default)]
     pub handout: Handout,
+    /// In a partial handout, the ids of the projects of later releases.
+    #[serde(default)]
+    pub later: Vec<String>,
     /// The projects in their order.
     #[serde(rename = "project")]
     pub projects: Vec<Project>,
@@ -137,8 +141,12 @@ impl Labs {
     pub fn load() -> Result<Self> {
         let path = root().join("labs.toml");
         let text = fs::read_to_string(&path).map_err(at(path))?;
-        let guided = toml::from_str(&text).map_err(|error| Error::Labs(error.to_string()))?;
-        Ok(Self { design: Track::load()?.projects()?, ..guided })
+        Ok(Self { design: Track::load()?.projects()?, ..Self::parse(&text)? })
+    }
+
+    /// The guided projects in the text of such a file.
+    pub fn parse(text: &str) -> Result<Self> {
+        toml::from_str(text).map_err(|error| Error::Labs(error.to_string()))
     }
 
     /// The projects of both tracks.
@@ -148,6 +156,9 @@ impl Labs {
 
     /// The project of either track with this id.
     pub fn any_project(&self, id: &str) -> Result<&Project> {
+        if self.later.iter().any(|later| later == id) {
+            return Err(Error::Usage(format!("project {id} comes with a later release; see docs/lab/upgrading.md")));
+        }
         let known = || self.all().map(|project| project.id.clone()).collect();
         self.all()
             .find(|project| project.id == id)

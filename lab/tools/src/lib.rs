@@ -9,6 +9,8 @@
 mod design;
 pub mod error;
 mod grade;
+#[cfg(feature = "full")]
+mod handout;
 #[cfg(feature = "guided")]
 mod hints;
 pub mod labs;
@@ -18,11 +20,17 @@ mod mutation;
 #[cfg(feature = "full")]
 mod plain;
 #[cfg(feature = "full")]
+mod snapshot;
+#[cfg(feature = "guided")]
+mod stamp;
+#[cfg(feature = "full")]
 pub mod subset;
 #[cfg(feature = "full")]
 mod tasks;
 pub mod test_project;
 pub mod tree;
+#[cfg(feature = "guided")]
+mod upgrade;
 pub mod verdict;
 
 use clap::Subcommand;
@@ -61,6 +69,12 @@ pub enum Command {
         #[arg(long, default_value_t = 1)]
         step: usize,
     },
+    /// Bring a student's tree up to this release of the handout, and keep all work in it.
+    #[cfg(feature = "guided")]
+    Upgrade {
+        /// The student's tree, which has an earlier release.
+        work: std::path::PathBuf,
+    },
     #[cfg(feature = "full")]
     #[command(flatten)]
     Task(tasks::Command),
@@ -74,6 +88,8 @@ pub fn run(command: Command) -> error::Result<()> {
         Command::ShrinkTest { name } => test_project::shrink(&name),
         #[cfg(feature = "guided")]
         Command::Hint { exercise, step } => hints::show(&exercise, step),
+        #[cfg(feature = "guided")]
+        Command::Upgrade { work } => upgrade::run(tree::root(), &work).map(|report| print!("{report}")),
         #[cfg(feature = "full")]
         Command::Task(command) => tasks::run(command),
     }

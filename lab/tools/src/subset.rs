@@ -7,6 +7,9 @@ use crate::{
     tree,
 };
 
+/// The manual's index, and the table of contents that is generated from it.
+const INDEXES: [&str; 2] = ["docs/README.md", "docs/SUMMARY.md"];
+
 /// Fails if the directory exists and is not empty.
 pub fn must_be_empty(out: &Path) -> Result<()> {
     let is_empty = match fs::read_dir(out) {
@@ -63,6 +66,11 @@ pub fn without_dead_links(name: &str, page: &str, exists: impl Fn(&str) -> bool)
         let file = target.split('#').next().unwrap_or_default();
         let is_dead = !file.is_empty() && !file.contains([':', ' ']) && !exists(&resolve(name, file));
         match done.rfind('[').filter(|_| is_dead) {
+            // mdBook accepts only links in the index, and takes an empty one for a draft chapter.
+            Some(open) if INDEXES.contains(&name) && done[..open].ends_with("- ") => {
+                done.push_str("]()");
+                rest = beyond;
+            }
             Some(open) => {
                 done.replace_range(open - usize::from(done[..open].ends_with('!'))..=open, "");
                 rest = beyond;
@@ -117,5 +125,6 @@ mod tests {
         let page = "[a](../a.md#x), [b](b.md), ![c](c.png), [d](#d), [e](https://e.org)";
         let kept = without_dead_links("docs/lab/page.md", page, |name| name == "docs/a.md");
         assert_eq!(kept, "[a](../a.md#x), b, c, [d](#d), [e](https://e.org)");
+        assert_eq!(without_dead_links(INDEXES[1], "- [a](a.md): [b](b.md)", |_| false), "- [a](): b");
     }
 }

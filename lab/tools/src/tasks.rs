@@ -9,7 +9,7 @@ use crate::mutation;
 use crate::{
     design,
     error::{Error, Result},
-    grade, markers, plain,
+    grade, handout, markers, plain,
 };
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -44,6 +44,9 @@ pub enum Command {
         /// The track.
         #[arg(long, value_enum, default_value_t = Track::Guided)]
         track: Track,
+        /// Include only what the guided projects up to this project or group need, such as `2a` or `3b`.
+        #[arg(long, value_name = "PROJECT")]
+        through: Option<String>,
         /// The design track's release: 1 has Raft and transactions; 2 adds the projects that reveal a Raft solution.
         #[arg(long)]
         release: Option<usize>,
@@ -54,7 +57,7 @@ pub enum Command {
         #[arg(long)]
         out: PathBuf,
     },
-    /// Grade the exercises of a submission.
+    /// Grade the exercises of a submission, in the edition of the handout that it was written against.
     Grade {
         /// The student's tree; with `--class`, a directory with one subdirectory per student.
         submission: PathBuf,
@@ -70,6 +73,16 @@ pub enum Command {
     },
     /// Check that hostile code in a submission gets no points and cannot leave the grading sandbox.
     CheckGrading,
+    /// Check that the grader recognises the solution of each edition of the handout, and gives it every point.
+    CheckEditions {
+        /// The projects to grade (default: all).
+        projects: Vec<String>,
+    },
+    /// Check that each release of the handout compiles, and passes its graded tests with the solution carried along.
+    CheckHandouts {
+        /// The releases in their order, such as `2a 3b full` (default: all).
+        releases: Vec<String>,
+    },
     /// Check that without a project's exercises each of its tests fails and names one, and earlier projects pass.
     CheckBlanks {
         /// The projects to check (default: all).
@@ -101,16 +114,27 @@ pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Markers => markers::check(),
         Command::Blank { project, and_later, no_hints, out } => {
-            markers::handout::run_for_project(&project, and_later, &out, !no_hints)
+            handout::run_for_project(&project, and_later, &out, !no_hints)
+        }
+        Command::Handout { track: Track::Design, through: Some(_), .. } => {
+            Err(Error::Usage("THROUGH is for the guided track; the design track takes RELEASE".to_owned()))
         }
         Command::Handout { track: Track::Design, release, out, .. } => {
             design::handout::run(&out, release.unwrap_or(1)).map(drop)
         }
-        Command::Handout { release: None, no_hints, out, .. } => markers::handout::run(&out, !no_hints),
-        Command::Handout { .. } => Err(Error::Usage("RELEASE needs TRACK=design".to_owned())),
-        Command::Grade { submission, class: true, projects, out } => grade::desk::class(&submission, projects, &out),
+        Command::Handout { release: None, through, no_hints, out, .. } => {
+            handout::run(&out, through.as_deref(), !no_hints).map(drop)
+        }
+        Command::Handout { .. } => {
+            Err(Error::Usage("RELEASE needs TRACK=design; the guided track takes THROUGH".to_owned()))
+        }
+        Command::Grade { submission, class: true, projects, out } => {
+            grade::desk::class(&submission, projects, &out).map(drop)
+        }
         Command::Grade { submission, projects, out, .. } => grade::desk::one(&submission, projects, &out),
         Command::CheckGrading => grade::hostile::check(),
+        Command::CheckEditions { projects } => grade::check::run(projects),
+        Command::CheckHandouts { releases } => handout::check::run(&releases),
         Command::CheckBlanks { projects, earlier } => markers::check::run(&projects, earlier.as_deref()),
         Command::CheckPlain { projects, mistakes } => plain::check(&projects, mistakes),
         Command::CheckDesign { projects } => design::check::run(&projects),

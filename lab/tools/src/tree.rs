@@ -5,7 +5,8 @@ use std::{
     ffi::OsStr,
     fs,
     ops::Deref,
-    path::{Path, PathBuf},
+    os::unix::fs::PermissionsExt,
+    path::{Component, Path, PathBuf},
     process::Command,
 };
 
@@ -32,7 +33,11 @@ pub struct Scratch {
 impl Scratch {
     /// Waits until no other command uses the directory `name`. Two at once would test each other's code.
     pub fn claim(name: &str) -> Result<Self> {
-        let directory = target().join(name);
+        Self::at(target().join(name))
+    }
+
+    /// The same for a directory anywhere.
+    pub fn at(directory: PathBuf) -> Result<Self> {
         let file = directory.join("lock");
         let lock = fs::create_dir_all(&directory).and_then(|()| fs::File::create(&file)).map_err(at(&file))?;
         if lock.try_lock().is_err() {
@@ -77,8 +82,7 @@ pub fn files() -> Result<Vec<String>> {
     if !listed.status.success() {
         return Err(Error::Git(String::from_utf8_lossy(&listed.stderr).trim().to_owned()));
     }
-    let names = String::from_utf8_lossy(&listed.stdout);
-    let mut names: Vec<String> = names.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    let mut names = names_in(&listed.stdout);
     // What git knows may have been deleted.
     names.retain(|name| root().join(name).is_file());
     names.sort();
@@ -93,11 +97,66 @@ pub fn read_toml<T: DeserializeOwned>(name: &str) -> Result<T> {
 }
 
 /// Writes a file, and creates its directory if necessary.
-pub fn write(file: &Path, text: &str) -> Result<()> {
-    file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(file, text)).map_err(at(file))
+pub fn write(file: &Path, contents: &(impl AsRef<[u8]> + ?Sized)) -> Result<()> {
+    file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(file, contents)).map_err(at(file))
+}
+
+/// The same, with the permissions of `model` if that is executable.
+pub fn write_like(file: &Path, contents: &[u8], model: &Path) -> Result<()> {
+    write(file, contents)?;
+    match fs::metadata(model).map(|it| it.permissions()) {
+        Ok(permissions) if permissions.mode() & 0o100 != 0 => fs::set_permissions(file, permissions).map_err(at(file)),
+        _ => Ok(()),
+    }
+}
+
+/// The contents of a file, or `None` if it does not exist.
+pub fn read_if_present(file: &Path) -> Result<Option<Vec<u8>>> {
+    match fs::read(file) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(at(file)),
+    }
+}
+
+/// Whether a relative path stays inside its tree.
+pub fn is_inside(name: &str) -> bool {
+    Path::new(name).components().all(|part| matches!(part, Component::Normal(_)))
+}
+
+/// The paths of the files in a tree that git may not know, without builds, backups and other handouts inside it.
+pub fn walk(root: &Path) -> Result<Vec<String>> {
+    let (mut names, mut waiting) = (Vec::new(), vec![String::new()]);
+    while let Some(directory) = waiting.pop() {
+        for entry in fs::read_dir(root.join(&directory)).map_err(at(root.join(&directory)))? {
+            let entry = entry.map_err(at(root.join(&directory)))?;
+            let name = format!("{directory}{}", entry.file_name().to_string_lossy());
+            let is_skipped = [".git", ".upgrade", "lab/kept", "target"].contains(&name.as_str());
+            if entry.path().is_file() {
+                names.push(name);
+            } else if entry.file_type().is_ok_and(|it| it.is_dir())
+                && !is_skipped
+                && !entry.path().join("labs.toml").exists()
+            {
+                waiting.push(name + "/");
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// What git prints in a directory, or `None` if it fails there.
+pub fn git(directory: &Path, arguments: &[&str]) -> Result<Option<Vec<u8>>> {
+    let output = Command::new("git").current_dir(directory).args(arguments).output().map_err(at("git"))?;
+    Ok(output.status.success().then_some(output.stdout))
+}
+
+/// The paths that git lists with `-z`.
+pub fn names_in(listed: &[u8]) -> Vec<String> {
+    String::from_utf8_lossy(listed).split_terminator('\0').map(str::to_owned).collect()
 }
 
 /// What a copy of the tree has in the place of a file.
+#[non_exhaustive]
 pub enum Copied {
     /// The same.
     Unchanged,
@@ -120,11 +179,7 @@ pub fn copy(folder: &Path, change: impl Fn(&str) -> Result<Copied>) -> Result<()
         if fs::read(&to).is_ok_and(|there| there == contents) {
             continue;
         }
-        let parent = to.parent().expect("invariant: every file has a parent directory");
-        fs::create_dir_all(parent).map_err(at(parent))?;
-        fs::write(&to, contents).map_err(at(&to))?;
-        let permissions = fs::metadata(&from).map_err(at(&from))?.permissions();
-        fs::set_permissions(&to, permissions).map_err(at(&to))?;
+        write_like(&to, &contents, &from)?;
     }
     Ok(())
 }
@@ -135,7 +190,8 @@ pub fn prune(folder: &Path) -> Result<()> {
     remove_others(folder, &kept)
 }
 
-fn remove_others(folder: &Path, kept: &BTreeSet<PathBuf>) -> Result<()> {
+/// Removes all files below `folder` but these.
+pub fn remove_others(folder: &Path, kept: &BTreeSet<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(folder).map_err(at(folder))? {
         let path = entry.map_err(at(folder))?.path();
         if path.is_dir() {

@@ -12,7 +12,7 @@ use super::{DIRECTORY, Solution, Track};
 use crate::{
     error::{Error, Result, at},
     grade::given,
-    markers::classroom,
+    handout::classroom,
     subset,
     tree::{self, Copied},
 };

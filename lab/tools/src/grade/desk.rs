@@ -1,4 +1,4 @@
-//! `make grade` and `make grade-class`: puts a student's code into a copy of this tree, and runs its tests in the sandbox.
+//! `make grade` and `make grade-class`: puts a student's code into a copy of its edition, and runs the tests in the sandbox.
 //!
 //! A guided project takes only its exercises and the helper blocks from the submission, and has our solution of all other
 //! projects. A design project takes the source files of the student's crate. So a mistake costs only its own project's
@@ -6,11 +6,14 @@
 //! submission gets the same result on any machine.
 
 use std::{
+    cell::RefCell,
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
 
 use super::{
+    edition::{self, Edition, Editions},
     sheet::{self, Graded, Mark, Sheet},
     submission::{self, Submission},
 };
@@ -18,8 +21,8 @@ use crate::{
     design::{self, Solution},
     error::{Error, Result, at},
     labs::{Labs, Project, Test},
-    markers::{Markers, Region, tag_of},
-    test_project::{Runner, graded},
+    markers::{Region, tag_of},
+    test_project::{Runner, find, graded},
     tree,
 };
 
@@ -29,7 +32,9 @@ type Verdict = std::result::Result<Graded, String>;
 /// Where submissions are graded.
 struct Desk {
     labs: Labs,
-    markers: Markers,
+    editions: Editions,
+    /// The projects whose own solution is known to compile.
+    sound: RefCell<BTreeSet<(Edition, String)>>,
     copy: tree::Scratch,
     /// Projects to grade; if there is none, all that a student has begun.
     ids: Vec<String>,
@@ -43,7 +48,7 @@ pub fn one(submission: &Path, ids: Vec<String>, out: &Path) -> Result<()> {
 }
 
 /// Grades each folder in a folder, and writes a folder for each into `out`, and a table. Who has a sheet already keeps it.
-pub fn class(submissions: &Path, ids: Vec<String>, out: &Path) -> Result<()> {
+pub fn class(submissions: &Path, ids: Vec<String>, out: &Path) -> Result<Vec<Sheet>> {
     let desk = Desk::new(ids)?;
     let entries = fs::read_dir(submissions).map_err(at(submissions))?;
     let mut folders: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
@@ -56,38 +61,37 @@ pub fn class(submissions: &Path, ids: Vec<String>, out: &Path) -> Result<()> {
             Ok(text) => {
                 serde_json::from_str(&text).map_err(|error| Error::Sheet { path, reason: error.to_string() })?
             }
-            Err(_) => desk.grade(&folder, &sheets)?,
+            Err(_) => desk.grade(&folder, &sheets).inspect_err(|_| eprintln!("{} was not graded", folder.display()))?,
         };
         println!("{}: {} of {} points", sheet.student, sheet.points, sheet.possible);
         class.push(sheet);
     }
     let ids: Vec<&str> = desk.labs.all().map(|project| &*project.id).collect();
     let file = out.join("class.csv");
-    fs::write(&file, sheet::table(&class, &ids)).map_err(at(file))
+    fs::write(&file, sheet::table(&class, &ids)).map_err(at(file))?;
+    Ok(class)
 }
 
 impl Desk {
     fn new(ids: Vec<String>) -> Result<Self> {
         let labs = Labs::load()?;
         ids.iter().try_for_each(|id| labs.any_project(id).map(drop))?;
-        let markers = Markers::load(&labs)?;
-        Ok(Self { labs, markers, copy: tree::Scratch::claim("grade")?, ids })
+        let editions = Editions::new(tree::root());
+        Ok(Self { labs, editions, sound: RefCell::default(), copy: tree::Scratch::claim("grade")?, ids })
     }
 
     fn grade(&self, folder: &Path, out: &Path) -> Result<Sheet> {
         fs::read_dir(folder).map_err(at(folder))?;
-        let submission = Submission::read(folder, &self.markers);
-        let mut projects = Vec::new();
-        for project in self.labs.all().filter(|project| self.ids.is_empty() || self.ids.contains(&project.id)) {
-            let result = match &project.solution {
-                Some(package) => self.grade_crate(folder, package, project)?,
-                None => self.grade_exercises(&submission, project)?,
-            };
-            projects.extend(result.map(|it| it.unwrap_or_else(|refusal| marks(project, Some(refusal), |_| false))));
+        let (edition, projects) = self.grade_guided(folder)?.unzip();
+        let (edition, mut projects) = (edition.map(Edition::title), projects.unwrap_or_default());
+        for project in self.chosen(&self.labs.design) {
+            let package = project.solution.as_ref().expect("invariant: a design project has a crate");
+            projects.extend(self.grade_crate(folder, package, project)?.map(|it| or_zero(it, project, project)));
         }
         let name =
             folder.canonicalize().map_err(at(folder))?.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let sheet = Sheet::new(name, projects).located(|file| submission::own_file(folder, file));
+        let sheet =
+            Sheet { edition, ..Sheet::new(name, projects) }.located(|file| submission::marked_file(folder, file));
         fs::create_dir_all(out).map_err(at(out))?;
         let json = serde_json::to_string_pretty(&sheet).expect("invariant: a grade sheet can be serialised");
         for (name, text) in [("report.txt", sheet.to_string()), ("grade.json", json + "\n")] {
@@ -97,9 +101,49 @@ impl Desk {
         Ok(sheet)
     }
 
-    /// Grades a guided project; `None` if the student has not started it and the instructor did not name it.
-    fn grade_exercises(&self, submission: &Submission, project: &Project) -> Result<Option<Verdict>> {
-        let taken: Vec<&Region> = self.markers.regions().filter(|it| project.grades(&it.tag, &it.name)).collect();
+    fn chosen<'a>(&'a self, projects: &'a [Project]) -> impl Iterator<Item = &'a Project> {
+        projects.iter().filter(|project| self.ids.is_empty() || self.ids.contains(&project.id))
+    }
+
+    /// Grades the guided projects, if any. If several editions fit and one rejects the code, the best result counts.
+    fn grade_guided(&self, folder: &Path) -> Result<Option<(Edition, Vec<Graded>)>> {
+        if self.chosen(&self.labs.projects).next().is_none() {
+            return Ok(None);
+        }
+        let through = edition::stamp_of(folder).and_then(|stamp| stamp.through);
+        // A file of a partial handout can have exercises of projects that have not been released.
+        let last = self.labs.projects.iter().position(|it| self.ids.is_empty() && Some(&it.id) == through.as_ref());
+        let released = last.map_or(&self.labs.projects[..], |last| &self.labs.projects[..=last]);
+        let mut results = Vec::new();
+        for edition in self.editions.recognise(folder)? {
+            let course = self.editions.course(edition)?;
+            let (submission, mut projects) = (Submission::read(folder, &course.markers), Vec::new());
+            for project in self.chosen(released) {
+                let Ok(theirs) = course.labs.project(&project.id) else { continue };
+                let verdict = self.grade_exercises(&submission, edition, project, theirs)?;
+                projects.extend(verdict.map(|it| or_zero(it, project, theirs)));
+            }
+            let is_accepted = projects.iter().all(|project| project.refusal.is_none());
+            results.extend((!projects.is_empty()).then_some((edition, projects)));
+            if is_accepted {
+                break;
+            }
+        }
+        Ok(results.into_iter().max_by_key(|(_, projects)| projects.iter().map(|it| it.points).sum::<u32>()))
+    }
+
+    /// Grades a guided project, which the edition knows as `theirs`; `None` if the student has not started it and the
+    /// instructor did not name it.
+    fn grade_exercises(
+        &self,
+        submission: &Submission,
+        edition: Edition,
+        project: &Project,
+        theirs: &Project,
+    ) -> Result<Option<Verdict>> {
+        let course = self.editions.course(edition)?;
+        let is_taken = |region: &&Region| region.names().any(|name| theirs.grades(&region.tag, name));
+        let taken: Vec<&Region> = course.markers.regions().filter(is_taken).collect();
         let own: Vec<&Region> = taken.iter().copied().filter(|region| region.tag == tag_of(project)).collect();
         if self.ids.is_empty() && !submission.has_begun(&own) {
             return Ok(None);
@@ -107,13 +151,32 @@ impl Desk {
         if let Some(refusal) = submission.refusal(&taken) {
             return Ok(Some(Err(refusal)));
         }
-        let theirs = |region: &Region| submission.piece(region).filter(|_| taken.contains(&region)).cloned();
-        let copy = self.copy.join("tree");
-        tree::copy(&copy, |name| {
-            self.markers.copied_with_helpers(name, submission.helpers(name), |_, region| theirs(region))
-        })?;
-        tree::prune(&copy)?;
-        self.run(&copy, project).map(Some)
+        let piece = |region: &Region| submission.piece(region).filter(|_| taken.contains(&region)).cloned();
+        let files = course.files.filled(&course.markers, |name| submission.helpers(name), |_, region| piece(region));
+        files.write(&self.tree(edition))?;
+        let verdict = self.run(edition, project, theirs)?;
+        // An edition that this machine cannot build is not the student's fault.
+        if verdict.is_err() && !self.sound.borrow().contains(&(edition, project.id.clone())) {
+            self.write_solution(edition)?;
+            find(&Runner::of_copy(&self.tree(edition), &self.build(edition)), theirs).map_err(|error| {
+                Error::Usage(format!("edition {} fails with its own solution: {error}", edition.title()))
+            })?;
+        }
+        self.sound.borrow_mut().insert((edition, project.id.clone()));
+        Ok(Some(verdict))
+    }
+
+    fn tree(&self, edition: Edition) -> PathBuf {
+        self.copy.join(edition.directory()).join("tree")
+    }
+
+    fn build(&self, edition: Edition) -> PathBuf {
+        self.copy.join(edition.directory()).join("build")
+    }
+
+    fn write_solution(&self, edition: Edition) -> Result<()> {
+        let course = self.editions.course(edition)?;
+        course.files.filled(&course.markers, |_| "", |_, _| None).write(&self.tree(edition))
     }
 
     /// The same for a design project, whose solution is the crate `package` of the submission in `directory`.
@@ -127,16 +190,15 @@ impl Desk {
             Ok(solution) => solution,
             Err(refusal) => return Ok(Some(Err(refusal))),
         };
-        let copy = self.copy.join("tree");
-        tree::copy(&copy, |name| self.markers.copied_with_helpers(name, "", |_, _| None))?;
-        tree::prune(&copy)?;
-        solution.write(&copy.join(package))?;
-        self.run(&copy, project).map(Some)
+        self.write_solution(Edition::Full)?;
+        solution.write(&self.tree(Edition::Full).join(package))?;
+        self.run(Edition::Full, project, project).map(Some)
     }
 
-    /// Runs the tests of a project in the sandbox, in a copy of the tree that has the student's code.
-    fn run(&self, copy: &Path, project: &Project) -> Result<Verdict> {
-        let run = match graded(&Runner::of_copy(copy, &self.copy.join("build")).locked_in(), project, project.limit()) {
+    /// Runs the tests of a project in the sandbox, in the copy of an edition that has the student's code.
+    fn run(&self, edition: Edition, project: &Project, theirs: &Project) -> Result<Verdict> {
+        let copy = &self.tree(edition);
+        let run = match graded(&Runner::of_copy(copy, &self.build(edition)).locked_in(), theirs, project.limit()) {
             Err(Error::DoesNotCompile { errors }) => {
                 return Ok(Err(format!("the submission does not compile\n{errors}")));
             }
@@ -146,17 +208,28 @@ impl Desk {
             run => run?,
         };
         let passed = |test: &Test| run.of(&test.name).expect("invariant: every graded test has run").passed;
-        marks(project, None, passed).explained(project, &run, copy).map(Ok)
+        marks(project, theirs, None, passed).explained(theirs, &run, copy).map(Ok)
     }
 }
 
-/// The points of a project. [`Graded::explained`] adds the reasons.
-fn marks(project: &Project, refusal: Option<String>, passed: impl Fn(&Test) -> bool) -> Graded {
+fn or_zero(verdict: Verdict, project: &Project, theirs: &Project) -> Graded {
+    verdict.unwrap_or_else(|refusal| marks(project, theirs, Some(refusal), |_| false))
+}
+
+/// The instructor's points for those tests of `project` that the student's edition has in `theirs`.
+/// [`Graded::explained`] adds the reasons.
+pub(super) fn marks(
+    project: &Project,
+    theirs: &Project,
+    refusal: Option<String>,
+    passed: impl Fn(&Test) -> bool,
+) -> Graded {
     let mark = |test: &Test| {
         let (name, title, possible) = (test.name.clone(), test.title.clone(), test.points);
         Mark { name, title, points: if passed(test) { possible } else { 0 }, possible, complaint: None }
     };
-    let tests: Vec<Mark> = project.tests.iter().map(mark).collect();
+    let exists = |test: &&Test| theirs.tests.iter().any(|it| it.name == test.name);
+    let tests: Vec<Mark> = project.tests.iter().filter(exists).map(mark).collect();
     Graded {
         id: project.id.clone(),
         title: project.title.clone(),

@@ -3,7 +3,7 @@
 //! A copy for students records its given code in `lab/given.json`, as digests, so the check needs no git history. The
 //! grader never reads that file: it takes the given code from its own tree.
 
-use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use serde::{Deserialize, Serialize};
 
@@ -50,8 +50,7 @@ fn write<'a>(
     names: impl Iterator<Item = &'a String>,
     is_marked: impl Fn(&str) -> bool,
 ) -> Result<()> {
-    let is_source = |name: &String| (name.ends_with(".rs") || name.ends_with("Cargo.toml")) && out.join(name).is_file();
-    for name in names.filter(|name| is_source(name)).cloned() {
+    for name in names.filter(|name| is_source(name) && out.join(name).is_file()).cloned() {
         let text = fs::read_to_string(out.join(&name)).map_err(at(out.join(&name)))?;
         match is_marked(&name) {
             true => given.lines.insert(name, ungraded_lines(&text).into_iter().map(|(_, digest)| digest).collect()),
@@ -67,13 +66,7 @@ fn write<'a>(
 /// # Errors
 /// The grader would reject the project without running its tests.
 pub fn check(root: &Path, project: &Project) -> Result<()> {
-    let path = root.join(FILE);
-    let json = match fs::read_to_string(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        read => read.map_err(at(&path))?,
-    };
-    let invalid = |error| Error::TestsFailed(format!("{FILE} is invalid ({error}); restore it from the handout"));
-    let given: Given = serde_json::from_str(&json).map_err(invalid)?;
+    let Some(given) = Given::read(root)? else { return Ok(()) };
     let changes = given.changes(root);
     if !changes.is_empty() {
         let remedy = match &project.solution {
@@ -96,7 +89,31 @@ pub fn check(root: &Path, project: &Project) -> Result<()> {
     }
 }
 
+/// Whether a handout records this file.
+pub fn is_source(name: &str) -> bool {
+    name.ends_with(".rs") || name.ends_with("Cargo.toml")
+}
+
+/// The files with exercises that the handout in `root` records.
+pub fn marked_files(root: &Path) -> Result<Vec<String>> {
+    Ok(Given::read(root)?.unwrap_or_default().lines.into_keys().collect())
+}
+
+/// The source files that the handout in `root` records, each with whether its given code has changed.
+pub fn sources(root: &Path) -> Result<BTreeMap<String, bool>> {
+    let given = Given::read(root)?.unwrap_or_default();
+    let changes = given.changes(root);
+    let has_changed = |name: &str| changes.iter().any(|change| change.split(':').next() == Some(name));
+    let names = given.lines.keys().chain(given.files.keys()).filter(|name| tree::is_inside(name));
+    Ok(names.map(|name| (name.clone(), has_changed(name))).collect())
+}
+
 impl Given {
+    fn read(root: &Path) -> Result<Option<Self>> {
+        let invalid = |error| Error::Usage(format!("{FILE} is invalid ({error}); restore it from the handout"));
+        tree::read_if_present(&root.join(FILE))?.map(|json| serde_json::from_slice(&json).map_err(invalid)).transpose()
+    }
+
     /// Each changed file, with its first change if it has exercises.
     fn changes(&self, root: &Path) -> Vec<String> {
         let read = |name: &String| fs::read_to_string(root.join(name)).unwrap_or_default();

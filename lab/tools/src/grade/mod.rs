@@ -5,13 +5,20 @@
 //! | `submission.rs` | the exercises and helper blocks of a student's tree |
 //! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
 //! | `desk.rs`, `sheet.rs` | `make grade`, and its reports |
-//! | `hostile.rs` | `make check-grading` |
+//! | `edition.rs` | the given code that a submission was written against |
+//! | `hostile.rs`, `check.rs` | `make check-grading` and `make check-editions` |
 
 #[cfg(feature = "full")]
+pub mod check;
+#[cfg(feature = "full")]
 pub mod desk;
+#[cfg(feature = "full")]
+mod edition;
 pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;
 #[cfg(feature = "full")]
 mod sheet;
 mod submission;
+#[cfg(all(test, feature = "full"))]
+mod tests;

@@ -27,6 +27,9 @@ const LINES: usize = 40;
 pub struct Sheet {
     /// The folder of the submission.
     pub student: String,
+    /// The edition of the given code in which its exercises were graded.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub edition: Option<String>,
     /// What was earned in all projects.
     pub points: u32,
     /// What could have been.
@@ -79,7 +82,13 @@ impl Sheet {
     /// A sheet with its sums.
     pub fn new(student: String, projects: Vec<Graded>) -> Self {
         let sum = |part: fn(&Graded) -> u32| projects.iter().map(part).sum();
-        Self { student, points: sum(|graded| graded.points), possible: sum(|graded| graded.possible), projects }
+        Self {
+            student,
+            edition: None,
+            points: sum(|graded| graded.points),
+            possible: sum(|graded| graded.possible),
+            projects,
+        }
     }
 
     /// Adds the suspects' line numbers. `read` returns the text of a file as the student submitted it.
@@ -101,7 +110,7 @@ impl Graded {
             complaints.push(complaint);
         }
         let tested = self.tests.iter().zip(&complaints).map(|(test, it)| (test.name.as_str(), it.as_ref()));
-        self.suspects = Symptoms::of(project)?.rank(project, &tested.collect::<Vec<Tested>>(), Scope::Graded);
+        self.suspects = Symptoms::of(project, tree)?.rank(project, &tested.collect::<Vec<Tested>>(), Scope::Graded);
         Ok(self)
     }
 
@@ -143,6 +152,7 @@ fn is_unspecific(id: &str) -> bool {
 impl Display for Sheet {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "{}: {} of {} points", self.student, self.points, self.possible)?;
+        self.edition.iter().try_for_each(|edition| writeln!(formatter, "graded against edition {edition}"))?;
         if self.projects.is_empty() {
             writeln!(
                 formatter,
@@ -218,7 +228,7 @@ mod tests {
         };
         let wrong = Some("wrong\nhere");
         let tests = vec![mark("a", None), mark("b", wrong), mark("c", wrong), violation("d"), violation("e")];
-        let suspects = vec![Suspect { exercise: "2B x".to_owned(), file: "x.rs".to_owned(), line: None }];
+        let suspects = vec![Suspect { exercise: "2B x".to_owned(), file: "x.rs".to_owned(), line: None, was: None }];
         let projects = vec![
             Graded { efficiency: vec!["efficiency  score 90".to_owned()], ..project("1", vec![mark("a", None)]) },
             Graded { suspects, ..project("2b", tests) },

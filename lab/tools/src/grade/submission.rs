@@ -50,7 +50,7 @@ impl Submission {
     pub fn read_files<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) -> Self {
         let mut submission = Self::default();
         for name in names {
-            let Some(text) = own_file(folder, name).or_else(|| own_file(folder, &earlier_path(name)?)) else {
+            let Some(text) = marked_file(folder, name) else {
                 continue;
             };
             submission.pieces.extend(pieces_of(&text));
@@ -111,6 +111,11 @@ fn check_helpers(file: &str, code: &str) -> Result<(), String> {
         tokens.split(|c: char| !c.is_alphanumeric() && !"_!".contains(c)).map(|word| word.rsplit('!').next());
     let shadowed = names.find_map(|name| name.filter(|name| TEST_MACROS.contains(name)));
     shadowed.map_or(Ok(()), |name| Err(format!("{place} uses the name `{name}` other than to call that macro")))
+}
+
+/// A submission's file with exercises, which an earlier handout may have had elsewhere.
+pub fn marked_file(folder: &Path, name: &str) -> Option<String> {
+    own_file(folder, name).or_else(|| own_file(folder, &earlier_path(name)?))
 }
 
 fn earlier_path(name: &str) -> Option<String> {

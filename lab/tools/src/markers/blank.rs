@@ -20,12 +20,12 @@ pub(super) fn write(markers: &Markers, projects: &[Project], out: &Path) -> Resu
 }
 
 /// A file of the copy without the pieces of these projects.
-pub(super) fn blanked(markers: &Markers, tags: &[String], name: &str) -> Result<Copied> {
+fn blanked(markers: &Markers, tags: &[String], name: &str) -> Result<Copied> {
     markers.copied_with_helpers(name, "", |file, region| tags.contains(&region.tag).then(|| todo(file, region)))
 }
 
 /// What stands in the place of a piece.
-fn todo(file: &Marked, region: &Region) -> String {
+pub fn todo(file: &Marked, region: &Region) -> String {
     let mut lines = file.text.lines().skip(region.begin);
     let marker = lines.next().unwrap_or_default();
     let indent = &marker[..marker.len() - marker.trim_start().len()];

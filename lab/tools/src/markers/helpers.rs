@@ -31,6 +31,22 @@ pub fn appended(text: String, code: &str) -> String {
     if lines_of(&text).is_some() { text } else { format!("{text}\n{EXPLANATION}\n{BEGIN}\n{code}{END}\n") }
 }
 
+/// The file with `code` in its block, if it has one.
+pub fn replaced(text: &str, code: &str) -> String {
+    let Some(block) = lines_of(text) else { return text.to_owned() };
+    let lines: Vec<&str> = text.split_inclusive('\n').collect();
+    [&lines[..block.start], &[code], &lines[block.end..]].concat().concat()
+}
+
+/// The line of a marker that has no partner or belongs to a second block, and the complaint.
+pub fn problem(text: &str) -> Option<(usize, String)> {
+    let markers: Vec<_> = text.lines().map(str::trim).enumerate().filter(|(_, line)| is_marker(line)).collect();
+    match markers[..] {
+        [] | [(_, BEGIN), (_, END)] => None,
+        [.., (line, _)] => Some((line, format!("a file needs one `{BEGIN}`, and then one `{END}`"))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

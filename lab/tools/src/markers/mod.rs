@@ -11,18 +11,12 @@
 //! | `parse.rs` | the markers of one file |
 //! | `helpers.rs` | the block for a student's imports and helper items |
 //! | `blank.rs` | replaces exercises by stubs |
-//! | `handout.rs` | `cargo x handout` and `cargo x blank`: the copy that students get |
-//! | `classroom.rs` | the workflow for GitHub Classroom in that copy |
 //! | `check.rs` | `cargo x check-blanks`: such a copy compiles, and its tests show what is missing and nothing else |
 
 #[cfg(feature = "full")]
-mod blank;
+pub mod blank;
 #[cfg(feature = "full")]
 pub mod check;
-#[cfg(feature = "full")]
-pub mod classroom;
-#[cfg(feature = "full")]
-pub mod handout;
 pub mod helpers;
 mod parse;
 
@@ -34,6 +28,7 @@ use std::{
 pub use self::parse::Region;
 use crate::{
     error::{Error, Result, at},
+    grade::given,
     labs::{Labs, Project},
     tree::{self, Copied},
 };
@@ -84,8 +79,10 @@ impl Markers {
     /// project of `labs.toml`, names that a project has twice, projects without anything to write.
     pub fn load(labs: &Labs) -> Result<Self> {
         let mut files = BTreeMap::new();
-        let has_code = |name: &String| name.ends_with(".rs") && !name.starts_with(SECOND_SOLUTION);
-        for name in tree::files()?.into_iter().filter(has_code) {
+        // A handout need not be a git repository, and may hold a student's copies of files.
+        let given: Vec<String> = given::marked_files(tree::root())?;
+        let names = if given.is_empty() { tree::files()? } else { given };
+        for name in names.into_iter().filter(|name| may_have_exercises(name)) {
             let path = tree::root().join(&name);
             let text = fs::read_to_string(&path).map_err(at(&path))?;
             files.insert(name, text);
@@ -93,16 +90,19 @@ impl Markers {
         Self::of(labs, &files)
     }
 
-    fn of(labs: &Labs, files: &BTreeMap<String, String>) -> Result<Self> {
+    /// The same for these files.
+    pub fn of(labs: &Labs, files: &BTreeMap<String, String>) -> Result<Self> {
         let mut problems = Vec::new();
         let mut markers = BTreeMap::new();
         let (mut seen, mut tags) = (BTreeSet::new(), BTreeSet::new());
-        for (file, text) in files {
+        for (file, text) in files.iter().filter(|(name, text)| may_have_exercises(name) && text.contains("lab:")) {
             let at = |line: usize, what: &str| format!("{file}:{}: {what}", line + 1);
             let (regions, unreadable) = parse::regions_of(text);
             problems.extend(unreadable.iter().map(|(line, what)| at(*line, what)));
             for region @ Region { tag, begin, .. } in &regions {
-                if labs.projects.iter().all(|project| tag_of(project) != *tag) {
+                if labs.projects.iter().all(|project| tag_of(project) != *tag)
+                    && !labs.later.contains(&tag.to_lowercase())
+                {
                     problems.push(at(*begin, &format!("labs.toml has no project {tag}")));
                 }
                 for name in region.names().filter(|name| !seen.insert((tag.clone(), (*name).clone()))) {
@@ -142,7 +142,7 @@ impl Markers {
     pub fn copied(&self, name: &str, piece: impl Fn(&Marked, &Region) -> Option<String>) -> Result<Copied> {
         if name.ends_with("Cargo.toml") {
             let path = tree::root().join(name);
-            return Ok(without_warnings(fs::read_to_string(&path).map_err(at(path))?));
+            return Ok(Copied::As(without_warnings(&fs::read_to_string(&path).map_err(at(path))?)));
         }
         Ok(self.0.get(name).map_or(Copied::Unchanged, |file| Copied::As(file.with(|region| piece(file, region)))))
     }
@@ -162,16 +162,36 @@ impl Markers {
 }
 
 /// A Cargo.toml that allows what nobody uses, if it has lints: the workspace has them for most crates, some have their own.
-fn without_warnings(manifest: String) -> Copied {
+pub fn without_warnings(manifest: &str) -> String {
     let has = |table: &&str| manifest.contains(&format!("\n[{table}.clippy]\n"));
-    let Some(table) = ["workspace.lints", "lints"].into_iter().find(has) else { return Copied::Unchanged };
+    let Some(table) = ["workspace.lints", "lints"].into_iter().find(has) else { return manifest.to_owned() };
     let reason = "# Code that only the exercises use is unused until they are written.";
     let header = format!("\n[{table}.rust]\n");
-    let (before, after) = manifest.split_once(&header).unwrap_or((&manifest, ""));
+    let (before, after) = manifest.split_once(&header).unwrap_or((manifest, ""));
     if after.starts_with(reason) {
-        return Copied::As(manifest);
+        return manifest.to_owned();
     }
-    Copied::As(format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}"))
+    format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}")
+}
+
+fn may_have_exercises(name: &str) -> bool {
+    name.ends_with(".rs") && !name.starts_with(SECOND_SOLUTION)
+}
+
+/// What is wrong with the markers of a file's exercises and helper block.
+pub fn problems_in(text: &str) -> Vec<parse::Problem> {
+    parse::regions_of(text).1.into_iter().chain(helpers::problem(text)).collect()
+}
+
+/// The file without a student's graded code: all exercises have the same body, and the helper block is empty.
+pub fn skeleton(text: &str) -> String {
+    let file = Marked { text: text.to_owned(), regions: regions_in(text) };
+    helpers::replaced(&file.with(|_| Some("todo!()".to_owned())), "")
+}
+
+/// Whether the code of an exercise is still what a handout has.
+pub fn is_stub(tag: &str, name: &str, code: &str) -> bool {
+    code.trim().trim_end_matches(';') == format!("todo!(\"{tag}: {name}\")")
 }
 
 /// The exercises in a text, as far as its markers are valid.
@@ -200,11 +220,10 @@ pub fn check() -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::labs::Handout;
 
     fn labs(ids: &[&str]) -> Labs {
         let project = |id: &&str| Project { id: (*id).to_owned(), ..Project::default() };
-        Labs { handout: Handout::default(), projects: ids.iter().map(project).collect(), design: Vec::new() }
+        Labs { projects: ids.iter().map(project).collect(), ..Labs::default() }
     }
 
     fn file(name: &str, regions: &[(&str, &str)]) -> (String, String) {

@@ -92,7 +92,7 @@ pub fn efficiency(outcome: &Outcome) -> Vec<String> {
 }
 
 fn name_suspects(project: &Project, tested: &[Tested], sources: &Sources) -> Result<Vec<String>> {
-    let mut suspects = Symptoms::of(project)?.rank(project, tested, Scope::Local);
+    let mut suspects = Symptoms::of(project, tree::root())?.rank(project, tested, Scope::Local);
     suspects.iter_mut().for_each(|suspect| suspect.locate(|file| sources.read(file)));
     Ok(suspects::describe(&suspects))
 }

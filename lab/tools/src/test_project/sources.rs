@@ -5,7 +5,7 @@
 
 use std::{
     fs,
-    path::{Component, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 use crate::{
@@ -57,8 +57,7 @@ impl Sources {
 
     /// The text of a file, unless its path leaves the tree. It may contain solutions.
     pub(super) fn read(&self, file: &str) -> Option<String> {
-        let is_inside = Path::new(file).components().all(|part| matches!(part, Component::Normal(_)));
-        fs::read_to_string(self.tree.as_ref().filter(|_| is_inside)?.join(file)).ok()
+        fs::read_to_string(self.tree.as_ref().filter(|_| crate::tree::is_inside(file))?.join(file)).ok()
     }
 
     /// The exercise that contains a location, as in `2B peer::persist`.

@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeMap,
     fmt::{self, Display, Formatter},
+    path::Path,
 };
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,9 @@ const EARLIER: f64 = 0.5;
 pub struct Suspect {
     /// Its tag and name, as in `2B peer::persist`.
     pub exercise: String,
+    /// Its name in released handouts, if that differs.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub was: Option<String>,
     /// Its file.
     pub file: String,
     /// The line of its opening marker in the student's file, if that was found.
@@ -38,6 +42,7 @@ impl Suspect {
     pub fn locate(&mut self, read: impl Fn(&str) -> Option<String>) {
         let mut regions = regions_in(&read(&self.file).unwrap_or_default()).into_iter();
         let region = regions.find(|region| format!("{} {}", region.tag, region.name) == self.exercise);
+        self.was = region.as_ref().and_then(|region| region.was.clone());
         self.line = region.map(|region| region.begin + 1);
     }
 }
@@ -67,12 +72,12 @@ pub type Tested<'a> = (&'a str, Option<&'a Complaint>);
 
 impl Symptoms {
     /// The symptoms that apply to a project. A design project has no exercises, and its handout has no such file.
-    pub fn of(project: &Project) -> Result<Self> {
-        if project.solution.is_some() { Ok(Self::default()) } else { Self::load() }
+    pub fn of(project: &Project, root: &Path) -> Result<Self> {
+        if project.solution.is_some() { Ok(Self::default()) } else { Self::load(root) }
     }
 
-    fn load() -> Result<Self> {
-        tree::read_toml(FILE)
+    fn load(root: &Path) -> Result<Self> {
+        tree::read_toml(&root.join(FILE).to_string_lossy())
     }
 
     fn exercises(&self) -> impl Iterator<Item = (&String, &String, &Vec<String>)> {
@@ -110,7 +115,7 @@ impl Symptoms {
             let by_panic = if has_panicked { PANIC } else { 0.0 };
             let score = weight * (by_tests + by_invariants / violated.len().max(1) as f64) + by_panic;
             if score > 0.0 {
-                scores.push((score, Suspect { exercise: exercise.clone(), file: file.clone(), line: None }));
+                scores.push((score, Suspect { exercise: exercise.clone(), file: file.clone(), line: None, was: None }));
             }
         }
         scores.sort_by(|(one, _), (other, _)| other.total_cmp(one));
@@ -146,7 +151,8 @@ mod tests {
 
     #[test]
     fn the_file_lists_exactly_the_exercises_and_every_symptom_exists() {
-        let (labs, symptoms) = (Labs::load().unwrap(), Symptoms::load().unwrap_or_else(|error| panic!("{error}")));
+        let (labs, symptoms) =
+            (Labs::load().unwrap(), Symptoms::load(tree::root()).unwrap_or_else(|error| panic!("{error}")));
         let markers = Markers::load(&labs).unwrap();
         let marked = markers.names().zip(markers.files()).flat_map(|(name, file)| {
             file.regions.iter().map(move |region| format!("{name}: {} {}", region.tag, region.name))
@@ -210,7 +216,7 @@ mod tests {
 
     #[test]
     fn a_suspect_has_the_line_of_its_marker() {
-        let mut suspect = Suspect { exercise: "2B b".to_owned(), file: "a.rs".to_owned(), line: None };
+        let mut suspect = Suspect { exercise: "2B b".to_owned(), file: "a.rs".to_owned(), line: None, was: None };
         suspect.locate(|_| Some("use x;\n\n// lab:begin 2B b hint=\"h\"\ncode();\n// lab:end\n".to_owned()));
         assert!(suspect.to_string().ends_with(" a.rs:3"), "{suspect}");
     }

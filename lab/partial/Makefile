@@ -1,0 +1,72 @@
+# The commands of this release of the lab. `make` alone lists them.
+
+SHELL := /bin/bash
+.SHELLFLAGS := -euo pipefail -c
+.DEFAULT_GOAL := help
+export PATH := $(HOME)/.cargo/bin:$(PATH)
+
+xtask := cargo run -q --profile quick -p xtask --
+
+# Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
+given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
+takes = $(foreach name,$(filter-out $(1) CARGO_%,$(given_variables)),$(warning $(name) is ignored; this target takes $(1)))
+# A path as one word for the shell, with a leading ~/ expanded.
+quoted = '$(subst ','\'',$(if $(filter ~/%,$(firstword $(1))),$(patsubst ~/%,$(HOME)/%,$(1)),$(1)))'
+
+.PHONY: help
+help: ## list the targets
+	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' Makefile
+
+test-project%: ## run the graded tests of one project, as in test-project1 (TEST=basic SEED=7 SEEDS=0..50 DRIVER=threads)
+	$(call takes,TEST SEED SEEDS DRIVER ENGINE)
+	$(if $(filter rocksdb,$(ENGINE)),$(error ENGINE=rocksdb needs the full handout, which is the last release))
+	@bash scripts/setup.sh
+	@test -e "$(or $(CARGO_TARGET_DIR),target)/quick/xtask" || echo "    building the lab's tools (first run only)" >&2
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
+
+.PHONY: hint
+hint: setup ## show the contract of an exercise, and further hints in steps (EXERCISE=raw::get STEP=2)
+	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=raw::get)) $(if $(STEP),--step $(STEP))
+
+.PHONY: replay-test
+replay-test: setup ## rerun one graded test with a given seed, and show all its output (TEST=raw_get_1 SEED=7 SEEDS=0..9)
+	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. Example: make replay-test TEST=raw_get_1 SEED=7))
+
+.PHONY: check-contract
+check-contract: setup ## check that your Raft is deterministic, does not panic, and persists its state before it sends messages (SEED=7)
+	@cargo run -q -p test-raft --bin check-contract -- $(if $(SEED),--seed $(SEED))
+
+.PHONY: playground
+playground: setup ## run a simulated cluster in the browser: cut links, crash stores, step forwards and backwards (PORT=8000)
+	@bash scripts/playground.sh serve
+
+.PHONY: sim-raft
+sim-raft: setup ## simulate Raft groups under faults (SEEDS=0..5000), or replay one seed step by step (REPLAY=7)
+	cargo run -p test-raft --bin sim-raft -- $(if $(REPLAY),--replay $(REPLAY) --trace,--seeds $(or $(SEEDS),0..5000))
+
+.PHONY: sim
+sim: setup ## simulate clusters under faults, and check invariants and linearizability (SEEDS=0..200)
+	cargo run -p test-raftstore --bin sim -- --seeds $(or $(SEEDS),0..200)
+
+.PHONY: replay
+replay: setup ## replay one simulated seed, and check that it is deterministic (SEED=7 ONLY=fault:3,... TRACE=file)
+	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error SEED is required. Example: make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
+
+.PHONY: shrink
+shrink: setup ## reduce a failing seed of `make sim` to the faults and operations that it needs to fail (SEED=7)
+	cargo run -p test-raftstore --bin sim -- --shrink $(or $(SEED),$(error SEED is required. Example: make shrink SEED=7))
+
+.PHONY: upgrade
+upgrade: setup ## in a new release of the handout: add it to the directory with your work, and keep that work (WORK=dir)
+	@$(xtask) upgrade $(call quoted,$(or $(WORK),$(error WORK is required. Example: make upgrade WORK=../my-lab)))
+
+.PHONY: fmt
+fmt: ## format the code
+	cargo fmt --all
+
+.PHONY: setup
+setup: ## install Rust and a linker on Debian or Ubuntu; each target also installs what it needs
+	@bash scripts/setup.sh
+
+.DEFAULT:
+	$(error this release has no target $@. `make` lists its targets; the others in the manual come with later releases)

@@ -1,0 +1,80 @@
+//! `make check-handouts`: takes the course as a student does, from release to release.
+//!
+//! One tree is upgraded to each release in turn. It must be formatted and compile without warnings while the new
+//! exercises are stubs, and pass the graded tests once they are written. Earlier exercises get there only by upgrade.
+
+use std::{fs, path::Path};
+
+use super::partial::{self, Releases};
+use crate::{
+    error::{Error, Result, at},
+    labs::{Labs, Project},
+    markers::{Marked, Markers, Region, regions_in, tag_of},
+    tree, upgrade,
+};
+
+/// The name of the last release.
+const FULL: &str = "full";
+
+/// Checks these releases in the order given, or one for each project and then the full handout.
+pub fn run(releases: &[String]) -> Result<()> {
+    let labs = Labs::load()?;
+    let all: Vec<String> = labs.projects.iter().map(|it| it.id.clone()).chain([FULL.to_owned()]).collect();
+    let releases = if releases.is_empty() { &all } else { releases };
+    releases.iter().filter(|it| *it != FULL).try_for_each(|it| partial::projects(&labs, it).map(drop))?;
+    let (markers, limits) = (Markers::load(&labs)?, Releases::load()?.limits);
+    let scratch = tree::Scratch::claim("handouts")?;
+    let (release, work) = (scratch.join("release"), scratch.join("work"));
+    let run = |line: &str| shell(line, &work, &scratch.join("build"));
+    tree::remove(&work)?;
+    let mut solved = 0;
+    for name in releases {
+        let through = Some(name.as_str()).filter(|it| *it != FULL);
+        let projects = through.map_or(Ok(&labs.projects[..]), |it| partial::projects(&labs, it))?;
+        tree::remove(&release)?;
+        let size = super::run(if solved == 0 { &work } else { &release }, through, true)?;
+        let limit = through.and(projects.last()).and_then(|last| limits.get(&last.id));
+        if let Some(limit) = limit.filter(|limit| size.written > **limit) {
+            return Err(Error::TestsFailed(format!("release {name} exceeds its limit of {limit} lines")));
+        }
+        if solved > 0 {
+            print!("{}", upgrade::run(&release, &work)?);
+        }
+        run("test ! -e lab/kept && cargo fmt --all --check")?;
+        run("cargo check --quiet --locked --profile quick --workspace --all-targets 2>&1 | (! grep .)")?;
+        solve(&work, &markers, &projects[solved..])?;
+        // The cluster tests of earlier projects have passed with all their seeds already.
+        for (index, project) in projects.iter().enumerate() {
+            let seed = if index < solved && !project.cluster.is_empty() { " SEED=0" } else { "" };
+            run(&format!("make {}{seed} | tail -n 3", project.make_target()))?;
+        }
+        solved = projects.len();
+        run("make help hint EXERCISE=1/raw::get >/dev/null")?;
+    }
+    Ok(())
+}
+
+/// Writes the solution of these projects' exercises into the tree in `work`.
+fn solve(work: &Path, markers: &Markers, projects: &[Project]) -> Result<()> {
+    let is_due = |region: &Region| projects.iter().any(|project| tag_of(project) == region.tag);
+    for (name, solution) in markers.names().zip(markers.files()).filter(|(_, it)| it.regions.iter().any(is_due)) {
+        let text = fs::read_to_string(work.join(name)).map_err(at(work.join(name)))?;
+        let solved = Marked { regions: regions_in(&text), text }.with(|stub| {
+            let region =
+                solution.regions.iter().find(|it| is_due(it) && (&it.tag, &it.name) == (&stub.tag, &stub.name));
+            region.map(|it| solution.piece(it))
+        });
+        tree::write(&work.join(name), &solved)?;
+    }
+    Ok(())
+}
+
+fn shell(line: &str, work: &Path, build: &Path) -> Result<()> {
+    println!("==> {line}");
+    let mut bash = tree::command("bash");
+    bash.current_dir(work).env("CARGO_TARGET_DIR", build).env_remove("MAKEFLAGS").env_remove("MAKELEVEL");
+    match bash.args(["-o", "pipefail", "-c", line]).status().map_err(at("bash"))?.success() {
+        true => Ok(()),
+        false => Err(Error::TestsFailed(format!("`{line}` failed in {}", work.display()))),
+    }
+}

@@ -1,0 +1,215 @@
+//! `make handout` and `make blank`: the tree that students of the guided track get.
+//!
+//! Its exercises are stubs, and it lacks the files that `labs.toml` names and what the documentation says of them.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `partial.rs` | the files of a partial handout |
+//! | `conditions.rs`, `modules.rs`, `ungraded.rs` | remove marked code, later modules and ungraded tests from it |
+//! | `cuts.rs`, `manifests.rs` | edit Rust and TOML |
+//! | `classroom.rs` | the workflow for GitHub Classroom |
+//! | `check.rs` | `make check-handouts` |
+//!
+//! Invariants: no three consecutive lines of a solution remain anywhere, and the same tree gives the same files.
+
+pub mod check;
+pub mod classroom;
+mod conditions;
+mod cuts;
+mod manifests;
+mod modules;
+pub mod partial;
+#[cfg(test)]
+mod tests;
+mod ungraded;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
+
+use crate::{
+    design,
+    error::{Error, Result, at},
+    grade::given,
+    hints,
+    labs::{Labs, Project},
+    markers::{Markers, Region, blank, tag_of},
+    snapshot::Snapshot,
+    stamp::Stamp,
+    subset, tree,
+};
+
+/// Lines with fewer characters tell nothing: many functions have them.
+const TELLING: usize = 24;
+
+/// The README that students get.
+const README: &str = "lab/handout.md";
+
+/// Three lines, one behind the other.
+type Three = [String; 3];
+
+/// The lines of Rust in a handout, with its tests and tools.
+#[derive(Default)]
+pub struct Size {
+    written: usize,
+    generated: usize,
+}
+
+impl Size {
+    fn of(files: &Snapshot) -> Self {
+        let mut size = Self::default();
+        for (name, code) in files.texts.iter().filter(|(name, _)| name.ends_with(".rs")) {
+            let count = if name.contains("/generated/") { &mut size.generated } else { &mut size.written };
+            *count += code.lines().count();
+        }
+        size
+    }
+}
+
+/// Writes the full handout, or the release `through` a project, into the directory `out`, which must be new or empty.
+pub fn run(out: &Path, through: Option<&str>, with_hints: bool) -> Result<Size> {
+    let labs = load(with_hints)?;
+    write(&labs, &labs.projects, through.map(|it| partial::projects(&labs, it)).transpose()?, out)
+}
+
+/// Writes the full handout with the solution of all projects except `id` and, with `and_later`, those after it.
+pub fn run_for_project(id: &str, and_later: bool, out: &Path, with_hints: bool) -> Result<()> {
+    let labs = load(with_hints)?;
+    labs.project(id)?;
+    let first = labs.projects.iter().position(|project| project.id == id).unwrap_or_default();
+    write(&labs, if and_later { &labs.projects[first..] } else { &labs.projects[first..=first] }, None, out).map(drop)
+}
+
+fn load(with_hints: bool) -> Result<Labs> {
+    let mut labs = Labs::load()?;
+    labs.handout.files.extend((!with_hints).then(|| hints::DIRECTORY.to_owned()));
+    Ok(labs)
+}
+
+/// Writes a handout in which the exercises of `blank` are stubs. A partial one has only the projects of `release`.
+fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path) -> Result<Size> {
+    subset::must_be_empty(out)?;
+    let (files, markers) = with_stubs(labs, blank, release)?;
+    files.write(out)?;
+    subset::prune_lock_file(out)?;
+    let lock = fs::read_to_string(out.join("Cargo.lock")).map_err(at(out.join("Cargo.lock")))?;
+    tree::write(&out.join("Cargo.toml"), &manifests::without_unused_overrides(files.text("Cargo.toml")?, &lock)?)?;
+    if release.is_some() && !tree::cargo().current_dir(out).args(["fmt", "--all"]).status().map_err(at(out))?.success()
+    {
+        return Err(Error::Usage("cannot format the handout; `rustup component add rustfmt` installs rustfmt".into()));
+    }
+    let projects = release.unwrap_or(blank);
+    given::record(&markers, out)?;
+    tree::write(&out.join(classroom::PATH), &classroom::workflow(projects))?;
+    Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()))?;
+
+    let tags: Vec<String> = projects.iter().map(tag_of).collect();
+    let stubs = markers.regions().filter(|region| tags.contains(&region.tag)).count();
+    let size = Size::of(&Snapshot::read(out, tree::walk(out)?)?);
+    println!("{}: {stubs} exercises to write, in {}", out.display(), tags.join(", "));
+    println!("{} lines of Rust with tests and tools, and {} generated lines", size.written, size.generated);
+    Ok(size)
+}
+
+/// The files of such a handout, before formatting, and their exercises.
+fn with_stubs(labs: &Labs, blank: &[Project], release: Option<&[Project]>) -> Result<(Snapshot, Markers)> {
+    let files = with_solution(labs, release)?;
+    let (_, markers) = files.course()?;
+    let blanked = |projects: &[Project]| {
+        let tags: Vec<String> = projects.iter().map(tag_of).collect();
+        files.filled(&markers, |_| "", |file, region| tags.contains(&region.tag).then(|| blank::todo(file, region)))
+    };
+    let places = leaks(&blanked(&labs.projects), &Markers::load(labs)?);
+    if places.is_empty() { Ok((blanked(blank), markers)) } else { Err(Error::Leaks { places }) }
+}
+
+/// The files of the full handout or of a release, with the solution still in the exercises.
+pub fn with_solution(labs: &Labs, release: Option<&[Project]>) -> Result<Snapshot> {
+    let (mut files, words) = (Snapshot::of_tree()?, &labs.handout.words);
+    files.retain(|name| !subset::is_listed(&labs.handout.files, name));
+    if let Some(readme) = files.texts.remove(README) {
+        files.texts.insert("README.md".to_owned(), readme.replace("](../", "]("));
+    }
+    files.edit("Cargo.toml", |text| Ok(without_design_track(text)))?;
+    files.edit("tests/tiers.toml", |text| {
+        // A line of an array goes alone, without the table around it.
+        let is_named = |line: &&str| line.starts_with("    \"") && words.iter().any(|it| line.contains(it));
+        Ok(without_words(&text.split_inclusive('\n').filter(|line| !is_named(line)).collect::<String>(), words))
+    })?;
+    for (_, text) in files.texts.iter_mut().filter(|(name, _)| name.ends_with(".md") || *name == "Makefile") {
+        *text = without_words(text, words);
+    }
+    if let Some(projects) = release {
+        partial::reduce(&mut files, labs, projects)?;
+    }
+    files.retain(|name| !name.starts_with(partial::DIRECTORY));
+    let paths: BTreeSet<_> = files.names().flat_map(|name| Path::new(name).ancestors()).map(Path::to_owned).collect();
+    let exists = |name: &str| paths.contains(Path::new(name));
+    for (name, text) in &mut files.texts {
+        if name.ends_with(".md") {
+            *text = subset::without_dead_links(name, text, exists);
+        } else if name.starts_with("lab/tools/src/") {
+            *text = subset::without_missing_modules(name, text, exists);
+        }
+    }
+    Ok(files)
+}
+
+/// The workspace's manifest without the design track's crates and profile.
+fn without_design_track(manifest: &str) -> String {
+    let names_a_crate = |line: &&str| line.contains(design::DIRECTORY) && !line.starts_with("exclude");
+    let lines: String = manifest.split_inclusive('\n').filter(|line| !names_a_crate(line)).collect();
+    without_words(&lines, &["[profile.design".to_owned()])
+}
+
+/// The text without paragraphs that have one of the words in them. Of a table only the rows go, and of a bulleted list
+/// only the items, each with all its lines.
+fn without_words(text: &str, words: &[String]) -> String {
+    let is_told = |part: &str| words.iter().all(|word| !part.contains(word.as_str()));
+    let mut paragraphs = Vec::new();
+    for paragraph in text.split("\n\n") {
+        if paragraph.trim_start().starts_with('|') {
+            paragraphs.push(paragraph.split('\n').filter(|row| is_told(row)).collect::<Vec<_>>().join("\n"));
+        } else if let Some(list) = paragraph.strip_prefix("- ") {
+            let items: Vec<&str> = list.split("\n- ").filter(|item| is_told(item)).collect();
+            if !items.is_empty() {
+                paragraphs.push(format!("- {}", items.join("\n- ")));
+            }
+        } else if is_told(paragraph) {
+            paragraphs.push(paragraph.to_owned());
+        }
+    }
+    paragraphs.join("\n\n").trim_end().to_owned() + "\n"
+}
+
+/// Where three lines of a piece are left one behind the other.
+fn leaks(files: &Snapshot, solution: &Markers) -> Vec<String> {
+    let (threes, mut places) = (telling_threes(solution), Vec::new());
+    for (name, text) in &files.texts {
+        let found = threes_of(text).into_iter().filter_map(|(line, three)| Some((line, threes.get(&three)?)));
+        places.extend(found.map(|(line, region)| format!("{name}:{line}: {} {}", region.tag, region.name)));
+    }
+    places
+}
+
+/// All threes of the pieces, and where each comes from.
+fn telling_threes(markers: &Markers) -> BTreeMap<Three, &Region> {
+    let mut threes = BTreeMap::new();
+    for file in markers.files() {
+        for region in &file.regions {
+            threes.extend(threes_of(&file.piece(region)).into_iter().map(|(_, three)| (three, region)));
+        }
+    }
+    threes
+}
+
+/// Lines that tell something, three at a time, each with the number of its first line. Comments do not count.
+fn threes_of(text: &str) -> Vec<(usize, Three)> {
+    // A patch has a sign before each line.
+    let code = |line: &str| line.trim_start_matches(['+', '-', ' ']).trim_end().to_owned();
+    let lines: Vec<_> = (1..).zip(text.lines().map(code)).filter(|(_, line)| !line.starts_with("//")).collect();
+    let tell = lines.windows(3).filter(|lines| lines.iter().all(|(_, line)| line.chars().count() >= TELLING));
+    tell.map(|lines| (lines[0].0, [0, 1, 2].map(|at| lines[at].1.clone()))).collect()
+}

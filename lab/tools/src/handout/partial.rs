@@ -1,0 +1,127 @@
+//! `make handout THROUGH=2a`: reduces the full handout to what the projects so far need.
+//!
+//! `lab/partial/releases.toml` says which files each project adds. Invariant: a release has all files and exercises of
+//! the releases before it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+
+use super::{manifests, modules::Modules, ungraded, without_words};
+use crate::{
+    error::{Error, Result},
+    labs::{Labs, Project},
+    snapshot::Snapshot,
+    subset, tree,
+};
+
+/// The list of releases, and the Makefile and README of a partial handout.
+pub const DIRECTORY: &str = "lab/partial/";
+
+/// `releases.toml`, which explains its keys.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Releases {
+    features_off: Vec<String>,
+    full_only: Vec<String>,
+    /// The most lines of hand-written Rust, by the last project.
+    pub limits: BTreeMap<String, usize>,
+    project: BTreeMap<String, Additions>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Additions {
+    files: Vec<String>,
+    targets: Vec<String>,
+    profiles: Vec<String>,
+}
+
+impl Releases {
+    /// Reads the file.
+    pub fn load() -> Result<Self> {
+        tree::read_toml(&format!("{DIRECTORY}releases.toml"))
+    }
+
+    fn of<'a>(&'a self, projects: &'a [Project]) -> impl Iterator<Item = &'a Additions> {
+        projects.iter().filter_map(|project| self.project.get(&project.id))
+    }
+
+    /// Whether these projects have a file, if a list decides that. The longest prefix wins.
+    fn includes(&self, projects: &[Project], name: &str) -> Option<bool> {
+        let lists = self.project.iter().map(|(id, it)| (&it.files, projects.iter().any(|project| project.id == *id)));
+        let prefixes =
+            lists.chain([(&self.full_only, false)]).flat_map(|(list, has)| list.iter().map(move |it| (it, has)));
+        prefixes.filter(|(it, _)| name.starts_with(*it)).max_by_key(|(it, _)| it.len()).map(|(_, has)| has)
+    }
+}
+
+/// The projects up to `through`, which is a project or a group such as `2a`.
+pub fn projects<'a>(labs: &'a Labs, through: &str) -> Result<&'a [Project]> {
+    let group = through.to_lowercase();
+    let last = labs.projects.iter().rposition(|project| !group.is_empty() && project.id.starts_with(&group));
+    let known = || labs.projects.iter().map(|project| project.id.clone()).collect();
+    Ok(&labs.projects[..=last.ok_or_else(|| Error::UnknownProject { id: through.to_owned(), known: known() })?])
+}
+
+/// Reduces `files`, the full handout with its solution, to the release of `projects`.
+pub fn reduce(files: &mut Snapshot, labs: &Labs, projects: &[Project]) -> Result<()> {
+    let (releases, later) = (Releases::load()?, &labs.projects[projects.len()..]);
+    let targets: Vec<_> = releases.of(later).flat_map(|it| &it.targets).map(|it| format!(".PHONY: {it}\n")).collect();
+    let makefile = without_words(files.text(&format!("{DIRECTORY}Makefile"))?, &targets);
+    let ids: Vec<String> = projects.iter().map(|project| project.id.to_uppercase()).collect();
+    let readme = files.text(&format!("{DIRECTORY}README.md"))?.replace("](../../", "](");
+    files.texts.insert("Makefile".to_owned(), makefile);
+    files.texts.insert("README.md".to_owned(), readme.replace("{projects}", &ids.join(", ")));
+    files.edit("labs.toml", |text| manifests::labs(text, later))?;
+    files.edit(".cargo/config.toml", |text| {
+        Ok(without_words(&text.replace(" --features upkeep", ""), &["ROCKSDB".to_owned()]))
+    })?;
+
+    let types = ungraded::types(files.texts.iter().filter(|(name, _)| name.ends_with(".rs")).map(|(_, code)| code));
+    let includes = |name: &str| releases.includes(projects, name);
+    let pages = linked(files, "docs/", |page| page.starts_with("docs/lab/") && includes(page) == Some(true));
+    let pictures = linked(files, "docs/pictures/", |page| includes(page).unwrap_or(pages.contains(page)));
+    files.retain(|name| includes(name).unwrap_or(pages.contains(name) || pictures.contains(name)));
+
+    let graded = projects.iter().flat_map(|project| &project.tests).map(|test| test.name.clone()).collect();
+    let (mut kept, mut used, off) = (BTreeMap::new(), BTreeSet::new(), &releases.features_off);
+    for directory in files.texts.keys().filter_map(|name| name.strip_suffix("/Cargo.toml")) {
+        let mut modules = Modules { available: &files.texts, off, found: BTreeMap::new() };
+        for name in files.texts.keys() {
+            if let Some(path) = name.strip_prefix(&format!("{directory}/")).filter(|it| is_target(it, projects)) {
+                modules.add(name, true, path.starts_with("tests/"))?;
+            }
+        }
+        let code = ungraded::remove(&modules.found, &graded, &types)?;
+        let manifest = manifests::package(directory, &code, &files.texts, off, &mut used)?;
+        kept.extend(code.into_iter().chain([(format!("{directory}/Cargo.toml"), manifest)]));
+    }
+    // The data of ungraded tests goes with them.
+    let is_test_data = |name: &str| name.contains("/tests/") || name.ends_with(".seeds");
+    files.retain(|name| !name.ends_with(".rs") && !is_test_data(name));
+    files.texts.extend(kept);
+    let profiles: Vec<&String> = releases.of(projects).flat_map(|it| &it.profiles).collect();
+    files.texts.insert("Cargo.toml".to_owned(), manifests::workspace(&files.texts, &used, &profiles)?);
+    Ok(())
+}
+
+/// Whether a path in a package is the root of a library, a program, or a test target of these projects.
+fn is_target(path: &str, projects: &[Project]) -> bool {
+    let stem = path.strip_suffix("/main.rs").or_else(|| path.strip_suffix(".rs")).unwrap_or_default();
+    let mut arguments = projects.iter().flat_map(|project| project.cargo.windows(2).chain(project.cluster.windows(2)));
+    match stem.rsplit_once('/') {
+        Some(("tests", name)) => arguments.any(|pair| pair == ["--test", name]),
+        Some(("src/bin", _)) => true,
+        _ => ["build", "src", "src/lib"].contains(&stem),
+    }
+}
+
+/// The files below `directory` that the chosen pages link to.
+fn linked(files: &Snapshot, directory: &str, is_chosen: impl Fn(&str) -> bool) -> BTreeSet<String> {
+    let pages = files.texts.iter().filter(|(name, _)| name.ends_with(".md") && is_chosen(name));
+    let targets = pages.flat_map(|(name, page)| {
+        page.split("](").skip(1).filter_map(|link| link.split([')', '#']).next()).map(|it| subset::resolve(name, it))
+    });
+    targets.filter(|name| name.starts_with(directory)).collect()
+}

@@ -1,0 +1,110 @@
+//! Tests of the guided track's handouts, which do not have this file.
+
+use super::*;
+use crate::markers::{is_stub, pieces_of};
+
+#[test]
+fn paragraphs_and_rows_with_a_word_go() {
+    let text = "# Title\n\nabout x\nand more\n\n| a | b |\n|---|---|\n| x | 1 |\n| y | 2 |\n\nend\n";
+    assert_eq!(without_words(text, &["x".to_owned()]), "# Title\n\n| a | b |\n|---|---|\n| y | 2 |\n\nend\n");
+}
+
+#[test]
+fn a_wrapped_list_item_is_dropped_whole_and_the_other_items_stay() {
+    let text = "- x first\n- one\n  more\n- two\n  with x\n- three\n\n- only x\n\nend\n";
+    assert_eq!(without_words(text, &["x".to_owned()]), "- one\n  more\n- three\n\nend\n");
+}
+
+#[test]
+fn three_lines_of_a_piece_are_found_in_a_patch_too() {
+    let piece = "let first = something_long();\nlet second = something_long();\nlet third = something_long();";
+    let patch = "     fn x() {\n-        let first = something_long();\n-        let second = something_long();\n-        // Why.\n-        let third = something_long();\n }\n";
+    let (_, three) = threes_of(piece).remove(0);
+    assert_eq!(threes_of(patch), [(2, three)]);
+    assert_eq!(threes_of("some\nshort\nlines\n"), []);
+}
+
+/// Generates a handout, which fails if it leaks, and checks that all its exercises are stubs.
+fn handout(labs: &Labs, release: Option<&[Project]>) -> Snapshot {
+    let (files, markers) = with_stubs(labs, &labs.projects, release).unwrap_or_else(|error| panic!("{error}"));
+    let pieces: BTreeMap<_, _> = markers.names().flat_map(|name| pieces_of(&files.texts[name])).collect();
+    assert!(pieces.iter().all(|((tag, name), code)| is_stub(tag, name, code)));
+    let tags: Vec<String> = release.unwrap_or(&labs.projects).iter().map(tag_of).collect();
+    for region in Markers::load(labs).unwrap().regions().filter(|region| tags.contains(&region.tag)) {
+        assert!(pieces.contains_key(&(region.tag.clone(), region.name.clone())), "{region:?} is missing");
+    }
+    files
+}
+
+#[test]
+fn nothing_of_the_solution_is_handed_out() {
+    let files = handout(&Labs::load().unwrap(), None);
+    for (name, manifest) in files.texts.iter().filter(|(name, _)| name.ends_with(".toml")) {
+        manifest.parse::<toml::Table>().expect(name);
+    }
+}
+
+#[test]
+fn partial_handouts_are_within_their_limits() {
+    let (labs, limits) = (Labs::load().unwrap(), partial::Releases::load().unwrap().limits);
+    assert!(limits.contains_key(&labs.projects.last().unwrap().id));
+    for (through, limit) in limits {
+        let lines = Size::of(&handout(&labs, Some(partial::projects(&labs, &through).unwrap()))).written;
+        assert!(lines <= limit, "{lines} lines through {through}, over {limit}; mark extensions `not(core_only)`");
+    }
+}
+
+#[test]
+fn a_group_stands_for_its_last_project() {
+    let labs = Labs::load().unwrap();
+    let last = |through| partial::projects(&labs, through).ok().map(|it| it.last().unwrap().id.as_str());
+    assert_eq!(["2A", "2ab", "2", "", "6"].map(last), [Some("2ac"), Some("2ab"), Some("2c"), None, None]);
+}
+
+fn squeezed(code: &str) -> String {
+    code.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn marked_code_goes_with_its_comments_and_other_conditions_stay() {
+    let resolve = |code: &str| conditions::resolve("a.rs", &code.replace('@', "#[cfg(not(core_only))]"), &["x".into()]);
+    for (code, expected) in [
+        ("// é\n\n// Why.\n/// Doc.\n@\nfn a() {} // Note.\nfn b() {}", "// é fn b() {}"),
+        ("struct A { @ a: u8, b: u8 } enum B { @ A, B }", "struct A { b: u8 } enum B { B }"),
+        ("fn f() { @ a.b(); match c { @ 1 => 2, _ => A { @ a: 1 } } }", "fn f() { match c { _ => A { } } }"),
+        ("m! { { @ mod a { $x } b } }", "m! { { b } }"),
+        ("const A: bool = cfg!(core_only); @ const B: bool = cfg!(core_only);", "const A: bool = true;"),
+        ("fn f(@ a: u8) { g(@ a, [@ 1, 2]); }", "fn f() { g( [ 2]); }"),
+        ("#[cfg(without_compat)]\nuse a;\n#[cfg(all(test, feature = \"x\"))]\nuse b;", "use a;"),
+        ("#[cfg_attr(core_only, allow(a))] #[cfg(unix)] use a;", "#[allow(a)] #[cfg(unix)] use a;"),
+    ] {
+        assert_eq!(squeezed(&resolve(code).unwrap().unwrap()), expected);
+    }
+    assert_eq!(resolve("#![cfg(not(core_only))]\nfn a() {}").unwrap(), None);
+    assert!(resolve("m! { @ a }").unwrap_err().to_string().contains("outside macros"));
+}
+
+#[test]
+fn only_graded_tests_and_what_they_need_stay() {
+    let tests = "use crate::support::{Rig, spare}; #[test] fn a_1() { Rig.run() } #[test] fn b() { spare() }";
+    let available = [
+        (
+            "src/lib.rs",
+            "mod later; pub use later::A; #[cfg(test)] mod support; #[cfg(test)] mod a; #[cfg(test)] mod b;",
+        ),
+        ("src/support.rs", "pub struct Rig; impl Rig { pub fn run(self) {} pub fn idle() {} } pub fn spare() {}"),
+        ("src/a.rs", tests),
+        ("src/b.rs", "#[test] fn c() {}"),
+        ("src/orphan.rs", "fn d() {}"),
+    ];
+    let available = available.map(|(name, code)| (name.to_owned(), code.to_owned())).into();
+    let mut modules = modules::Modules { available: &available, off: &[], found: BTreeMap::new() };
+    modules.add("src/lib.rs", true, false).unwrap();
+    let kept = ungraded::remove(&modules.found, &["a_1".to_owned()].into(), &BTreeSet::new()).unwrap();
+    let expected = [
+        "use crate::support::{Rig, }; #[test] fn a_1() { Rig.run() }",
+        "#[cfg(test)] mod support; #[cfg(test)] mod a;",
+        "pub struct Rig; impl Rig { pub fn run(self) {} }",
+    ];
+    assert_eq!(kept.values().map(|code| squeezed(code)).collect::<Vec<_>>(), expected);
+}

@@ -1,0 +1,199 @@
+//! Decides what an upgrade makes of each file, without changing any.
+//!
+//! Exercises move by name, and a helper block follows its file's first exercise. Only the rest of a file, its
+//! skeleton, is merged, so graded code never conflicts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use super::{
+    merge,
+    origin::{Evidence, Origin},
+};
+use crate::{
+    error::{Error, Result},
+    grade::given,
+    markers::{self, Marked, Region, helpers},
+    stamp::{self, Stamp},
+    tree,
+};
+
+/// Files that tools write, and that always come from the new release.
+const GENERATED: [&str; 3] = ["Cargo.lock", given::FILE, stamp::FILE];
+
+type Files = BTreeMap<String, Vec<u8>>;
+/// The tag and name of an exercise.
+type Id = (String, String);
+
+/// An upgrade that has not been applied.
+#[derive(Default)]
+pub struct Plan {
+    /// The new contents of each file that changes; `None` removes it.
+    pub changes: BTreeMap<String, Option<Vec<u8>>>,
+    /// The files with work that is not carried over, each with the reason.
+    pub kept: BTreeMap<String, String>,
+    /// The skeletons of the new release, for the merges of the next upgrade.
+    pub bases: Files,
+    /// The first lines of the report.
+    pub report: Vec<String>,
+}
+
+/// A student's graded code, by its place in the new release.
+#[derive(Default)]
+struct Graded {
+    exercises: BTreeMap<Id, String>,
+    helpers: BTreeMap<String, String>,
+}
+
+/// Plans the upgrade of a student's tree to the handout in `release`.
+pub fn make(release: &Path, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Result<Plan> {
+    let new = read(release, stamp.files.keys().map(String::as_str).chain([stamp::FILE]))?;
+    let is_missing = |name: &&String| given::is_source(name) && !new.contains_key(*name);
+    if let Some(name) = stamp.files.keys().find(is_missing) {
+        return Err(Error::Usage(format!("this release lacks {name}; download it again")));
+    }
+    let names: BTreeSet<&str> = origin.names.iter().chain(new.keys()).map(String::as_str).collect();
+    let mine = read(origin.work, names.iter().copied())?;
+    let mut plan = Plan::default();
+    let graded = Graded::collect(&mine, &new, &mut plan.kept)?;
+    plan.report.push(format!("{} now has {}", origin.work.display(), stamp.title()));
+    let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
+    plan.report.push(format!("  carried   {counts}"));
+    for name in names {
+        let (mine, new) = (mine.get(name), new.get(name));
+        let mut skeleton = new.map(|it| stamp::skeleton(name, it));
+        plan.bases.extend(skeleton.clone().map(|it| (name.to_owned(), it)));
+        if let Some(mine) = mine.filter(|_| !GENERATED.contains(&name)) {
+            let merged = plan.merge_edits(origin, name, &stamp::skeleton(name, mine), skeleton.as_deref(), scratch)?;
+            skeleton = merged.or(skeleton);
+        }
+        let contents = skeleton.zip(new).map(|(skeleton, new)| match String::from_utf8(skeleton) {
+            Ok(text) => with_line_ends_of(mine, graded.fill(name, text, new)).into_bytes(),
+            Err(binary) => binary.into_bytes(),
+        });
+        if contents.as_ref() != mine {
+            plan.changes.insert(name.to_owned(), contents);
+        }
+    }
+    if !matches!(&origin.evidence, Evidence::Stamp(old) if old.edition == stamp.edition) {
+        plan.report.push("  note      the given code has new names; the compiler shows where yours needs them".into());
+    }
+    if matches!(origin.evidence, Evidence::Suspects(_)) {
+        let note = "git lacks your original handout, so edits of comments, pages and scripts are only in the backup";
+        plan.report.push(format!("  note      {note}"));
+    }
+    Ok(plan)
+}
+
+impl Plan {
+    /// The new skeleton with the student's edits, if there are any and they merge. Reports what became of them.
+    fn merge_edits(
+        &mut self,
+        origin: &Origin,
+        name: &str,
+        mine: &[u8],
+        new: Option<&[u8]>,
+        scratch: &Path,
+    ) -> Result<Option<Vec<u8>>> {
+        if Some(mine) == new {
+            return Ok(None);
+        }
+        let reason = match (origin.base(name, mine, new)?, new) {
+            (Some(base), _) if base == mine => return Ok(None),
+            (_, None) => "this release has no such file",
+            (None, _) if !origin.names.contains(name) => "this release has a file of the same name",
+            (None, _) => "merging your edits needs the original file, which is not in your git history",
+            (Some(base), Some(new)) => match merge::three_way(&base, mine, new, scratch)? {
+                Some(merged) if graded_places(name, &merged) == graded_places(name, new) => {
+                    self.report.push(format!("  merged    {name}"));
+                    return Ok(Some(merged));
+                }
+                Some(_) => "its markers were changed or removed",
+                None => "this release changes the same lines as you did",
+            },
+        };
+        self.kept.entry(name.to_owned()).or_insert_with(|| reason.to_owned());
+        Ok(None)
+    }
+}
+
+impl Graded {
+    /// Finds the student's code, and adds the files with code that has no new place to `kept`.
+    fn collect(mine: &Files, new: &Files, kept: &mut BTreeMap<String, String>) -> Result<Self> {
+        let mut places = BTreeMap::new();
+        for (file, contents) in new {
+            for region in markers::regions_in(code_of(file, contents)) {
+                places.extend(region.names().map(|name| ((region.tag.clone(), name.clone()), (file, id(&region)))));
+            }
+        }
+        let (mut graded, mut problems) = (Self::default(), Vec::new());
+        for (file, contents) in mine {
+            if file.ends_with(".rs") && str::from_utf8(contents).is_err() {
+                problems.push(format!("{file}: the file is not UTF-8"));
+            }
+            let code = code_of(file, contents);
+            problems.extend(markers::problems_in(code).iter().map(|(line, why)| format!("{file}:{}: {why}", line + 1)));
+            let pieces = markers::pieces_of(code);
+            for (key @ (tag, name), piece) in pieces.iter().filter(|((tag, name), it)| !markers::is_stub(tag, name, it))
+            {
+                let Some((_, id)) = places.get(key) else {
+                    kept.insert(file.clone(), format!("this release has no exercise {tag} {name}"));
+                    continue;
+                };
+                if graded.exercises.insert(id.clone(), piece.clone()).is_some() {
+                    problems.push(format!("{file}: exercise {tag} {name} is written twice"));
+                }
+            }
+            let block = helpers::code_of(code);
+            match pieces.iter().find_map(|(key, _)| places.get(key)) {
+                _ if block.is_empty() => {}
+                Some((home, _)) => graded.helpers.entry((*home).clone()).or_default().push_str(&block),
+                None => drop(kept.insert(file.clone(), "its helper block has no place in this release".to_owned())),
+            }
+        }
+        let refusal = || format!("nothing was changed; repair these and try again:\n  {}", problems.join("\n  "));
+        if problems.is_empty() { Ok(graded) } else { Err(Error::Usage(refusal())) }
+    }
+
+    /// Puts the student's code into a skeleton. An unwritten exercise is taken from `new`, the release's file.
+    fn fill(&self, name: &str, skeleton: String, new: &[u8]) -> String {
+        let given: BTreeMap<Id, String> = markers::pieces_of(code_of(name, new)).into_iter().collect();
+        if given.is_empty() {
+            return skeleton;
+        }
+        let file = Marked { regions: markers::regions_in(&skeleton), text: skeleton };
+        let text = file.with(|region| self.exercises.get(&id(region)).or(given.get(&id(region))).cloned());
+        let block = self.helpers.get(name).map_or("", String::as_str);
+        helpers::appended(helpers::replaced(&text, block), block)
+    }
+}
+
+fn id(region: &Region) -> Id {
+    (region.tag.clone(), region.name.clone())
+}
+
+/// The text of a Rust file. Other files have no markers, even if they quote one.
+fn code_of<'a>(name: &str, contents: &'a [u8]) -> &'a str {
+    str::from_utf8(contents).ok().filter(|_| name.ends_with(".rs")).unwrap_or_default()
+}
+
+/// A file's exercises, and whether it has a helper block.
+fn graded_places(name: &str, contents: &[u8]) -> (BTreeSet<Id>, bool) {
+    let code = code_of(name, contents);
+    (markers::regions_in(code).iter().map(id).collect(), helpers::lines_of(code).is_some())
+}
+
+fn with_line_ends_of(model: Option<&Vec<u8>>, text: String) -> String {
+    let first_line = model.and_then(|it| it.split(|byte| *byte == b'\n').next());
+    if first_line.is_some_and(|line| line.ends_with(b"\r")) { text.replace('\n', "\r\n") } else { text }
+}
+
+fn read<'a>(root: &Path, names: impl Iterator<Item = &'a str>) -> Result<Files> {
+    let mut files = Files::new();
+    for name in names {
+        files.extend(tree::read_if_present(&root.join(name))?.map(|contents| (name.to_owned(), contents)));
+    }
+    Ok(files)
+}

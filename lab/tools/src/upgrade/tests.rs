@@ -1,0 +1,181 @@
+//! Upgrades between small releases, in directories with spaces in their names.
+
+use std::{collections::BTreeMap, fs, path::PathBuf};
+
+use super::*;
+use crate::{markers::helpers, stamp, tree};
+
+const STUB: &str = "todo!(\"1: get\")";
+const MODULES: &str = "mod one;\n\nfn a() {}\n\nfn b() {}\n";
+
+struct Course {
+    directory: tempfile::TempDir,
+    work: PathBuf,
+    next: PathBuf,
+}
+
+fn exercise(name: &str, code: &str, block: &str) -> String {
+    helpers::appended(
+        format!("fn get() {{\n    // lab:begin 1 {name} hint=\"h\"\n    {code}\n    // lab:end\n}}\n"),
+        block,
+    )
+}
+
+fn release(directory: PathBuf, through: Option<&str>, files: &[(&str, &str)]) -> PathBuf {
+    for (name, text) in files.iter().chain(&[("labs.toml", "")]) {
+        tree::write(&directory.join(name), text).unwrap();
+    }
+    Stamp::write(&directory, through).unwrap();
+    directory
+}
+
+impl Course {
+    /// A student has written the exercise and a helper. The next release moves and renames that exercise.
+    fn new(with_history: bool) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let first = [("old/a.rs", &*exercise("get", STUB, "")), ("tests.rs", MODULES), ("page.md", "text\n")];
+        let work = release(directory.path().join("my work"), Some("1"), &first);
+        let (moved, modules) =
+            (exercise("read was=get", "todo!(\"1: read\")", ""), MODULES.replace(";", ";\nmod two;"));
+        let second = [("b.rs", &*moved), ("tests.rs", &modules), ("page.md", "text\n"), ("two.rs", "fn two() {}\n")];
+        let course =
+            Self { next: release(directory.path().join("next release"), Some("2b"), &second), work, directory };
+        if with_history {
+            course.commit();
+        }
+        course.write("old/a.rs", &exercise("get", "mine()", "fn mine() {}\n"));
+        course
+    }
+
+    fn git(&self, line: &str) -> Vec<u8> {
+        tree::git(&self.work, &line.split(' ').collect::<Vec<_>>()).unwrap().expect(line)
+    }
+
+    fn commit(&self) {
+        for line in ["init", "add -A", "-c user.name=s -c user.email=s@example.org commit --no-gpg-sign -m work"] {
+            self.git(line);
+        }
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        tree::write(&self.work.join(name), text).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.work.join(name)).expect(name)
+    }
+
+    fn files(&self) -> BTreeMap<String, String> {
+        tree::walk(&self.work).unwrap().into_iter().map(|name| (name.clone(), self.read(&name))).collect()
+    }
+
+    /// Upgrades, checks that the graded code has arrived, and returns the report.
+    fn upgrade(&self) -> String {
+        let report = run(&self.next, &self.work).unwrap();
+        assert_eq!(self.read("b.rs"), exercise("read was=get", "mine()", "fn mine() {}\n"));
+        assert!(!self.work.join("old").exists());
+        report
+    }
+}
+
+#[test]
+fn all_kinds_of_work_are_carried_over_and_a_second_run_changes_nothing() {
+    let course = Course::new(true);
+    course.write("tests.rs", &MODULES.replace(";", ";\nmod own;").replace("b()", "c()"));
+    course.commit();
+    course.write("own.rs", "// lab:end\n");
+    course.write("page.md", "my note\n");
+    let history = course.git("rev-list --all");
+    let report = course.upgrade();
+    assert!(report.contains("merged    tests.rs") && !report.contains("UNMERGED"), "{report}");
+    assert_eq!(course.read("tests.rs"), "mod one;\nmod two;\nmod own;\n\nfn a() {}\n\nfn c() {}\n");
+    assert_eq!([course.read("own.rs"), course.read("page.md")], ["// lab:end\n", "my note\n"]);
+    assert_eq!(course.git("rev-list --all"), history);
+    let files = course.files();
+    assert!(course.upgrade().contains("already has"));
+    assert_eq!(course.files(), files);
+
+    // No commit has the second release's own tests.rs, which this merge needs.
+    let modules = MODULES.replace(";", ";\nmod two;").replace("a()", "z()");
+    run(&release(course.directory.path().join("last"), None, &[("tests.rs", &modules)]), &course.work).unwrap();
+    assert_eq!(course.read("tests.rs"), "mod one;\nmod two;\nmod own;\n\nfn z() {}\n\nfn c() {}\n");
+    assert_eq!(course.read("lab/kept/2/b.rs"), files["b.rs"]);
+}
+
+#[test]
+fn edits_that_cannot_be_merged_are_kept_and_named_with_or_without_history_and_stamp() {
+    for (with_history, with_stamp) in [(true, true), (true, false), (false, true), (false, false)] {
+        let course = Course::new(with_history);
+        if !with_stamp {
+            fs::remove_file(course.work.join(stamp::FILE)).unwrap();
+        }
+        let outside = format!("use mine;\n{}", course.read("old/a.rs"));
+        let edits = [("tests.rs", "mod other;\n"), ("two.rs", "fn own() {}\n"), ("old/a.rs", &outside)];
+        edits.iter().for_each(|(name, text)| course.write(name, text));
+        let report = course.upgrade();
+        for (name, text) in edits {
+            assert!(report.contains(&format!("UNMERGED  {name}")), "{report}");
+            assert_eq!(course.read(&format!("lab/kept/1/{name}")), text);
+        }
+        assert_eq!(course.read("two.rs"), "fn two() {}\n");
+    }
+}
+
+#[test]
+fn a_first_commit_with_work_in_it_is_not_taken_for_the_handout() {
+    let course = Course::new(false);
+    fs::remove_file(course.work.join(stamp::FILE)).unwrap();
+    course.write("tests.rs", "mod other;\n");
+    course.commit();
+    assert!(course.upgrade().contains("UNMERGED  tests.rs"));
+}
+
+#[test]
+fn windows_line_ends_are_no_edits_and_stay() {
+    let course = Course::new(false);
+    course.files().iter().for_each(|(name, text)| course.write(name, &text.replace('\n', "\r\n")));
+    assert!(!course.upgrade().to_lowercase().contains("merged"));
+    assert!(course.read("tests.rs").starts_with("mod one;\r\nmod two;\r\n"));
+}
+
+#[test]
+fn broken_markers_and_wrong_directories_change_nothing() {
+    let course = Course::new(false);
+    let refusal = |release: &Path, work: &Path| {
+        let before = course.files();
+        let error = run(release, work).unwrap_err().to_string();
+        assert_eq!(course.files(), before);
+        error
+    };
+    assert!(refusal(&course.work, &course.next).contains("already has more than the release through project 1"));
+    assert!(refusal(&course.work, &course.work).contains("WORK is this directory"));
+    assert!(refusal(&course.next, course.directory.path()).contains("not a handout"));
+    let intact = course.read("old/a.rs");
+    for (marker, place) in [("// lab:end\n", "old/a.rs:2:"), ("// lab:end-helpers\n", "old/a.rs:8:")] {
+        course.write("old/a.rs", &intact.replace(marker, "\n"));
+        assert!(refusal(&course.next, &course.work).contains(place), "{marker}");
+    }
+}
+
+#[test]
+fn an_upgrade_that_stops_at_any_file_is_resumed_and_keeps_edits_made_meanwhile() {
+    let uninterrupted = Course::new(false);
+    uninterrupted.upgrade();
+    for name in ["b.rs", stamp::FILE, "old/a.rs", "tests.rs", "two.rs"] {
+        let course = Course::new(false);
+        let journal = Journal::lock(&course.work).unwrap();
+        let origin = Origin::of(&course.work, Stamp::read(&course.work).unwrap()).unwrap();
+        let plan = plan::make(&course.next, &Stamp::read(&course.next).unwrap().unwrap(), &origin, &journal.scratch());
+        journal.prepare(&course.next, plan.unwrap()).unwrap();
+        // A directory in the file's place stops the upgrade there.
+        course.write(name, "");
+        fs::remove_file(course.work.join(name)).and_then(|()| fs::create_dir(course.work.join(name))).unwrap();
+        assert!(journal.apply().is_err());
+        drop(journal);
+        fs::remove_dir(course.work.join(name)).unwrap();
+        course.write(name, "meanwhile\n");
+        assert!(course.upgrade().contains(&format!("UNMERGED  {name}")));
+        assert_eq!(course.read(&format!("lab/kept/1/{name}")), "meanwhile\n");
+        assert_eq!(course.files(), uninterrupted.files());
+    }
+}
