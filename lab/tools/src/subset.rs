@@ -38,6 +38,14 @@ pub fn prune_lock_file(out: &Path) -> Result<()> {
     }
 }
 
+/// Formats the copy in `out`, from which code was cut.
+pub fn format(out: &Path) -> Result<()> {
+    match tree::cargo().current_dir(out).args(["fmt", "--all"]).status().map_err(at(out))?.success() {
+        true => Ok(()),
+        false => Err(Error::Usage("cannot format the handout; `rustup component add rustfmt` installs rustfmt".into())),
+    }
+}
+
 /// The Rust file `name` without the `#[cfg]` modules whose files are missing, which would make `cargo fmt` fail.
 pub fn without_missing_modules(name: &str, code: &str, exists: impl Fn(&str) -> bool) -> String {
     let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));

@@ -25,11 +25,13 @@ pub fn target() -> PathBuf {
 }
 
 /// A directory below [`target`] in which one command at a time changes and builds a copy of the tree.
+#[cfg(feature = "guided")]
 pub struct Scratch {
     directory: PathBuf,
     _lock: fs::File,
 }
 
+#[cfg(feature = "guided")]
 impl Scratch {
     /// Waits until no other command uses the directory `name`. Two at once would test each other's code.
     pub fn claim(name: &str) -> Result<Self> {
@@ -48,6 +50,7 @@ impl Scratch {
     }
 }
 
+#[cfg(feature = "guided")]
 impl Deref for Scratch {
     type Target = Path;
 
@@ -75,6 +78,7 @@ pub fn cargo() -> Command {
 }
 
 /// Names of all files that git knows, or would take in, as they are now; relative to the root, in order.
+#[cfg(feature = "guided")]
 pub fn files() -> Result<Vec<String>> {
     let mut git = Command::new("git");
     git.current_dir(root()).args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"]);
@@ -102,6 +106,7 @@ pub fn write(file: &Path, contents: &(impl AsRef<[u8]> + ?Sized)) -> Result<()> 
 }
 
 /// The same, with the permissions of `model` if that is executable.
+#[cfg(feature = "guided")]
 pub fn write_like(file: &Path, contents: &[u8], model: &Path) -> Result<()> {
     write(file, contents)?;
     match fs::metadata(model).map(|it| it.permissions()) {
@@ -124,6 +129,7 @@ pub fn is_inside(name: &str) -> bool {
 }
 
 /// The paths of the files in a tree that git may not know, without builds, backups and other handouts inside it.
+#[cfg(feature = "guided")]
 pub fn walk(root: &Path) -> Result<Vec<String>> {
     let (mut names, mut waiting) = (Vec::new(), vec![String::new()]);
     while let Some(directory) = waiting.pop() {
@@ -145,12 +151,14 @@ pub fn walk(root: &Path) -> Result<Vec<String>> {
 }
 
 /// What git prints in a directory, or `None` if it fails there.
+#[cfg(feature = "guided")]
 pub fn git(directory: &Path, arguments: &[&str]) -> Result<Option<Vec<u8>>> {
     let output = Command::new("git").current_dir(directory).args(arguments).output().map_err(at("git"))?;
     Ok(output.status.success().then_some(output.stdout))
 }
 
 /// The paths that git lists with `-z`.
+#[cfg(feature = "guided")]
 pub fn names_in(listed: &[u8]) -> Vec<String> {
     String::from_utf8_lossy(listed).split_terminator('\0').map(str::to_owned).collect()
 }
@@ -168,6 +176,7 @@ pub enum Copied {
 
 /// Copies the tree into `folder`, as `change` says of each file by its name. A file that is there with the right contents already is left
 /// alone, so that cargo does not compile it again.
+#[cfg(feature = "full")]
 pub fn copy(folder: &Path, change: impl Fn(&str) -> Result<Copied>) -> Result<()> {
     for name in files()? {
         let (from, to) = (root().join(&name), folder.join(&name));
@@ -185,12 +194,14 @@ pub fn copy(folder: &Path, change: impl Fn(&str) -> Result<Copied>) -> Result<()
 }
 
 /// Removes from a copy of the tree what the tree does not have any more.
+#[cfg(feature = "full")]
 pub fn prune(folder: &Path) -> Result<()> {
     let kept = files()?.iter().map(|name| folder.join(name)).collect();
     remove_others(folder, &kept)
 }
 
 /// Removes all files below `folder` but these.
+#[cfg(feature = "full")]
 pub fn remove_others(folder: &Path, kept: &BTreeSet<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(folder).map_err(at(folder))? {
         let path = entry.map_err(at(folder))?.path();

@@ -12,7 +12,7 @@ use super::{DIRECTORY, Solution, Track};
 use crate::{
     error::{Error, Result, at},
     grade::given,
-    handout::classroom,
+    handout::{classroom, conditions},
     subset,
     tree::{self, Copied},
 };
@@ -20,8 +20,8 @@ use crate::{
 /// The profiles that the track's commands use.
 const PROFILES: [&str; 3] = ["dev", "quick", "design"];
 
-/// The manifests of the crates that are handed out without their optional parts and tests.
-const TRIMMED: [&str; 3] = ["lab/tools/Cargo.toml", "scripts/xtask/Cargo.toml", "tests/sim-kit/Cargo.toml"];
+/// The crates that are handed out without their optional parts and tests.
+const TRIMMED: [&str; 3] = ["lab/tools/", "scripts/xtask/", "tests/sim-kit/"];
 
 /// Text by path.
 pub type Files = BTreeMap<String, String>;
@@ -36,6 +36,7 @@ pub fn run(out: &Path, release: usize) -> Result<usize> {
     tree::copy(out, |name| Ok(files.get(name).cloned().map_or(Copied::Not, Copied::As)))?;
     files.iter().try_for_each(|(name, text)| tree::write(&out.join(name), text))?;
     subset::prune_lock_file(out)?;
+    subset::format(out)?;
 
     let mut projects = track.projects()?;
     projects.retain(|project| files.contains_key(&format!("{DIRECTORY}{}/project.toml", project.suffix())));
@@ -74,8 +75,15 @@ pub fn files(track: &Track, release: usize) -> Result<Files> {
             );
         }
     }
-    for (_, manifest) in files.iter_mut().filter(|(name, _)| TRIMMED.contains(&name.as_str())) {
-        *manifest = trimmed_manifest(manifest);
+    let off = ["full", "guided", "upkeep"].map(str::to_owned);
+    for (name, text) in files.iter_mut().filter(|(name, _)| TRIMMED.iter().any(|it| name.starts_with(it))) {
+        if name.ends_with("Cargo.toml") {
+            *text = trimmed_manifest(text);
+        } else if name.ends_with(".rs") {
+            // This track needs parts of sim-kit that the guided track's core does not.
+            let code = text.replace("#[cfg(not(core_only))]\n", "");
+            *text = conditions::resolve(name, &code, &off)?.unwrap_or_default();
+        }
     }
     let has = |path: &str| files.contains_key(path) || files.keys().any(|name| name.starts_with(&format!("{path}/")));
     let adapt = |(name, text): (&String, &String)| {

@@ -33,6 +33,7 @@ struct Given {
 }
 
 /// Records the given code of the guided track's handout in `out`.
+#[cfg(feature = "full")]
 pub fn record(markers: &Markers, out: &Path) -> Result<()> {
     let exercises = markers.regions().map(|region| (region.tag.clone(), region.name.clone())).collect();
     let is_marked = |name: &str| markers.names().any(|marked| marked == name);
@@ -40,10 +41,12 @@ pub fn record(markers: &Markers, out: &Path) -> Result<()> {
 }
 
 /// Records these files of the design track's handout in `out`.
+#[cfg(feature = "full")]
 pub fn record_files<'a>(out: &Path, names: impl Iterator<Item = &'a String>) -> Result<()> {
     write(Given::default(), out, names, |_| false)
 }
 
+#[cfg(feature = "full")]
 fn write<'a>(
     mut given: Given,
     out: &Path,
@@ -95,11 +98,13 @@ pub fn is_source(name: &str) -> bool {
 }
 
 /// The files with exercises that the handout in `root` records.
+#[cfg(feature = "guided")]
 pub fn marked_files(root: &Path) -> Result<Vec<String>> {
     Ok(Given::read(root)?.unwrap_or_default().lines.into_keys().collect())
 }
 
 /// The source files that the handout in `root` records, each with whether its given code has changed.
+#[cfg(feature = "guided")]
 pub fn sources(root: &Path) -> Result<BTreeMap<String, bool>> {
     let given = Given::read(root)?.unwrap_or_default();
     let changes = given.changes(root);

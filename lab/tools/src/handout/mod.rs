@@ -14,7 +14,7 @@
 
 pub mod check;
 pub mod classroom;
-mod conditions;
+pub mod conditions;
 mod cuts;
 mod manifests;
 mod modules;
@@ -96,9 +96,8 @@ fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path
     subset::prune_lock_file(out)?;
     let lock = fs::read_to_string(out.join("Cargo.lock")).map_err(at(out.join("Cargo.lock")))?;
     tree::write(&out.join("Cargo.toml"), &manifests::without_unused_overrides(files.text("Cargo.toml")?, &lock)?)?;
-    if release.is_some() && !tree::cargo().current_dir(out).args(["fmt", "--all"]).status().map_err(at(out))?.success()
-    {
-        return Err(Error::Usage("cannot format the handout; `rustup component add rustfmt` installs rustfmt".into()));
+    if release.is_some() {
+        subset::format(out)?;
     }
     let projects = release.unwrap_or(blank);
     given::record(&markers, out)?;

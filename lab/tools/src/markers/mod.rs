@@ -77,6 +77,7 @@ impl Markers {
     /// # Errors
     /// [`Error::Markers`] with all that is wrong: begins and ends that do not match, regions without hint or code, tags that are no
     /// project of `labs.toml`, names that a project has twice, projects without anything to write.
+    #[cfg(feature = "guided")]
     pub fn load(labs: &Labs) -> Result<Self> {
         let mut files = BTreeMap::new();
         // A handout need not be a git repository, and may hold a student's copies of files.
@@ -91,6 +92,7 @@ impl Markers {
     }
 
     /// The same for these files.
+    #[cfg(feature = "guided")]
     pub fn of(labs: &Labs, files: &BTreeMap<String, String>) -> Result<Self> {
         let mut problems = Vec::new();
         let mut markers = BTreeMap::new();
@@ -139,6 +141,7 @@ impl Markers {
 
     /// What a copy of the tree has in the place of a file: other pieces, as `piece` says in the way of [`Marked::with`], and no warnings of what these no
     /// longer use.
+    #[cfg(feature = "full")]
     pub fn copied(&self, name: &str, piece: impl Fn(&Marked, &Region) -> Option<String>) -> Result<Copied> {
         if name.ends_with("Cargo.toml") {
             let path = tree::root().join(name);
@@ -148,6 +151,7 @@ impl Markers {
     }
 
     /// The same, with a helper block that holds `code` in a file with exercises.
+    #[cfg(feature = "full")]
     pub fn copied_with_helpers(
         &self,
         name: &str,
@@ -162,6 +166,7 @@ impl Markers {
 }
 
 /// A Cargo.toml that allows what nobody uses, if it has lints: the workspace has them for most crates, some have their own.
+#[cfg(feature = "full")]
 pub fn without_warnings(manifest: &str) -> String {
     let has = |table: &&str| manifest.contains(&format!("\n[{table}.clippy]\n"));
     let Some(table) = ["workspace.lints", "lints"].into_iter().find(has) else { return manifest.to_owned() };
@@ -174,22 +179,26 @@ pub fn without_warnings(manifest: &str) -> String {
     format!("{before}{header}{reason}\nunused = {{ level = \"allow\", priority = -1 }}\n{after}")
 }
 
+#[cfg(feature = "guided")]
 fn may_have_exercises(name: &str) -> bool {
     name.ends_with(".rs") && !name.starts_with(SECOND_SOLUTION)
 }
 
 /// What is wrong with the markers of a file's exercises and helper block.
+#[cfg(feature = "guided")]
 pub fn problems_in(text: &str) -> Vec<parse::Problem> {
     parse::regions_of(text).1.into_iter().chain(helpers::problem(text)).collect()
 }
 
 /// The file without a student's graded code: all exercises have the same body, and the helper block is empty.
+#[cfg(feature = "guided")]
 pub fn skeleton(text: &str) -> String {
     let file = Marked { text: text.to_owned(), regions: regions_in(text) };
     helpers::replaced(&file.with(|_| Some("todo!()".to_owned())), "")
 }
 
 /// Whether the code of an exercise is still what a handout has.
+#[cfg(feature = "guided")]
 pub fn is_stub(tag: &str, name: &str, code: &str) -> bool {
     code.trim().trim_end_matches(';') == format!("todo!(\"{tag}: {name}\")")
 }
@@ -211,6 +220,7 @@ pub fn tag_of(project: &Project) -> String {
 }
 
 /// Fails unless every marker of the tree is in order.
+#[cfg(feature = "full")]
 pub fn check() -> Result<()> {
     let markers = Markers::load(&Labs::load()?)?;
     println!("{} exercises in {} files", markers.regions().count(), markers.0.len());

@@ -213,7 +213,10 @@ mod tests {
         assert!(shown.contains("\na_2b failed:\n  it checks: title of a_2b\n  FAIL a_2b  seed 3"), "{shown}");
         assert!(shown.contains("line 39\n  ... and 71 more lines\n    replay  make replay-test"), "{shown}");
         assert_eq!(shown.matches("make replay-test").count(), 1);
-        assert!(shown.contains("\n  2B peer::persist ") && shown.contains(" raftstore/src/peer/raft/ready.rs:"), "{shown}");
+        assert!(
+            shown.contains("\n  2B peer::persist ") && shown.contains(" raftstore/src/peer/raft/ready.rs:"),
+            "{shown}"
+        );
     }
 
     #[test]
