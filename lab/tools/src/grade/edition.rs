@@ -117,6 +117,9 @@ impl Editions {
             }
         }
         let best = fits.iter().map(|(fit, _)| *fit).max();
+        if best.is_some_and(|(exercises, _)| exercises == 0) {
+            return Ok(vec![Edition::Full]);
+        }
         Ok(fits.into_iter().filter(|(fit, _)| Some(*fit) == best).map(|(_, edition)| edition).collect())
     }
 
