@@ -4,7 +4,7 @@
 //!
 //! | Name | Its effect on the core |
 //! |---|---|
-//! | `before_…`, `on_…`, `after_…` | none, unless it returns something |
+//! | `before_…`, `on_…`, `after_…` | the core continues, unless the result says otherwise |
 //! | `check_…`, `may_…` | it can reject or postpone the operation |
 //! | `intercept_…` | if it returns true, the core skips the input |
 //!
