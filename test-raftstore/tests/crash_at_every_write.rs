@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, thread};
 
-use test_raftstore::sim::crash_points::{Mark, Point, Row, SCENARIOS, Scenario, Tally, explore, replay};
+use test_raftstore::ext::crash_points::{Mark, Point, Row, SCENARIOS, Scenario, Tally, explore, replay};
 use test_raftstore::verdict::Failure;
 
 fn fail<T>(failure: Box<Failure>) -> T {
