@@ -1,7 +1,7 @@
 //! Reads of clients under a lease, on the thread that took the request in. It may be held up between its steps, for
 //! longer than the lease lasts. Some come in one message, and share a snapshot.
 //!
-//! Some clients ask any member, and take its answer (`raftstore/src/peer/replica_read.rs`).
+//! Some clients send a replica read to any member instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
