@@ -94,8 +94,6 @@ pub use error::{Error, Result};
 #[cfg(not(core_only))]
 pub use raft_storage::RaftStorage;
 pub use refusal::Refusal;
-// TEMPORARY
-pub use ext::{consistency, disk, health};
 
 #[cfg(not(without_compat))]
 #[doc(no_inline)]

@@ -137,6 +137,3 @@ pub(crate) fn clear_region(batch: &mut WriteBatch, region_id: u64) {
     batch.delete(Cf::Default, keys::raft_state(region_id));
     clear_log(batch, region_id);
 }
-
-// TEMPORARY
-pub use crate::ext::recovery::scheduler as recovery;

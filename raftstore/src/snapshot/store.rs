@@ -8,7 +8,7 @@
 //!
 //! A snapshot that was made here is *offered* until one transfer has read it, however that went, or nobody has fetched
 //! it for a while. So one whose files are damaged is offered once. A received one belongs to whoever has the
-//! [`ReceivedSnapshot`], from the network to the restore.
+//! [`ReceivedSnapshot`](super::ReceivedSnapshot), from the network to the restore.
 //!
 //! Offers are not remembered over a restart: they were made for a leader that is no more.
 

@@ -10,7 +10,7 @@ use proto::{
 };
 use storage::{Cf, Cursor, Engine, MemEngine, Reader, TableWriter};
 
-use super::{MemDir, Origin, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotSink, SnapshotStore, decode_data};
+use super::{MemDir, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotSink, SnapshotStore, decode_data};
 use crate::error::Error;
 
 const ID: SnapshotId = SnapshotId { region_id: 7, term: 3, index: 42 };
@@ -307,6 +307,8 @@ fn a_start_removes_what_earlier_lives_have_left() {
 #[cfg(not(without_compat))]
 #[allow(deprecated)]
 fn the_released_methods_find_a_snapshot_by_its_id() {
+    use super::Origin;
+
     let (from, disk) = (Disk::default().store(), Disk::default());
     let meta = build(&from);
     assert_eq!(from.meta(Origin::Generated, ID).unwrap(), meta);

@@ -8,7 +8,10 @@ use proto::{
 use storage::{Cf, Durability, Engine, MemEngine, WriteBatch, codec::encode_bytes};
 
 use super::*;
-use crate::refusal::Refusal;
+use crate::{
+    ext::recovery::{losses_known, with_unseen_version},
+    refusal::Refusal,
+};
 
 fn region(start: &[u8], end: &[u8]) -> Region {
     Region {

@@ -25,6 +25,3 @@ pub use crate::{
 #[cfg(not(without_compat))]
 #[doc(no_inline)]
 pub use crate::compat::{LivingStores, aside, begin_new_log, check_new_log, give_up};
-
-// TEMPORARY
-pub use crate::ext::recovery::repair;

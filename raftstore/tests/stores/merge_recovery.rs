@@ -10,11 +10,13 @@ use proto::{
     raft_serverpb::{PeerState, RaftMessage},
 };
 use raftstore::{
-    ext::{flashback, keyspace::command as assign, merge::prepare},
-    store::{
-        bootstrap::read_ident,
-        repair::{is_log_lost, reset_log},
+    ext::{
+        flashback,
+        keyspace::command as assign,
+        merge::prepare,
+        recovery::repair::{is_log_lost, reset_log},
     },
+    store::bootstrap::read_ident,
 };
 use storage::{Cf, MemEngine, Reader, engine::mem::MemFault};
 

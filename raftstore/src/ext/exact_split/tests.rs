@@ -191,6 +191,6 @@ fn a_lost_majority_neither_reads_nor_changes_the_mark() {
     for region in [whole(1), marked] {
         assert_eq!(keyspace::of_region(&with_unseen_version(&region, u64::MAX)), keyspace::of_region(&region));
     }
-    let assigned = crate::assignment::region_after(&whole(4), (2 << 20) + 7, Some(9));
+    let assigned = crate::ext::keyspace::region_after(&whole(4), (2 << 20) + 7, Some(9));
     assert_eq!((losses_known(&assigned), keyspace::of_region(&assigned)), (2, Some(9)));
 }
