@@ -16,6 +16,15 @@ use crate::{
 /// The name of the last release.
 const FULL: &str = "full";
 
+/// The other commands of a partial handout, each with the project after which it must work.
+const TOOLS: [(&str, &str); 5] = [
+    ("1", "make replay-test TEST=raw_get_1"),
+    ("2ac", "make check-contract"),
+    ("2b", "bash scripts/playground.sh build"),
+    ("3a", "make sim-raft SEEDS=0..5"),
+    ("3b", "make sim replay SEEDS=0..2 SEED=1"),
+];
+
 /// Checks these releases in the order given, or one for each project and then the full handout.
 pub fn run(releases: &[String]) -> Result<()> {
     let labs = Labs::load()?;
@@ -27,7 +36,7 @@ pub fn run(releases: &[String]) -> Result<()> {
     let (release, work) = (scratch.join("release"), scratch.join("work"));
     let run = |line: &str| shell(line, &work, &scratch.join("build"));
     tree::remove(&work)?;
-    let mut solved = 0;
+    let (mut solved, mut tools) = (0, TOOLS.to_vec());
     for name in releases {
         let through = Some(name.as_str()).filter(|it| *it != FULL);
         let projects = through.map_or(Ok(&labs.projects[..]), |it| partial::projects(&labs, it))?;
@@ -46,10 +55,14 @@ pub fn run(releases: &[String]) -> Result<()> {
         // The cluster tests of earlier projects have passed with all their seeds already.
         for (index, project) in projects.iter().enumerate() {
             let seed = if index < solved && !project.cluster.is_empty() { " SEED=0" } else { "" };
-            run(&format!("make {}{seed} | tail -n 3", project.make_target()))?;
+            run(&format!("make {}{seed}", project.make_target()))?;
         }
         solved = projects.len();
-        run("make help hint EXERCISE=1/raw::get >/dev/null")?;
+        run("make help hint EXERCISE=1/raw::get")?;
+        if through.is_some() {
+            let is_due = |(project, _): &mut (&str, &str)| projects.iter().any(|it| it.id == *project);
+            tools.extract_if(.., is_due).try_for_each(|(_, line)| run(line))?;
+        }
     }
     Ok(())
 }
@@ -73,8 +86,12 @@ fn shell(line: &str, work: &Path, build: &Path) -> Result<()> {
     println!("==> {line}");
     let mut bash = tree::command("bash");
     bash.current_dir(work).env("CARGO_TARGET_DIR", build).env_remove("MAKEFLAGS").env_remove("MAKELEVEL");
-    match bash.args(["-o", "pipefail", "-c", line]).status().map_err(at("bash"))?.success() {
+    // The simulators run only a few seeds here, so their compile time is what counts.
+    bash.env("CARGO_PROFILE_DEV_OPT_LEVEL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
+    let output = bash.args(["-o", "pipefail", "-c", &format!("exec 2>&1; {line}")]).output().map_err(at("bash"))?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    match output.status.success() {
         true => Ok(()),
-        false => Err(Error::TestsFailed(format!("`{line}` failed in {}", work.display()))),
+        false => Err(Error::TestsFailed(format!("`{line}` failed in {}:\n{printed}", work.display()))),
     }
 }
