@@ -13,6 +13,7 @@ use crate::{
 /// The whole file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Labs {
     /// What students do not get.
     #[serde(default)]
@@ -31,6 +32,7 @@ pub struct Labs {
 /// What `make handout` leaves out.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Handout {
     /// Files, and folders with a slash at the end: by their whole path, or by the last parts of it.
     pub files: Vec<String>,
@@ -41,6 +43,7 @@ pub struct Handout {
 /// One project of the lab.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Project {
     /// As in `1` or `2ab`; test names end in `_` and this.
     pub id: String,
@@ -69,6 +72,7 @@ pub struct Project {
 /// One graded test.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Test {
     /// Name of the test function, without its modules.
     pub name: String,
@@ -85,6 +89,7 @@ pub struct Test {
 }
 
 /// The tests of a project that one run of cargo compiles.
+#[non_exhaustive]
 pub struct Stage<'a> {
     /// Arguments of `cargo test`.
     pub cargo: &'a [String],

@@ -13,6 +13,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, ValueEnum)]
+#[non_exhaustive]
 pub enum Track {
     /// Exercises inside the given code.
     Guided,
@@ -21,6 +22,7 @@ pub enum Track {
 }
 
 #[derive(Subcommand)]
+#[non_exhaustive]
 pub enum Command {
     /// Check that the `lab:begin` and `lab:end` markers of all exercises are valid.
     Markers,

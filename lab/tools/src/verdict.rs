@@ -2,6 +2,7 @@
 
 /// One failure.
 #[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Verdict {
     /// The test or campaign.
     pub name: String,

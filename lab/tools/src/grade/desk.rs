@@ -1,4 +1,4 @@
-//! `make grade` and `make grade-class`: puts a student's code into a copy of its edition, and runs the tests in the sandbox.
+//! `make grade` and `make grade-class`: tests a student's code in a copy of its edition, in the sandbox.
 //!
 //! A guided project takes only its exercises and the helper blocks from the submission, and has our solution of all other
 //! projects. A design project takes the source files of the student's crate. So a mistake costs only its own project's

@@ -46,6 +46,7 @@ use crate::{
 
 /// The command line.
 #[derive(clap::Args)]
+#[non_exhaustive]
 pub struct Options {
     /// The projects to measure (default: all).
     projects: Vec<String>,

@@ -7,15 +7,15 @@
 //! failure of a long run is printed at once.
 
 mod assertion;
-pub mod complaint;
+pub(crate) mod complaint;
 mod programs;
 mod progress;
-pub mod report;
+pub(crate) mod report;
 mod runner;
 mod settings;
 mod single;
-pub mod sources;
-pub mod suspects;
+pub(crate) mod sources;
+pub(crate) mod suspects;
 mod syntax;
 
 use std::{collections::BTreeSet, env, time::Duration};

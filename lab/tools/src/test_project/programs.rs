@@ -36,6 +36,7 @@ pub struct Runner {
 
 /// A compiled test program.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Program {
     /// `package/target`, as in `raftstore/stores`. The unit tests of a library are `package/lib`.
     pub name: String,

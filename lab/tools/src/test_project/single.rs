@@ -16,6 +16,7 @@ const KEPT: usize = 64 << 10;
 
 /// What came of a test.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Outcome {
     /// Whether it ran to its end, and all was as it should be.
     pub passed: bool,

@@ -98,7 +98,8 @@ fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&st
     }
     let mut tests = Vec::new();
     for program in programs {
-        let program = Program { variables: variables.clone(), ..program.clone() };
+        let mut program = program.clone();
+        program.variables.clone_from(&variables);
         let paths = program.list(&[])?.into_iter().filter(|path| is_chosen(&id(&program, path)));
         tests.extend(paths.map(|path| (program.clone(), path)));
     }
