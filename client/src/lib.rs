@@ -83,7 +83,7 @@
 //!
 //! A call retries for 20 seconds, or for the time given to [`Client::connect_with`]; a scan has that time for each
 //! page. The deadline is checked between attempts, so a slow request or the cleanup after a failed commit can exceed
-//! it. For a strict limit, wrap the call in [`tokio::time::timeout`].
+//! it. For a strict limit, wrap the call in [`tokio::time::timeout()`].
 //!
 //! # TLS
 //!
