@@ -52,9 +52,11 @@ pub(crate) fn intercept_raft_message<E: Engine>(
 ) -> bool {
     if let (Some(extra), Some(from)) = (&message.extra_msg, message.from_peer) {
         peer.on_merge_message(message, extra);
+        // prost decodes a number that the enum lacks as its first variant, which is a message of its own.
+        let Ok(kind) = ExtraMessageType::try_from(extra.r#type) else { return true };
         peer.on_hibernation_message(from, extra, effects);
         peer.on_redirect_message(from, extra, effects);
-        if extra.r#type() == ExtraMessageType::MsgReplicaResponse {
+        if kind == ExtraMessageType::MsgReplicaResponse {
             peer.on_replica_response(from.store_id, extra);
         }
         return true;

@@ -111,3 +111,29 @@ impl<E: Engine> Peer<E> {
         self.ext.redirects.avoided.is_some_and(|(avoided, until)| avoided == peer_id && self.ticks.now() < until)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proto::{eraftpb::MessageType, raft_serverpb::RaftMessage};
+
+    use super::*;
+    use crate::{
+        ext::{hooks, merge::FROZEN},
+        fixture::{Fixture, message, region},
+    };
+
+    #[test]
+    fn no_other_message_type_marks_the_leader_as_unreachable() {
+        for (r#type, expected) in [(LEADER_UNREACHABLE as i32, true), (FROZEN, false), (i32::MAX, false)] {
+            let (store, region, mut effects) = (Fixture::new(), region(&[11, 12, 13]), Effects::default());
+            let mut follower = store.load(&region);
+            follower.step(message(MessageType::MsgHeartbeat, 12, 11, 6));
+            follower.finish_round(&mut effects).unwrap();
+
+            let extra_msg = Some(ExtraMessage { r#type, ..Default::default() });
+            let sent = RaftMessage { from_peer: Some(region.peers[1]), extra_msg, ..Default::default() };
+            assert!(hooks::intercept_raft_message(&mut follower, &sent, &mut effects));
+            assert_eq!(follower.was_unreachable_for_clients(12), expected, "message type {}", r#type);
+        }
+    }
+}
