@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use test_cluster::process::{niceness_of_threads, program};
+#[cfg(target_os = "linux")]
+use test_cluster::process::niceness_of_threads;
+use test_cluster::process::program;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::RawClient;
 
-#[cfg(target_os = "linux")]
 use crate::engine;
 
 const CATCH_UP_BOUND: Duration = Duration::from_secs(60);

@@ -22,7 +22,7 @@ use proto::{
 };
 use raftstore::{
     Config, RaftStorage, RequestHeader, Router,
-    records::recovery::{Report, Request, combine},
+    ext::recovery::scheduler::{Report, Request, combine},
     store::Layout,
 };
 use scheduler::ext::gc::GcCaller;
