@@ -7,7 +7,7 @@ use crate::process::program;
 use crate::{Cluster, TIMEOUT};
 
 /// How the tool reports that one of its own time limits, a few seconds each, has passed.
-const TIMED_OUT: [&str; 2] = ["deadline exceeded", "no response from the scheduler within"];
+const TIMED_OUT: [&str; 3] = ["the request timed out", "deadline exceeded", "no response from the scheduler within"];
 
 /// Runs a command once. It may fail.
 pub fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
