@@ -44,7 +44,7 @@ impl<S: Storage> Raft<S> {
 
     /// True if a request for a vote is to be ignored, term and all, because this node has heard its leader just now.
     /// Not if the leader itself has ordered the election.
-    pub(crate) fn is_within_leader_lease(&self, msg_type: MessageType, message: &Message) -> bool {
+    pub(crate) fn ignores_vote_request(&self, msg_type: MessageType, message: &Message) -> bool {
         let asks = matches!(msg_type, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
         let ordered = message.context == transfer::CAMPAIGN_TRANSFER;
         let content = asks && !ordered && (self.is_leader() && self.config.check_quorum || self.hears_leader());

@@ -42,7 +42,7 @@ impl<S: Storage> Raft<S> {
         }
         self.learn_commit_from_vote(message);
         if message.term > self.term {
-            if self.is_within_leader_lease(msg_type, message) {
+            if self.ignores_vote_request(msg_type, message) {
                 return false;
             }
             if !Self::carries_future_term(msg_type, message) {

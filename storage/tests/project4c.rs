@@ -562,9 +562,9 @@ fn scan_quota_4c() {
     };
     let (values, size) = (ScanRequest { limit: u32::MAX, ..scan_at(60) }, 5 * (1 + long("old").len()));
     assert!(fits(&values, 2 * size), "a scan of {size} bytes must fit into twice that quota, however high its limit");
-    assert!(!fits(&values, size - 1), "a scan must charge input.room for keys and values, and fail if that fails");
+    assert!(!fits(&values, size - 1), "a scan must charge input.quota for keys and values, and fail if that fails");
     let one_lock = ScanRequest { limit: 1, ..scan_at(START) };
-    assert!(!fits(&one_lock, size_of::<KeyError>()), "a scan must charge input.room with size_of_error for a lock");
+    assert!(!fits(&one_lock, size_of::<KeyError>()), "a scan must charge input.quota with size_of_error for a lock");
 }
 
 #[test]

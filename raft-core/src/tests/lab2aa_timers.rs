@@ -63,7 +63,7 @@ fn pre_vote_request_term_2aa() {
     assert!(node.raw.raft.role() == Role::PreCandidate, "with pre-vote, a campaign must start with a pre-vote");
     let expected =
         [2, 3].map(|to| Message { index: 2, log_term: 2, ..message(MessageType::MsgRequestPreVote, 1, to, 3) });
-    assert_eq!(sent, expected, "a request must carry the type and the term that ask_for_votes is given, not self.term");
+    assert_eq!(sent, expected, "a request must carry the type and the term that request_votes is given, not self.term");
 }
 
 #[test]

@@ -2,8 +2,9 @@
 //! received.
 //!
 //! ```text
-//! file gen_REGION_TERM_INDEX_NUMBER.CF.data    made here tables rev_REGION_TERM_INDEX_NUMBER          received
-//! file rev_REGION_TERM_INDEX_NUMBER.meta    complete and verified
+//! file gen_REGION_TERM_INDEX_NUMBER.CF.data    made here
+//! tables rev_REGION_TERM_INDEX_NUMBER          received
+//! file rev_REGION_TERM_INDEX_NUMBER.meta       complete and verified
 //! ```
 //!
 //! A snapshot that was made here is *offered* until one transfer has read it, however that went, or nobody has fetched

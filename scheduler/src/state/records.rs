@@ -14,7 +14,7 @@
 //! | `label_rules` | all region label rules; kept by `ext::label_rules` |
 //! | `store/` + id | `metapb.Store` |
 //! | `region/` + id | `metapb.Region` |
-//! | `downtime/` + store id | how long a store has been silent; kept by [`super::downtime`] |
+//! | `silence/` + store id | how long a store has been silent; kept by [`super::downtime`] |
 //! | `operator/` + region id | `operatorpb.OperatorRecord`, while the operator runs |
 //! | `service/` + service id | a `ServiceSafePoint` of `ext::gc` |
 //! | `format`, `exact_splits` | u64, the cluster format and a `featurepb.ExactSplits`; absent until they change |

@@ -18,7 +18,7 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     if view.transfers >= view.schedule.leaders_at_a_time {
         return None;
     }
-    let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| is_balanced(store)).collect();
+    let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| is_eligible(store)).collect();
     stores.sort_by_key(|store| store.leaders);
     let most = stores.last()?.leaders;
     stores.into_iter().take_while(|store| should_balance(most, store.leaders)).find_map(|store| {
@@ -32,16 +32,16 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Whether the store takes part in leader balancing.
-pub(crate) fn is_balanced(store: &Store<'_>) -> bool {
+pub(crate) fn is_eligible(store: &Store<'_>) -> bool {
     store.health == Health::Up && store.leadership == Leadership::Balanced
 }
 
 /// The store that should lead a region instead of this one, if any.
 pub(crate) fn better_leader<'v>(view: &'v View<'_>, region: &RegionInfo, from: &Store<'_>) -> Option<&'v Store<'v>> {
-    if !view.is_stable(region, 0) || view.is_hot(region) || !is_balanced(from) {
+    if !view.is_stable(region, 0) || view.is_hot(region) || !is_eligible(from) {
         return None;
     }
-    let to = voters(view, region).filter(|store| is_balanced(store)).min_by_key(|store| store.leaders)?;
+    let to = voters(view, region).filter(|store| is_eligible(store)).min_by_key(|store| store.leaders)?;
     should_balance(from.leaders, to.leaders).then_some(to)
 }
 

@@ -5,7 +5,7 @@
 //! keeps the leader from moving back after the next heartbeat.
 
 use super::Decision;
-use super::balance_leaders::{is_balanced, voters};
+use super::balance_leaders::{is_eligible, voters};
 use super::view::{Store, View};
 use crate::state::{Author, OperatorKind, RegionInfo, ReplicaState};
 
@@ -19,7 +19,7 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     if view.schedule.hot_region_keys == 0 || view.transfers >= view.schedule.leaders_at_a_time {
         return None;
     }
-    let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| is_balanced(store)).collect();
+    let mut stores: Vec<&Store<'_>> = view.stores().filter(|store| is_eligible(store)).collect();
     stores.sort_by_key(|store| std::cmp::Reverse(store.traffic));
     let share = stores.iter().map(|store| store.traffic).sum::<u64>() / (stores.len() as u64).max(1);
     stores.into_iter().take_while(|store| store.traffic > share).find_map(|store| {
@@ -36,7 +36,7 @@ pub(crate) fn cooler_leader<'v>(view: &'v View<'_>, region: &RegionInfo, from: &
     if !view.is_stable(region, 0) {
         return None;
     }
-    let to = voters(view, region).filter(|store| is_balanced(store)).min_by_key(|store| store.traffic)?;
+    let to = voters(view, region).filter(|store| is_eligible(store)).min_by_key(|store| store.traffic)?;
     let difference = from.traffic.saturating_sub(to.traffic);
     (difference > u64::from(region.traffic) + from.traffic / TOLERANCE).then_some(to)
 }

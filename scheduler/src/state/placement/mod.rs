@@ -134,7 +134,8 @@ impl<E: Engine> Cluster<E> {
         decisions
     }
 
-    /// Cancels operators whose region or target store is gone, and those that block an urgent repair.
+    /// Cancels operators whose region or target store is gone, and those that block an urgent repair. An
+    /// operator from before the loss of a majority could otherwise remove the last replica.
     fn cancel_obsolete_operators(&mut self, now_ms: u64) {
         let view = self.view();
         let is_obsolete = |region_id: u64, operator: &Operator| {

@@ -1,4 +1,4 @@
-//! PD's GC state calls, and GC in keyspaces. The released calls are tested in `state/tests/gc.rs`.
+//! PD's GC state calls, and GC in keyspaces. The released calls are tested in `services.rs`.
 
 mod services;
 
