@@ -154,16 +154,15 @@ impl<E: Engine> Peer<E> {
     /// Handles a message about a merge, and ignores others.
     pub(crate) fn on_merge_message(&mut self, envelope: &RaftMessage, message: &ExtraMessage) {
         let from = envelope.from_peer.filter(|from| self.region.peers.contains(from));
+        let is_current_leader = self.is_leader() && envelope.region_epoch == self.region.region_epoch;
         match (message.r#type, from, &mut self.ext.merges.frozen) {
             (FROZEN | WANTS_ROLLBACK, Some(from), Some(frozen)) if message.index == frozen.prepared_at => {
                 frozen.is_due |= frozen.confirmed.insert(from.id);
                 frozen.is_due |= message.r#type == WANTS_ROLLBACK && frozen.votes.insert(from.id);
             }
-            (WANTS_ROLLBACK, Some(_), None) if message.index == 0 => {
-                if self.is_leader() && envelope.region_epoch == self.region.region_epoch {
-                    self.wake();
-                    self.propose_admin(merge::rollback(0), Waiting::Nobody);
-                }
+            (WANTS_ROLLBACK, Some(_), None) if message.index == 0 && is_current_leader => {
+                self.wake();
+                self.propose_admin(merge::rollback(0), Waiting::Nobody);
             }
             _ => {}
         }
