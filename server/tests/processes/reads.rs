@@ -100,6 +100,9 @@ async fn a_client_reads_in_its_own_zone() {
     for store in client.scheduler().get_all_stores().await.expect("the stores") {
         let (zone, number) = (store.id.to_string(), cluster.number_of(&store.address));
         run(&cluster, &["store", "label", &zone, &format!("zone={zone}")]);
+        #[cfg(without_compat)]
+        client.set_location(&[("zone", &zone)]).await.expect("the stores' labels");
+        #[cfg(not(without_compat))]
         #[expect(deprecated, reason = "the former name of `set_location` must keep working")]
         client.set_place(&[("zone", &zone)]).await.expect("the stores' labels");
         let mut txn = near.begin(Mode::OPTIMISTIC).await.expect("begin");
