@@ -3,6 +3,8 @@
 //! A step names its epoch and its peer, so a stale one is rejected. The scheduler repeats it in every heartbeat
 //! response until it sees the effect, and never waits for the command's result.
 
+use std::ops::ControlFlow;
+
 use proto::{
     pdpb::{ChangePeer, RegionHeartbeatResponse},
     raft_cmdpb::{
@@ -24,8 +26,8 @@ pub fn command_of(response: RegionHeartbeatResponse) -> Option<(RequestHeader, A
     let request = if let Some(transfer) = response.transfer_leader {
         let transfer_leader = Some(TransferLeaderRequest { peer: transfer.peer, peers: transfer.peers });
         AdminRequest { cmd_type: AdminCmdType::TransferLeader as i32, transfer_leader, ..Default::default() }
-    } else if let Some(request) = hooks::command_of(&response) {
-        request
+    } else if let ControlFlow::Break(request) = hooks::command_of(&response) {
+        request?
     } else if let Some(change) = response.change_peer {
         let change_peer = Some(change_of(change));
         AdminRequest { cmd_type: AdminCmdType::ChangePeer as i32, change_peer, ..Default::default() }
@@ -51,7 +53,7 @@ mod tests {
     use proto::{
         eraftpb::ConfChangeType,
         metapb::{Peer, RegionEpoch},
-        pdpb::{ChangePeerV2, SplitRegion, TransferLeader},
+        pdpb::{ChangePeerV2, Merge, SplitRegion, TransferLeader},
     };
 
     use super::*;
@@ -82,5 +84,18 @@ mod tests {
         let change_peer_v2 = Some(ChangePeerV2 { changes: vec![change(3), change(4)] });
         let (_, request) = command_of(RegionHeartbeatResponse { change_peer_v2, ..response }).unwrap();
         assert_eq!(request.change_peer_v2.unwrap().changes.len(), 2);
+    }
+
+    #[test]
+    fn a_conf_change_ranks_below_a_merge_and_above_an_assignment() {
+        let split_region =
+            Some(SplitRegion { policy: proto::extpb::CheckPolicyExt::Assign as i32, ..Default::default() });
+        let response =
+            RegionHeartbeatResponse { change_peer: Some(ChangePeer::default()), split_region, ..Default::default() };
+        let chosen =
+            |merge| command_of(RegionHeartbeatResponse { merge, ..response.clone() }).map(|it| it.1.cmd_type());
+        assert_eq!(chosen(None), Some(AdminCmdType::ChangePeer));
+        assert_eq!(chosen(Some(Merge { target: Some(Default::default()) })), Some(AdminCmdType::PrepareMerge));
+        assert_eq!(chosen(Some(Merge { target: None })), None);
     }
 }

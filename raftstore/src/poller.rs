@@ -178,7 +178,11 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             }
         }
         for _ in 0..self.context.config.messages_per_round {
-            let Some(Mail::Message(message)) = taken.mailbox.pop_mail() else { break };
+            let message = match taken.mailbox.pop_mail() {
+                Some(Mail::Message(message)) => message,
+                Some(Mail::Applied(_)) => unreachable!("the apply worker reports only to peers"),
+                None => break,
+            };
             if let Some(answer) = taken.machine.on_message(message, &self.router, &self.context)? {
                 self.transport.send(answer);
             }

@@ -194,7 +194,9 @@ impl<E: Engine> ApplyWorker<E> {
                 self.flush()?;
                 if hooks::intercept_destroy(self, task.region.id)? { Ok(()) } else { self.destroy(task) }
             }
-            _ => unreachable!("the extensions take their own tasks"),
+            ApplyWork::Follow { .. } | ApplyWork::SetAside { .. } => {
+                unreachable!("the extensions take their own tasks")
+            }
         }
     }
 

@@ -54,7 +54,10 @@ use self::{
 };
 use crate::{
     error::Result,
-    ext::{hooks, state::Extensions},
+    ext::{
+        hooks::{self, TickStep},
+        state::Extensions,
+    },
     message::PeerMessage,
     peer_storage::PeerStorage,
     region,
@@ -141,6 +144,8 @@ impl<E: Engine> Peer<E> {
 
     /// Handles one message. [`Peer::finish_round`] does the resulting work.
     ///
+    /// The poller passes the apply worker's reports to `on_applied` in `events.rs` instead.
+    ///
     /// # Errors
     /// Those of the engines; they are fatal for the store.
     pub fn on_message(&mut self, message: PeerMessage<E::Snapshot>, effects: &mut Effects<E>) -> Result<()> {
@@ -172,7 +177,11 @@ impl<E: Engine> Peer<E> {
                     self.node.report_unreachable(peer.id);
                 }
             }
-            other => return hooks::on_message(self, other, effects),
+            PeerMessage::ReplicaRead { .. }
+            | PeerMessage::Follow(_)
+            | PeerMessage::HandOver(_)
+            | PeerMessage::Damaged { .. }
+            | PeerMessage::Neighbour { .. } => return hooks::on_message(self, message, effects),
         }
         Ok(())
     }
@@ -190,7 +199,7 @@ impl<E: Engine> Peer<E> {
                 PeerTick::Raft if self.restore_failed() => self.check_stale_peer(effects),
                 PeerTick::Raft => self.on_raft_tick(missed, effects),
                 PeerTick::RegionHeartbeat if self.is_leader() => {
-                    hooks::on_heartbeat_tick(self);
+                    hooks::on_tick(self, TickStep::HeartbeatDue);
                     effects.heartbeats.push(self.heartbeat());
                 }
                 PeerTick::RegionHeartbeat => {}
@@ -207,10 +216,13 @@ impl<E: Engine> Peer<E> {
         }
         let applied = self.applied_index();
         self.node.mut_store().on_tick(applied);
-        hooks::on_tick(self);
+        hooks::on_tick(self, TickStep::RaftTicked);
         self.expire_waiting_reads();
+        hooks::on_tick(self, TickStep::ReadsExpired);
         self.leave_joint();
+        hooks::on_tick(self, TickStep::JointChecked);
         self.check_size_after_burst(effects);
+        hooks::on_tick(self, TickStep::SizeChecked);
         self.check_stale_peer(effects);
         self.report_caught_up(effects);
         hooks::after_tick(self, missed, effects);

@@ -21,7 +21,7 @@ pub(super) mod round;
 use proto::{
     eraftpb::MessageType,
     metapb,
-    raft_serverpb::{ExtraMessage, ExtraMessageType, RaftMessage},
+    raft_serverpb::{ExtraMessageType, RaftMessage},
 };
 use raft_core::progress::ProgressState;
 use slog::debug;
@@ -221,13 +221,14 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn on_hibernation_message(
         &mut self,
         from: metapb::Peer,
-        message: &ExtraMessage,
+        kind: ExtraMessageType,
+        index: u64,
         effects: &mut Effects<E>,
     ) {
         let last = self.node.raft.last_index();
         let is_of_leader = from.id == self.leadership.leader_id && !self.is_leader();
-        match message.r#type() {
-            ExtraMessageType::MsgHibernateRequest if is_of_leader && message.index == last => {
+        match kind {
+            ExtraMessageType::MsgHibernateRequest if is_of_leader && index == last => {
                 // The death of its store is what wakes this peer.
                 let hears_leader = self.leader_store().is_some_and(|store_id| self.context.living.contains(store_id));
                 let may_hibernate = hears_leader && self.is_idle();
@@ -238,7 +239,7 @@ impl<E: Engine> Peer<E> {
                     effects.messages.push(self.extra_message(from, ExtraMessageType::MsgHibernateResponse, last));
                 }
             }
-            ExtraMessageType::MsgHibernateResponse if self.is_leader() && message.index == last => {
+            ExtraMessageType::MsgHibernateResponse if self.is_leader() && index == last => {
                 let is_due =
                     self.ext.hibernation.idle >= self.context.config.hibernate_ticks && !self.ext.hibernation.asleep;
                 if is_due && self.is_idle() && self.is_idle_leader() {
@@ -249,7 +250,7 @@ impl<E: Engine> Peer<E> {
             ExtraMessageType::MsgCheckStalePeer if self.is_leader() => {
                 effects.messages.push(self.extra_message(from, ExtraMessageType::MsgCheckStalePeerResponse, last));
             }
-            ExtraMessageType::MsgCheckStalePeerResponse if is_of_leader && message.index == last => {
+            ExtraMessageType::MsgCheckStalePeerResponse if is_of_leader && index == last => {
                 self.ext.hibernation.awaits_leader = false;
             }
             ExtraMessageType::MsgCheckStalePeerResponse => self.wake(),

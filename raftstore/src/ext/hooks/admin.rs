@@ -5,7 +5,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, ops::ControlFlow};
 
 use proto::{
     eraftpb::Entry,
@@ -103,12 +103,17 @@ impl ExtensionCause {
     }
 }
 
-/// The extension's command for an operator step of the scheduler, if there is one.
-pub(crate) fn command_of(response: &RegionHeartbeatResponse) -> Option<AdminRequest> {
+/// Breaks with the command for an extension's operator step, or with `None` if that step is malformed.
+pub(crate) fn command_of(response: &RegionHeartbeatResponse) -> ControlFlow<Option<AdminRequest>> {
     if let Some(step) = &response.merge {
-        return step.target.clone().map(merge::prepare);
+        return ControlFlow::Break(step.target.clone().map(merge::prepare));
     }
-    (response.split_region.as_ref()?.policy == CheckPolicyExt::Assign as i32).then(keyspace::command)
+    let assigns = response.split_region.as_ref().is_some_and(|split| split.policy == CheckPolicyExt::Assign as i32);
+    // As for any split step, a conf change in the same response takes precedence.
+    if assigns && response.change_peer.is_none() {
+        return ControlFlow::Break(Some(keyspace::command()));
+    }
+    ControlFlow::Continue(())
 }
 
 /// Whether a request is an extension's command with all its arguments.

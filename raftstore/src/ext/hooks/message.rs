@@ -1,6 +1,7 @@
 //! Hooks for the messages that a peer receives and sends.
 
 use bytes::Bytes;
+use prost::UnknownEnumValue;
 use proto::{
     eraftpb::{self, MessageType},
     raft_serverpb::{ExtraMessageType, RaftMessage},
@@ -10,7 +11,7 @@ use storage::Engine;
 
 use crate::{
     error::Result,
-    ext::lease::grants::carries_grant,
+    ext::{lease::grants::carries_grant, merge::FROZEN},
     message::PeerMessage,
     peer::{Effects, Peer},
 };
@@ -39,7 +40,23 @@ pub(crate) fn on_message<E: Engine>(
         PeerMessage::HandOver(done) => peer.on_drain(done),
         PeerMessage::Damaged { peer_id, reason } => peer.on_corruption(peer_id, &reason),
         PeerMessage::Neighbour { .. } => {} // only ends hibernation
-        _ => unreachable!("the core handles its own messages"),
+        #[cfg(not(without_compat))]
+        PeerMessage::Applied(_) => unreachable!("the core handles its own messages"),
+        PeerMessage::Raft(_)
+        | PeerMessage::Snapshot(_)
+        | PeerMessage::Write(_)
+        | PeerMessage::Read(_)
+        | PeerMessage::Admin(_)
+        | PeerMessage::Persisted { .. }
+        | PeerMessage::LogDeleted { .. }
+        | PeerMessage::SplitChecked(_)
+        | PeerMessage::SplitIds { .. }
+        | PeerMessage::RegionKnown(_)
+        | PeerMessage::SplitOff { .. }
+        | PeerMessage::SnapshotGenerated { .. }
+        | PeerMessage::SnapshotRestored { .. }
+        | PeerMessage::SnapshotStatus { .. }
+        | PeerMessage::Unreachable { .. } => unreachable!("the core handles its own messages"),
     }
     Ok(())
 }
@@ -51,13 +68,14 @@ pub(crate) fn intercept_raft_message<E: Engine>(
     effects: &mut Effects<E>,
 ) -> bool {
     if let (Some(extra), Some(from)) = (&message.extra_msg, message.from_peer) {
-        peer.on_merge_message(message, extra);
-        // prost decodes a number that the enum lacks as its first variant, which is a message of its own.
-        let Ok(kind) = ExtraMessageType::try_from(extra.r#type) else { return true };
-        peer.on_hibernation_message(from, extra, effects);
-        peer.on_redirect_message(from, extra, effects);
-        if kind == ExtraMessageType::MsgReplicaResponse {
-            peer.on_replica_response(from.store_id, extra);
+        // Not `extra.r#type()`, which reads every unknown number as MsgRegionWakeUp.
+        match ExtraMessageType::try_from(extra.r#type) {
+            Ok(ExtraMessageType::MsgWantRollbackMerge) => peer.on_merge_message(message, extra),
+            Err(UnknownEnumValue(FROZEN)) => peer.on_merge_message(message, extra),
+            Ok(ExtraMessageType::MsgRegionWakeUp) => peer.on_redirect_message(from, extra.index, effects),
+            Ok(ExtraMessageType::MsgReplicaResponse) => peer.on_replica_response(from.store_id, extra),
+            Ok(kind) => peer.on_hibernation_message(from, kind, extra.index, effects),
+            Err(_) => {} // from a later release
         }
         return true;
     }
@@ -66,8 +84,7 @@ pub(crate) fn intercept_raft_message<E: Engine>(
     }
     let is_dropped = message.message.as_ref().is_some_and(|inner| peer.drops_while_paused(inner));
     if is_dropped {
-        debug!(peer.logger, "dropped a Raft message that this peer cannot handle");
-        peer.context.metrics.messages_dropped.inc();
+        peer.record_dropped_message();
     }
     is_dropped
 }

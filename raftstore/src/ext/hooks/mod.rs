@@ -48,8 +48,8 @@ pub(crate) use store::{
     on_tombstone_loaded,
 };
 pub(crate) use tick::{
-    after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
-    intercept_tick, may_tick_raft, on_heartbeat_tick, on_tick,
+    TickStep, after_effects, after_ready, after_tick, before_effects, before_heartbeat, before_proposals, before_ready,
+    intercept_tick, may_tick_raft, on_tick,
 };
 pub(crate) use worker::{
     after_apply_write, apply_gauge, before_apply_write, intercept_destroy, log_gauge, on_apply_error, on_apply_work,

@@ -24,29 +24,43 @@ pub(crate) fn may_tick_raft<E: Engine>(peer: &Peer<E>) -> bool {
     !peer.has_lost_entries() && !peer.awaits_admission() && !peer.waits_out_old_grants() && !peer.is_paused_by_disk()
 }
 
-/// Raft has ticked, and the core's own periodic work follows.
-pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>) {
-    peer.resend_read_index();
-    peer.expire_redirects();
-    peer.renew_lease();
-    peer.resume_memory_locks();
+/// How far the core is with a tick.
+#[derive(Clone, Copy)]
+pub(crate) enum TickStep {
+    RaftTicked,
+    ReadsExpired,
+    JointChecked,
+    SizeChecked,
+    HeartbeatDue,
+}
+
+/// The periodic work. It alternates with the core's, because a proposal or transfer of one step can prevent the next.
+pub(crate) fn on_tick<E: Engine>(peer: &mut Peer<E>, step: TickStep) {
+    match step {
+        TickStep::RaftTicked => peer.resend_read_index(),
+        TickStep::ReadsExpired => {
+            peer.expire_redirects();
+            peer.renew_lease();
+            peer.resume_memory_locks();
+        }
+        TickStep::JointChecked => {
+            peer.remove_gone();
+            peer.tick_merge();
+            peer.track_silent_followers();
+        }
+        TickStep::SizeChecked => {
+            peer.continue_drain();
+            peer.transfer_if_cut_off();
+            peer.avoid_slow_disk();
+        }
+        TickStep::HeartbeatDue => peer.log_corrupted_leader(),
+    }
 }
 
 /// The core has handled a tick. The `missed` ones count towards hibernation, because only that relieves a store whose
 /// regions were all woken.
 pub(crate) fn after_tick<E: Engine>(peer: &mut Peer<E>, missed: u64, effects: &mut Effects<E>) {
-    peer.remove_gone();
-    peer.tick_merge();
-    peer.track_silent_followers();
-    peer.continue_drain();
-    peer.transfer_if_cut_off();
-    peer.avoid_slow_disk();
     peer.maybe_hibernate(missed, effects);
-}
-
-/// A leader's periodic region heartbeat is due.
-pub(crate) fn on_heartbeat_tick<E: Engine>(peer: &Peer<E>) {
-    peer.log_corrupted_leader();
 }
 
 /// The leader builds a region heartbeat, which includes the reads that bypassed the peer.

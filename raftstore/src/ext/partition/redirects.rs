@@ -7,10 +7,7 @@
 //! Owner: the peer. Invariant: any client request at the leader cancels the reports so far, so clients on both sides of
 //! a partition cannot pull leadership back and forth.
 
-use proto::{
-    metapb,
-    raft_serverpb::{ExtraMessage, ExtraMessageType},
-};
+use proto::{metapb, raft_serverpb::ExtraMessageType};
 use storage::Engine;
 
 use crate::peer::{Effects, Peer};
@@ -78,15 +75,13 @@ impl<E: Engine> Peer<E> {
         self.ext.redirects.reports.is_some()
     }
 
-    /// Handles the two messages of this module, and ignores others.
-    pub(crate) fn on_redirect_message(&mut self, from: metapb::Peer, message: &ExtraMessage, effects: &mut Effects<E>) {
-        match (message.r#type(), self.is_leader()) {
-            (LEADER_UNREACHABLE, false) if from.id == self.leadership.leader_id => self.on_unreachable_leader(from),
-            (REDIRECT_REPORT, true) if message.index == self.leadership.term => {
-                self.wake();
-                self.on_redirect_report(from, effects);
-            }
-            _ => {}
+    /// Handles the two messages of this module. They share a type, so the role tells them apart.
+    pub(crate) fn on_redirect_message(&mut self, from: metapb::Peer, term: u64, effects: &mut Effects<E>) {
+        if !self.is_leader() && from.id == self.leadership.leader_id {
+            self.on_unreachable_leader(from);
+        } else if self.is_leader() && term == self.leadership.term {
+            self.wake();
+            self.on_redirect_report(from, effects);
         }
     }
 
@@ -114,7 +109,10 @@ impl<E: Engine> Peer<E> {
 
 #[cfg(test)]
 mod tests {
-    use proto::{eraftpb::MessageType, raft_serverpb::RaftMessage};
+    use proto::{
+        eraftpb::MessageType,
+        raft_serverpb::{ExtraMessage, RaftMessage},
+    };
 
     use super::*;
     use crate::{

@@ -30,8 +30,7 @@ impl<E: Engine> Peer<E> {
         }
         let inner = message.message.as_ref().filter(|inner| inner.to == self.peer.id);
         let Some(inner) = inner.filter(|_| !self.restore_failed()) else {
-            debug!(self.logger, "dropped a Raft message that this peer cannot handle");
-            return self.context.metrics.messages_dropped.inc();
+            return self.record_dropped_message();
         };
         match entry::check_all(inner) {
             Ok(0) => {}
@@ -54,6 +53,11 @@ impl<E: Engine> Peer<E> {
             (MessageType::MsgSnapshot, None) => self.context.metrics.messages_dropped.inc(),
             _ => self.step(inner),
         }
+    }
+
+    pub(crate) fn record_dropped_message(&self) {
+        debug!(self.logger, "dropped a Raft message that this peer cannot handle");
+        self.context.metrics.messages_dropped.inc();
     }
 
     /// Remembers a sender that is not in the region as this peer knows it, so that responses can be addressed.
