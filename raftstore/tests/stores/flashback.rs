@@ -1,6 +1,9 @@
 //! A region that is closed for a flashback: to whom, and for how long.
 
-use proto::{metapb::Region, raft_cmdpb::AdminResponse};
+use proto::{
+    metapb::Region,
+    raft_cmdpb::{AdminRequest, AdminResponse},
+};
 use raftstore::{Refusal, RequestHeader, ext::flashback::command, store::Layout};
 
 use crate::{
@@ -124,4 +127,19 @@ fn a_lagging_leader_does_not_deny_that_the_region_is_closed() {
     cluster.lazy.clear();
     cluster.settle();
     assert!(matches!(read.given().err(), Some(Refusal::EpochNotMatch { .. })));
+}
+
+/// No replica could decode such an entry.
+#[test]
+fn a_command_without_its_body_is_rejected_before_it_is_proposed() {
+    let mut cluster = Cluster::new(Layout::default());
+    let leader = cluster.elect(None);
+    for start_ts in [Some(7), None] {
+        let request = AdminRequest { cmd_type: command(start_ts).cmd_type, ..Default::default() };
+        let response = cluster.admin(cluster.header(leader), request);
+        cluster.settle();
+        let refusal = response.given().unwrap_err();
+        assert!(matches!(&refusal, Refusal::AdminRefused { reason, .. } if reason.contains("incomplete")), "{refusal}");
+        cluster.must_put("a", "1");
+    }
 }

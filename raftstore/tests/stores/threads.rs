@@ -59,12 +59,14 @@ fn start_with(layout: Layout, transport: &Direct) -> (Vec<RunningStore<MemEngine
         let parts =
             raftstore::build(settings, layout, engines, snapshots(), transport.clone(), reports, &logger()).unwrap();
         transport.routers.lock().unwrap().push(parts.router.clone());
+        // With shorter ticks, a thread that a busy machine delays would cause elections.
         running.push(raftstore::threads::start(parts, Duration::from_millis(20), &logger()).unwrap());
     }
     (running, regions)
 }
 
 /// Tries the stores in turn until one of them, the leader, accepts.
+#[allow(clippy::disallowed_methods, reason = "real threads: a client backs off between its attempts")]
 fn on_leader<T>(region: &Region, mut attempt: impl FnMut(RequestHeader, usize) -> Result<T, Refusal>) -> T {
     for round in 0..60_000 {
         let peer = region.peers[round % region.peers.len()];
@@ -72,7 +74,7 @@ fn on_leader<T>(region: &Region, mut attempt: impl FnMut(RequestHeader, usize) -
             RequestHeader { region_id: region.id, epoch: region.region_epoch.unwrap(), peer, ..Default::default() };
         match attempt(header, peer.store_id as usize - 1) {
             Ok(value) => return value,
-            Err(error) if error.is_retryable() => thread::park_timeout(Duration::from_millis(1)),
+            Err(error) if error.is_retryable() => thread::sleep(Duration::from_millis(1)),
             Err(error) => panic!("{error}"),
         }
     }

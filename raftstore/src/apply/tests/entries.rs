@@ -8,7 +8,7 @@ use storage::{Cf, CompareAndSwap, Reader};
 
 use super::{Applier, TERM, task};
 use crate::{
-    Write,
+    Error, Result, Write,
     batch::Mail,
     event::EventKind,
     fixture::{REGION, keys_in, no_op, raw_put, region},
@@ -18,8 +18,8 @@ use crate::{
     snapshot::Ticket,
 };
 
-#[test]
-fn nothing_is_applied_after_an_entry_that_reads_corrupted_data_2b() {
+/// Runs a round with entries 6 to 9, of which 7 reads corrupted data.
+fn apply_over_corrupted_data() -> (Applier, Result<()>) {
     let region = region(&[11, 12, 13]);
     let mut applier = Applier::of(&region);
     applier.store.put_keys(&["k"]);
@@ -32,17 +32,34 @@ fn nothing_is_applied_after_an_entry_that_reads_corrupted_data_2b() {
     ]);
     let second = task([applier.write(9, &region, raw_put("f"))]);
     let result = applier.run([first, second]);
+    (applier, result)
+}
 
+#[test]
+fn nothing_is_applied_after_an_entry_that_reads_corrupted_data_2b() {
+    let (applier, result) = apply_over_corrupted_data();
     let kv = &applier.store.kv;
     assert_eq!(applied_index(kv, REGION).unwrap(), 6, "the applied index must stay before entry 7, which failed");
     for key in ["e", "f"] {
         assert!(kv.get(Cf::Raw, key.as_bytes()).unwrap().is_none(), "the put of {key} follows the failed entry");
     }
+    if let Err(error) = result {
+        assert!(matches!(error, Error::Damaged { .. }), "the error must be returned unchanged: {error}");
+    }
+    let responses = applier.responses.take();
+    for index in 7..=9 {
+        assert!(!responses.contains(&format!("{index}: Ok")), "entry {index} was acknowledged, but not applied");
+    }
+}
+
+#[test]
+fn corrupted_data_halts_only_its_replica_and_fails_the_remaining_proposals() {
+    let (applier, result) = apply_over_corrupted_data();
     result.expect("the error must be returned unchanged, so that only this region stops");
     let expected = ["6: Ok", "7: OutcomeUnknown", "8: OutcomeUnknown", "9: OutcomeUnknown"];
     assert_eq!(applier.responses.take(), expected, "after an error, the proposals of entries 7 and 8 must stay queued");
     let is_notified = applier.store.delivered().iter().any(|it| matches!(it, PeerMessage::Damaged { .. }));
-    assert!(is_notified, "the worker stopped applying the region, but did not call router.damaged");
+    assert!(is_notified, "the worker stopped applying the region, but did not notify the peer");
 }
 
 #[test]
