@@ -82,7 +82,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
     /// # Errors
     /// See [`LogWriter::round`].
     pub fn write(&mut self, tasks: Vec<PersistTask>) -> Result<()> {
-        hooks::log_gauge(&self.router).begin();
+        self.router.disk_monitor().log_gauge.begin();
         let (mut batch, mut kv) = (WriteBatch::new(), WriteBatch::new());
         let mut raft_states = BTreeMap::new();
         let mut persisted = BTreeMap::new();
@@ -125,7 +125,7 @@ impl<E: Engine, T: Transport> LogWriter<E, T> {
     }
 
     fn announce(&mut self, messages: Vec<RaftMessage>, persisted: BTreeMap<u64, u64>) {
-        hooks::log_gauge(&self.router).end();
+        self.router.disk_monitor().log_gauge.end();
         for message in messages {
             self.transport.send(message);
         }

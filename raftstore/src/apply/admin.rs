@@ -14,7 +14,7 @@ use proto::{
 use storage::Engine;
 
 use super::{ApplyRegion, ApplyWorker, execute::corrupted};
-use crate::{error::Result, event::EventKind, ext::hooks, membership::changes_of, refusal::Refusal};
+use crate::{error::Result, event::EventKind, ext::hooks, membership::changes_of, refusal::Refusal, split::parts_of};
 
 impl<E: Engine> ApplyWorker<E> {
     /// Executes an admin command whose epoch was checked.
@@ -51,8 +51,9 @@ impl<E: Engine> ApplyWorker<E> {
                 response.compact_log = Some(CompactLogResponse {});
             }
             (AdminCmdType::BatchSplit, _, Some(split)) => {
-                // The hook calls `split::parts_of`.
-                let regions = match hooks::split_parts(&region.region, entry.term, split) {
+                let parts = hooks::override_split_parts(&region.region, entry.term, split)
+                    .unwrap_or_else(|| parts_of(&region.region, split));
+                let regions = match parts {
                     Ok(parts) => parts,
                     Err(refused) => return Ok(Err(refused)),
                 };

@@ -123,7 +123,7 @@ impl<E: Engine> ApplyWorker<E> {
         ApplyWorker {
             store_id,
             kv,
-            gauge: hooks::apply_gauge(&router),
+            gauge: router.disk_monitor().add_apply_gauge(),
             metrics: router.metrics().clone(),
             router,
             tasks,
@@ -161,7 +161,7 @@ impl<E: Engine> ApplyWorker<E> {
         self.gauge.end();
         if done.is_err() {
             // The engine now falls behind the log, so it must not be read any more.
-            hooks::on_store_stop(&self.router);
+            self.router.leases().stop();
         }
         done
     }

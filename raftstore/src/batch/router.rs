@@ -281,7 +281,7 @@ impl<E: Engine> Router<E> {
     /// A lack of disk space is [`Refusal::ServerIsBusy`], and only raw values count as new data.
     /// [`RaftStorage`](crate::RaftStorage) also classifies the writes of transactions, and returns `DiskFull`.
     pub fn write(&self, command: WriteCommand) {
-        if let Err(refusal) = hooks::admit_write(self, &command) {
+        if let Err(refusal) = hooks::check_write(self, &command) {
             self.shared.metrics.commands_refused.inc();
             return (command.callback)(Err(refusal));
         }
@@ -290,7 +290,7 @@ impl<E: Engine> Router<E> {
 
     /// Reads from a region. Its callback gets the result or the error, possibly at once and on the calling thread.
     pub fn read(&self, command: ReadCommand<E::Snapshot>) {
-        match hooks::read_locally(self, &command.header) {
+        match self.leases().read(&command.header) {
             Some(view) => (command.callback)(Ok(view)),
             None => self.read_index(command),
         }
@@ -438,7 +438,7 @@ impl<E: Engine> Router<E> {
 
     /// Lets go of all peers, and with them of the callbacks that still wait. Only after the pollers have stopped.
     pub fn clear(&self) {
-        hooks::on_store_stop(self);
+        self.leases().stop();
         self.awake().clear();
         self.peers_mut().clear();
     }

@@ -168,7 +168,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         // The time is read first, so that every confirmation is later.
-        let now = hooks::now(self);
+        let now = self.context.leases.now();
         let id = now.max(self.reads.last_id + 1);
         let ts = self.reads.waiting.iter().map(|waiting| waiting.ts).max().unwrap_or_default();
         let context = ReadContext { round: id, ts };
@@ -235,7 +235,7 @@ impl<E: Engine> Peer<E> {
             true => Refusal::EpochNotMatch { current: self.current_regions() },
             false => error,
         })?;
-        hooks::check_region(region, header)
+        hooks::check_access(region, header)
     }
 
     /// Fails the queued reads that have timed out and, on a follower, also those in flight.

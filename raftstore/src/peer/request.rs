@@ -40,7 +40,7 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn check_write_header(&self, header: &RequestHeader) -> Result<(), Refusal> {
         self.check_header(header, EpochRule::DATA)?;
         hooks::check_request(self)?;
-        hooks::check_region(&self.region, header)
+        hooks::check_access(&self.region, header)
     }
 
     pub(crate) fn check_epoch(&self, rule: EpochRule, sent: &metapb::RegionEpoch) -> Result<(), Refusal> {

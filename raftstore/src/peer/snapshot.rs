@@ -238,7 +238,7 @@ impl<E: Engine> Peer<E> {
         let Some(restoring) = &mut self.snapshots.restoring else { return Ok(()) };
         if !ok {
             restoring.stage = Stage::Failed;
-            hooks::on_replica_unusable(&self.context, id.region_id);
+            self.context.meta.lock().put_damaged(id.region_id);
             return Ok(());
         }
         assert!(

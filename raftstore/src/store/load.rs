@@ -56,7 +56,7 @@ pub(crate) fn load_peers<E: Engine>(
             add_to_region_map(context, &region)?;
             router.register(Box::new(peer));
         } else {
-            hooks::on_replica_unusable(context, region.id);
+            context.meta.lock().put_damaged(region.id);
         }
         regions.push(region);
     }

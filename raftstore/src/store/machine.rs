@@ -22,7 +22,7 @@ use crate::{
 pub struct StoreMachine {
     pub(crate) store_id: u64,
     pub(crate) heartbeat_ticks: u64,
-    pub(crate) snapshot_gc_ticks: u64,
+    snapshot_gc_ticks: u64,
     pub(crate) ticks: u64,
     pub(crate) scheduler: Arc<dyn SchedulerLink>,
     pub(crate) ext: StoreExtensions,
@@ -46,16 +46,13 @@ impl StoreMachine {
 impl<E: Engine> StoreHandler<E> for StoreMachine {
     fn on_tick(&mut self, router: &Router<E>, messages: &mut Vec<RaftMessage>) -> bool {
         let is_due = self.ticks.is_multiple_of(self.heartbeat_ticks);
-        let is_urgent = hooks::on_store_tick(self, router);
-        if is_due || is_urgent {
-            let mut stats = StoreStats {
+        if let Some(stats) = hooks::on_store_tick(self, router, is_due) {
+            self.scheduler.store_heartbeat(StoreStats {
                 store_id: self.store_id,
                 region_count: router.region_ids().len() as u32,
                 largest_id: router.meta().lock().largest_id(),
-                ..Default::default()
-            };
-            hooks::before_store_heartbeat(self, router, &mut stats);
-            self.scheduler.store_heartbeat(stats);
+                ..stats
+            });
         }
         hooks::after_store_tick(self, router, is_due, messages);
         self.ticks += 1;

@@ -8,17 +8,20 @@ use crate::{
     error::Result,
     ext::hooks,
     message::{PeerMessage, SplitCheckTask, SplitChecked},
+    split::check_region,
 };
 
 impl<E: Engine> Worker<E> {
     pub(super) fn check_split(&self, task: &SplitCheckTask) -> Result<()> {
-        let SplitCheckTask { region, walk, limits, policy } = task;
-        // The hook calls `split::check_region`.
-        let found = match hooks::scan_region(&self.router, &self.engines.kv.snapshot(), region, limits, *policy) {
+        let SplitCheckTask { region, walk: scan, limits, policy } = task;
+        let snapshot = self.engines.kv.snapshot();
+        let scanned = hooks::override_split_check(&self.router, &snapshot, region, limits, *policy)
+            .unwrap_or_else(|| check_region(&snapshot, region, limits, *policy));
+        let found = match scanned {
             Ok(found) => found,
             Err(error) => return hooks::on_scan_error(&self.router, region.id, error),
         };
-        let checked = SplitChecked { walk: *walk, policy: *policy, found };
+        let checked = SplitChecked { walk: *scan, policy: *policy, found };
         // A region that is gone meanwhile no longer cares.
         let _ = self.router.deliver(region.id, PeerMessage::SplitChecked(checked));
         Ok(())

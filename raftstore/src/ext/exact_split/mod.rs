@@ -30,7 +30,7 @@ use crate::{
     error::Result,
     refusal::Refusal,
     region::contains_key,
-    split::{self, bound_between, check_split_keys},
+    split::{self, bound_between},
 };
 
 /// A split key `b` with `before < b <= key`: an encoding if there is one, and otherwise the shortest prefix of `key`.
@@ -76,15 +76,11 @@ fn check_boundaries<'a>(
         .map_err(|reason| Refusal::AdminRefused { region_id: region.id, reason })
 }
 
-/// The split keys that a leader proposes for a request.
+/// The split keys that a leader proposes for a request with a key that is not an encoding.
 ///
 /// # Errors
 /// [`Refusal::AdminRefused`] names a key at which the region cannot be split.
 pub(crate) fn keys_to_propose(region: &Region, keys: Vec<Bytes>, exact_splits: bool) -> Result<Vec<Bytes>, Refusal> {
-    let Err(refusal) = check_split_keys(region, &keys) else { return Ok(keys) };
-    if keys.iter().all(|key| is_encoded(key)) {
-        return Err(refusal);
-    }
     if let Some(key) = keys.iter().find(|key| !is_inside(region, key)) {
         let reason = format!("key \"{}\" is not between the region's start key and its end key", key.escape_ascii());
         return Err(Refusal::AdminRefused { region_id: region.id, reason });

@@ -6,8 +6,6 @@
 //! Invariant: [`Router::unsplittable_regions`](crate::Router::unsplittable_regions) lists the region while this peer
 //! leads it and the peer's last scan had that result.
 
-use std::collections::BTreeSet;
-
 use storage::{Engine, boundary::EXACT_SPLITS_ARE_OFF};
 
 use super::checker::is_oversized;
@@ -110,7 +108,7 @@ impl<E: Engine> Peer<E> {
 impl<E: Engine> Router<E> {
     /// The regions that this store leads which exceed a size limit and have no possible split key, in order.
     pub fn unsplittable_regions(&self) -> Vec<u64> {
-        self.meta().lock().unsplittable().iter().copied().collect()
+        self.meta().lock().ext.unsplittable.iter().copied().collect()
     }
 }
 
@@ -120,9 +118,5 @@ impl StoreMeta {
             true => self.ext.unsplittable.insert(region_id),
             false => self.ext.unsplittable.remove(&region_id),
         };
-    }
-
-    pub(crate) fn unsplittable(&self) -> &BTreeSet<u64> {
-        &self.ext.unsplittable
     }
 }

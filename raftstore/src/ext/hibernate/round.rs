@@ -19,7 +19,7 @@ pub(crate) struct Round {
     ticks: u64,
     now: u64,
     /// The region that was last.
-    pub(crate) last: u64,
+    last: u64,
 }
 
 impl Round {

@@ -1,6 +1,6 @@
 //! The extensions' admin commands, and the hooks in those of the core.
 //!
-//! To add a command, give [`Command`] a variant and recognise it in [`Command::of`]. The compiler then names the
+//! To add a command, give [`Kind`] a variant and recognise it in [`Kind::of`]. The compiler then names the
 //! matches that need an arm, all of them in this file.
 
 #![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
@@ -34,14 +34,14 @@ use crate::{
 
 /// An admin command of an extension.
 #[derive(Clone, Copy)]
-enum Command {
+enum Kind {
     Merge,
     Flashback,
     AssignKeyspace,
     ConsistencyMarker { check_id: u64 },
 }
 
-impl Command {
+impl Kind {
     /// The command in a request. `None` if it belongs to the core or is unknown.
     fn of(request: &AdminRequest) -> Option<Self> {
         match request.cmd_type() {
@@ -118,26 +118,24 @@ pub(crate) fn command_of(response: &RegionHeartbeatResponse) -> ControlFlow<Opti
 
 /// Whether a request is an extension's command with all its arguments.
 pub(crate) fn is_complete(request: &AdminRequest) -> bool {
-    Command::of(request).is_some_and(|command| match command {
-        Command::Merge => Step::of(request).is_some(),
-        Command::Flashback if request.cmd_type() == AdminCmdType::PrepareFlashback => {
-            request.prepare_flashback.is_some()
-        }
-        Command::Flashback => request.finish_flashback.is_some(),
-        Command::AssignKeyspace | Command::ConsistencyMarker { .. } => true,
+    Kind::of(request).is_some_and(|command| match command {
+        Kind::Merge => Step::of(request).is_some(),
+        Kind::Flashback if request.cmd_type() == AdminCmdType::PrepareFlashback => request.prepare_flashback.is_some(),
+        Kind::Flashback => request.finish_flashback.is_some(),
+        Kind::AssignKeyspace | Kind::ConsistencyMarker { .. } => true,
     })
 }
 
 /// A command's row of the [epoch table](crate::epoch). It must never change.
 pub(crate) fn epoch_rule(request: &AdminRequest) -> Option<EpochRule> {
     let like_split = EpochRule { checks_conf_ver: true, moves_version: true, ..EpochRule::DATA };
-    Some(match Command::of(request)? {
-        Command::Merge if request.cmd_type() == AdminCmdType::PrepareMerge => {
+    Some(match Kind::of(request)? {
+        Kind::Merge if request.cmd_type() == AdminCmdType::PrepareMerge => {
             EpochRule { moves_conf_ver: true, ..like_split }
         }
-        Command::Merge | Command::AssignKeyspace => like_split,
-        Command::Flashback => EpochRule { moves_version: true, ..EpochRule::DATA },
-        Command::ConsistencyMarker { .. } => EpochRule::default(),
+        Kind::Merge | Kind::AssignKeyspace => like_split,
+        Kind::Flashback => EpochRule { moves_version: true, ..EpochRule::DATA },
+        Kind::ConsistencyMarker { .. } => EpochRule::default(),
     })
 }
 
@@ -146,17 +144,17 @@ pub(crate) fn check_admin<E: Engine>(peer: &Peer<E>, request: &mut AdminRequest)
     if let Some(changes) = changes_of(request) {
         peer.check_space_for_conf_change(changes)?;
     }
-    let Some(command) = Command::of(request).filter(|_| is_complete(request)) else { return Ok(false) };
+    let Some(command) = Kind::of(request).filter(|_| is_complete(request)) else { return Ok(false) };
     match command {
-        Command::AssignKeyspace => *request = peer.check_assignment()?,
-        Command::Merge => {
+        Kind::AssignKeyspace => *request = peer.check_assignment()?,
+        Kind::Merge => {
             // The other steps come from the source on this store.
             if let Some(Step::Prepare(target)) = Step::of(request) {
                 peer.check_space_for_merge()?;
                 peer.check_merge(target)?;
             }
         }
-        Command::Flashback | Command::ConsistencyMarker { .. } => {}
+        Kind::Flashback | Kind::ConsistencyMarker { .. } => {}
     }
     Ok(true)
 }
@@ -192,16 +190,16 @@ pub(crate) fn apply_admin<E: Engine>(
     if let (AdminCmdType::BatchSplit, Some(split)) = (request.cmd_type(), &request.splits) {
         worker.check_new_ids(&region.region, split)?;
     }
-    let Some(command) = Command::of(request) else { return Ok(None) };
+    let Some(command) = Kind::of(request) else { return Ok(None) };
     let response = AdminResponse { cmd_type: request.cmd_type, ..Default::default() };
     Ok(Some(match command {
-        Command::Merge => {
+        Kind::Merge => {
             let step = Step::of(request).expect("invariant: only complete commands are decoded");
             worker.merge(region, entry, step)?.map(|()| response)
         }
-        Command::Flashback => Ok(worker.apply_flashback(region, entry, request)),
-        Command::AssignKeyspace => worker.assign(region, entry)?,
-        Command::ConsistencyMarker { check_id } => {
+        Kind::Flashback => Ok(worker.apply_flashback(region, entry, request)),
+        Kind::AssignKeyspace => worker.assign(region, entry)?,
+        Kind::ConsistencyMarker { check_id } => {
             worker.reach_marker(region, entry.index, check_id)?;
             Ok(AdminResponse { compact_log: Some(CompactLogResponse {}), ..response })
         }
@@ -226,12 +224,7 @@ pub(crate) fn before_transfer<E: Engine>(peer: &mut Peer<E>) {
     peer.log_locks();
 }
 
-/// Whether a peer is the last choice as a transfer's target.
-pub(crate) fn avoids_successor<E: Engine>(peer: &Peer<E>, id: u64) -> bool {
-    peer.was_tried(id)
-}
-
-/// Ranks a transfer's possible target by the health of its store; higher is better.
-pub(crate) fn successor_rank<E: Engine>(peer: &Peer<E>, id: u64) -> (bool, Reverse<DiskCondition>) {
-    (!peer.is_on_cut_off_store(id), Reverse(peer.disk_condition_of(id)))
+/// Ranks a transfer's possible target: whether it is still untried, and the health of its store. Higher is better.
+pub(crate) fn successor_rank<E: Engine>(peer: &Peer<E>, id: u64) -> (bool, (bool, Reverse<DiskCondition>)) {
+    (!peer.was_tried(id), (!peer.is_on_cut_off_store(id), Reverse(peer.disk_condition_of(id))))
 }

@@ -73,14 +73,13 @@ pub(crate) fn on_new_leader<E: Engine>(peer: &mut Peer<E>) {
     peer.count_gone_again();
 }
 
-/// Whether the scheduler must confirm a member's notice that this peer was removed.
-pub(crate) fn must_verify_removal<E: Engine>(peer: &Peer<E>, notice: &RaftMessage) -> bool {
-    peer.has_missed_a_split(notice)
-}
-
-/// Whether a removed peer may be destroyed now. Otherwise it will be notified again.
-pub(crate) fn may_destroy<E: Engine>(peer: &Peer<E>) -> bool {
-    !peer.must_stay_for_merge()
+/// A member says that this peer was removed. If the peer must stay for now, it will be notified again.
+pub(crate) fn intercept_removal<E: Engine>(peer: &mut Peer<E>, notice: &RaftMessage, effects: &mut Effects<E>) -> bool {
+    if peer.has_missed_a_split(notice) {
+        peer.verify_removal_notice(notice, effects);
+        return true;
+    }
+    peer.must_stay_for_merge()
 }
 
 /// The scheduler has sent its record of the region. Returns whether to destroy the peer: normally, if it `is_removed`.
@@ -95,7 +94,7 @@ pub(crate) fn on_region_known<E: Engine>(
         peer.ask_for_newer_replicas(known, effects);
         return false;
     }
-    let is_destroyed = may_destroy(peer);
+    let is_destroyed = !peer.must_stay_for_merge();
     if is_destroyed {
         peer.keep_last_copies(&known.heirs, effects);
     }

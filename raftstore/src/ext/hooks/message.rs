@@ -89,15 +89,12 @@ pub(crate) fn intercept_raft_message<E: Engine>(
     is_dropped
 }
 
-/// A Raft message has passed all checks. Returns its content, unless an extension has handled it.
-pub(crate) fn on_raft_message<E: Engine>(peer: &mut Peer<E>, message: RaftMessage) -> Option<eraftpb::Message> {
-    peer.record_grant(&message);
-    let inner = message.message?;
-    if inner.msg_type() == MessageType::MsgReadIndex {
-        peer.on_forwarded_read(inner);
-        return None;
+/// A Raft message has passed all checks. An extension that handles it takes its content.
+pub(crate) fn on_raft_message<E: Engine>(peer: &mut Peer<E>, message: &mut RaftMessage) {
+    peer.record_grant(message);
+    if let Some(read) = message.message.take_if(|inner| inner.msg_type() == MessageType::MsgReadIndex) {
+        peer.on_forwarded_read(read);
     }
-    Some(inner)
 }
 
 /// Returns whether raft-core gets a message.

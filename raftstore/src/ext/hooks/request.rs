@@ -6,23 +6,15 @@ use storage::{Engine, Modify, space};
 
 use crate::{
     batch::Router,
-    command::{RegionSnapshot, RequestHeader, WriteCallback, WriteCommand},
+    command::{RequestHeader, WriteCallback, WriteCommand},
     error::Result,
     ext::{expiry, flashback},
     peer::Peer,
     refusal::Refusal,
 };
 
-/// Serves a read on the caller's thread, if that is possible.
-pub(crate) fn read_locally<E: Engine>(
-    router: &Router<E>,
-    header: &RequestHeader,
-) -> Option<RegionSnapshot<E::Snapshot>> {
-    router.leases().read(header)
-}
-
 /// Checks a write before it enters the mailbox.
-pub(crate) fn admit_write<E: Engine>(router: &Router<E>, command: &WriteCommand) -> Result<(), Refusal> {
+pub(crate) fn check_write<E: Engine>(router: &Router<E>, command: &WriteCommand) -> Result<(), Refusal> {
     let adds_data = || command.write.adds_data(&space::classified(&Default::default(), false));
     router.check_space(&command.header, adds_data).map_err(|error| Refusal::ServerIsBusy { reason: error.to_string() })
 }
@@ -38,13 +30,8 @@ pub(crate) fn check_request<E: Engine>(peer: &Peer<E>) -> Result<(), Refusal> {
 
 /// Checks a request against its region. For a read that is the region in its snapshot: the peer's may lag behind a
 /// command whose client already has the response.
-pub(crate) fn check_region(region: &Region, header: &RequestHeader) -> Result<(), Refusal> {
+pub(crate) fn check_access(region: &Region, header: &RequestHeader) -> Result<(), Refusal> {
     flashback::check(region, header.flashback)
-}
-
-/// The store's time in nanoseconds; 0 without a clock.
-pub(crate) fn now<E: Engine>(peer: &Peer<E>) -> u64 {
-    peer.context.leases.now()
 }
 
 /// A quorum has confirmed a ReadIndex round that `started` at this time, and its index is applied.

@@ -49,11 +49,6 @@ pub(crate) fn on_tombstone_loaded<E: Engine>(
     if state.merge_state.is_some() { delete_apply_state(context, region_id) } else { Ok(()) }
 }
 
-/// A replica has no complete data, at startup or after a failed restore.
-pub(crate) fn on_replica_unusable<E: Engine>(context: &PeerContext<E>, region_id: u64) {
-    context.meta.lock().put_damaged(region_id);
-}
-
 /// All `regions` are loaded, and the store does not serve yet.
 pub(crate) fn after_load<E: Engine>(context: &PeerContext<E>, regions: Vec<Arc<Region>>) -> Result<()> {
     context.metrics.sets_aside.add(quarantine::names(&context.engines.kv)?.len() as u64);
@@ -70,15 +65,18 @@ pub(crate) fn before_store_tick<E: Engine, T: Transport>(poller: &RaftPoller<E, 
     poller.tick_disk_monitor();
 }
 
-/// The store ticks. Returns whether to send a store heartbeat even if none is due.
-pub(crate) fn on_store_tick<E: Engine>(store: &mut StoreMachine, router: &Router<E>) -> bool {
-    store.refresh_corrupted(router)
-}
-
-/// Adds to a store heartbeat.
-pub(crate) fn before_store_heartbeat<E: Engine>(store: &StoreMachine, router: &Router<E>, stats: &mut StoreStats) {
-    stats.damaged_regions_id.clone_from(&store.ext.corrupted);
-    stats.is_busy = router.disk().state() == DiskState::Full;
+/// The store ticks. Returns the extensions' part of a store heartbeat, if one `is_due` or they need one now.
+pub(crate) fn on_store_tick<E: Engine>(
+    store: &mut StoreMachine,
+    router: &Router<E>,
+    is_due: bool,
+) -> Option<StoreStats> {
+    let is_urgent = store.refresh_corrupted(router);
+    (is_due || is_urgent).then(|| StoreStats {
+        damaged_regions_id: store.ext.corrupted.clone(),
+        is_busy: router.disk().state() == DiskState::Full,
+        ..Default::default()
+    })
 }
 
 /// The store has ticked.
@@ -139,9 +137,4 @@ pub(crate) fn before_create_peer<E: Engine>(
     }
     let response = record.as_ref().and_then(Tombstone::of_state).and_then(|it| it.answer_stale_check(message));
     Ok(if response.is_some() { ControlFlow::Break(response) } else { ControlFlow::Continue(()) })
-}
-
-/// The store has stopped, or can no longer apply entries.
-pub(crate) fn on_store_stop<E: Engine>(router: &Router<E>) {
-    router.leases().stop();
 }

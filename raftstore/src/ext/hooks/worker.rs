@@ -1,6 +1,6 @@
 //! Hooks in the log writer, the apply worker and the background workers.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
 use proto::{eraftpb::Entry, raft_serverpb::RaftLocalState};
 use storage::{Engine, WriteBatch};
@@ -12,23 +12,13 @@ use crate::{
     error::{Error, Result},
     event::Interest,
     ext::{
-        disk::{self, Gauge},
+        disk,
         recovery::{new_log::copy_uninitialized_vote, quarantine},
         safe_points,
     },
     message::{ApplyWork, Proposal},
     refusal::Refusal,
 };
-
-/// The gauge on which the log writer marks its progress.
-pub(crate) fn log_gauge<E: Engine>(router: &Router<E>) -> &Gauge {
-    &router.disk_monitor().log_gauge
-}
-
-/// The gauge for a new apply worker.
-pub(crate) fn apply_gauge<E: Engine>(router: &Router<E>) -> Arc<Gauge> {
-    router.disk_monitor().add_apply_gauge()
-}
 
 /// The log writer persists a task. `kv` is synced before the log.
 pub(crate) fn on_persist(kv: &mut WriteBatch, region_id: u64, state: Option<RaftLocalState>) {

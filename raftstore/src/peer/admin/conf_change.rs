@@ -69,10 +69,8 @@ impl<E: Engine> Peer<E> {
         let others = voters.into_iter().filter(|id| *id != self.peer.id && now.contains(*id));
         others.max_by_key(|id| {
             let progress = self.node.raft.tracker().get(*id);
-            let rank = progress.map(|known| {
-                (known.state == ProgressState::Replicate, hooks::successor_rank(self, *id), known.matched)
-            });
-            (!hooks::avoids_successor(self, *id), rank)
+            let (is_untried, health) = hooks::successor_rank(self, *id);
+            (is_untried, progress.map(|known| (known.state == ProgressState::Replicate, health, known.matched)))
         })
     }
 

@@ -30,7 +30,7 @@ use crate::{
     peer::{Effects, Peer},
     records::region_state,
     refusal::Refusal,
-    split::{CutPolicy, RegionSize},
+    split::{CutPolicy, RegionSize, check_split_keys},
 };
 
 /// A request to the scheduler for the ids of a split.
@@ -45,7 +45,7 @@ pub struct SplitQuestion {
 
 /// A split that waits for its ids.
 struct PendingSplit {
-    question: u64,
+    sequence: u64,
     region: Arc<Region>,
     request: BatchSplitRequest,
     waiting: Waiting,
@@ -59,7 +59,7 @@ struct PendingSplit {
 pub(crate) struct Splits {
     pub(crate) size: RegionSize,
     pending: Option<PendingSplit>,
-    questions: u64,
+    last_sequence: u64,
     /// The callback of a request to split in the middle, which waits for the scan.
     halving: Option<AdminCallback>,
     /// All parts of the last split of this region that the peer has seen applied.
@@ -160,7 +160,8 @@ impl<E: Engine> Peer<E> {
     pub(crate) fn is_split_check_due(&self) -> bool {
         let (size, limits) = (&self.splits.size, &self.context.config.split);
         let has_grown = size.is_check_due(limits);
-        hooks::is_split_check_due(self, has_grown).unwrap_or_else(|| has_grown || size.is_shrink_check_due(limits))
+        hooks::override_split_check_due(self, has_grown)
+            .unwrap_or_else(|| has_grown || size.is_shrink_check_due(limits))
     }
 
     /// Starts a scan of the region, unless one is running.
@@ -168,10 +169,15 @@ impl<E: Engine> Peer<E> {
         if self.splits.size.is_scanning() {
             return;
         }
-        let walk = self.splits.size.begin_scan();
+        let scan = self.splits.size.begin_scan();
         hooks::before_split_check(self);
         let limits = self.context.config.split;
-        effects.tasks.push(Task::SplitCheck(SplitCheckTask { region: self.region.clone(), walk, limits, policy }));
+        effects.tasks.push(Task::SplitCheck(SplitCheckTask {
+            region: self.region.clone(),
+            walk: scan,
+            limits,
+            policy,
+        }));
     }
 
     /// Handles a split request that has passed the checks common to all admin commands. A request without keys splits
@@ -190,17 +196,20 @@ impl<E: Engine> Peer<E> {
             self.splits.halving = Some(callback);
             return self.start_scan(CutPolicy::Half, effects);
         }
-        let keys = request.requests.into_iter().map(|new| new.split_key).collect();
-        // The hook calls `split::check_split_keys`.
-        match hooks::split_keys(self, keys) {
+        let keys: Vec<_> = request.requests.into_iter().map(|new| new.split_key).collect();
+        let checked = match check_split_keys(&self.region, &keys) {
+            Ok(()) => Ok(keys),
+            Err(refusal) => hooks::on_split_keys_rejected(self, keys, refusal),
+        };
+        match checked {
             Ok(keys) => self.request_ids(keys, Waiting::Admin(callback), effects),
             Err(error) => callback(Err(error)),
         }
     }
 
     pub(crate) fn on_split_checked(&mut self, checked: SplitChecked, effects: &mut Effects<E>) {
-        let SplitChecked { walk, policy, found } = checked;
-        if !self.splits.size.is_current(walk) {
+        let SplitChecked { walk: scan, policy, found } = checked;
+        if !self.splits.size.is_current(scan) {
             return; // its request failed when a split or a snapshot changed the region
         }
         let waiting = match self.splits.halving.take() {
@@ -212,13 +221,13 @@ impl<E: Engine> Peer<E> {
         };
         let was_known = self.splits.size.is_known();
         // A scan that found split keys may have ended early, so its size is not reliable.
-        match found.cuts.is_empty() {
-            true => {
-                self.splits.size.end_scan(found.bytes, found.keys);
-                hooks::on_no_split_key(self, &found);
-            }
-            false => self.splits.size.abandon_scan(),
-        }
+        let keys = if found.cuts.is_empty() {
+            self.splits.size.end_scan(found.bytes, found.keys);
+            Err(hooks::on_no_split_key(self, &found))
+        } else {
+            self.splits.size.abandon_scan();
+            Ok(found.cuts)
+        };
         if !self.is_leader() {
             return waiting.refuse(self.not_leader());
         }
@@ -228,30 +237,30 @@ impl<E: Engine> Peer<E> {
         if self.is_splitting() {
             return waiting.refuse(Refusal::ServerIsBusy { reason: "the region is already being split".to_owned() });
         }
-        if found.cuts.is_empty() {
-            return waiting.refuse(hooks::explain_no_split_key(self, &found));
+        match keys {
+            Ok(keys) => self.request_ids(keys, waiting, effects),
+            Err(refusal) => waiting.refuse(refusal),
         }
-        self.request_ids(found.cuts, waiting, effects);
     }
 
     fn request_ids(&mut self, keys: Vec<Bytes>, waiting: Waiting, effects: &mut Effects<E>) {
         let requests: Vec<_> =
             keys.into_iter().map(|split_key| SplitRequest { split_key, ..Default::default() }).collect();
-        self.splits.questions += 1;
-        let (question, new_regions) = (self.splits.questions, requests.len() as u32);
-        effects.questions.push(SplitQuestion { number: question, region: (*self.region).clone(), new_regions });
+        self.splits.last_sequence += 1;
+        let (sequence, new_regions) = (self.splits.last_sequence, requests.len() as u32);
+        effects.questions.push(SplitQuestion { number: sequence, region: (*self.region).clone(), new_regions });
         let request =
             BatchSplitRequest { requests, right_derive: self.context.config.right_derive, ..Default::default() };
         let deadline = self.ticks.now() + self.context.config.split_wait_ticks;
         let (region, known_id) = (self.region.clone(), self.context.meta.lock().largest_id());
-        self.splits.pending = Some(PendingSplit { question, region, request, waiting, deadline, known_id });
+        self.splits.pending = Some(PendingSplit { sequence, region, request, waiting, deadline, known_id });
     }
 
     /// Rejects ids that this store knows to be in use. The scheduler learns the other stores' ids before it allocates
     /// any.
-    pub(crate) fn check_allocated_ids(&self, question: u64, ids: SplitIds) -> SplitIds {
+    pub(crate) fn check_allocated_ids(&self, sequence: u64, ids: SplitIds) -> SplitIds {
         let ids = ids?;
-        let Some(pending) = self.splits.pending.as_ref().filter(|pending| pending.question == question) else {
+        let Some(pending) = self.splits.pending.as_ref().filter(|pending| pending.sequence == sequence) else {
             return Ok(ids);
         };
         let each = || ids.iter().flat_map(|ids| ids.new_peer_ids.iter().chain([&ids.new_region_id]).copied());
@@ -266,10 +275,10 @@ impl<E: Engine> Peer<E> {
         Ok(ids)
     }
 
-    /// Handles the scheduler's response to the request with the number `question`.
-    pub(crate) fn on_split_ids(&mut self, question: u64, ids: SplitIds) {
+    /// Handles the scheduler's response to the request with the number `sequence`.
+    pub(crate) fn on_split_ids(&mut self, sequence: u64, ids: SplitIds) {
         // lab:begin 3B split::on_split_ids  hint="a late response changes nothing; otherwise the waiting split is proposed with these ids, or fails if the ids are unusable, the peer is deposed or the epoch has changed"
-        let Some(pending) = self.splits.pending.take_if(|pending| pending.question == question) else { return };
+        let Some(pending) = self.splits.pending.take_if(|pending| pending.sequence == sequence) else { return };
         let PendingSplit { region, mut request, waiting, .. } = pending;
         let ids = match ids {
             Ok(ids) if ids.len() == request.requests.len() => ids,

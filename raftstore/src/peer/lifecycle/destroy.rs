@@ -102,10 +102,7 @@ impl<E: Engine> Peer<E> {
                 debug!(self.logger, "dropped a message"; "reason" => reason, "from" => display::peer(message.from_peer.as_ref()));
                 self.context.metrics.messages_dropped.inc();
             }
-            Verdict::Destroy(_) if hooks::must_verify_removal(self, &message) => {
-                self.verify_removal_notice(&message, effects)
-            }
-            Verdict::Destroy(_) if !hooks::may_destroy(self) => {}
+            Verdict::Destroy(_) if hooks::intercept_removal(self, &message, effects) => {}
             Verdict::Destroy(reason) => self.start_destroy(reason, effects),
             Verdict::CheckMembership => self.verify_removal_notice(&message, effects),
             Verdict::NotifySender => effects.messages.push(self.tombstone_for(&message)),
@@ -256,7 +253,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Checks an unconfirmed removal notice, at most once per election timeout.
-    fn verify_removal_notice(&mut self, message: &RaftMessage, effects: &mut Effects<E>) {
+    pub(crate) fn verify_removal_notice(&mut self, message: &RaftMessage, effects: &mut Effects<E>) {
         self.context.metrics.messages_dropped.inc();
         if self.ticks.now() < self.membership.next_check_tick {
             return;
@@ -284,6 +281,7 @@ impl<E: Engine> Peer<E> {
         let own = self.known_conf_ver();
         let says_more = known_conf_ver.is_some_and(|theirs| theirs > own || theirs == own && !self.is_initialized());
         let is_removed = says_more && region.peers.iter().all(|peer| peer.id != self.peer.id);
+        // The result is `is_removed`, unless an extension overrules it.
         if hooks::on_region_known(self, known, is_removed, effects) {
             self.start_destroy("the scheduler reported its removal", effects);
         }

@@ -24,7 +24,7 @@ impl<E: Engine> Peer<E> {
         tables: Option<ReceivedTables>,
         effects: &mut Effects<E>,
     ) {
-        let Some(message) = self.check_message(message, effects) else { return };
+        let Some(mut message) = self.check_message(message, effects) else { return };
         if hooks::intercept_raft_message(self, &message, effects) {
             return;
         }
@@ -45,7 +45,8 @@ impl<E: Engine> Peer<E> {
         self.record_leader_contact(inner.msg_type(), inner.term);
         self.silent_successor.take_if(|id| *id == inner.from);
         self.remember_sender(&message);
-        let Some(inner) = hooks::on_raft_message(self, message) else { return };
+        hooks::on_raft_message(self, &mut message);
+        let Some(inner) = message.message else { return };
         self.record_probe_response(&inner);
         match (inner.msg_type(), tables) {
             (MessageType::MsgSnapshot, Some(tables)) => self.on_snapshot_message(inner, tables),

@@ -18,8 +18,8 @@ use crate::{
 fn waiting_leader(responses: &Responses) -> (Peer, u64) {
     let (mut peer, mut effects) = (leader(&Fixture::new()), Effects::default());
     peer.on_split_request(split(&[("g", 0)]).splits.unwrap(), responses.callback(1), &mut effects);
-    let question = effects.questions.pop().expect("the leader must accept the split key and ask for ids").number;
-    (peer, question)
+    let sequence = effects.questions.pop().expect("the leader must accept the split key and ask for ids").number;
+    (peer, sequence)
 }
 
 #[test]
@@ -33,17 +33,17 @@ fn a_split_is_proposed_only_with_usable_ids_and_an_unchanged_epoch_3b() {
         ("conf_ver has changed", ids(1), epoch(6, 5), "1: EpochNotMatch"),
         ("version has changed", ids(1), epoch(5, 6), "1: EpochNotMatch"),
     ] {
-        let (mut peer, question) = waiting_leader(&responses);
+        let (mut peer, sequence) = waiting_leader(&responses);
         Arc::make_mut(&mut peer.region).region_epoch = current;
-        peer.on_split_ids(question, ids);
+        peer.on_split_ids(sequence, ids);
         assert_eq!(responses.take(), [expected], "wrong response if {case}");
         assert!(!peer.is_splitting(), "the split must be neither proposed nor kept if {case}");
     }
 
-    let (mut peer, question) = waiting_leader(&responses);
-    peer.on_split_ids(question - 1, ids(1));
+    let (mut peer, sequence) = waiting_leader(&responses);
+    peer.on_split_ids(sequence - 1, ids(1));
     assert!(peer.is_splitting() && peer.proposed().count() == 0, "the ids for an earlier request must change nothing");
-    peer.on_split_ids(question, ids(1));
+    peer.on_split_ids(sequence, ids(1));
     assert_eq!(peer.proposed().count(), 1, "the split must be proposed when its own ids arrive");
 }
 

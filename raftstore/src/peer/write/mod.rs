@@ -68,7 +68,7 @@ impl<E: Engine> Peer<E> {
             return;
         }
         self.proposals.write_bytes = 0;
-        let (started, last) = (hooks::now(self), self.node.raft.last_index());
+        let (started, last) = (self.context.leases.now(), self.node.raft.last_index());
         let mut batch = Batch::default();
         for WriteCommand { header, write, callback } in std::mem::take(&mut self.proposals.writes) {
             // The role or the epoch may have changed while the write was queued.
