@@ -3,8 +3,8 @@
 //! Owner: shared by all senders and pollers. Invariants: the mailbox stands in the ready queue at most once; a state
 //! machine is taken out only by the poller that got the mailbox from that queue, and nobody else touches it until it is
 //! put back. The store's own mailbox is the exception to both: it may be handled ahead of its turn, and then queued
-//! again while its old place remains. Who finds its slot empty leaves the rest to the poller that puts the machine
-//! back.
+//! again while its old place remains. A poller that finds the slot empty leaves the work to the one that holds the
+//! machine.
 //!
 //! A sender writes `length` and then asks `notified`; a poller that lets go writes `notified` and then asks `length`.
 //! Sequential consistency makes sure that at least one of the two sees the other; with anything weaker both may miss
@@ -23,7 +23,7 @@ use crate::message::ApplyReport;
 /// The mailbox is full; the message comes back.
 pub struct Full<M>(pub M);
 
-/// An item in a mailbox.
+/// An item in a mailbox. A report is no `PeerMessage` only because that released enum cannot carry today's events.
 pub(crate) enum Mail<M> {
     /// A message from the public interface.
     Message(M),
@@ -123,12 +123,12 @@ impl<F, M> Mailbox<F, M> {
 
     /// Records whether the state machine needs no ticks. Returns whether that has changed.
     pub fn set_asleep(&self, asleep: bool) -> bool {
-        let is_news = self.is_asleep() != asleep;
-        if is_news {
+        let has_changed = self.is_asleep() != asleep;
+        if has_changed {
             self.asleep.store(asleep, Ordering::Relaxed);
             self.queue().shrink_to_fit();
         }
-        is_news
+        has_changed
     }
 
     /// Whether the state machine needs no ticks.

@@ -136,7 +136,7 @@ pub trait Subscriber: Send + Sync {
 
 /// What the apply worker has done for one region in one round.
 #[derive(Clone, Debug)]
-#[deprecated(note = "use `event::EventSubscriber`")]
+#[deprecated(note = "reports are internal now; let `RaftPoller` deliver them")]
 pub struct Applied {
     /// All entries up to this index are applied.
     pub index: u64,

@@ -68,8 +68,8 @@ impl<E: Engine> Peer<E> {
 
     /// Retries the requests that waited for async commits.
     pub(crate) fn retry_forwarded_reads(&mut self) {
-        for context in std::mem::take(&mut self.ext.deferred_reads) {
-            self.on_forwarded_read(context);
+        for message in std::mem::take(&mut self.ext.deferred_reads) {
+            self.on_forwarded_read(message);
         }
     }
 

@@ -4,6 +4,7 @@
 //!
 //! | Component | Its state | Handler |
 //! |---|---|---|
+//! | extensions | what raft-core must know first | `hooks::before_event` |
 //! | raft-core | configuration, applied index, first index | `Peer::update_raft` |
 //! | region map | the ranges of all regions | [`StoreMeta::on_event`](crate::meta::StoreMeta::on_event) |
 //! | peer | its region and its role | `Peer::update_region` |

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_comes_back_as_it_was_sent() {
+    fn a_read_context_is_decoded_as_it_was_encoded() {
         let context = ReadContext { round: 7, ts: u64::MAX - 1 };
         assert_eq!(ReadContext::decode(&context.encode()), Some(context));
         for strange in [&[][..], &[0; 8], &[0; 17]] {

@@ -95,7 +95,7 @@ impl<E: Engine> Peer<E> {
             slog::warn!(self.logger, "rejected a conf change"; "reason" => &reason);
             return (probe.command.callback)(Err(Refusal::ServerIsBusy { reason }));
         }
-        // The checks may have another result after the probe.
+        // Check again, because a disk may have filled up during the probe.
         let AdminCommand { header, request, callback } = probe.command;
         match self.check_admin(request, &header) {
             Ok(request) => self.on_conf_change_request(request, Waiting::Admin(callback)),

@@ -122,7 +122,7 @@ impl<E: Engine> Peer<E> {
     /// Initialises this peer after a split has written its region's records. Raft treats that as a snapshot at the
     /// initial index, which replaces the log and keeps the term and vote.
     pub(crate) fn on_split_off(&mut self, region: &metapb::Region, campaign: bool) {
-        // lab:begin 3B peer::on_split_off  hint="unless the peer is initialised or has a pending snapshot, Raft has accepted a snapshot of the region at the initial index and term, and accepted is Origin::Split"
+        // lab:begin 3B peer::on_split_off  hint="unless the peer is initialised or has a pending snapshot, Raft has accepted a snapshot of the region at the initial index and term, and snapshots.accepted is Origin::Split"
         if self.is_initialized() || self.node.raft.pending_snapshot().is_some() {
             return; // a real snapshot arrived first, and is newer than the split
         }

@@ -106,7 +106,7 @@ fn a_message_is_judged_by_its_peer_ids_and_its_conf_ver_3b() {
     }
 }
 
-/// Calls `leave`, and returns the task that it gives the apply worker.
+/// Calls `start_destroy`, and returns the task that it gives the apply worker.
 fn start_destroy(peer: &mut Peer) -> Option<DestroyTask> {
     let mut effects = Effects::default();
     peer.start_destroy("test", &mut effects);

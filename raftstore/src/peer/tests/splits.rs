@@ -81,7 +81,7 @@ fn a_split_initialises_only_a_peer_that_has_no_region_and_no_snapshot_3b() {
     assert_eq!(peer.node.raft.pending_snapshot(), Some((5, 5)), "Raft must accept a snapshot at the initial index");
     peer.on_split_off(&part, false);
     let is_first = matches!(peer.snapshots.accepted, Some(Origin::Split { campaign: true }));
-    assert!(is_first, "accepted must be Origin::Split, and must not be replaced while that snapshot is pending");
+    assert!(is_first, "snapshots.accepted must be Origin::Split, and must stay so while that snapshot is pending");
 
     settle(&mut peer);
     assert_eq!(peer.region(), &part, "the restore must initialise the peer with the split's region");
