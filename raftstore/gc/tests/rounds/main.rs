@@ -3,7 +3,7 @@
 #[path = "../../../tests/stores/answer.rs"]
 #[allow(dead_code)] // shared with raftstore's tests
 mod answer;
-#[path = "../../../tests/stores/common.rs"]
+#[path = "../../../tests/stores/common/mod.rs"]
 #[allow(dead_code)] // likewise
 mod common;
 mod locks;
