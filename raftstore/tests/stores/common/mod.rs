@@ -1,167 +1,34 @@
-//! Three stores in memory, run step by step on the test's own thread, over a network that delivers in order and can be cut.
+//! Three stores in memory, run step by step on the test's own thread.
+
+mod network;
+mod reports;
+mod requests;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
 };
 
 use bytes::Bytes;
 use proto::{
     metapb::Region,
-    pdpb,
-    raft_cmdpb::{AdminRequest, AdminResponse},
     raft_serverpb::{RaftMessage, StoreIdent},
 };
 use raft_core::Role;
 use raftstore::{
-    AdminCommand, Config, Engines, Error, KnownRegion, ProbeCallback, ReadCommand, RegionCallback, RegionSnapshot,
-    RequestHeader, Result, SchedulerLink, SplitIdsCallback, StoreParts, Transport, Write, WriteCommand,
-    snapshot::{MemDir, ReceivedSnapshot, SnapshotDir, SnapshotId, SnapshotStore},
+    Config, Engines, Error, Result, StoreParts,
+    snapshot::{MemDir, SnapshotStore},
     store::{Layout, bootstrap},
 };
 use slog::{Discard, Logger, o};
-use storage::{CasOutcome, Cf, MemEngine, Modify, Reader};
+use storage::{Cf, MemEngine, Modify};
 
+use self::reports::Link;
+pub use self::{network::Network, reports::Reports};
 pub use crate::answer::Answer;
 use crate::answer::OpenCallbacks;
 
 pub type Snapshot = <MemEngine as storage::Engine>::Snapshot;
-
-/// Messages on their way, shared by all stores.
-#[derive(Clone, Default)]
-pub struct Network {
-    queue: Arc<Mutex<VecDeque<RaftMessage>>>,
-}
-
-impl Transport for Network {
-    fn send(&mut self, message: RaftMessage) {
-        self.queue.lock().unwrap().push_back(message);
-    }
-
-    fn flush(&mut self) {}
-}
-
-/// Remembers the reports to the scheduler.
-#[derive(Default)]
-pub struct Reports {
-    pub regions: Mutex<Vec<pdpb::RegionHeartbeatRequest>>,
-    pub stores: Mutex<Vec<pdpb::StoreStats>>,
-    /// Splits that were reported, each with all its parts.
-    pub splits: Mutex<Vec<Vec<Region>>>,
-    /// Questions for ids that were not answered because of `silent`.
-    pub questions: Mutex<Vec<(Region, u32, SplitIdsCallback)>>,
-    /// Ids handed out so far.
-    pub ids: AtomicU64,
-    /// Questions wait.
-    pub silent: AtomicBool,
-    /// No start of a store is let in.
-    pub away: AtomicBool,
-    /// The regions as the scheduler knows them, for peers that ask.
-    pub known: Mutex<BTreeMap<u64, Region>>,
-    /// All stores that there ever were.
-    pub all: Mutex<BTreeSet<u64>>,
-    /// Those that were removed for good, as it tells them.
-    pub removed: Mutex<Vec<u64>>,
-}
-
-impl Reports {
-    pub fn new_ids(&self, region: &Region, count: u32) -> Vec<pdpb::SplitId> {
-        let next = || 1000 + self.ids.fetch_add(1, Ordering::Relaxed);
-        let id =
-            |_| pdpb::SplitId { new_region_id: next(), new_peer_ids: region.peers.iter().map(|_| next()).collect() };
-        (0..count).map(id).collect()
-    }
-
-    /// Answers what waits.
-    pub fn answer_questions(&self) -> usize {
-        let questions = std::mem::take(&mut *self.questions.lock().unwrap());
-        let count = questions.len();
-        for (region, count, callback) in questions {
-            callback(Ok(self.new_ids(&region, count)));
-        }
-        count
-    }
-}
-
-impl SchedulerLink for Reports {
-    fn region_heartbeat(&self, heartbeat: pdpb::RegionHeartbeatRequest) {
-        self.regions.lock().unwrap().push(heartbeat);
-    }
-
-    fn store_heartbeat(&self, stats: pdpb::StoreStats) {
-        self.stores.lock().unwrap().push(stats);
-    }
-
-    fn ask_split(&self, region: Region, new_regions: u32, callback: SplitIdsCallback) {
-        if self.silent.load(Ordering::Relaxed) {
-            return self.questions.lock().unwrap().push((region, new_regions, callback));
-        }
-        callback(Ok(self.new_ids(&region, new_regions)));
-    }
-
-    fn ask_region(&self, asked: &Region, callback: RegionCallback) {
-        let known = self.known.lock().unwrap().clone();
-        if let Some(region) = known.get(&asked.id) {
-            let removed_stores = self.removed.lock().unwrap().clone();
-            let stores = self.all.lock().unwrap().iter().copied().filter(|id| !removed_stores.contains(id)).collect();
-            let starts_before_end = |a: &Region, b: &Region| b.end_key.is_empty() || a.start_key < b.end_key;
-            let mut heirs: Vec<_> = known.values().filter(|heir| heir.region_epoch.is_some()).cloned().collect();
-            heirs.retain(|heir| starts_before_end(heir, asked) && starts_before_end(asked, heir));
-            heirs.sort_by(|a, b| a.start_key.cmp(&b.start_key));
-            callback(KnownRegion { region: region.clone(), removed_stores, stores, heirs });
-        }
-    }
-
-    fn report_split(&self, parts: Vec<Region>) {
-        self.splits.lock().unwrap().push(parts);
-    }
-
-    fn has_admitted(&self) -> bool {
-        !self.away.load(Ordering::Relaxed)
-    }
-}
-
-/// One store's link to the shared [`Reports`].
-struct Link {
-    store_id: u64,
-    reports: Arc<Reports>,
-    with_scheduler: Arc<Mutex<BTreeSet<u64>>>,
-}
-
-impl SchedulerLink for Link {
-    fn region_heartbeat(&self, heartbeat: pdpb::RegionHeartbeatRequest) {
-        self.reports.region_heartbeat(heartbeat);
-    }
-
-    fn store_heartbeat(&self, stats: pdpb::StoreStats) {
-        self.reports.store_heartbeat(stats);
-    }
-
-    fn ask_split(&self, region: Region, new_regions: u32, callback: SplitIdsCallback) {
-        self.reports.ask_split(region, new_regions, callback);
-    }
-
-    fn ask_region(&self, asked: &Region, callback: RegionCallback) {
-        self.reports.ask_region(asked, callback);
-    }
-
-    fn report_split(&self, parts: Vec<Region>) {
-        self.reports.report_split(parts);
-    }
-
-    fn has_admitted(&self) -> bool {
-        self.reports.has_admitted()
-    }
-
-    fn probe(&self, on_success: ProbeCallback) {
-        if self.with_scheduler.lock().unwrap().contains(&self.store_id) {
-            on_success();
-        }
-    }
-}
 
 pub struct Store {
     pub engines: Engines<MemEngine>,
@@ -299,17 +166,6 @@ impl Cluster {
         self.stores[store_id as usize - 1].snapshots.as_ref().expect("the store runs")
     }
 
-    /// Carries a snapshot to another store.
-    pub fn carry(&self, message: &RaftMessage, from: u64, to: u64) -> Result<ReceivedSnapshot> {
-        let snapshot = message.message.as_ref().unwrap().snapshot.as_ref().unwrap();
-        let mut source = self.snapshots(from).source(SnapshotId::of(message.region_id, snapshot))?;
-        let mut sink = self.snapshots(to).receive(message.clone())?;
-        while let Some(chunk) = source.next_chunk(100)? {
-            sink.write(&chunk)?;
-        }
-        sink.finish()
-    }
-
     /// Runs all stages and delivers all messages until nothing is left to do.
     pub fn settle(&mut self) {
         let mut rounds = 0;
@@ -372,43 +228,6 @@ impl Cluster {
         panic!("store {store_id} neither fails nor comes to an end");
     }
 
-    fn deliver(&mut self) -> bool {
-        let messages = std::mem::take(&mut *self.network.queue.lock().unwrap());
-        let busy = !messages.is_empty();
-        for message in messages {
-            let (from, to) = (message.from_peer.unwrap().store_id, message.to_peer.unwrap().store_id);
-            let lost = (self.lost)(&message);
-            let reachable = !self.isolated.contains(&from) && !self.isolated.contains(&to) && !lost;
-            if let Some(inner) = message.message.as_ref().filter(|inner| inner.snapshot.is_some()) {
-                if std::mem::take(&mut self.damage) {
-                    let dir = &self.store(from).dir;
-                    let file = dir.list().unwrap().into_iter().find(|name| name.starts_with("gen_")).unwrap();
-                    dir.damage(&file, 20).unwrap();
-                }
-                let (to_peer, up) = (inner.to, self.stores[to as usize - 1].parts.is_some());
-                let carried = (reachable && up).then(|| self.carry(&message, from, to));
-                if let Some(parts) = &self.store(from).parts {
-                    parts.router.snapshot_status(message.region_id, to_peer, matches!(carried, Some(Ok(_))));
-                }
-                match carried {
-                    Some(Ok(received)) => {
-                        self.stores[to as usize - 1].parts.as_ref().unwrap().router.snapshot(received)
-                    }
-                    Some(Err(error)) => self.not_taken = Some((to, error)),
-                    None => {}
-                }
-                continue;
-            }
-            if !reachable {
-                continue;
-            }
-            if let Some(parts) = &self.store(to).parts {
-                parts.router.raft_message(message);
-            }
-        }
-        busy
-    }
-
     /// Ticks one store alone.
     pub fn tick_store(&mut self, store_id: u64) {
         self.store(store_id).parts.as_ref().expect("the store runs").router.tick();
@@ -447,58 +266,6 @@ impl Cluster {
             }
         }
         panic!("no leader after 500 ticks; not = {not:?}");
-    }
-
-    pub fn header(&self, store_id: u64) -> RequestHeader {
-        let region = &self.regions[0];
-        let peer = *region.peers.iter().find(|p| p.store_id == store_id).unwrap();
-        RequestHeader { region_id: region.id, epoch: region.region_epoch.unwrap(), peer, ..Default::default() }
-    }
-
-    /// Sends a write; the answer appears once the cluster has worked on it.
-    pub fn write(&self, header: RequestHeader, changes: Vec<Modify>) -> Answer<Option<CasOutcome>> {
-        self.propose(header, Write::Changes(changes))
-    }
-
-    /// The same for anything that can be written.
-    pub fn propose(&self, header: RequestHeader, write: Write) -> Answer<Option<CasOutcome>> {
-        let answer = Answer::default();
-        let callback = answer.callback(self.open.add(header.peer.store_id));
-        let store = &self.stores[header.peer.store_id as usize - 1];
-        let command = WriteCommand { header, write, callback };
-        store.parts.as_ref().expect("the store runs").router.write(command);
-        answer
-    }
-
-    pub fn read(&self, header: RequestHeader) -> Answer<RegionSnapshot<Snapshot>> {
-        let answer = Answer::default();
-        let callback = answer.callback(self.open.add(header.peer.store_id));
-        let store = &self.stores[header.peer.store_id as usize - 1];
-        store.parts.as_ref().expect("the store runs").router.read(ReadCommand { header, callback });
-        answer
-    }
-
-    pub fn admin(&self, header: RequestHeader, request: AdminRequest) -> Answer<AdminResponse> {
-        let answer = Answer::default();
-        let callback = answer.callback(self.open.add(header.peer.store_id));
-        let store = &self.stores[header.peer.store_id as usize - 1];
-        store.parts.as_ref().expect("the store runs").router.admin(AdminCommand { header, request, callback });
-        answer
-    }
-
-    pub fn must_put(&mut self, key: &str, value: &str) {
-        let leader = self.leader().expect("there is a leader");
-        let answer = self.write(self.header(leader), vec![put(key, value)]);
-        self.settle();
-        answer.given().expect("accepted");
-    }
-
-    pub fn must_get(&mut self, key: &str) -> Option<Bytes> {
-        let leader = self.leader().expect("there is a leader");
-        let answer = self.read(self.header(leader));
-        self.settle();
-        let view = answer.given().expect("accepted");
-        view.snapshot.get(Cf::Raw, key.as_bytes()).unwrap()
     }
 }
 
