@@ -57,6 +57,10 @@ impl<S: Storage> Storage for Logged<S> {
         self.log("close_to_others").close_to_others(ctx, flashback).await
     }
 
+    async fn write(&self, ctx: &Context, modifies: Vec<Modify>) -> Result<()> {
+        self.log("write").write(ctx, modifies).await
+    }
+
     async fn write_holding(&self, ctx: &Context, modifies: Vec<Modify>, held: Held) -> Result<()> {
         self.log("write_holding").write_holding(ctx, modifies, held).await
     }

@@ -89,7 +89,9 @@ impl<S: AnyStorage> KvStorage for RawKeys<S> {
             Access::Hidden(id) => return Box::pin(self.write_hidden(ctx, id, &modifies)).await,
             Access::Unassigned => return Err(Box::pin(unassigned(&self.0, ctx)).await),
         };
-        self.0.write(ctx, modifies, guard).await
+        // Always with a guard, because a released `Storage` expects these writes in `write_holding`. An empty box does
+        // not allocate.
+        self.0.write(ctx, modifies, Some(guard.unwrap_or_else(|| Box::new(())))).await
     }
 
     async fn compare_and_swap(&self, ctx: &Context, mut cas: CompareAndSwap) -> Result<CasOutcome> {
