@@ -9,7 +9,7 @@ use proto::{errorpb, kvrpcpb};
 #[cfg(without_compat)]
 pub use self::KvStorage as AnyStorage;
 #[cfg(not(without_compat))]
-#[doc(no_inline)]
+#[doc(inline)]
 pub use crate::compat::storage::AnyStorage;
 use crate::{CasOutcome, CompareAndSwap, Error, Modify, Reader, Result};
 

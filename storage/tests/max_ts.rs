@@ -14,7 +14,7 @@ use storage::ext::async_commit::Concurrency;
 use storage::ext::{Replica, SharedState, Unreplicated};
 use storage::kv::{KvStorage, ReadFrom, Scope, WriteGuard};
 use storage::raw::Limits;
-use storage::txn::command::{AnyCommand, CommandKind, Descriptor, Input, TxnCommand};
+use storage::txn::command::{AnyCommand, Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use storage::txn::{Executed, TxnStore};
 use storage::{CasOutcome, CompareAndSwap, MemEngine, Modify, Reader, RegionReader, Result, Standalone};
 use txn_fixture::{Unlimited, at_ms, mutation};
@@ -109,6 +109,14 @@ impl TxnCommand for Query {
         let mut descriptor = Descriptor::default();
         descriptor.read_ts = self.0;
         descriptor
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> storage::Result<()> {
+        Ok(())
     }
 
     fn execute<R: Reader>(self, _input: &Input<'_, R>) -> Executed<GetResponse> {

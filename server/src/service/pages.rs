@@ -126,6 +126,10 @@ impl TxnCommand for ScanPage {
         Callbacks::range_read(|Self { scan, .. }, key| (scan.callbacks().covers)(scan, key))
     }
 
+    fn validate(&self, ctx: &Context) -> storage::Result<()> {
+        self.scan.validate(ctx)
+    }
+
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanResponse> {
         let (lower, upper) = (Key::bound(&self.scan.start_key), Key::bound(&self.scan.end_key));
         let Some(range) = input.region.clamp(&lower, &upper) else { return Ok(Default::default()) };

@@ -47,6 +47,10 @@ impl TxnCommand for Dag {
         })
     }
 
+    fn validate(&self, _ctx: &Context) -> storage::Result<()> {
+        Ok(())
+    }
+
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<Response> {
         let response = match self.data(input) {
             Ok(data) => Response { data, ..Default::default() },

@@ -11,20 +11,27 @@ use crate::mvcc::{Lock, LockRecords, MvccTxn};
 use crate::txn::command::{self, Callbacks, CommandKind, Descriptor, Executed, LockSelector, TxnCommand};
 use crate::{Reader, RegionReader, Result};
 
-/// A [`TxnCommand`], or a command written for an earlier release. Use it in bounds; `TxnCommand` documents the methods.
+/// A [`TxnCommand`], or a command written for an earlier release. Use it in bounds.
 pub trait AnyCommand: Clone + Send + Sync + 'static {
+    /// See [`TxnCommand::Response`].
     type Response: Answer;
+    /// See [`TxnCommand::KIND`].
     const KIND: CommandKind;
 
+    /// See [`TxnCommand::take_context`].
     fn take_context(&mut self) -> Context;
+    /// See [`TxnCommand::describe`].
     fn describe(&self) -> Descriptor<'_>;
+    /// See [`TxnCommand::callbacks`].
     fn callbacks(&self) -> Callbacks<Self>;
+    /// See [`TxnCommand::validate`].
     fn validate(&self, ctx: &Context) -> Result<()>;
+    /// See [`TxnCommand::execute`].
     fn execute<R: Reader>(self, input: &command::Input<'_, R>) -> Executed<Self::Response>;
 }
 
 /// The input of a command, besides its request.
-#[deprecated(note = "use `txn::command::Input`")]
+#[deprecated(note = "use `txn::command::Input`; instead of a struct literal, call its `new` or `clone`")]
 pub struct Input<'a, R> {
     /// A snapshot that contains every write acknowledged before the command arrived.
     pub region: &'a RegionReader<R>,
@@ -53,7 +60,7 @@ impl<'a, R: Reader> Input<'a, R> {
 
 /// How a request waits for a lock.
 #[derive(Clone, Copy, Debug)]
-#[deprecated(note = "only the deprecated `Command` uses it")]
+#[deprecated(note = "set `Descriptor::ext.wait` to an `ext::WaitPolicy`")]
 pub struct Patience {
     /// The transaction's `start_ts`.
     pub txn: u64,
@@ -64,13 +71,27 @@ pub struct Patience {
 }
 
 /// A transactional request that a store can execute.
-#[deprecated(note = "implement `txn::command::TxnCommand`, and write bounds with `AnyCommand`")]
+///
+/// | item | its replacement, which documents it |
+/// |---|---|
+/// | `Answer`; `WRITES`, `MAY_BE_LOST` | [`TxnCommand::Response`]; [`TxnCommand::KIND`] |
+/// | `take_context`, `validate`, `execute` | [`TxnCommand`]: the same names |
+/// | `keys`, `range`, `secondaries`, `newest_ts`, `adds_data` | [`Descriptor`]: the same names |
+/// | `as_of`, `settles_ts`, `repeated` | [`Descriptor`]: `start_ts`, `read_ts`, `primary` |
+/// | `least_promise`, `shared_keys`, `feature` | [`Options`]: `min_commit_ts`, `shared_keys`, `feature` |
+/// | `patience`, `reports_wake_up` | [`Options::wait`] |
+/// | `covers`, `rejection` | [`Callbacks`]: `covers`, `reject` |
+/// | `means`, `narrowed` | [`LockSelector`]: `filter`, `with_keys` |
+/// | `detect_orphan` | none: a status check detects an abandoned transaction in its `execute` |
+///
+/// Start from the default of `Descriptor` or `Callbacks`, and assign its fields. A wrapper returns the descriptor of
+/// its inner command, and [`Callbacks::forward`].
+#[deprecated(
+    note = "implement `txn::command::TxnCommand` (see this trait's table), and write bounds with `AnyCommand`"
+)]
 pub trait Command: Clone + Send + Sync + 'static {
-    /// The type of its response.
     type Answer: Answer;
-    /// Whether it may write. If so, it holds the latches of its keys while it runs.
     const WRITES: bool;
-    /// Whether it only acquires locks whose loss the transaction would detect.
     const MAY_BE_LOST: bool = false;
     #[doc(hidden)]
     const COMPAT_KIND: CommandKind = match (Self::WRITES, Self::MAY_BE_LOST) {
@@ -79,87 +100,66 @@ pub trait Command: Clone + Send + Sync + 'static {
         (true, true) => CommandKind::PessimisticLock,
     };
 
-    /// Takes the context out of the request.
     fn take_context(&mut self) -> Context;
 
-    /// Its read timestamp, or the `start_ts` of the transaction that locks keys. The request is rejected if that is
-    /// older than the GC safe point.
     fn as_of(&self) -> Option<u64> {
         None
     }
 
-    /// Whether it stores new user values. Only such a command is rejected on a nearly full disk ([`crate::space`]).
     fn adds_data(&self) -> bool {
         false
     }
 
-    /// The user keys that it names.
     fn keys(&self) -> Vec<Bytes>;
 
-    /// The encoded bounds of the keys that it writes without naming them; an empty end is unbounded.
     fn range(&self) -> Option<(Bytes, Bytes)> {
         None
     }
 
-    /// Bytes that it writes once for each of its keys, which count towards the size limit.
     fn repeated(&self) -> &[u8] {
         &[]
     }
 
-    /// The secondary keys that it stores in its primary lock.
     fn secondaries(&self) -> &[Bytes] {
         &[]
     }
 
-    /// The highest timestamp that it names, which the scheduler must already have allocated; 0 if it names none. The
-    /// store checks [`settles_ts`](Self::settles_ts) in any case.
     fn newest_ts(&self) -> u64 {
         0
     }
 
-    /// Its read timestamp, or the `start_ts` of the transaction that it may roll back. Once the command has run, no
-    /// other transaction commits at that timestamp. 0 or `u64::MAX` if there is none.
     fn settles_ts(&self) -> u64 {
         0
     }
 
-    /// For a range read that names no keys: whether the range contains this user key.
     fn covers(&self, _key: &[u8]) -> bool {
         true
     }
 
-    /// For an async or one-phase commit: the lowest commit timestamp that it accepts.
     fn least_promise(&self) -> Option<u64> {
         None
     }
 
-    /// How it waits for a blocking lock. With `None` it does not wait.
     fn patience(&self) -> Option<Patience> {
         None
     }
 
-    /// Whether a wait that ends because the key is free is reported as a write conflict, for the client to retry.
-    /// Otherwise the command runs again.
     fn reports_wake_up(&self) -> bool {
         false
     }
 
-    /// The user keys on which it acquires shared locks.
     fn shared_keys(&self) -> Vec<Bytes> {
         Vec::new()
     }
 
-    /// The name of the feature that it uses, if that writes records which only the current data format has.
     fn feature(&self) -> Option<&'static str> {
         None
     }
 
-    /// For a command that applies to all matching locks unless it names keys: which locks match.
     fn means(&self) -> Box<dyn Fn(&Lock) -> bool + Send + Sync + '_> {
         Box::new(|_| false)
     }
 
-    /// Restricts the command to these keys, if it is one that finds its keys with [`means`](Self::means).
     fn narrowed(&self, _keys: Vec<Bytes>) -> Option<Self>
     where
         Self: Sized,
@@ -167,31 +167,18 @@ pub trait Command: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Rejects a request that asks for something that stores do not implement, before anything else happens.
-    ///
-    /// # Errors
-    /// `Error::Key`, which names the field.
     fn validate(&self, _ctx: &Context) -> Result<()> {
         Ok(())
     }
 
-    /// Builds the response to a key error, if [`Answer::refused`] is not enough for this request.
     fn rejection(&self) -> Option<fn(KeyError) -> Self::Answer> {
         None
     }
 
-    /// Lets a status check find out, just before it executes, that it must roll back an abandoned transaction.
-    ///
-    /// # Errors
-    /// Those of the engine.
     fn detect_orphan<R: Reader>(&mut self, _orphans: &Orphans, _input: &Input<'_, R>) -> Result<()> {
         Ok(())
     }
 
-    /// Computes the response and the changes.
-    ///
-    /// # Errors
-    /// `Error::Key` if the data rejects the command; the engine's errors. After an error nothing is written.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<Self::Answer>;
 
     #[doc(hidden)]

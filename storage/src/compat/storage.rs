@@ -12,18 +12,24 @@ use crate::{CasOutcome, CompareAndSwap, Error, Features, Modify, Reader, RegionR
 #[deprecated(note = "use `kv::WriteGuard`")]
 pub type Held = WriteGuard;
 
-/// A [`KvStorage`], or a storage written for an earlier release. Use it in bounds; `KvStorage` documents the methods.
+/// A [`KvStorage`], or a storage written for an earlier release. Use it in bounds.
 pub trait AnyStorage: Clone + Send + Sync + 'static {
+    /// See [`KvStorage::Reader`].
     type Reader: Reader + Send + Sync + 'static;
+    /// See [`KvStorage::reader`].
     fn reader(&self, ctx: &Context, from: ReadFrom) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
+    /// See [`KvStorage::write`].
     fn write(
         &self,
         ctx: &Context,
         modifies: Vec<Modify>,
         guard: Option<WriteGuard>,
     ) -> impl Future<Output = Result<()>> + Send;
+    /// See [`KvStorage::compare_and_swap`].
     fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send;
+    /// See [`KvStorage::scoped`].
     fn scoped(&self, scope: Scope) -> Self;
+    /// See [`KvStorage::replica`].
     fn replica(&self) -> impl Replica<Self::Reader>;
 }
 
@@ -31,17 +37,23 @@ pub trait AnyStorage: Clone + Send + Sync + 'static {
 ///
 /// An implementation defines [`Storage::write_holding`], or at least [`Storage::write`]. Each defaults to the other, so
 /// a program that writes to a storage with neither fails to build.
-#[deprecated(note = "implement `kv::KvStorage`, and write bounds with `kv::AnyStorage`")]
+///
+/// | method | its replacement, which documents it |
+/// |---|---|
+/// | `reader`, `replica_reader` | [`KvStorage::reader`] with a [`ReadFrom`] |
+/// | `write`, `write_holding`; `compare_and_swap` | [`KvStorage::write`]; [`KvStorage::compare_and_swap`] |
+/// | `together`, `in_flashback` | [`KvStorage::scoped`] with a [`Scope`] |
+/// | `own_reader`, `close_to_others`, `on_damage` | [`Replica`]: `local_reader`, `set_flashback`, `on_corruption` |
+/// | `in_memory_locks`, `concurrency`, `features` | the fields of [`Replica::shared_state`] |
+///
+/// To keep this trait's defaults, return a clone from `scoped` and [`Unreplicated`](crate::ext::Unreplicated) from
+/// `replica`. A wrapper forwards both.
+#[deprecated(note = "implement `kv::KvStorage` (see this trait's table), and write bounds with `kv::AnyStorage`")]
 pub trait Storage: Clone + Send + Sync + 'static {
-    /// The snapshot type that reads see.
     type Reader: Reader + Send + Sync + 'static;
 
-    /// Returns a snapshot that contains every write acknowledged before the call, with the bounds of the region that
-    /// `ctx` names.
     fn reader(&self, ctx: &Context) -> impl Future<Output = Result<RegionReader<Self::Reader>>> + Send;
 
-    /// Like [`reader`](Self::reader), for a read-only command. `ts` is its timestamp if it is transactional. Any
-    /// replica may serve it, if `ctx` allows that.
     fn replica_reader(
         &self,
         ctx: &Context,
@@ -51,36 +63,25 @@ pub trait Storage: Clone + Send + Sync + 'static {
         self.reader(ctx)
     }
 
-    /// Returns a snapshot of this replica of the region, without contacting the leader and however stale. `None` if the
-    /// storage is not replicated; it then serves no such reads.
-    ///
-    /// # Errors
-    /// The region is not on this store, or does not match `ctx`.
     fn own_reader(&self, ctx: &Context) -> Result<Option<RegionReader<Self::Reader>>> {
         let _ = ctx;
         Ok(None)
     }
 
-    /// Returns a handle for a batch of requests that have all arrived, whose readers may share one snapshot.
     fn together(&self) -> Self {
         self.clone()
     }
 
-    /// Returns a handle for the flashback that started at `start_ts`. Only it can read and write the regions that were
-    /// closed for that flashback. A handle for [`proto::flashback::ANY`] can read and write all regions.
     fn in_flashback(&self, start_ts: u64) -> Self {
         let _ = start_ts;
         self.clone()
     }
 
-    /// Closes the region of `ctx` to all requests but those of the flashback with this start timestamp, or reopens it.
-    /// A storage without regions does nothing.
     fn close_to_others(&self, ctx: &Context, flashback: Option<u64>) -> impl Future<Output = Result<()>> + Send {
         let _ = (ctx, flashback);
         async { Ok(()) }
     }
 
-    /// Writes `modifies` atomically and durably, in order.
     fn write(&self, ctx: &Context, modifies: Vec<Modify>) -> impl Future<Output = Result<()>> + Send {
         self.write_holding(ctx, modifies, Box::new(()))
     }
@@ -105,27 +106,20 @@ pub trait Storage: Clone + Send + Sync + 'static {
         }
     }
 
-    /// Executes `cas` atomically: no other write comes between its read and its write.
     fn compare_and_swap(&self, ctx: &Context, cas: CompareAndSwap) -> impl Future<Output = Result<CasOutcome>> + Send;
 
-    /// The pessimistic locks that region leaders keep only in memory. The default has no capacity.
     fn in_memory_locks(&self) -> InMemoryLocks {
         InMemoryLocks::default()
     }
 
-    /// The concurrency manager (`max_ts` and in-flight async commits), shared with replica reads. The default is for a
-    /// storage without such reads.
     fn concurrency(&self) -> Concurrency {
         Concurrency::default()
     }
 
-    /// The features that the cluster has enabled. The default is for a storage without a cluster.
     fn features(&self) -> Features {
         Features::default()
     }
 
-    /// Reports that a read of region `region_id` on `peer` met corrupted data ([`Error::Corrupted`]). Returns the error
-    /// for the client: `error` itself, unless other replicas have the data.
     fn on_damage(&self, region_id: u64, peer: metapb::Peer, error: Error) -> Error {
         let _ = (region_id, peer);
         error

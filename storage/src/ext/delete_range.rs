@@ -6,8 +6,8 @@ use proto::kvrpcpb::{Context, DeleteRangeRequest, DeleteRangeResponse};
 
 use crate::mvcc::Key;
 use crate::txn::Executed;
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
-use crate::{Cf, Cursor, Modify, Reader};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
+use crate::{Cf, Cursor, Modify, Reader, Result};
 
 impl TxnCommand for DeleteRangeRequest {
     type Response = DeleteRangeResponse;
@@ -19,6 +19,14 @@ impl TxnCommand for DeleteRangeRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor { range: Some((Key::bound(&self.start_key), Key::bound(&self.end_key))), ..Descriptor::default() }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// The range is clamped to the region. With `notify_only`, the client has removed the data in another way.

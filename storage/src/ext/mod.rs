@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `async_commit` | async and one-phase commit, `max_ts` | hooks; the command `CheckSecondaryLocks` |
 //! | `change_feed` | the resolved timestamp of a feed | methods of `TxnStore` |
+//! | `custom_commands` | defining or wrapping a command in another crate | `TxnCommand` |
 //! | `delete_range`, `mvcc_info` | dropping a range; inspecting a key | their commands |
 //! | `flashback` | reverting a region to a timestamp | its commands; a hook |
 //! | `gc` | safe points, removal of old versions | its command; a hook |
@@ -21,6 +22,8 @@
 pub mod async_commit;
 #[cfg(not(core_only))]
 mod change_feed;
+#[cfg(not(core_only))]
+mod custom_commands;
 #[cfg(not(core_only))]
 mod delete_range;
 #[cfg(not(core_only))]
@@ -48,7 +51,7 @@ pub(crate) mod shared_locks;
 pub mod stale_read;
 mod whole_records;
 
-pub(crate) use options::{Options, WaitPolicy};
+pub use options::{Options, WaitPolicy};
 #[cfg(not(core_only))]
 pub use region_command::RegionCommand;
 #[cfg(not(core_only))]

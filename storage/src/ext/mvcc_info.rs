@@ -8,7 +8,7 @@ use proto::kvrpcpb::{
 
 use crate::mvcc::{Key, LockRecord, Write, WriteKind, split_versioned};
 use crate::txn::Executed;
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::commands::visit_locks;
 use crate::{Cf, Cursor, Reader, RegionReader, Result};
 
@@ -22,6 +22,14 @@ impl TxnCommand for MvccGetByKeyRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor { keys: vec![self.key.clone()], ..Descriptor::default() }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<MvccGetByKeyResponse> {
@@ -40,6 +48,14 @@ impl TxnCommand for MvccGetByStartTsRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor::default()
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Scans the whole region, because transactions have no index.

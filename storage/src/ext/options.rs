@@ -11,7 +11,8 @@ const MAX_WAIT_MS: u64 = 1000;
 
 /// The extensions that a request uses.
 #[derive(Debug, Default)]
-pub(crate) struct Options {
+#[non_exhaustive]
+pub struct Options {
     /// For an async or one-phase commit: the lowest commit timestamp that it accepts.
     pub min_commit_ts: Option<u64>,
     /// With `None` it does not wait for a blocking lock.
@@ -24,10 +25,13 @@ pub(crate) struct Options {
 
 /// How a request waits for a blocking lock.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct WaitPolicy {
+#[non_exhaustive]
+pub struct WaitPolicy {
+    /// The waiting transaction.
     pub start_ts: u64,
     /// A commit after this timestamp is a write conflict for the request.
     pub for_update_ts: u64,
+    /// The longest total wait.
     pub timeout_ms: u64,
     /// Whether a wait that ends because the key is free is reported as a write conflict, for the client to retry.
     /// Otherwise the command runs again.
@@ -35,11 +39,11 @@ pub(crate) struct WaitPolicy {
 }
 
 impl Options {
-    pub fn of_prewrite(request: &PrewriteRequest) -> Self {
+    pub(crate) fn of_prewrite(request: &PrewriteRequest) -> Self {
         Self { min_commit_ts: requested_min_commit_ts(request), ..Self::default() }
     }
 
-    pub fn of_pessimistic_lock(request: &PessimisticLockRequest) -> Self {
+    pub(crate) fn of_pessimistic_lock(request: &PessimisticLockRequest) -> Self {
         let wait = u64::try_from(request.wait_timeout).ok().map(|timeout| WaitPolicy {
             start_ts: request.start_version,
             for_update_ts: if is_forced(request) { u64::MAX } else { request.for_update_ts },

@@ -17,7 +17,7 @@ use proto::kvrpcpb::{
 use crate::ext::Options;
 use crate::ext::stale_read::not_resolved;
 use crate::mvcc::{Key, Lock, LockKind, LockRecord, MvccTxn, place_value};
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::unsupported::{check_mutations, check_source, known_value, unsupported};
 use crate::txn::{Executed, key_error};
 use crate::{Cf, Modify, Reader, Result};
@@ -42,6 +42,10 @@ impl TxnCommand for FlushRequest {
             ext: Options { feature: Some("pipelined transactions"), ..Options::default() },
             ..Descriptor::default()
         }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
     }
 
     fn validate(&self, ctx: &Context) -> Result<()> {
@@ -150,6 +154,10 @@ impl TxnCommand for BufferBatchGetRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor { keys: self.keys.clone(), start_ts: Some(self.version), ..Descriptor::default() }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
     }
 
     /// A resolved timestamp says nothing about which flushes a replica has applied, so the client has to ask the leader.

@@ -9,7 +9,7 @@ use proto::kvrpcpb::{Context, KeyError};
 pub use self::TxnCommand as AnyCommand;
 use super::TxnResponse;
 #[cfg(not(without_compat))]
-#[doc(no_inline)]
+#[doc(inline)]
 pub use crate::compat::command::AnyCommand;
 use crate::ext::Options;
 use crate::ext::orphans::Orphans;
@@ -18,6 +18,8 @@ use crate::raw::MemoryQuota;
 use crate::{Modify, Reader, RegionReader, Result};
 
 /// A transactional request that a store can execute.
+///
+/// No method has a default, so a wrapper cannot forget to forward one.
 pub trait TxnCommand: Clone + Send + Sync + 'static {
     /// The type of its response.
     type Response: TxnResponse;
@@ -30,18 +32,14 @@ pub trait TxnCommand: Clone + Send + Sync + 'static {
     /// Returns the keys and timestamps that the store must know before it executes the command.
     fn describe(&self) -> Descriptor<'_>;
 
-    /// Returns the parts of the description that are functions. Most commands have none.
-    fn callbacks(&self) -> Callbacks<Self> {
-        Callbacks::default()
-    }
+    /// Returns the parts of the description that are functions. Most commands return the default.
+    fn callbacks(&self) -> Callbacks<Self>;
 
     /// Rejects a request that asks for something that stores do not implement, before anything else happens.
     ///
     /// # Errors
     /// [`Error::Key`](crate::Error::Key), which names the field.
-    fn validate(&self, _ctx: &Context) -> Result<()> {
-        Ok(())
-    }
+    fn validate(&self, ctx: &Context) -> Result<()>;
 
     /// Computes the response and the changes.
     ///
@@ -65,12 +63,22 @@ pub struct Input<'a, R> {
     /// The response's memory quota, which is charged before a pair is added.
     pub quota: &'a dyn MemoryQuota,
     /// For extensions: the lowest commit timestamp that the store grants a prewrite that skips the second phase.
-    pub(crate) min_commit_ts: Option<u64>,
+    pub min_commit_ts: Option<u64>,
     /// For extensions: the transactions that earlier status checks did not find.
     pub(crate) orphans: Option<&'a Orphans>,
 }
 
 impl<'a, R: Reader> Input<'a, R> {
+    /// Creates an input to which no extension has contributed.
+    pub fn new(
+        region: &'a RegionReader<R>,
+        locks: &'a LockRecords,
+        ctx: &'a Context,
+        quota: &'a dyn MemoryQuota,
+    ) -> Self {
+        Self { region, locks, ctx, quota, min_commit_ts: None, orphans: None }
+    }
+
     /// Creates an [`MvccTxn`] on the snapshot for the transaction that started at `start_ts`.
     pub fn txn(&self, start_ts: u64) -> MvccTxn<'a, R> {
         MvccTxn::new(&self.region.reader, start_ts).with_locks(self.locks)
@@ -100,6 +108,7 @@ impl CommandKind {
 
 /// The keys and timestamps of a command.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Descriptor<'a> {
     /// The user keys that it names.
     pub keys: Vec<Bytes>,
@@ -118,7 +127,8 @@ pub struct Descriptor<'a> {
     pub newest_ts: u64,
     /// Whether it stores new user values. Only such a command is rejected on a nearly full disk ([`crate::space`]).
     pub adds_data: bool,
-    pub(crate) ext: Options,
+    /// The extensions that it uses.
+    pub ext: Options,
 }
 
 impl Descriptor<'_> {
@@ -134,34 +144,37 @@ pub(crate) fn real_ts(ts: u64) -> u64 {
 }
 
 /// The functions that describe a command `C`.
+#[non_exhaustive]
 pub struct Callbacks<C: AnyCommand> {
     /// For a range read: whether the range contains this user key. By default it contains all.
     pub covers: fn(&C, &[u8]) -> bool,
     /// For a command that applies to all matching locks unless it names keys.
-    pub(crate) lock_selector: Option<LockSelector<C>>,
+    pub lock_selector: Option<LockSelector<C>>,
     /// Builds the response to a key error, if [`TxnResponse::refused`] is not enough.
-    pub(crate) reject: Option<fn(KeyError) -> C::Response>,
+    pub reject: Option<fn(KeyError) -> C::Response>,
 }
 
 impl<C: AnyCommand> Callbacks<C> {
     /// The callbacks of a range read.
     pub fn range_read(covers: fn(&C, &[u8]) -> bool) -> Self {
-        Self { covers, lock_selector: None, reject: None }
+        Self { covers, ..Self::default() }
     }
 }
 
 impl<C: AnyCommand> Default for Callbacks<C> {
     fn default() -> Self {
-        Self::range_read(|_, _| true)
+        Self { covers: |_, _| true, lock_selector: None, reject: None }
     }
 }
 
 /// How the store finds the keys of a command that names none.
-pub(crate) struct LockSelector<C> {
+#[non_exhaustive]
+pub struct LockSelector<C> {
+    /// Selects the locks to which the command applies.
     pub filter: fn(&C) -> LockFilter<'_>,
-    /// Restricts the command to these user keys.
+    /// Restricts the command to these user keys. With `None`, the store skips them.
     pub with_keys: fn(&C, Vec<Bytes>) -> Option<C>,
 }
 
 /// Whether a command applies to a lock.
-pub(crate) type LockFilter<'a> = Box<dyn Fn(&Lock) -> bool + Send + Sync + 'a>;
+pub type LockFilter<'a> = Box<dyn Fn(&Lock) -> bool + Send + Sync + 'a>;

@@ -154,10 +154,10 @@ impl<C: AnyCommand, R: Reader> Prepared<C, R> {
     /// Executes it.
     ///
     /// # Errors
-    /// Those of [`AnyCommand::execute`].
+    /// Those of [`TxnCommand::execute`](super::command::TxnCommand::execute).
     pub fn execute(self, quota: &dyn MemoryQuota) -> Result<C::Response> {
         let Self { command, ctx, keys, region, locks } = self;
-        let input = Input { region: &region, locks: &locks, ctx: &ctx, quota, min_commit_ts: None, orphans: None };
+        let input = Input::new(&region, &locks, &ctx, quota);
         check_keys(&region, &ctx, &keys)?;
         command.execute(&input).map(|(response, _)| response)
     }

@@ -3,11 +3,11 @@
 
 use proto::kvrpcpb::{CheckSecondaryLocksRequest, CheckSecondaryLocksResponse, Context};
 
-use crate::Reader;
 use crate::mvcc::Key;
 use crate::txn::Executed;
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::decide::{self, TxnOutcome};
+use crate::{Reader, Result};
 
 impl TxnCommand for CheckSecondaryLocksRequest {
     type Response = CheckSecondaryLocksResponse;
@@ -24,6 +24,14 @@ impl TxnCommand for CheckSecondaryLocksRequest {
             read_ts: self.start_version,
             ..Descriptor::default()
         }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Returns the locks if all exist. Otherwise returns none, and the commit timestamp if the transaction has one.

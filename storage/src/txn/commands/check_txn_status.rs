@@ -25,7 +25,7 @@ use proto::kvrpcpb::{Action, CheckTxnStatusRequest, CheckTxnStatusResponse, Cont
 
 use crate::ext::hooks;
 use crate::mvcc::{Key, Lock, MvccTxn};
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand, real_ts};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand, real_ts};
 use crate::txn::decide::{self, TxnOutcome};
 use crate::txn::{Executed, LONGEST_KEY, key_error};
 use crate::{Reader, Result};
@@ -42,6 +42,14 @@ impl TxnCommand for CheckTxnStatusRequest {
         // The caller may go on to read past the transaction's locks, so its timestamp counts as a read.
         let newest_ts = self.lock_ts.max(real_ts(self.caller_start_ts));
         Descriptor { keys: vec![self.primary_key.clone()], newest_ts, read_ts: newest_ts, ..Descriptor::default() }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     fn execute<R: Reader>(mut self, input: &Input<'_, R>) -> Executed<CheckTxnStatusResponse> {

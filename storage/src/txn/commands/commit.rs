@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{CommitRequest, CommitResponse, Context};
 
 use crate::mvcc::{Key, MvccTxn};
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::decide::{self, TxnOutcome};
 use crate::txn::{Executed, key_error, unsupported};
 use crate::{Reader, Result};
@@ -24,6 +24,10 @@ impl TxnCommand for CommitRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor { keys: self.keys.clone(), newest_ts: self.commit_version, ..Descriptor::default() }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
     }
 
     fn validate(&self, _ctx: &Context) -> Result<()> {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::{BatchGetRequest, BatchGetResponse, Context, GetRequest, GetResponse, KvPair};
 
 use crate::mvcc::{Key, LockCheck, LockKind, MvccTxn, View};
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::{Executed, key_error, size_of_error};
 use crate::{Error, Reader, Result};
 
@@ -18,6 +18,14 @@ impl TxnCommand for GetRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor::read(vec![self.key.clone()], self.version)
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<GetResponse> {
@@ -43,6 +51,14 @@ impl TxnCommand for BatchGetRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor::read(self.keys.clone(), self.version)
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Omits missing keys. A locked key is a pair with an error, which the client resolves for that key alone.

@@ -4,10 +4,10 @@
 
 use proto::kvrpcpb::{Context, TxnHeartBeatRequest, TxnHeartBeatResponse};
 
-use crate::Reader;
 use crate::mvcc::{Key, Lock};
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::{Executed, key_error};
+use crate::{Reader, Result};
 
 impl TxnCommand for TxnHeartBeatRequest {
     type Response = TxnHeartBeatResponse;
@@ -23,6 +23,14 @@ impl TxnCommand for TxnHeartBeatRequest {
             newest_ts: self.start_version.max(self.min_commit_ts),
             ..Descriptor::default()
         }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<TxnHeartBeatResponse> {

@@ -206,6 +206,10 @@ impl TxnCommand for PessimisticRollbackRequest {
         }
     }
 
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
+    }
+
     /// Removes the locks. The transaction continues, so no rollback record is written.
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<PessimisticRollbackResponse> {
         let mut txn = input.txn(self.start_version);

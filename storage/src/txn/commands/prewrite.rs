@@ -19,7 +19,7 @@ use proto::kvrpcpb::{
 use crate::ext::{Options, hooks};
 use crate::mvcc::{Key, Lock, LockKind, MvccTxn, Write, place_value};
 use crate::raw::MemoryQuota;
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::decide::{self, TxnOutcome};
 use crate::txn::{Executed, key_error, size_of_error, unsupported};
 use crate::{Error, Reader, Result};
@@ -45,6 +45,10 @@ impl TxnCommand for PrewriteRequest {
             ext: Options::of_prewrite(self),
             ..Descriptor::default()
         }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
     }
 
     fn validate(&self, ctx: &Context) -> Result<()> {

@@ -43,6 +43,10 @@ impl TxnCommand for ResolveLockRequest {
         }
     }
 
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
+    }
+
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ResolveLockResponse> {
         let (mut txns, mut changes) = (decided(&self), Vec::new());
         if let Some((start_ts, commit_ts)) =

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use proto::kvrpcpb::{BatchRollbackRequest, BatchRollbackResponse, CleanupRequest, CleanupResponse, Context};
 
-use crate::Reader;
 use crate::mvcc::Key;
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand};
 use crate::txn::decide::{self, TxnOutcome};
 use crate::txn::{Executed, key_error};
+use crate::{Reader, Result};
 
 impl TxnCommand for BatchRollbackRequest {
     type Response = BatchRollbackResponse;
@@ -25,6 +25,14 @@ impl TxnCommand for BatchRollbackRequest {
             read_ts: self.start_version,
             ..Descriptor::default()
         }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<BatchRollbackResponse> {
@@ -58,6 +66,14 @@ impl TxnCommand for CleanupRequest {
             read_ts: self.start_version,
             ..Descriptor::default()
         }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Rolls the key back, unless `current_ts` is set and shows that the lock has not expired.

@@ -30,6 +30,10 @@ impl TxnCommand for ScanRequest {
         Callbacks::range_read(covers)
     }
 
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
+    }
+
     fn execute<R: Reader>(self, input: &Input<'_, R>) -> Executed<ScanResponse> {
         let pairs = self.pairs(input)?;
         Ok((ScanResponse { pairs, ..Default::default() }, Vec::new()))

@@ -6,7 +6,7 @@ use proto::kvrpcpb::{Context, LockInfo, ScanLockRequest, ScanLockResponse};
 
 use crate::mvcc::{Key, Lock, LockRecord, LockRecords};
 use crate::txn::Executed;
-use crate::txn::command::{CommandKind, Descriptor, Input, TxnCommand, real_ts};
+use crate::txn::command::{Callbacks, CommandKind, Descriptor, Input, TxnCommand, real_ts};
 use crate::{Cf, Cursor, Reader, RegionReader, Result};
 
 impl TxnCommand for ScanLockRequest {
@@ -19,6 +19,14 @@ impl TxnCommand for ScanLockRequest {
 
     fn describe(&self) -> Descriptor<'_> {
         Descriptor { newest_ts: real_ts(self.max_version), read_ts: self.max_version, ..Descriptor::default() }
+    }
+
+    fn callbacks(&self) -> Callbacks<Self> {
+        Callbacks::default()
+    }
+
+    fn validate(&self, _ctx: &Context) -> Result<()> {
+        Ok(())
     }
 
     /// Lists each holder of a shared lock like an exclusive lock. Clients continue after the last key, so all its
