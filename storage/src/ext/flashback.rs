@@ -59,7 +59,7 @@ impl RegionCommand for FlashbackToVersionRequest {
                 // Excludes lock resolution, and a duplicate of this request.
                 let latched = store.latches.take_range(bounds.clone()).await;
                 let region = storage.reader(ctx, ReadFrom::Leader).await?;
-                store.ext.safe_point.check(ctx, Some(self.version))?;
+                store.safe_point().check(ctx, Some(self.version))?;
                 let batch = step(&region, &from, &self)?;
                 // The region stays closed until the flashback ends, so a nearly full disk must not stop it.
                 let ctx = Context { term: region.term, ..crate::space::classified(ctx, false) };
@@ -86,7 +86,7 @@ impl<S: AnyStorage> TxnStore<S> {
             )));
         }
         self.ext.concurrency.check(timestamps[N - 1]).await?;
-        self.ext.safe_point.check(ctx, Some(timestamps[0]))
+        self.safe_point().check(ctx, Some(timestamps[0]))
     }
 }
 

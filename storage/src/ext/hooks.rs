@@ -1,35 +1,43 @@
 //! The calls that the core makes into the extensions. They run on the command's task.
 //!
-//! | caller | hooks, in order |
-//! |---|---|
-//! | `TxnStore::new` | `on_start` |
-//! | each request | `check_request`, `before_first_attempt`, and after its attempts `on_error` |
-//! | each attempt, up to the snapshot | `before_latches`, `take_snapshot`, `after_snapshot`, `load_locks` |
-//! | each attempt, after it | `before_execute`, `on_rejected` or `after_execute`, `before_write`, `storage_for` |
-//! | `Prewrite` | `before_prewrite`, `before_prewrite_key` |
-//! | `PessimisticLock` | `before_lock_key` |
-//! | `CheckTxnStatus` | `before_status_check` |
-//! | `ResolveLock` | `before_resolve_key`, `around_resolve_key` |
-//! | reads | `View::before_get`, `View::on_scan_lock`, `View::on_scan_versions` |
+//! | caller | hook, in order | extensions |
+//! |---|---|---|
+//! | `TxnStore::new` | `on_start` | `async_commit`, `gc`, `in_memory_locks` |
+//! | each request | `check_request` | `pipelined`, `shared_locks` |
+//! | | `before_first_attempt` | `lock_wait`, `shared_locks` |
+//! | each attempt | `before_latches` | `async_commit`, which exempts `stale_read` |
+//! | | `before_snapshot` | `flashback`, `in_memory_locks`, `stale_read` |
+//! | | `after_snapshot` | `async_commit` |
+//! | | `before_execute` | `pipelined`, `shared_locks` |
+//! | | `check_result` | `gc`, `lock_wait`, `shared_locks` |
+//! | | `before_write` | `flashback`, `in_memory_locks`, `lock_wait`; full disks |
+//! | each failed request | `on_error` | corruption reports |
+//! | `Prewrite` | `before_prewrite` | `async_commit` |
+//! | | `before_prewrite_key` | `shared_locks` |
+//! | `PessimisticLock` | `before_lock_key` | `shared_locks` |
+//! | `CheckTxnStatus` | `before_status_check` | `orphans` |
+//! | `ResolveLock` | `around_resolve_key` | `async_commit`, `shared_locks` |
+//! | reads | `View::{before_get, on_lock, on_versions}` | `rc_check_ts` |
 //!
-//! A hook that serves one extension is defined there.
+//! Besides calling hooks, the core builds a request's [`Options`], passes `Extensions::orphans` to commands, and reads
+//! `shared_locks::is_shared` (to validate a request) and `MvccTxn::generation` (in a heartbeat).
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use proto::kvrpcpb::{Context, LockInfo};
 
-pub(crate) use super::async_commit::prewrite::{before_prewrite, before_resolve_key};
+pub(crate) use super::async_commit::prewrite::before_prewrite;
 pub(crate) use super::async_commit::{PendingCommit, before_latches};
+use super::in_memory_locks::LockSnapshot;
 #[cfg(not(core_only))]
 pub(crate) use super::lock_wait::retry::before_first_attempt;
 pub(crate) use super::orphans::before_status_check;
-pub(crate) use super::shared_locks::{around_resolve_key, before_lock_key, before_prewrite_key};
-pub(crate) use super::whole_records::load_locks;
+pub(crate) use super::shared_locks::{before_lock_key, before_prewrite_key};
 use super::{Extensions, Options};
 #[cfg(not(core_only))]
 use super::{Replica, SharedState};
-use crate::kv::{AnyStorage, ReadFrom, Scope};
-use crate::mvcc::{Key, LockRecords};
+use crate::kv::{AnyStorage, Scope};
+use crate::mvcc::{Key, LockRecords, MvccTxn};
 use crate::txn::TxnStore;
 use crate::txn::command::{CommandKind, Input};
 use crate::txn::steps::Plan;
@@ -41,7 +49,7 @@ pub(crate) fn on_start<S: AnyStorage>(storage: &S) -> Extensions {
     #[cfg(not(core_only))]
     let ext = {
         let SharedState { in_memory_locks, concurrency, .. } = storage.replica().shared_state();
-        Extensions { safe_point: concurrency.safe_point().clone(), in_memory_locks, concurrency, ..ext }
+        Extensions { in_memory_locks, concurrency, ..ext }
     };
     ext
 }
@@ -55,20 +63,21 @@ pub(crate) fn check_request<S: AnyStorage>(storage: &S, options: &Options) -> Re
     Ok(())
 }
 
-/// Returns a snapshot of the region, and the locks that exist only in memory.
-pub(crate) async fn take_snapshot<S: AnyStorage>(
+/// Copies the in-memory locks, and may replace the `storage` to read from. For a stale read, also returns the snapshot.
+pub(crate) fn before_snapshot<S: AnyStorage>(
     store: &TxnStore<S>,
+    storage: &mut Cow<'_, S>,
     ctx: &Context,
     plan: &Plan,
-) -> Result<(RegionReader<S::Reader>, LockRecords)> {
+) -> Result<(LockSnapshot, Option<RegionReader<S::Reader>>)> {
     let in_memory = store.ext.in_memory_locks.snapshot(ctx.region_id, &plan.keys);
-    let region = match plan.read_from() {
-        #[cfg(not(core_only))]
-        ReadFrom::Replica { .. } if ctx.stale_read => store.stale_reader(ctx, plan.read_ts)?,
-        from => storage_for(&store.storage, ctx, plan).reader(ctx, from).await?,
-    };
-    let locks = in_memory.in_term(region.term);
-    Ok((region, locks))
+    #[cfg(not(core_only))]
+    if ctx.stale_read && !plan.kind.writes() {
+        return Ok((in_memory, Some(store.stale_reader(ctx, plan.read_ts)?)));
+    }
+    #[cfg(not(core_only))]
+    admit_during_flashback(storage, ctx, plan);
+    Ok((in_memory, None))
 }
 
 /// Chooses the `min_commit_ts` of an async or one-phase commit whose snapshot has the Raft term `term`.
@@ -84,11 +93,17 @@ pub(crate) async fn after_snapshot(
     }
 }
 
-/// Makes a request for shared locks yield to waiting writers.
-pub(crate) fn before_execute<R: Reader>(ext: &Extensions, plan: &Plan, input: &Input<'_, R>) -> Result<()> {
+/// Adds shared and flushed locks to `locks`, and makes a request for shared locks yield to waiting writers.
+pub(crate) fn before_execute(
+    ext: &Extensions,
+    plan: &Plan,
+    reader: &impl Reader,
+    locks: &mut LockRecords,
+) -> Result<()> {
+    super::whole_records::load_locks(reader, locks, plan)?;
     #[cfg(not(core_only))]
     super::shared_locks::reservations::yield_to_writers(
-        &input.txn(plan.start_ts.unwrap_or_default()),
+        &MvccTxn::new(reader, plan.start_ts.unwrap_or_default()).with_locks(locks),
         &plan.ext.shared_keys,
         &ext.waits,
     )?;
@@ -98,24 +113,26 @@ pub(crate) fn before_execute<R: Reader>(ext: &Extensions, plan: &Plan, input: &I
 /// Receives the lock that blocks a command, and whether it is shared, while the keys are still latched.
 pub(crate) type OnLocked<'a> = &'a mut (dyn FnMut(&LockInfo, bool) + Send);
 
-/// Calls `on_locked` if a command failed because of a lock.
-pub(crate) fn on_rejected<R: Reader>(
+/// Calls `on_locked` if a command failed because of a lock. Rejects a successful command below the GC safe point,
+/// except the retry of a write that has nothing left to do.
+pub(crate) fn check_result<R: Reader>(
+    ext: &Extensions,
     plan: &Plan,
     input: &Input<'_, R>,
-    error: &Error,
+    changes: std::result::Result<&[Modify], &Error>,
     on_locked: OnLocked<'_>,
 ) -> Result<()> {
-    if let Error::Key(error) = error
-        && let Some(lock) = &error.locked
-    {
-        on_locked(lock, plan.kind.writes() && input.txn(0).shared_lock(&Key::new(&lock.key))?.is_some());
+    match changes {
+        Ok([]) if plan.kind.writes() => {}
+        Ok(_) => ext.concurrency.safe_point().check(input.ctx, plan.start_ts)?,
+        Err(Error::Key(error)) => {
+            if let Some(lock) = &error.locked {
+                on_locked(lock, plan.kind.writes() && input.txn(0).shared_lock(&Key::new(&lock.key))?.is_some());
+            }
+        }
+        Err(_) => {}
     }
     Ok(())
-}
-
-/// Rejects a command below the GC safe point, except the retry of a write that has nothing left to do.
-pub(crate) fn after_execute(ext: &Extensions, ctx: &Context, plan: &Plan, changes: &[Modify]) -> Result<()> {
-    if plan.kind.writes() && changes.is_empty() { Ok(()) } else { ext.safe_point.check(ctx, plan.start_ts) }
 }
 
 /// Wakes the requests that wait for the locks that a write removes, when it is dropped.
@@ -124,8 +141,15 @@ pub(crate) struct AfterWrite {
     _release: super::lock_wait::Release,
 }
 
-/// Returns a guard for the write of `changes`, or `None` if they are kept in memory and need no write.
-pub(crate) fn before_write(ext: &Extensions, ctx: &mut Context, plan: &Plan, changes: &[Modify]) -> Option<AfterWrite> {
+/// Returns a guard for the write of `changes`, or `None` if they are kept in memory and need no write. May replace
+/// the `storage` to write to.
+pub(crate) fn before_write<S: AnyStorage>(
+    ext: &Extensions,
+    storage: &mut Cow<'_, S>,
+    ctx: &mut Context,
+    plan: &Plan,
+    changes: &[Modify],
+) -> Option<AfterWrite> {
     if plan.kind.writes() {
         *ctx = space::classified(ctx, plan.adds_data);
     }
@@ -133,17 +157,19 @@ pub(crate) fn before_write(ext: &Extensions, ctx: &mut Context, plan: &Plan, cha
         #[cfg(not(core_only))]
         _release: ext.waits.release(changes),
     };
-    let is_kept = plan.kind == CommandKind::PessimisticLock && ext.in_memory_locks.keep(ctx, changes);
-    (!is_kept).then_some(guard)
+    if plan.kind == CommandKind::PessimisticLock && ext.in_memory_locks.keep(ctx, changes) {
+        return None;
+    }
+    #[cfg(not(core_only))]
+    admit_during_flashback(storage, ctx, plan);
+    Some(guard)
 }
 
-/// The handle through which a command reads and writes.
-pub(crate) fn storage_for<'a, S: AnyStorage>(storage: &'a S, ctx: &Context, plan: &Plan) -> Cow<'a, S> {
-    #[cfg(not(core_only))]
+#[cfg(not(core_only))]
+fn admit_during_flashback<S: AnyStorage>(storage: &mut Cow<'_, S>, ctx: &Context, plan: &Plan) {
     if super::flashback::is_admitted(ctx, plan) {
-        return Cow::Owned(storage.scoped(Scope::Flashback(proto::flashback::ANY)));
+        *storage = Cow::Owned(storage.scoped(Scope::Flashback(proto::flashback::ANY)));
     }
-    Cow::Borrowed(storage)
 }
 
 /// Reports corruption to the storage, because other replicas may have the data. Returns the error for the client.
@@ -153,4 +179,16 @@ pub(crate) fn on_error<S: AnyStorage>(storage: &S, ctx: &Context, error: Error) 
         Error::Corrupted { .. } => storage.replica().on_corruption(ctx.region_id, ctx.peer.unwrap_or_default(), error),
         other => other,
     }
+}
+
+/// Calls `resolve` with the outcomes in `txns`: once, or for each holder of a shared lock.
+pub(crate) fn around_resolve_key<R: Reader>(
+    input: &Input<'_, R>,
+    txns: &mut BTreeMap<u64, u64>,
+    user_key: &[u8],
+    resolve: impl Fn(&Input<'_, R>, &BTreeMap<u64, u64>, &Key) -> Result<Vec<Modify>>,
+) -> Result<Vec<Modify>> {
+    let key = Key::new(user_key);
+    super::async_commit::prewrite::correct_outcome(input, &key, user_key, txns)?;
+    super::shared_locks::resolve_holders(input, &key, |input| resolve(input, txns, &key))
 }

@@ -6,18 +6,21 @@
 //! | `change_feed` | the resolved timestamp of a feed | methods of `TxnStore` |
 //! | `custom_commands` | defining or wrapping a command in another crate | `TxnCommand` |
 //! | `delete_range`, `mvcc_info` | dropping a range; inspecting a key | their commands |
-//! | `flashback` | reverting a region to a timestamp | its commands; a hook |
-//! | `gc` | safe points, removal of old versions | its command; a hook |
+//! | `flashback` | reverting a region to a timestamp | its commands; hooks |
+//! | `gc` | safe points, removal of old versions | its command; hooks |
 //! | `in_memory_locks` | unreplicated pessimistic locks | hooks |
 //! | `keyspace` | API V2 | wrappers around the storage and around `TxnStore` |
 //! | `lock_wait` | wait queues and deadlock detection | hooks |
 //! | `orphans` | rolling back abandoned transactions | a hook |
-//! | `pipelined` | write buffers kept as locks | its commands; `whole_records.rs` |
+//! | `pipelined` | write buffers kept as locks | its commands; hooks; `whole_records.rs` |
 //! | `rc_check_ts` | the isolation level `RCCheckTS` | hooks |
 //! | `shared_locks` | several holders of one lock | hooks; `whole_records.rs` |
 //! | `stale_read` | reads without the leader | a hook |
 //!
 //! `hooks.rs` lists the calls that the core makes into them. They reach the Raft layer through [`Replica`].
+//!
+//! Async commit also shows in the core's `prewrite.rs` and `decide.rs`, because it changes what a lock, a rollback and
+//! the response to a repeated prewrite must record.
 
 pub mod async_commit;
 #[cfg(not(core_only))]
@@ -62,7 +65,6 @@ pub use replica::{Replica, SharedState, Unreplicated};
 pub(crate) struct Extensions {
     in_memory_locks: in_memory_locks::InMemoryLocks,
     concurrency: async_commit::Concurrency,
-    safe_point: gc::SafePoint,
     pub orphans: orphans::Orphans,
     #[cfg(not(core_only))]
     waits: lock_wait::LockWaits,

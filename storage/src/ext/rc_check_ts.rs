@@ -15,13 +15,13 @@ impl View {
             return Ok(());
         }
         if let Some(lock) = MvccTxn::new(reader, self.ts).lock(&Key::new(user_key))? {
-            self.on_scan_lock(user_key, &lock)?;
+            self.on_lock(user_key, &lock)?;
         }
-        self.on_scan_versions(reader, user_key)
+        self.on_versions(reader, user_key)
     }
 
     /// The part of the check that concerns the key's lock.
-    pub(crate) fn on_scan_lock(&self, user_key: &[u8], lock: &Lock) -> Result<()> {
+    pub(crate) fn on_lock(&self, user_key: &[u8], lock: &Lock) -> Result<()> {
         if self.rejects_newer && lock.changes_value() && !self.knows(lock.start_ts) {
             let primary = lock.primary.clone();
             let newer = WriteConflict { conflict_ts: lock.start_ts, primary, ..Default::default() };
@@ -31,7 +31,7 @@ impl View {
     }
 
     /// The part of the check that concerns the key's versions.
-    pub(crate) fn on_scan_versions(&self, reader: &impl Reader, user_key: &[u8]) -> Result<()> {
+    pub(crate) fn on_versions(&self, reader: &impl Reader, user_key: &[u8]) -> Result<()> {
         if self.rejects_newer
             && let Some((conflict_commit_ts, write)) =
                 MvccTxn::new(reader, self.ts).committed_since(&Key::new(user_key), self.ts)?

@@ -192,7 +192,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
             return Ok(None);
         }
         let lock = Lock::parse(self.locks.value())?;
-        self.view.on_scan_lock(&self.user_key, &lock)?;
+        self.view.on_lock(&self.user_key, &lock)?;
         if self.reverse {
             self.locks.prev();
         } else {
@@ -205,7 +205,7 @@ impl<'a, R: Reader> Scanner<'a, R> {
     fn take_version(&mut self) -> Result<Option<Version>> {
         // A forward scan is positioned at the key's newest record.
         if self.view.rejects_newer && self.at.is_some_and(|ts| self.reverse || ts > self.view.ts) {
-            self.view.on_scan_versions(self.reader, &self.user_key)?;
+            self.view.on_versions(self.reader, &self.user_key)?;
         }
         self.keys += 1;
         if self.keys.is_multiple_of(RETRY_STEPPING) {

@@ -3,6 +3,8 @@
 //!
 //! Invariant: a command that writes holds its latches from before its snapshot until its write is decided.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use proto::kvrpcpb::Context;
 
@@ -14,7 +16,7 @@ use crate::ext::hooks::{self, PendingCommit};
 use crate::ext::{Extensions, Options};
 use crate::kv::{AnyStorage, ReadFrom};
 use crate::mvcc::{Key, LockRecords};
-use crate::raw::{Limits, MemoryQuota};
+use crate::raw::{Limits, MemoryQuota, Unlimited};
 use crate::{Modify, Reader, RegionReader, Result};
 
 /// The most keys in one batch of a command that selects its locks.
@@ -50,7 +52,7 @@ impl Plan {
         Ok(Self { kind, user_keys: keys, keys: encoded, range, start_ts, read_ts, newest_ts, adds_data, ext })
     }
 
-    pub fn read_from(&self) -> ReadFrom {
+    fn read_from(&self) -> ReadFrom {
         if self.kind.writes() { ReadFrom::Leader } else { ReadFrom::Replica { ts: real_ts(self.read_ts) } }
     }
 }
@@ -60,8 +62,8 @@ pub(crate) type Covers<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
 /// The snapshot and the latches of one execution of a command.
 pub(super) struct Attempt<R> {
-    region: RegionReader<R>,
-    locks: LockRecords,
+    pub region: RegionReader<R>,
+    pub locks: LockRecords,
     pending: Option<PendingCommit>,
     latches: Option<LatchGuard>,
 }
@@ -85,12 +87,23 @@ impl<S: AnyStorage> TxnStore<S> {
             },
             None => Some(self.latches.take(plan.keys.iter().cloned()).await),
         };
-        let (region, locks) = hooks::take_snapshot(self, ctx, plan).await?;
+        let (region, locks) = self.snapshot(ctx, plan).await?;
         let pending = hooks::after_snapshot(&self.ext, ctx, plan, region.term).await?;
-        let mut attempt = Attempt { region, locks, pending, latches };
+        let attempt = Attempt { region, locks, pending, latches };
         check_keys(&attempt.region, ctx, &plan.keys)?;
-        hooks::load_locks(&attempt.region.reader, &mut attempt.locks, plan)?;
         Ok(attempt)
+    }
+
+    /// Takes a snapshot of the region. Returns it with the locks that exist only in memory.
+    async fn snapshot(&self, ctx: &Context, plan: &Plan) -> Result<(RegionReader<S::Reader>, LockRecords)> {
+        let mut storage = Cow::Borrowed(&self.storage);
+        let (in_memory, substitute) = hooks::before_snapshot(self, &mut storage, ctx, plan)?;
+        let region = match substitute {
+            None => storage.reader(ctx, plan.read_from()).await?,
+            Some(region) => region,
+        };
+        let locks = in_memory.in_term(region.term);
+        Ok((region, locks))
     }
 
     /// Writes a command's changes, if it has any, and releases its latches.
@@ -101,15 +114,17 @@ impl<S: AnyStorage> TxnStore<S> {
         attempt: Attempt<S::Reader>,
         changes: Vec<Modify>,
     ) -> Result<()> {
-        hooks::after_execute(&self.ext, ctx, plan, &changes)?;
         if changes.is_empty() {
             return Ok(());
         }
         let Attempt { region, pending, latches, .. } = attempt;
         let mut ctx = Context { term: region.term, ..ctx.clone() };
-        let Some(after_write) = hooks::before_write(&self.ext, &mut ctx, plan, &changes) else { return Ok(()) };
+        let mut storage = Cow::Borrowed(&self.storage);
+        let Some(after_write) = hooks::before_write(&self.ext, &mut storage, &mut ctx, plan, &changes) else {
+            return Ok(());
+        };
         let guard = Box::new((pending, latches, after_write));
-        hooks::storage_for(&self.storage, &ctx, plan).write(&ctx, changes, Some(guard)).await
+        storage.write(&ctx, changes, Some(guard)).await
     }
 
     /// All steps of a read-only command that is executed later. It has no changes, so none depends on its result.
@@ -120,9 +135,9 @@ impl<S: AnyStorage> TxnStore<S> {
         covers: Covers<'_>,
     ) -> Result<(RegionReader<S::Reader>, LockRecords)> {
         hooks::before_latches(&self.ext, &self.latches, ctx, plan, covers).await?;
-        let snapshot = hooks::take_snapshot(self, ctx, plan).await?;
-        hooks::after_execute(&self.ext, ctx, plan, &[])?;
-        Ok(snapshot)
+        let (region, locks) = self.snapshot(ctx, plan).await?;
+        hooks::check_result(&self.ext, plan, &Input::new(&region, &locks, ctx, &Unlimited), Ok(&[]), &mut |_, _| {})?;
+        Ok((region, locks))
     }
 
     /// The part of a range that is in the region. A command must not latch the keys of other regions.
@@ -140,7 +155,7 @@ impl<S: AnyStorage> TxnStore<S> {
         from: &[u8],
         filter: &LockFilter<'_>,
     ) -> Result<(Vec<Bytes>, Option<Bytes>)> {
-        let (region, locks) = hooks::take_snapshot(self, ctx, plan).await?;
+        let (region, locks) = self.snapshot(ctx, plan).await?;
         let (mut keys, mut scanned, mut rest) = (Vec::new(), 0, None);
         visit_locks((&region, &locks), (from, b""), |key, lock| {
             if filter(lock) {

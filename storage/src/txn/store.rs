@@ -90,12 +90,11 @@ impl<S: AnyStorage> TxnStore<S> {
         quota: &dyn MemoryQuota,
         on_locked: hooks::OnLocked<'_>,
     ) -> Result<C::Response> {
-        let attempt = self.begin(ctx, plan, &|key| (command.callbacks().covers)(&command, key)).await?;
+        let mut attempt = self.begin(ctx, plan, &|key| (command.callbacks().covers)(&command, key)).await?;
+        let admitted = hooks::before_execute(&self.ext, plan, &attempt.region.reader, &mut attempt.locks);
         let input = attempt.input(&self.ext, ctx, quota);
-        let executed = hooks::before_execute(&self.ext, plan, &input).and_then(|()| command.execute(&input));
-        if let Err(error) = &executed {
-            hooks::on_rejected(plan, &input, error, on_locked)?;
-        }
+        let executed = admitted.and_then(|()| command.execute(&input));
+        hooks::check_result(&self.ext, plan, &input, executed.as_ref().map(|(_, changes)| &changes[..]), on_locked)?;
         let (response, changes) = executed?;
         self.finish(ctx, plan, attempt, changes).await?;
         Ok(response)

@@ -116,7 +116,7 @@ fn commit_one_phase<R: Reader>(mut txn: MvccTxn<'_, R>, locks: Vec<(Key, Lock)>,
 
 /// Corrects the outcome in `txns` of an async-commit transaction that has only this key, and so is committed by its
 /// lock. During GC the official Rust client takes it for rolled back, because it has no secondaries to check.
-pub(crate) fn before_resolve_key<R: Reader>(
+pub(crate) fn correct_outcome<R: Reader>(
     input: &Input<'_, R>,
     key: &Key,
     user_key: &[u8],

@@ -18,8 +18,7 @@ impl RegionCommand for GcRequest {
     }
 
     async fn run<S: AnyStorage>(self, store: &TxnStore<S>, ctx: &Context) -> Result<()> {
-        let ((known, _), shared) =
-            (store.ext.safe_point.published_and_suspected(ctx), store.ext.safe_point.shared_in(ctx));
+        let ((known, _), shared) = (store.safe_point().published_and_suspected(ctx), store.safe_point().shared_in(ctx));
         if self.safe_point > known {
             return Err(key_error::abort(format!(
                 "cannot run GC up to timestamp {}: this store's GC safe point is {known}",
@@ -39,7 +38,7 @@ impl RegionCommand for GcRequest {
 impl<S: AnyStorage> TxnStore<S> {
     /// The safe point against which requests are checked.
     pub fn safe_point(&self) -> &SafePoint {
-        &self.ext.safe_point
+        self.ext.concurrency.safe_point()
     }
 
     /// Like [`check_history`](Self::check_history), by the safe point of the keyspace that the region of `ctx` is in.
@@ -47,7 +46,7 @@ impl<S: AnyStorage> TxnStore<S> {
     /// # Errors
     /// [`Error::Key`](crate::Error::Key) with the reason.
     pub fn check_history_in(&self, ctx: &Context, ts: u64) -> Result<()> {
-        self.ext.safe_point.check(ctx, Some(ts))
+        self.safe_point().check(ctx, Some(ts))
     }
 
     /// Removes one batch of garbage, from the encoded key `from` on. [`Swept::next`] is where to continue.

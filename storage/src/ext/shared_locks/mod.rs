@@ -94,7 +94,7 @@ pub(crate) fn before_prewrite_key<R: Reader>(txn: &MvccTxn<'_, R>, key: &Key, mu
 }
 
 /// Calls `resolve` for each holder of the key, as if it were the only one, and combines the changes.
-pub(crate) fn around_resolve_key<R: Reader>(
+pub(crate) fn resolve_holders<R: Reader>(
     input: &Input<'_, R>,
     key: &Key,
     resolve: impl Fn(&Input<'_, R>) -> Result<Vec<Modify>>,

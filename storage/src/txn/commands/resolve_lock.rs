@@ -55,9 +55,8 @@ impl TxnCommand for ResolveLockRequest {
             return Err(key_error::commit_before_start(*start_ts, *commit_ts));
         }
         for user_key in self.keys {
-            let key = Key::new(&user_key);
-            hooks::before_resolve_key(input, &key, &user_key, &mut txns)?;
-            changes.append(&mut hooks::around_resolve_key(input, &key, |input| resolve(input, &txns, &key))?);
+            // For an ordinary lock, the hook only calls `resolve`.
+            changes.append(&mut hooks::around_resolve_key(input, &mut txns, &user_key, resolve)?);
         }
         Ok((ResolveLockResponse::default(), changes))
     }
