@@ -18,11 +18,11 @@ impl Fixture {
     /// Returns why it is refused, or nothing.
     fn flash_back(&self, version: u64, start_ts: u64, commit_ts: u64) -> String {
         let prepare = PrepareFlashbackToVersionRequest { start_ts, version, ..Default::default() };
-        let refused = self.carry_out(prepare).error;
+        let refused = self.run_on_region(prepare).error;
         if !refused.is_empty() {
             return refused;
         }
-        self.carry_out(FlashbackToVersionRequest { version, start_ts, commit_ts, ..Default::default() }).error
+        self.run_on_region(FlashbackToVersionRequest { version, start_ts, commit_ts, ..Default::default() }).error
     }
 
     /// What a reader at `ts` sees who passes all locks.
@@ -147,7 +147,7 @@ fn much_data_is_taken_back_in_portions() {
         end_key: "key1499".into(),
         ..Default::default()
     };
-    assert_eq!(fixture.carry_out(request).error, "");
+    assert_eq!(fixture.run_on_region(request).error, "");
     for (name, expected) in names.iter().zip(["second"].into_iter().chain(["first"; 1498]).chain(["second"])) {
         assert_eq!(fixture.seen(name, 9), Some(long(expected)), "{name}");
     }

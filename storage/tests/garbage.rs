@@ -59,7 +59,7 @@ fn a_client_may_ask_for_what_all_stores_know_to_be_garbage() {
     let fixture = Fixture::new();
     fixture.committed("a", "first", 1, 2);
     fixture.committed("a", "second", 3, 4);
-    let collect = |safe_point| fixture.carry_out(GcRequest { safe_point, ..Default::default() }).error;
+    let collect = |safe_point| fixture.run_on_region(GcRequest { safe_point, ..Default::default() }).error;
     assert!(collect(5).unwrap().abort.contains("safe point is 0"));
     fixture.store.safe_point().advance(5);
     assert_eq!((collect(5), fixture.records()), (None, (2, 0, 2)), "another store may lead next, and not know");
@@ -258,7 +258,7 @@ fn a_region_is_swept_only_by_the_shared_safe_point_of_its_keyspace() {
     fixture.committed("a", "first", 1, 2);
     fixture.committed("a", "second", 3, 4);
     let context = Some(in_keyspace(Some(0)));
-    let collect = || fixture.carry_out(GcRequest { context: context.clone(), safe_point: 5 }).error;
+    let collect = || fixture.run_on_region(GcRequest { context: context.clone(), safe_point: 5 }).error;
     let (safe_point, known) = (fixture.store.safe_point(), BTreeMap::from([(0, 5)]));
     safe_point.advance(5);
     safe_point.share(5);

@@ -88,7 +88,7 @@ fn a_flashback_rolls_back_every_holder() {
     let fixture = Fixture::new();
     (0..50).for_each(|key| share(&fixture, &key.to_string(), 10..110));
     let flashback = FlashbackToVersionRequest { version: 5, start_ts: 200, commit_ts: 201, ..Default::default() };
-    assert_eq!(fixture.carry_out(flashback).error, "");
+    assert_eq!(fixture.run_on_region(flashback).error, "");
     assert_eq!(fixture.records(), (0, 0, 5000));
 }
 

@@ -5,7 +5,7 @@
 //! versions or the locks of every transaction that commits at or before the timestamp.
 
 use crate::Result;
-use crate::ext::async_commit::Scope;
+use crate::ext::async_commit::KeyScope;
 use crate::kv::AnyStorage;
 use crate::txn::TxnStore;
 
@@ -13,14 +13,14 @@ impl<S: AnyStorage> TxnStore<S> {
     /// Takes a candidate for the resolved timestamp. Later async commits are above it.
     ///
     /// # Errors
-    /// The scheduler has issued no timestamp.
+    /// The store cannot get a timestamp.
     pub async fn feed_timestamp(&self) -> Result<u64> {
         self.ext.concurrency.new_timestamp().await
     }
 
     /// Waits until the region's pending commits at or before `ts` are decided.
     pub async fn wait_for_commits(&self, region_id: u64, ts: u64) {
-        let pending = self.ext.concurrency.read(Scope::Store, ts, region_id, &[], |_| true);
+        let pending = self.ext.concurrency.read(KeyScope::Store, ts, region_id, &[], |_| true);
         if !pending.is_empty() {
             drop(self.latches.take(pending).await);
         }

@@ -135,7 +135,7 @@ impl<S: AnyStorage> TxnStore<S> {
     /// respond keeps its timestamp.
     ///
     /// # Errors
-    /// The scheduler has issued no timestamp.
+    /// The store cannot get a timestamp.
     pub async fn resolve(&self) -> Result<()> {
         let regions = self.ext.resolved.next_round();
         if regions.is_empty() {

@@ -5,8 +5,8 @@
 //! A command that reaches it fails with [`Error::ManyRecords`], changes nothing, and can be run again on another
 //! thread.
 //!
-//! Owner: the thread, for the duration of [`with_scan_limit`], which must limit any code that its closure calls. There
-//! is no limit otherwise.
+//! Commands know nothing of threads, so the limit is thread-local. It holds for the duration of [`with_scan_limit`];
+//! there is no limit otherwise.
 
 use std::cell::Cell;
 

@@ -215,8 +215,8 @@ impl<'a, R: Reader> Scanner<'a, R> {
     }
 
     /// Moves the write cursor, and updates `at`.
-    fn move_writes(&mut self, move_writes: impl FnOnce(&mut R::Cursor<'a>)) -> Result<()> {
-        move_writes(&mut self.writes);
+    fn move_writes(&mut self, step: impl FnOnce(&mut R::Cursor<'a>)) -> Result<()> {
+        step(&mut self.writes);
         self.at = None;
         if self.writes.valid() {
             let (key, ts) = split_versioned(self.writes.key())?;

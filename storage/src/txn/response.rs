@@ -32,23 +32,18 @@ pub trait TxnResponse: Default + Send + 'static {
     /// The response for `error`. Only an error that the data or the request causes aborts a transaction. After any
     /// other, the command may have taken effect, so the client must retry to learn the outcome.
     fn failed(error: Error) -> Self {
-        classify(error).map_or_else(|error| Self::misplaced(*error), Self::refused)
-    }
-}
-
-/// Converts an error into a key error, or else into a region error.
-fn classify(error: Error) -> Result<KeyError, Box<errorpb::Error>> {
-    let message = error.to_string();
-    let region = errorpb::Error { message: message.clone(), ..Default::default() };
-    match error {
-        Error::Key(error) => Ok(*error),
-        Error::Region(error) => Err(error),
-        Error::DiskFull { .. } => {
-            let disk_full = Some(errorpb::DiskFull { reason: message, ..Default::default() });
-            Err(Box::new(errorpb::Error { disk_full, ..region }))
+        let message = error.to_string();
+        let region = errorpb::Error { message: message.clone(), ..Default::default() };
+        match error {
+            Error::Key(error) => Self::refused(*error),
+            Error::Region(error) => Self::misplaced(*error),
+            Error::DiskFull { .. } => {
+                let disk_full = Some(errorpb::DiskFull { reason: message, ..Default::default() });
+                Self::misplaced(errorpb::Error { disk_full, ..region })
+            }
+            error if error.is_deterministic() => Self::refused(KeyError { abort: message, ..Default::default() }),
+            _ => Self::misplaced(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..region }),
         }
-        error if error.is_deterministic() => Ok(KeyError { abort: message, ..Default::default() }),
-        _ => Err(Box::new(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..region })),
     }
 }
 

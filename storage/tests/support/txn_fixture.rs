@@ -86,9 +86,9 @@ impl Fixture {
 
     /// The same for a request that works its way through everything.
     #[cfg(not(core_only))]
-    pub fn carry_out<C: storage::ext::RegionCommand>(&self, mut chore: C) -> C::Response {
-        let ctx = chore.take_context();
-        block_on(self.store.run_on_region(&ctx, chore))
+    pub fn run_on_region<C: storage::ext::RegionCommand>(&self, mut command: C) -> C::Response {
+        let ctx = command.take_context();
+        block_on(self.store.run_on_region(&ctx, command))
     }
 
     /// How many records there are in the column families default, lock and write.

@@ -23,7 +23,7 @@ const AHEAD: u64 = 3000 << LOGICAL_BITS;
 
 /// The data that a read or a commit concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Scope {
+pub(crate) enum KeyScope {
     /// Any data of the store.
     Store,
     /// The data of API V1.
@@ -31,7 +31,7 @@ pub(crate) enum Scope {
     Keyspace(u32),
 }
 
-impl Scope {
+impl KeyScope {
     /// The scope of a request with this epoch. If its region is in another one, the request fails and reads nothing.
     pub fn of(epoch: Option<RegionEpoch>) -> Self {
         // All invalid ids share one scope, which bounds the number of scopes.
@@ -43,7 +43,7 @@ impl Scope {
 #[derive(Debug, Default)]
 pub(super) struct MaxTs {
     /// The newest read timestamp of each scope.
-    reads: BTreeMap<Scope, u64>,
+    reads: BTreeMap<KeyScope, u64>,
     /// The newest timestamp that the store has taken itself.
     taken: u64,
     /// The number of reads that were beyond the bound.
@@ -57,9 +57,9 @@ pub(super) struct Earlier(u64);
 
 impl MaxTs {
     /// An upper bound of the scope's genuine read timestamps, or `None` if the store must take a timestamp to have one.
-    pub fn get(&self, scope: Scope) -> Option<u64> {
+    pub fn get(&self, scope: KeyScope) -> Option<u64> {
         let newest = |scope| self.reads.get(&scope).copied().unwrap_or(0);
-        self.is_known().then(|| self.taken.max(newest(scope)).max(newest(Scope::Store)))
+        self.is_known().then(|| self.taken.max(newest(scope)).max(newest(KeyScope::Store)))
     }
 
     /// Whether [`Self::get`] has a bound.
@@ -78,7 +78,7 @@ impl MaxTs {
     }
 
     /// Records a read. `ts` may come from anybody.
-    pub fn read_at(&mut self, scope: Scope, ts: u64) {
+    pub fn read_at(&mut self, scope: KeyScope, ts: u64) {
         if self.is_plausible(ts) {
             let max_ts = self.reads.entry(scope).or_default();
             *max_ts = ts.max(*max_ts);
@@ -112,14 +112,14 @@ mod tests {
     fn a_read_beyond_the_bound_needs_a_timestamp_that_was_requested_after_it() {
         let mut max_ts = MaxTs::default();
         max_ts.took(100);
-        max_ts.read_at(Scope::V1, 100 + AHEAD);
-        assert_eq!(max_ts.get(Scope::V1), Some(100 + AHEAD));
+        max_ts.read_at(KeyScope::V1, 100 + AHEAD);
+        assert_eq!(max_ts.get(KeyScope::V1), Some(100 + AHEAD));
         let too_early = max_ts.earlier_reads();
-        max_ts.read_at(Scope::V1, 101 + AHEAD);
+        max_ts.read_at(KeyScope::V1, 101 + AHEAD);
         max_ts.cover(too_early, 100);
-        assert_eq!(max_ts.get(Scope::V1), None);
-        max_ts.read_at(Scope::V1, u64::MAX - 1);
+        assert_eq!(max_ts.get(KeyScope::V1), None);
+        max_ts.read_at(KeyScope::V1, u64::MAX - 1);
         max_ts.cover(max_ts.earlier_reads(), 2 * AHEAD);
-        assert_eq!(max_ts.get(Scope::V1), Some(2 * AHEAD));
+        assert_eq!(max_ts.get(KeyScope::V1), Some(2 * AHEAD));
     }
 }

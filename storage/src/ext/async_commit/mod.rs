@@ -75,8 +75,8 @@ use crate::txn::steps::{Covers, Plan};
 use crate::txn::{TxnStore, key_error};
 use crate::{Error, Result};
 
+pub(super) use self::max_ts::KeyScope;
 use self::max_ts::MaxTs;
-pub(super) use self::max_ts::Scope;
 
 /// A source of timestamps: the scheduler, in a cluster.
 pub trait Timestamps: Send + Sync + 'static {
@@ -167,7 +167,7 @@ impl Concurrency {
     /// latches the reader must wait for.
     pub(crate) fn read(
         &self,
-        scope: Scope,
+        scope: KeyScope,
         ts: u64,
         region_id: u64,
         keys: &[Bytes],
@@ -189,12 +189,12 @@ impl Concurrency {
     /// Registers a follower's read at `ts` in a region that this store leads. Returns false while the read must wait
     /// for pending commits; call it again until it returns true.
     pub fn read_on_replica(&self, region: &Region, ts: u64) -> bool {
-        self.read(Scope::of(region.region_epoch), ts, region.id, &[], |_| true).is_empty()
+        self.read(KeyScope::of(region.region_epoch), ts, region.id, &[], |_| true).is_empty()
     }
 
     /// Like [`read_on_replica`](Self::read_on_replica), but raises the `max_ts` of every keyspace.
     pub fn read_elsewhere(&self, region_id: u64, ts: u64) -> bool {
-        self.read(Scope::Store, ts, region_id, &[], |_| true).is_empty()
+        self.read(KeyScope::Store, ts, region_id, &[], |_| true).is_empty()
     }
 
     /// Chooses a `min_commit_ts` of at least `least` for a prewrite that has its latches and a snapshot of `term`.
@@ -217,7 +217,7 @@ impl Concurrency {
             self.state().synced.insert(ctx.region_id, leadership);
         }
         let mut state = self.state();
-        let Some(max_ts) = state.max_ts.get(Scope::of(ctx.region_epoch)) else { return Ok(None) };
+        let Some(max_ts) = state.max_ts.get(KeyScope::of(ctx.region_epoch)) else { return Ok(None) };
         let ts = least.max(max_ts + 1);
         state.pending.extend(keys.iter().map(|key| (key.clone(), (ctx.region_id, ts))));
         Ok(Some(PendingCommit { ts, keys: keys.to_vec(), concurrency: self.clone() }))
@@ -259,7 +259,7 @@ pub(crate) async fn before_latches(
         return Ok(());
     }
     let covers = |key: &[u8]| Key::from_encoded(key).to_user().is_ok_and(|key| covers(&key));
-    let pending = ext.concurrency.read(Scope::of(ctx.region_epoch), ts, ctx.region_id, &plan.keys, covers);
+    let pending = ext.concurrency.read(KeyScope::of(ctx.region_epoch), ts, ctx.region_id, &plan.keys, covers);
     if !plan.kind.writes() && !pending.is_empty() {
         drop(latches.take(pending).await);
     }

@@ -57,7 +57,11 @@ impl Retries<'_> {
             let mut on_locked = |lock: &LockInfo, is_lock_shared| waiter = Some(self.enqueue(lock, is_lock_shared));
             let result = store.run_once(ctx, plan, command.clone(), quota, &mut on_locked).await;
             let has_yielded = result.as_ref().is_err_and(reservations::has_yielded);
-            match self.wait(waiter, has_yielded).await {
+            let should_retry = match waiter {
+                Some(waiter) => self.wait_in_queue(waiter).await,
+                None => Ok(has_yielded && self.pause().await),
+            };
+            match should_retry {
                 Ok(true) => {}
                 Ok(false) => break result,
                 Err(error) => break Err(error),
@@ -76,14 +80,6 @@ impl Retries<'_> {
             self.waits.reservations.reserve(&lock.key, self.policy, self.timer);
         }
         self.waits.enter(self.policy, lock, is_shared, &self.ctx.resource_group_tag)
-    }
-
-    /// Waits after an attempt, and returns whether to make another.
-    async fn wait(&mut self, waiter: Option<Waiter>, has_yielded: bool) -> Result<bool> {
-        match waiter {
-            Some(waiter) => self.wait_in_queue(waiter).await,
-            None => Ok(has_yielded && self.pause().await),
-        }
     }
 
     /// Waits in a queue. Returns whether to try again: false if the request has timed out.
