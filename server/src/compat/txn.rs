@@ -22,9 +22,9 @@ impl<S: Storage> TxnCommands<S> {
     /// Runs a request that processes a whole region.
     #[deprecated(note = "use `run_on_region`")]
     pub async fn carry_out<C: LongRpc>(&self, mut request: C, room: &AnswerRoom) -> C::Answer {
-        let (store, ctx) = (self.store().clone(), request.take_context());
-        let checked = self.check_context(&ctx);
-        let work = Box::pin(async move { keyspace::carry_out(&store, &ctx, request).await });
-        self.run_in_pool(C::NAME, checked, work, room).await
+        self.run_in_pool(C::NAME, request.take_context(), room, |store, ctx| {
+            Box::pin(async move { keyspace::carry_out(&store, &ctx, request).await })
+        })
+        .await
     }
 }

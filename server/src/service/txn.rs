@@ -45,10 +45,10 @@ const INLINE_RECORDS: usize = 4096;
 /// How long a walk may take, unless its client allows less.
 const LONGEST_WALK: Duration = Duration::from_secs(60);
 
-/// The response to a command.
+/// The response to a command. `C::Response` does not resolve through the released supertrait of [`Rpc`].
 pub(super) type ResponseOf<C> = <C as AnyCommand>::Response;
 
-/// A command of the service.
+/// A command of the service. Every [`TxnCommand`](storage::txn::command::TxnCommand) has the supertrait.
 #[allow(deprecated)] // released code relies on the supertrait
 pub trait Rpc: Command {
     /// Its name in the metrics.
@@ -152,7 +152,7 @@ impl<S: AnyStorage> TxnCommands<S> {
     }
 
     /// See [`context::check`].
-    pub(crate) fn check_context(&self, ctx: &Context) -> Result<(), String> {
+    pub(super) fn check_context(&self, ctx: &Context) -> Result<(), String> {
         context::check(ctx, self.cluster_id)
     }
 
@@ -174,24 +174,24 @@ impl<S: AnyStorage> TxnCommands<S> {
 
     /// Like [`run`](Self::run), for a request that processes a whole region.
     pub async fn run_on_region<C: RegionRpc>(&self, mut request: C, room: &AnswerRoom) -> C::Response {
-        let (store, ctx) = (self.store.clone(), request.take_context());
-        let checked = self.check_context(&ctx);
-        let work = Box::pin(async move { keyspace::run_on_region(&store, &ctx, request).await });
-        self.run_in_pool(C::NAME, checked, work, room).await
+        self.run_in_pool(C::NAME, request.take_context(), room, |store, ctx| {
+            Box::pin(async move { keyspace::run_on_region(&store, &ctx, request).await })
+        })
+        .await
     }
 
-    /// Runs the `work` of a region-wide request in the blocking pool, if its context has passed the check.
+    /// Checks the context of a region-wide request, and runs its `work` in the blocking pool.
     pub(crate) async fn run_in_pool<A: TxnResponse>(
         &self,
         name: metrics::Command,
-        checked: Result<(), String>,
-        work: BoxFuture<'static, A>,
+        ctx: Context,
         room: &AnswerRoom,
+        work: impl FnOnce(TxnStore<S>, Context) -> BoxFuture<'static, A>,
     ) -> A {
         let start = Instant::now();
-        let response = match checked {
+        let response = match context::check(&ctx, self.cluster_id) {
             Err(abort) => A::refused(KeyError { abort, ..Default::default() }),
-            Ok(()) => match panics::catch(name, self.walks.run(room.client(), work)).await {
+            Ok(()) => match panics::catch(name, self.walks.run(room.client(), work(self.store.clone(), ctx))).await {
                 Ok(result) => result.unwrap_or_else(A::failed),
                 Err(message) => panics::response(name, message),
             },
