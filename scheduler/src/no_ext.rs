@@ -4,88 +4,81 @@ use proto::operatorpb::Schedule;
 use proto::pdpb::RegionHeartbeatResponse;
 use storage::Engine;
 
-use crate::state::placement::view::View;
+use crate::state::placement::view::{Veto, View};
 use crate::state::records::Records;
 use crate::state::{Admission, Cluster, Decision, Error, Operator, OperatorKind, RegionInfo, RegionTree, Result, Step};
 
-/// The error is the reason for an objection.
-type Check = std::result::Result<(), &'static str>;
+pub(crate) use crate::no_ext as hooks;
 
 pub(crate) struct Extensions;
-
-// Stores and heartbeats.
-impl<E: Engine> Cluster<E> {
-    pub(crate) fn check_store_start(&self, _: u64) -> Result<()> {
-        Ok(())
-    }
-
-    pub(crate) fn before_region_heartbeat(&mut self, _: &RegionInfo) {}
-
-    pub(crate) fn on_region_rejected(&mut self, _: &RegionInfo, error: Error) -> Result<Admission> {
-        Err(error)
-    }
-
-    pub(crate) fn before_region_put(&mut self, _: &RegionInfo, _: &Admission) {}
-
-    pub(crate) fn after_region_put(&mut self) -> Result<()> {
-        Ok(())
-    }
-
-    pub(crate) fn on_region_size(&mut self, _: u64, _: u64, _: u64) {}
-}
-
-// Operators.
-impl<E: Engine> Cluster<E> {
-    pub(crate) fn on_manual_operator(&mut self, _: u64, _: u64) {}
-
-    pub(crate) fn check_step(&self, _: &Operator, _: &RegionInfo, _: &Step) -> Check {
-        Ok(())
-    }
-
-    pub(crate) fn before_dispatch(&mut self, _: &mut RegionHeartbeatResponse, _: u64) -> bool {
-        false
-    }
-
-    pub(crate) fn on_dispatch_changed(&mut self, _: u64, _: u64) -> Vec<RegionHeartbeatResponse> {
-        Vec::new()
-    }
-}
-
-// Placement.
-impl<E: Engine> Cluster<E> {
-    pub(crate) fn check_leader_target(&self, _: u64) -> Check {
-        Ok(())
-    }
-
-    pub(crate) fn check_replica_target(&self, _: u64) -> Check {
-        Ok(())
-    }
-
-    pub(crate) fn before_round(&mut self, _: u64) {}
-
-    pub(crate) fn after_round(&mut self, _: &[u64]) {}
-}
-
-impl View<'_> {
-    pub(crate) fn before_repair(&self, _: &RegionInfo) -> Option<(OperatorKind, &'static str)> {
-        None
-    }
-
-    pub(crate) fn before_balance(&mut self, _: &mut Vec<Decision>) -> Vec<u64> {
-        Vec::new()
-    }
-}
 
 impl Extensions {
     pub(crate) fn load<E>(_: &Records<E>, _: &RegionTree, _: &Schedule) -> Result<Self> {
         Ok(Self)
     }
+}
 
-    pub(crate) fn is_changing(&self, _: u64) -> bool {
-        false
-    }
+// Stores and heartbeats.
 
-    pub(crate) fn is_pinned(&self, _: u64) -> bool {
-        false
-    }
+pub(crate) fn check_store_start<E: Engine>(_: &Cluster<E>, _: u64) -> Result<()> {
+    Ok(())
+}
+
+pub(crate) fn before_region_heartbeat<E: Engine>(_: &mut Cluster<E>, _: &RegionInfo) {}
+
+pub(crate) fn on_region_rejected<E: Engine>(_: &mut Cluster<E>, _: &RegionInfo, error: Error) -> Result<Admission> {
+    Err(error)
+}
+
+pub(crate) fn before_region_put<E: Engine>(_: &mut Cluster<E>, _: &RegionInfo, _: &Admission) {}
+
+pub(crate) fn after_region_put<E: Engine>(_: &mut Cluster<E>, _: u64, _: Option<(u64, u64)>) -> Result<()> {
+    Ok(())
+}
+
+// Operators.
+
+pub(crate) fn on_manual_operator<E: Engine>(_: &mut Cluster<E>, _: u64, _: u64) {}
+
+pub(crate) fn check_step<E: Engine>(
+    _: &Cluster<E>,
+    _: &Operator,
+    _: &RegionInfo,
+    _: &Step,
+) -> std::result::Result<(), &'static str> {
+    Ok(())
+}
+
+pub(crate) fn before_dispatch<E: Engine>(_: &mut Cluster<E>, _: &mut RegionHeartbeatResponse, _: u64) -> bool {
+    false
+}
+
+pub(crate) fn on_dispatch_changed<E: Engine>(_: &mut Cluster<E>, _: u64, _: u64) -> Vec<RegionHeartbeatResponse> {
+    Vec::new()
+}
+
+// Placement.
+
+pub(crate) fn store_veto<E: Engine>(_: &Cluster<E>, _: u64) -> Option<&'static Veto> {
+    None
+}
+
+pub(crate) fn before_round<E: Engine>(_: &mut Cluster<E>, _: u64) {}
+
+pub(crate) fn after_round<E: Engine>(_: &mut Cluster<E>, _: &[u64]) {}
+
+pub(crate) fn before_repair(_: &View<'_>, _: &RegionInfo) -> Option<(OperatorKind, &'static str)> {
+    None
+}
+
+pub(crate) fn before_balance(_: &mut View<'_>, _: &mut Vec<Decision>) -> Vec<u64> {
+    Vec::new()
+}
+
+pub(crate) fn is_changing(_: &Extensions, _: u64) -> bool {
+    false
+}
+
+pub(crate) fn is_pinned(_: &Extensions, _: u64) -> bool {
+    false
 }

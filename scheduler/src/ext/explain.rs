@@ -100,12 +100,12 @@ impl<E: Engine> Cluster<E> {
         let _ = write!(text, " and leads {}", counted(load.leader_count, "region"));
         let _ = write!(text, "; replica moves in progress: {} incoming, {} outgoing", store.incoming, store.outgoing);
         if store.leadership != Leadership::Balanced {
-            let remedy = match store.is_full {
-                true => "free up disk space".to_owned(),
-                false if store.avoids_leaders => "repair the disk".to_owned(),
-                false => format!("tinykv-ctl store leaders {store_id} balanced"),
+            let remedy = match store.leader_veto {
+                _ if store.is_full => "free up disk space".to_owned(),
+                Some(veto) => veto.remedy.to_owned(),
+                None => format!("tinykv-ctl store leaders {store_id} balanced"),
             };
-            let _ = write!(text, "; it {} (to change that: {remedy})", leadership_text(store));
+            let _ = write!(text, "; it {} (to change that: {remedy})", store.leadership_text());
         }
         if let Some(waiting) = (!view.may_hold(store_id)).then(|| self.first_stuck(&view, store_id)).flatten() {
             let _ = write!(text, ". {waiting}");
@@ -122,10 +122,6 @@ impl<E: Engine> Cluster<E> {
             _ => None,
         })
     }
-}
-
-fn leadership_text(store: &Store<'_>) -> &'static str {
-    if store.avoids_leaders { "has a slow or hung disk and gets no leaders" } else { store.leadership_text() }
 }
 
 fn switched_off(name: &str) -> String {
@@ -235,7 +231,7 @@ fn explain_leader(view: &View<'_>, region: &RegionInfo, off: &str) -> String {
         };
     }
     if let Some(store) = leader.filter(|store| store.leadership != Leadership::Balanced) {
-        return format!(". Its leader is on store {}, which {}", store.id, leadership_text(store));
+        return format!(". Its leader is on store {}, which {}", store.id, store.leadership_text());
     }
     match leader.map(|store| (store, balance_leaders::better_leader(view, region, store))) {
         None => ". No leader has sent a heartbeat for it yet".to_owned(),

@@ -43,7 +43,7 @@ impl<E: Engine> Cluster<E> {
 
 /// The next operator for a region that has lost its majority.
 pub(super) fn next_repair(view: &View<'_>, region: &RegionInfo) -> Option<OperatorKind> {
-    if !view.has_lost_majority(region) {
+    if !view.is_majority_removed(region) {
         return None;
     }
     let peers = &region.meta.peers;

@@ -30,7 +30,7 @@ mod external_ts;
 mod features;
 pub mod gc;
 pub mod health;
-mod hooks;
+pub(crate) mod hooks;
 pub mod keyspaces;
 pub mod label_rules;
 mod majority_loss;

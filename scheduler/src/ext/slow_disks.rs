@@ -8,7 +8,16 @@ use proto::healthpb::{DiskCondition, StoreHealth};
 use storage::Engine;
 
 use super::health::{HealthProblem, Kind, Severity, Subject};
+use crate::state::placement::view::Veto;
 use crate::state::{Cluster, StoreInfo};
+
+const SLOW: Veto = Veto {
+    leaders: "has a slow or hung disk and gets no leaders",
+    replicas: None,
+    transfer_error: "the target store's disk is slow or hung",
+    remedy: "repair the disk",
+};
+const HUNG: Veto = Veto { replicas: Some("has a hung disk"), ..SLOW };
 
 impl<E: Engine> Cluster<E> {
     /// The condition of a store's disk; healthy if it is unknown.
@@ -16,13 +25,12 @@ impl<E: Engine> Cluster<E> {
         self.store_health(store_id).map_or(DiskCondition::Healthy, StoreHealth::disk)
     }
 
-    /// Whether a store's disk is slow or hung.
-    pub(crate) fn has_slow_disk(&self, store_id: u64) -> bool {
-        self.disk_condition(store_id) != DiskCondition::Healthy
-    }
-
-    pub(crate) fn has_hung_disk(&self, store_id: u64) -> bool {
-        self.disk_condition(store_id) == DiskCondition::Hung
+    pub(super) fn disk_veto(&self, store_id: u64) -> Option<&'static Veto> {
+        match self.disk_condition(store_id) {
+            DiskCondition::Healthy => None,
+            DiskCondition::Slow => Some(&SLOW),
+            DiskCondition::Hung => Some(&HUNG),
+        }
     }
 
     pub(super) fn slow_disk_problems(&self) -> Vec<HealthProblem> {

@@ -8,6 +8,7 @@ use storage::{Cf, Durability, Engine, WriteBatch};
 
 use super::records::{self, key_of, put_message};
 use super::{Cluster, RegionInfo, Result};
+use crate::ext::hooks;
 
 impl<E: Engine> Cluster<E> {
     /// Records a store heartbeat, and returns the store's state.
@@ -29,7 +30,7 @@ impl<E: Engine> Cluster<E> {
     /// Those of [`RegionTree::admit`](super::RegionTree::admit). The map is unchanged then.
     pub fn region_heartbeat(&mut self, heartbeat: RegionHeartbeatRequest) -> Result<RegionHeartbeatResponse> {
         self.require_bootstrapped()?;
-        let (bytes, keys) = (heartbeat.approximate_size, heartbeat.approximate_keys);
+        let size = (heartbeat.approximate_size, heartbeat.approximate_keys);
         let region = RegionInfo::from_heartbeat(heartbeat)?;
         if let Some(leader) = &region.leader {
             self.stores.get_live(leader.store_id)?;
@@ -42,32 +43,32 @@ impl<E: Engine> Cluster<E> {
             ..Default::default()
         };
         let leader = region.leader;
-        self.before_region_heartbeat(&region);
-        self.put_region(region)?;
-        self.on_region_size(response.region_id, bytes, keys);
+        hooks::before_region_heartbeat(self, &region);
+        self.put_region(region, Some(size))?;
         if let Some(leader) = leader {
             self.stores.clear_missed_transfer(leader.store_id);
         }
         Ok(response)
     }
 
-    /// Admits a region to the map, and persists its metadata if that changed.
+    /// Admits a region to the map, and persists its metadata if that changed. `size` is a heartbeat's bytes and keys.
     ///
     /// The write is not synced: after a crash, heartbeats correct outdated metadata. Writes keep their order, so a
     /// region never reappears beside the one that displaced it.
-    pub(super) fn put_region(&mut self, region: RegionInfo) -> Result<()> {
+    pub(super) fn put_region(&mut self, region: RegionInfo, size: Option<(u64, u64)>) -> Result<()> {
+        let region_id = region.id();
         let admission =
-            (self.admit)(&self.regions, &region).or_else(|error| self.on_region_rejected(&region, error))?;
+            (self.admit)(&self.regions, &region).or_else(|error| hooks::on_region_rejected(self, &region, error))?;
         if admission.meta_changed {
             let mut batch = WriteBatch::new();
             for id in &admission.displaced {
                 batch.delete(Cf::Default, key_of(records::REGIONS, *id));
             }
-            put_message(&mut batch, key_of(records::REGIONS, region.id()), &region.meta);
+            put_message(&mut batch, key_of(records::REGIONS, region_id), &region.meta);
             self.records.commit(batch, Durability::Buffered)?;
         }
-        self.before_region_put(&region, &admission);
+        hooks::before_region_put(self, &region, &admission);
         self.regions.put(region, &admission);
-        self.after_region_put()
+        hooks::after_region_put(self, region_id, size)
     }
 }

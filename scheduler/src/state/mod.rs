@@ -8,7 +8,7 @@
 //! | repair and balancing | `placement/` |
 //! | a store's life cycle | `store_changes.rs`, `store_removal.rs` |
 //!
-//! Calls such as `before_dispatch` and `on_region_size` are the hooks of the module `ext`. The core works without them.
+//! A call of `hooks::…` enters the module `ext`. The core works without those calls.
 //!
 //! Owner: the holder of the [`Cluster`]; the shell keeps it behind a mutex. A call either succeeds, with the durability
 //! that it documents, or fails and changes nothing in memory. The disk is written before memory changes.

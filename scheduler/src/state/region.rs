@@ -135,7 +135,7 @@ impl RegionInfo {
     }
 
     /// Copies both boundary keys into one new buffer. As slices, they would keep their whole message alive.
-    pub(crate) fn compacted(mut self) -> Self {
+    pub(crate) fn with_owned_keys(mut self) -> Self {
         let Region { start_key, end_key, peers, .. } = &mut self.meta;
         let (bounds, middle) = (Bytes::from([&start_key[..], &end_key[..]].concat()), start_key.len());
         (*start_key, *end_key) = (bounds.slice(..middle), bounds.slice(middle..));

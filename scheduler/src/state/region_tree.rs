@@ -163,7 +163,7 @@ impl RegionTree {
         if let Some(known) = self.remove(region.id()) {
             region.keep_size_of(&known);
         }
-        let region = Box::new(region.compacted());
+        let region = Box::new(region.with_owned_keys());
         self.by_store.add(&region);
         self.by_start.insert(region.meta.start_key.clone(), region.id());
         self.regions.insert(region.id(), region);

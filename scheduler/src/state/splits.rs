@@ -55,7 +55,7 @@ impl<E: Engine> Cluster<E> {
             if self.regions.get(part.id()).is_some_and(|known| known.epoch() == part.epoch()) {
                 continue;
             }
-            match self.put_region(part) {
+            match self.put_region(part, None) {
                 Ok(()) | Err(Error::StaleRegion { .. }) => {}
                 Err(error) => return Err(error),
             }

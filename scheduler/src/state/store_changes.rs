@@ -9,6 +9,7 @@ use super::cluster::Cluster;
 use super::error::{Error, Result, counted};
 use super::limits::check_store;
 use super::records::{self, key_of, put_message};
+use crate::ext::hooks;
 
 impl<E: Engine> Cluster<E> {
     /// Registers a store, or updates it; durable when it returns.
@@ -27,7 +28,7 @@ impl<E: Engine> Cluster<E> {
     /// [`Error::StoreRunsElsewhere`], until the other process has stopped sending heartbeats.
     pub fn start_store(&mut self, store: &Store, now_ms: u64) -> Result<()> {
         self.stores.admit_start(store, now_ms)?;
-        self.check_store_start(store.id)?;
+        hooks::check_store_start(self, store.id)?;
         self.put_store(store)?;
         self.stores.advance_downtimes(now_ms, self.max_down_ms());
         self.stores.on_start(store.id, now_ms);

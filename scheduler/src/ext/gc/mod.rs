@@ -139,18 +139,18 @@ impl<E: Engine> Cluster<E> {
         self.ext.safe_points.safe_point()
     }
 
-    /// Moves it forward, durably; returns the one that holds now.
+    /// Advances the GC safe point durably, and returns its current value.
     pub fn advance_gc_safe_point(&mut self, safe_point: u64, now_ms: u64) -> Result<u64> {
         self.ext.safe_points.advance(&self.records, safe_point, now_ms / 1000)
     }
 
-    /// The safe point and the wishes of services.
+    /// The GC safe point and the service safe points.
     pub fn gc_state(&self, now_ms: u64) -> GcState {
         self.ext.safe_points.state(now_ms / 1000)
     }
 
-    /// Registers, renews or (`ttl` in seconds <= 0) withdraws a service's wish to keep versions from `safe_point` on.
-    /// Returns the wish with the smallest timestamp; one below it is not accepted.
+    /// Registers, renews or (`ttl` in seconds <= 0) removes a service safe point, which keeps later versions.
+    /// Returns the smallest service safe point; one below it is not accepted.
     pub fn update_service_safe_point(
         &mut self,
         service_id: &Bytes,

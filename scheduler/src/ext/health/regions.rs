@@ -46,7 +46,7 @@ impl<E: Engine> Cluster<E> {
     fn diagnose(&self, view: &View<'_>, region: &RegionInfo) -> Option<Diagnosis> {
         let observed = self.lasting_symptom(region).map(Diagnosis::Observed);
         let is_corrupted = |id| self.stores.get(id).is_ok_and(|store| store.corrupted_regions().contains(&region.id()));
-        if view.has_lost_majority(region) {
+        if view.is_majority_removed(region) {
             Some(if region.leader.is_some_and(|leader| self.is_reporting(leader.store_id)) {
                 observed.unwrap_or(Diagnosis::Repairing)
             } else if region.meta.peers.iter().all(|peer| view.health(peer.store_id) == Health::Tombstone) {
@@ -72,7 +72,7 @@ impl<E: Engine> Cluster<E> {
     /// The silent stores that a region needs. After a majority loss, any store may hold its last committed entries.
     fn awaited_stores(&self, view: &View<'_>, region: &RegionInfo) -> Vec<u64> {
         let is_silent = |id: &u64| view.health(*id) != Health::Tombstone && !self.is_reporting(*id);
-        match view.has_lost_majority(region) {
+        match view.is_majority_removed(region) {
             true => view.stores().map(|store| store.id).filter(is_silent).collect(),
             false => region.meta.peers.iter().map(|peer| peer.store_id).filter(is_silent).collect(),
         }

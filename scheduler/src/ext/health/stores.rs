@@ -116,7 +116,7 @@ impl<E: Engine> Cluster<E> {
     /// Why some replicas of a store cannot be rebuilt on other stores.
     fn rebuild_obstacle(&self, view: &View<'_>, store_id: u64) -> Option<&'static str> {
         let regions = || self.regions.all_on_store(store_id).take(SAMPLED_REGIONS);
-        if regions().any(|region| !view.has_lost_majority(region) && self.has_lost_quorum(region)) {
+        if regions().any(|region| !view.is_majority_removed(region) && self.has_lost_quorum(region)) {
             return Some("Replicas cannot be rebuilt elsewhere while their regions lack a quorum.");
         }
         // A region with a surplus peer already has the replacement.

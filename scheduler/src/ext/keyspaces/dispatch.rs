@@ -31,7 +31,7 @@ const REASSIGN_MS: u64 = 60_000;
 pub(super) struct Dispatched {
     /// The epoch at which a new keyspace's range is to be assigned. The next version without a mark means V1 data.
     pub(super) assignments: BTreeMap<(u32, Mode), RegionEpoch>,
-    /// The version and time at which a created keyspace's range was last due to be assigned again.
+    /// The version and time of the last reassignment of a created keyspace's range.
     reassignments: BTreeMap<(u32, Mode), (u64, u64)>,
     /// The last step for each region while keyspaces are being created, and its time.
     sent: BTreeMap<u64, (Sent, u64)>,
@@ -176,7 +176,7 @@ impl<E: Engine> Cluster<E> {
                 .insert(region_id, ((region.epoch(), region.leader, step.clone()), now_ms));
         }
         // The operator's step must be sent again in its next turn.
-        self.operators.running.entry(region_id).and_modify(|operator| operator.last_step = None);
+        self.operators.resend_step(region_id);
         Some(step)
     }
 }

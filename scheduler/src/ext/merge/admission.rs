@@ -5,9 +5,8 @@ use storage::Engine;
 use crate::state::{Admission, Cluster, Error, RegionInfo, Result};
 
 impl<E: Engine> Cluster<E> {
-    /// The admission rule, with one exception to [`Error::Moved`]: after a merge and a split that the scheduler has
-    /// missed, a region may have none of its known keys. Unlike a second region with its id, it then has a later
-    /// version and known peers.
+    /// Overrides [`Error::Moved`] if the scheduler may have missed a merge and a split, after which a region can have
+    /// none of its known keys. Unlike a second region with its id, it then has a later version and known peers.
     pub(crate) fn admit_after_merges(&mut self, region: &RegionInfo, error: Error) -> Result<Admission> {
         let is_successor = |known: &RegionInfo| {
             let shares_peer = known.meta.peers.iter().any(|old| region.meta.peers.iter().any(|new| new.id == old.id));

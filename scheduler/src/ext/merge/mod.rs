@@ -311,6 +311,6 @@ impl<E: Engine> Cluster<E> {
         }
         self.ext.merges.ended.push_front(Merge { status, detail, ended_ms: now_ms, ..merge });
         self.ext.merges.ended.truncate(REMEMBERED);
-        self.operators.is_round_due = true;
+        self.operators.request_round();
     }
 }

@@ -10,6 +10,7 @@ use storage::Engine;
 
 use super::persistence;
 use super::{Author, Operator, OperatorKind, Step};
+use crate::ext::hooks;
 use crate::state::error::stores_text;
 use crate::state::{Cluster, Decision, Error, RegionInfo, Result};
 
@@ -19,11 +20,11 @@ const MAX_HISTORY: usize = 256;
 /// The operators of all regions.
 #[derive(Debug, Default)]
 pub(crate) struct Operators {
-    pub(crate) running: BTreeMap<u64, Operator>,
+    pub(super) running: BTreeMap<u64, Operator>,
     /// The finished operators with their regions, the newest last.
     ended: VecDeque<(u64, Operator)>,
     /// Whether an operator has ended since the last scheduling round.
-    pub(crate) is_round_due: bool,
+    pub(in crate::state) is_round_due: bool,
 }
 
 impl Operators {
@@ -40,6 +41,16 @@ impl Operators {
     /// The running operators, by region.
     pub(crate) fn running(&self) -> impl Iterator<Item = (u64, &Operator)> {
         self.running.iter().map(|(region_id, operator)| (*region_id, operator))
+    }
+
+    /// Makes the region's operator send its current step again.
+    pub(crate) fn resend_step(&mut self, region_id: u64) {
+        self.running.entry(region_id).and_modify(|operator| operator.last_step = None);
+    }
+
+    /// Requests an early scheduling round, as the end of an operator does.
+    pub(crate) fn request_round(&mut self) {
+        self.is_round_due = true;
     }
 
     pub(crate) fn end(&mut self, region_id: u64, status: OperatorStatus, now_ms: u64) {
@@ -61,7 +72,7 @@ impl<E: Engine> Cluster<E> {
         self.check_quorum_after_removal(region_id, kind)?;
         let decision = Decision { region_id, kind, author: Author::People, why: String::new() };
         let operator = self.start_operator(decision, Vec::new(), now_ms)?;
-        self.on_manual_operator(region_id, now_ms);
+        hooks::on_manual_operator(self, region_id, now_ms);
         Ok(operator)
     }
 
@@ -130,7 +141,7 @@ impl<E: Engine> Cluster<E> {
     /// An operator's next step, unless an extension forbids it.
     pub(super) fn checked_step(&self, operator: &Operator, region: &RegionInfo) -> Step {
         let step = operator.next_step(region);
-        self.check_step(operator, region, &step).map_or_else(Step::Impossible, |()| step)
+        hooks::check_step(self, operator, region, &step).map_or_else(Step::Impossible, |()| step)
     }
 
     /// Ends a region's operator with this status.

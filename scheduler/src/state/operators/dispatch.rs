@@ -12,6 +12,7 @@ use proto::pdpb::{ChangePeerV2, CheckPolicy, OperatorStatus, RegionHeartbeatResp
 use storage::Engine;
 
 use super::{Author, Operator, OperatorKind, Step};
+use crate::ext::hooks;
 use crate::state::{Cluster, RegionInfo, Result, StoreInfo};
 
 /// An operator's timeout.
@@ -24,7 +25,7 @@ const TRANSFER_TIMEOUT_MS: u64 = 2_000;
 impl<E: Engine> Cluster<E> {
     /// Adds the next step to a heartbeat response, or ends the operator if it is done, impossible or timed out.
     pub fn dispatch(&mut self, mut response: RegionHeartbeatResponse, now_ms: u64) -> RegionHeartbeatResponse {
-        if self.before_dispatch(&mut response, now_ms) {
+        if hooks::before_dispatch(self, &mut response, now_ms) {
             return response;
         }
         let region_id = response.region_id;
@@ -79,7 +80,7 @@ impl<E: Engine> Cluster<E> {
             (is_preempted || operator.is_none_or(|operator| operator.last_step != last_step)).then_some(response)
         };
         let mut responses: Vec<_> = regions.into_iter().filter_map(&mut if_changed).collect();
-        responses.extend(self.on_dispatch_changed(store_id, now_ms));
+        responses.extend(hooks::on_dispatch_changed(self, store_id, now_ms));
         responses
     }
 
@@ -96,12 +97,12 @@ impl<E: Engine> Cluster<E> {
         if !matches!(step, Step::Transfer(_)) {
             return Some(step);
         }
-        let may_not_lead = |store: &StoreInfo| !store.may_lead() || self.check_leader_target(store.meta.id).is_err();
+        let may_not_lead = |store: &StoreInfo| !store.may_lead() || hooks::store_veto(self, store.meta.id).is_some();
         let step = operator.next_step(&self.with_pending_peers(region, may_not_lead));
         let Step::Transfer(Peer { store_id, .. }) = step else { return Some(step) };
         let is_plain_transfer = matches!(operator.kind, OperatorKind::TransferLeader { .. });
-        if is_plain_transfer && let Err(reason) = self.check_leader_target(store_id) {
-            return Some(Step::Impossible(reason));
+        if is_plain_transfer && let Some(veto) = hooks::store_veto(self, store_id) {
+            return Some(Step::Impossible(veto.transfer_error));
         }
         if !is_plain_transfer && !self.stores.get(store_id).is_ok_and(StoreInfo::may_lead) {
             self.operators.running.entry(region_id).and_modify(|operator| operator.transfer = (0, 0));

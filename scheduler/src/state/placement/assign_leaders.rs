@@ -15,7 +15,7 @@ pub(super) fn next(view: &View<'_>) -> Option<Decision> {
     view.stores().find_map(|store| match store.leadership {
         Leadership::Balanced => None,
         // The store moves its leaders itself, and knows better whether another replica can be elected.
-        Leadership::Evicted if store.avoids_leaders => None,
+        Leadership::Evicted if store.leader_veto.is_some() => None,
         Leadership::Evicted => {
             view.regions.with_replica(store.id, ReplicaState::Leader, 0).find_map(|region| evict(view, region, store))
         }

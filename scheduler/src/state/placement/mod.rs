@@ -34,6 +34,7 @@ use super::cluster::Cluster;
 use super::error::Result;
 use super::operators::{Author, Operator, OperatorKind};
 use super::region::RegionInfo;
+use crate::ext::hooks;
 use repair::Verdict;
 use view::{CANDIDATES, View};
 
@@ -73,7 +74,7 @@ impl<E: Engine> Cluster<E> {
         if !self.bootstrapped {
             return Ok(Vec::new());
         }
-        self.before_round(now_ms);
+        hooks::before_round(self, now_ms);
         self.operators.is_round_due = false;
         self.cancel_obsolete_operators(now_ms);
         self.tombstone_empty_stores()?;
@@ -110,7 +111,7 @@ impl<E: Engine> Cluster<E> {
                 }
             }
         }
-        let finished = view.before_balance(&mut decisions);
+        let finished = hooks::before_balance(&mut view, &mut decisions);
         let (may_balance, schedule) = (view.is_measured, &self.schedule);
         let next = |view: &View<'_>| {
             let regions = (may_balance && schedule.balance_regions).then(|| balance_regions::next(view)).flatten();
@@ -130,7 +131,7 @@ impl<E: Engine> Cluster<E> {
         let (repair, balance) =
             (after(self.cursors.repair, REGIONS_PER_ROUND), after(self.cursors.balance, CANDIDATES));
         self.cursors = Cursors { repair, balance };
-        self.after_round(&finished);
+        hooks::after_round(self, &finished);
         decisions
     }
 
@@ -144,7 +145,7 @@ impl<E: Engine> Cluster<E> {
                 OperatorKind::TransferLeader { store_id } => Some(store_id),
                 kind => kind.added_store(),
             };
-            let repair = view.before_repair(region).filter(|_| self.schedule.repair);
+            let repair = hooks::before_repair(&view, region).filter(|_| self.schedule.repair);
             let blocks_repair = repair.is_some_and(|(kind, _)| kind != operator.kind);
             blocks_repair || needed.is_some_and(|store_id| !view.may_hold(store_id))
         };

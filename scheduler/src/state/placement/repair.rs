@@ -14,6 +14,7 @@ use proto::metapb::{Peer, PeerRole};
 
 use super::location::Proximity;
 use super::view::{Health, Store, View};
+use crate::ext::hooks;
 use crate::state::error::counted;
 use crate::state::operators::{is_joint, lags, leads};
 use crate::state::{OperatorKind, RegionInfo};
@@ -57,7 +58,7 @@ pub(crate) fn check(view: &View<'_>, region: &RegionInfo) -> Verdict {
     if let Some(obstacle) = obstacle(view, region) {
         return Verdict::Wait(obstacle);
     }
-    if let Some((kind, reason)) = view.before_repair(region) {
+    if let Some((kind, reason)) = hooks::before_repair(view, region) {
         return Verdict::Repair(kind, reason.to_owned());
     }
     let count = format!("it has {}, and the target is {}", counted(good, "healthy replica"), view.replicas);

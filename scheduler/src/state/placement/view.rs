@@ -10,7 +10,7 @@ use proto::operatorpb::Schedule;
 use storage::Engine;
 
 use super::location::{Location, Proximity};
-use crate::ext::Extensions;
+use crate::ext::{Extensions, hooks};
 use crate::state::operators::is_joint;
 use crate::state::{Cluster, OperatorKind, RegionInfo, RegionTree, ReplicaState, StoreInfo};
 
@@ -51,6 +51,18 @@ impl Health {
 /// A store with less free space may fill up before its next heartbeat.
 const FULL_BELOW_BYTES: u64 = 64 << 20;
 
+/// An extension's objection to a store. The reasons follow "store N" in a sentence.
+#[derive(Debug)]
+pub(crate) struct Veto {
+    /// Why it gets no new leaders.
+    pub(crate) leaders: &'static str,
+    /// Why it gets no new replicas either.
+    pub(crate) replicas: Option<&'static str>,
+    /// Why a leader transfer to it is cancelled, as a whole clause.
+    pub(crate) transfer_error: &'static str,
+    pub(crate) remedy: &'static str,
+}
+
 /// A store, with the load that it will have once the running operators have finished.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Store<'a> {
@@ -67,10 +79,10 @@ pub(crate) struct Store<'a> {
     /// The administrator's leadership policy, or `Evicted` if the store cannot lead.
     pub(crate) leadership: Leadership,
     pub(crate) is_full: bool,
-    /// It is evicted only because an extension objects to new leaders.
-    pub(crate) avoids_leaders: bool,
+    /// An extension's veto, if the store is evicted for no other reason.
+    pub(crate) leader_veto: Option<&'static Veto>,
     /// Why an extension keeps new replicas off the store.
-    veto: Option<&'static str>,
+    replica_veto: Option<&'static str>,
     /// It is disconnected or removed, so its replicas are assumed not to vote.
     is_absent: bool,
     location: Location<'a>,
@@ -86,7 +98,7 @@ impl Store<'_> {
         match self.leadership {
             Leadership::Balanced => "takes part in leader balancing",
             Leadership::Evicted if self.is_full => "has a full disk and must lead no regions",
-            Leadership::Evicted => "is set to lead no regions",
+            Leadership::Evicted => self.leader_veto.map_or("is set to lead no regions", |veto| veto.leaders),
             Leadership::Granted => "is set to lead all its regions",
         }
     }
@@ -129,9 +141,8 @@ impl<E: Engine> Cluster<E> {
         let store = |store: &'a StoreInfo| {
             let (id, load) = (store.meta.id, self.regions.load_of(store.meta.id));
             (replicas, unmeasured) = (replicas + load.region_count, unmeasured + load.unmeasured_count);
-            let avoids_leaders = self.check_leader_target(id).is_err()
-                && !is_full(store)
-                && store.meta.leadership() != Leadership::Evicted;
+            let veto = hooks::store_veto(self, id);
+            let leader_veto = veto.filter(|_| !is_full(store) && store.meta.leadership() != Leadership::Evicted);
             let seen = Store {
                 id,
                 health: Health::of(store, max_down_ms),
@@ -139,14 +150,14 @@ impl<E: Engine> Cluster<E> {
                 weight: load.weight(),
                 leaders: load.leader_count as u64,
                 traffic: load.traffic,
-                leadership: if is_full(store) || avoids_leaders {
+                leadership: if is_full(store) || leader_veto.is_some() {
                     Leadership::Evicted
                 } else {
                     store.meta.leadership()
                 },
                 is_full: is_full(store),
-                avoids_leaders,
-                veto: self.check_replica_target(id).err(),
+                leader_veto,
+                replica_veto: veto.and_then(|veto| veto.replicas),
                 is_absent: store.is_tombstone() || store.is_disconnected() || store.is_down(max_down_ms),
                 location: Location::of(&store.meta, &self.location_labels),
                 incoming: 0,
@@ -230,14 +241,14 @@ impl<'a> View<'a> {
     }
 
     /// Whether too many of the region's voters are on removed stores to leave a majority.
-    pub(crate) fn has_lost_majority(&self, region: &RegionInfo) -> bool {
+    pub(crate) fn is_majority_removed(&self, region: &RegionInfo) -> bool {
         !region.has_majority(|store_id| self.health(store_id) != Health::Tombstone)
     }
 
     /// Whether the region can commit nothing until some store returns. After a majority loss, it waits for none.
     pub(super) fn lacks_quorum(&self, region: &RegionInfo) -> bool {
         let votes = |store_id| self.stores.get(&store_id).is_none_or(|store| !store.is_absent);
-        !region.has_majority(votes) && !self.has_lost_majority(region)
+        !region.has_majority(votes) && !self.is_majority_removed(region)
     }
 
     /// Whether a replica may stay on this store.
@@ -258,7 +269,7 @@ impl<'a> View<'a> {
                 Some("already has a replica")
             }
             Health::Up if store.available < needed => Some("has too little disk space"),
-            Health::Up => store.veto,
+            Health::Up => store.replica_veto,
             Health::Disconnected => Some("is disconnected"),
             Health::Offline => Some("is being removed"),
             Health::Down => Some("is down"),
@@ -351,8 +362,8 @@ impl<'a> View<'a> {
         limit > 0 && region.traffic >= limit
     }
 
-    /// Whether balancing may move the region: it has a leader and all its replicas on stores that are up, and no change
-    /// is in progress. Only the replica on store `except` may be pending.
+    /// Whether the region has a leader and exactly `replicas` peers, all on stores that are up, and no change is in
+    /// progress. Only the replica on store `except` may be pending; 0 allows none.
     pub(crate) fn is_stable(&self, region: &RegionInfo, except: u64) -> bool {
         let is_up = |peer: &Peer| self.health(peer.store_id) == Health::Up;
         let peers = &region.meta.peers;
@@ -362,12 +373,12 @@ impl<'a> View<'a> {
             && peers.len() == self.replicas
             && peers.iter().all(is_up)
             && region.pending_peers.iter().all(|peer| peer.store_id == except)
-            && !self.ext.is_changing(region.id())
+            && !hooks::is_changing(self.ext, region.id())
     }
 
     /// Up to [`CANDIDATES`] regions whose replica on this store is in this state. The next round gets others.
     pub(super) fn candidates(&self, store_id: u64, state: ReplicaState) -> impl Iterator<Item = &'a RegionInfo> {
         let regions = self.regions.with_replica(store_id, state, self.first).take(CANDIDATES);
-        regions.filter(|region| !self.ext.is_pinned(region.id()))
+        regions.filter(|region| !hooks::is_pinned(self.ext, region.id()))
     }
 }
