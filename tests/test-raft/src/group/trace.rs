@@ -30,8 +30,6 @@ impl Trace {
     }
 
     /// True if lines are kept.
-    #[cfg(not(without_compat))]
-    #[deprecated(note = "nothing in the harness needs it")]
     pub fn has_words(&self) -> bool {
         self.lines.is_some()
     }
