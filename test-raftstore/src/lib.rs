@@ -17,6 +17,8 @@ pub mod cluster;
 mod compat;
 #[cfg(not(core_only))]
 pub mod ext;
+#[cfg(core_only)]
+mod no_ext;
 pub mod show;
 pub mod sim;
 #[cfg(not(core_only))]

@@ -23,6 +23,7 @@ use crate::rng::SeededRng;
 use crate::show::{Show, listed};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::finish::RunPhase;
+use crate::sim::members::is_joint;
 
 /// How often a scheduler is followed by another one in a run, at the most.
 const SCHEDULERS: u32 = 3;
@@ -169,7 +170,8 @@ impl Simulation {
 
     /// L-REPLICAS, L-SPREAD or L-BALANCE, if one of them does not hold yet.
     pub(crate) fn unsettled_placement(&self, regions: &[Region]) -> Option<(&'static str, String)> {
-        if !self.settings.ext.auto_schedule {
+        // A joint configuration is reported as L-CONF.
+        if !self.settings.ext.auto_schedule || regions.iter().any(is_joint) {
             return None;
         }
         let Some(lacking) = regions.iter().find(|region| !self.is_whole(region)) else { return self.misplaced() };

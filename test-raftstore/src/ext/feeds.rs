@@ -1,7 +1,7 @@
 //! S-FEED: a subscriber to a region's data receives every write, in order, with the value that it replaced.
 //!
-//! The checker works like a change feed. It waits until the store has applied the index in [`EventKind::Followed`], reads
-//! the region once, and applies the events of later entries. So it always knows what the next write must replace.
+//! The checker works like a change feed. It waits until the store has applied the index in [`EventKind::Followed`],
+//! reads the region once, and applies the events of later entries. So it knows what the next write must replace.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,7 @@
-//! Which extension runs at which hook. [`Hooks`] documents the moments.
+//! The moments at which the simulator calls its extensions. A new hook also needs its neutral version in `no_ext.rs`.
+//!
+//! The core's other calls carry `#[cfg(not(core_only))]`. They create the extensions' state, deliver an [`ExtEvent`],
+//! add up counters, and pass store starts and region heartbeats from `sim/world/scheduler.rs` to `ext/scheduler`.
 //!
 //! Invariant: the order of the calls within a hook is part of every recorded seed.
 
@@ -17,8 +20,7 @@ use crate::clock::VirtualTime;
 use crate::faults::FaultPlan;
 use crate::mistakes::Mistake;
 use crate::sim::driver::{Broken, Report, Simulation};
-use crate::sim::finish::RunPhase;
-use crate::sim::hooks::{Bootstrap, Ending, Ext, Hooks, Unmet};
+use crate::sim::finish::{Ending, RunPhase, Unmet};
 use crate::sim::settings::{CommandLine, Settings};
 use crate::sim::store::{Checked, SimStore};
 use crate::sim::world::{Node, SimScheduler};
@@ -26,187 +28,236 @@ use crate::sim::world::{Node, SimScheduler};
 /// How many times more often the administrator acts if one merge or keyspace assignment takes several requests.
 const ADMIN_SPEEDUP: u64 = 4;
 
-impl Hooks for Ext {
-    fn on_setup(sim: &mut Simulation, stores: &[u64], plan: &mut FaultPlan) {
-        let ExtSettings { transactions, auto_schedule, majority_loss, merges, .. } = sim.settings.ext;
-        sim.plan_admin_errors(stores, plan);
-        if auto_schedule {
-            sim.scheduler.run_by_itself(sim.ext.placement.has_zones);
+// Setup
+
+/// Called before the stores are created. It may change the run, and add faults to `plan`.
+pub(crate) fn on_setup(sim: &mut Simulation, stores: &[u64], plan: &mut FaultPlan) {
+    let ExtSettings { transactions, auto_schedule, majority_loss, merges, .. } = sim.settings.ext;
+    sim.plan_admin_errors(stores, plan);
+    if auto_schedule {
+        sim.scheduler.run_by_itself(sim.ext.placement.has_zones);
+    }
+    if majority_loss {
+        // A leader that may keep only a few entries for a lost member would compact its log for ever.
+        sim.config.log_gc_count_limit = sim.config.log_gc_count_limit.max(5);
+    }
+    sim.variations.resting &= !transactions && !majority_loss;
+    sim.ext.key_shapes = KeyShapes::draw(sim.seed, &sim.settings, &sim.scheduler, &mut sim.workload.keys);
+    if merges || sim.ext.key_shapes.is_some() {
+        sim.admin_speedup = ADMIN_SPEEDUP;
+    }
+}
+
+/// Starts another administrator instead of the usual one. Returns whether it did.
+pub(crate) fn replace_admin(sim: &mut Simulation) -> bool {
+    if sim.settings.ext.combined {
+        sim.push(VirtualTime::ZERO, ExtEvent::Workloads);
+    }
+    sim.settings.ext.combined
+}
+
+/// How the command line selects these settings.
+pub(crate) fn command_line(settings: &Settings) -> CommandLine {
+    settings.ext.command_line()
+}
+
+// Stores
+
+/// Gives a new store its identity and its first peers, unless [`around_start`] is to do that.
+pub(crate) fn bootstrap_store(sim: &Simulation, store: &mut SimStore, regions: &[Region]) -> raftstore::Result<()> {
+    let watch = sim.settings.ext.watch.as_ref().filter(|watch| watch.store() == store.id);
+    match watch {
+        Some(watch) => crash_points::watch_store(watch, store, regions),
+        None => store.bootstrap(regions),
+    }
+}
+
+/// Calls `start`, which loads the store, with the directory for its snapshots.
+pub(crate) fn around_start<T>(
+    store: &SimStore,
+    scheduler: &SimScheduler,
+    start: impl FnOnce(Arc<dyn SnapshotDir>) -> raftstore::Result<T>,
+) -> raftstore::Result<T> {
+    crash_points::around_start(store, scheduler, start)
+}
+
+/// Takes a store down if its power failed while it started. Returns whether it did.
+pub(crate) fn interrupt_start(sim: &mut Simulation, store: u64) -> bool {
+    let is_struck = sim.is_struck(store);
+    if is_struck {
+        sim.strike_down();
+    }
+    is_struck
+}
+
+/// Called when a store has started and registered, before its first step.
+pub(crate) fn on_store_started(sim: &mut Simulation, store: u64) {
+    sim.start_feed_check(store);
+    sim.note_return(store);
+}
+
+/// Called when a region's data on a store reflects exactly the entries up to `applied`.
+pub(crate) fn on_applied(store: &SimStore, region: &Region, applied: u64) {
+    store.ext.feeds.read(region, applied, &store.engines.kv);
+}
+
+/// Called after every event.
+pub(crate) fn after_event(sim: &mut Simulation) {
+    sim.schedule_tasks();
+    if let Some(watch) = &sim.settings.ext.watch {
+        watch.next_event();
+        sim.strike_down();
+    }
+}
+
+// Faults
+
+/// Carries out an administrator error of the fault plan.
+pub(crate) fn on_admin_error(sim: &mut Simulation, error: Mistake) -> Result<(), Broken> {
+    sim.on_mistake(error)
+}
+
+/// Whether a link to the scheduler or to the clients is cut. Links between stores belong to the network.
+pub(crate) fn is_cut(sim: &Simulation, from: Node, to: Node) -> bool {
+    sim.is_cut(from, to)
+}
+
+/// Whether a store must neither restart nor get new peers yet.
+pub(crate) fn is_absent(sim: &Simulation, store: u64) -> bool {
+    sim.is_absent(store)
+}
+
+/// Whether a store's power has failed during this event, so that its errors are expected.
+pub(crate) fn has_lost_power(sim: &Simulation, store: u64) -> bool {
+    sim.is_struck(store)
+}
+
+// The administrator and the scheduler
+
+/// The administrator's next request and its region, instead of a random split.
+pub(crate) fn draw_admin_request(sim: &mut Simulation) -> Option<(Region, AdminRequest)> {
+    sim.draw_merge().or_else(|| sim.draw_shaped_request())
+}
+
+/// The keys of a random split, instead of those of the raw clients.
+pub(crate) fn draw_split_keys(sim: &mut Simulation, region: &Region) -> Option<Vec<Bytes>> {
+    sim.draw_transactional_split_keys(region)
+}
+
+/// Called when the administrator has chosen a region and a running store.
+pub(crate) fn before_admin_request(sim: &mut Simulation, store: u64, region: u64) {
+    sim.maybe_follow(store, region);
+}
+
+/// Called when a store heartbeat has reached the scheduler.
+pub(crate) fn on_store_heartbeat(sim: &mut Simulation, store: u64, now_ms: u64) -> Result<(), Broken> {
+    for (leader_store, step) in sim.scheduler.keyspace_orders(now_ms) {
+        sim.send_operator_step(leader_store, step);
+    }
+    if sim.ext.surviving.is_some() {
+        sim.schedule_recovery(store, now_ms);
+    } else if sim.settings.ext.auto_schedule {
+        sim.run_scheduler(store, now_ms)?;
+    }
+    Ok(())
+}
+
+// Invariants
+
+/// Checks a store on which a peer has changed.
+pub(crate) fn check_store(store: &SimStore) -> Checked {
+    store.ext.feeds.check().map_err(|details| ("S-FEED", details))
+}
+
+/// Checks a store's region records, which have changed.
+pub(crate) fn check_records(sim: &mut Simulation, store: u64, states: &[RegionLocalState]) -> Result<(), Broken> {
+    sim.check_merges(store, states)
+}
+
+/// Checks the scheduler's response to a region heartbeat.
+pub(crate) fn check_operator_step(sim: &Simulation, response: &RegionHeartbeatResponse) -> Result<(), Broken> {
+    sim.check_operator_step(response)
+}
+
+/// Whether a region has ceased to exist, although some stores may still have it.
+pub(crate) fn is_retired(sim: &Simulation, region: u64) -> bool {
+    sim.ext.merges.is_absorbed(region)
+}
+
+/// Whether a raw key belongs to a client that checks its own history.
+pub(crate) fn is_private_key(key: &[u8]) -> bool {
+    transactions::is_own_raw_key(key)
+}
+
+// The end of a run, in order
+
+/// Called at the last moment of the fault phase.
+pub(crate) fn before_heal(sim: &mut Simulation) -> Result<(), Broken> {
+    if sim.settings.ext.majority_loss { sim.lose_most_stores() } else { Ok(()) }
+}
+
+/// Called when the network is healed and the stores have restarted.
+pub(crate) fn after_heal(sim: &mut Simulation) -> Result<(), Broken> {
+    sim.on_scheduler_starts()
+}
+
+/// Called whenever the healed run is about to check whether its phase is over.
+pub(crate) fn on_progress(sim: &mut Simulation) -> Result<(), Broken> {
+    sim.step_workloads()
+}
+
+/// Called when the healed run has entered `sim.phase`.
+pub(crate) fn on_phase(sim: &mut Simulation) {
+    let ExtSettings { transactions, combined, .. } = sim.settings.ext;
+    match sim.phase {
+        RunPhase::Draining => sim.ext.transactions.close(),
+        RunPhase::Reading if transactions && !combined => sim.ext.transactions.audit(sim.seed),
+        _ => {}
+    }
+}
+
+/// The liveness invariant of the requests that are still in flight, if there are any.
+pub(crate) fn unfinished_requests(sim: &Simulation) -> Option<&'static str> {
+    match sim.phase {
+        RunPhase::Resting | RunPhase::Draining | RunPhase::Reading => {
+            (!sim.ext.transactions.are_idle()).then_some("T-PROGRESS")
         }
-        if majority_loss {
-            // A leader that may keep only a few entries for a lost member would compact its log for ever.
-            sim.config.log_gc_count_limit = sim.config.log_gc_count_limit.max(5);
-        }
-        sim.variations.resting &= !transactions && !majority_loss;
-        sim.ext.key_shapes = KeyShapes::draw(sim.seed, &sim.settings, &sim.scheduler, &mut sim.workload.keys);
-        if merges || sim.ext.key_shapes.is_some() {
-            sim.admin_speedup = ADMIN_SPEEDUP;
+        RunPhase::Faults | RunPhase::Probing | RunPhase::Settling | RunPhase::Done => {
+            sim.has_unanswered_command().then_some("T-ANSWER")
         }
     }
+}
 
-    fn replace_admin(sim: &mut Simulation) -> bool {
-        if sim.settings.ext.combined {
-            sim.push(VirtualTime::ZERO, ExtEvent::Workloads);
-        }
-        sim.settings.ext.combined
-    }
+/// One line for each request in flight, for the report of a stuck run.
+pub(crate) fn describe_requests(sim: &Simulation) -> String {
+    sim.ext.transactions.describe()
+}
 
-    fn command_line(settings: &Settings) -> CommandLine {
-        settings.ext.command_line()
-    }
+/// The work that must finish before the run has settled.
+pub(crate) fn pending_work(sim: &Simulation) -> Vec<Unmet> {
+    sim.ext.combined.workloads.iter().filter_map(|workload| workload.pending(sim)).collect()
+}
 
-    fn on_store_created(sim: &Simulation, store: &mut SimStore) -> Bootstrap {
-        let watch = sim.settings.ext.watch.as_ref().filter(|watch| watch.store() == store.id);
-        watch.map_or(Bootstrap::Now, |watch| crash_points::watch_store(watch, store))
-    }
+/// Why the regions that the scheduler knows are not final yet.
+pub(crate) fn unsettled_regions(sim: &Simulation, regions: &[Region]) -> Option<Unmet> {
+    sim.unfinished_merge().or_else(|| sim.unsettled_placement(regions))
+}
 
-    fn around_start<T>(
-        store: &SimStore,
-        scheduler: &SimScheduler,
-        start: impl FnOnce(Arc<dyn SnapshotDir>) -> raftstore::Result<T>,
-    ) -> raftstore::Result<T> {
-        crash_points::around_start(store, scheduler, start)
+/// Called when all replicas have converged.
+pub(crate) fn on_settled(sim: &mut Simulation) -> Result<Ending, Broken> {
+    sim.check_surviving()?;
+    if !sim.settings.ext.combined && sim.begin_trial() {
+        return Ok(Ending::TakenOver);
     }
+    Ok(if sim.begin_epilogue() { Ending::SettleAgain } else { Ending::Done })
+}
 
-    fn interrupt_start(sim: &mut Simulation, store: u64) -> bool {
-        let is_struck = sim.is_struck(store);
-        if is_struck {
-            sim.strike_down();
-        }
-        is_struck
-    }
+/// Checks the finished run, before the linearizability check.
+pub(crate) fn check_end(sim: &Simulation) -> Result<(), Broken> {
+    sim.ext.combined.checkers.iter().try_for_each(|checker| checker.finish(sim))
+}
 
-    fn on_store_started(sim: &mut Simulation, store: u64) {
-        sim.start_feed_check(store);
-        sim.note_return(store);
-    }
-
-    fn on_applied(store: &SimStore, region: &Region, applied: u64) {
-        store.ext.feeds.read(region, applied, &store.engines.kv);
-    }
-
-    fn after_event(sim: &mut Simulation) {
-        sim.schedule_tasks();
-        sim.end_event();
-    }
-
-    fn on_admin_error(sim: &mut Simulation, error: Mistake) -> Result<(), Broken> {
-        sim.on_mistake(error)
-    }
-
-    fn is_cut(sim: &Simulation, from: Node, to: Node) -> bool {
-        sim.is_cut(from, to)
-    }
-
-    fn is_absent(sim: &Simulation, store: u64) -> bool {
-        sim.is_absent(store)
-    }
-
-    fn has_lost_power(sim: &Simulation, store: u64) -> bool {
-        sim.is_struck(store)
-    }
-
-    fn draw_admin_request(sim: &mut Simulation) -> Option<(Region, AdminRequest)> {
-        sim.draw_merge().or_else(|| sim.draw_shaped_request())
-    }
-
-    fn draw_split_keys(sim: &mut Simulation, region: &Region) -> Option<Vec<Bytes>> {
-        sim.draw_transactional_split_keys(region)
-    }
-
-    fn before_admin_request(sim: &mut Simulation, store: u64, region: u64) {
-        sim.maybe_follow(store, region);
-    }
-
-    fn on_store_heartbeat(sim: &mut Simulation, store: u64, now_ms: u64) -> Result<(), Broken> {
-        for (leader_store, step) in sim.scheduler.keyspace_orders(now_ms) {
-            sim.send_operator_step(leader_store, step);
-        }
-        if sim.ext.surviving.is_some() {
-            sim.schedule_recovery(store, now_ms);
-        } else if sim.settings.ext.auto_schedule {
-            sim.run_scheduler(store, now_ms)?;
-        }
-        Ok(())
-    }
-
-    fn check_store(store: &SimStore) -> Checked {
-        store.ext.feeds.check().map_err(|details| ("S-FEED", details))
-    }
-
-    fn check_records(sim: &mut Simulation, store: u64, states: &[RegionLocalState]) -> Result<(), Broken> {
-        sim.check_merges(store, states)
-    }
-
-    fn check_operator_step(sim: &Simulation, response: &RegionHeartbeatResponse) -> Result<(), Broken> {
-        sim.check_operator_step(response)
-    }
-
-    fn is_retired(sim: &Simulation, region: u64) -> bool {
-        sim.ext.merges.is_absorbed(region)
-    }
-
-    fn is_private_key(key: &[u8]) -> bool {
-        transactions::is_own_raw_key(key)
-    }
-
-    fn before_heal(sim: &mut Simulation) -> Result<(), Broken> {
-        if sim.settings.ext.majority_loss { sim.lose_most_stores() } else { Ok(()) }
-    }
-
-    fn after_heal(sim: &mut Simulation) -> Result<(), Broken> {
-        sim.on_scheduler_starts()
-    }
-
-    fn on_progress(sim: &mut Simulation) -> Result<(), Broken> {
-        sim.step_workloads()
-    }
-
-    fn on_drain(sim: &mut Simulation) {
-        sim.ext.transactions.close();
-    }
-
-    fn on_final_reads(sim: &mut Simulation) {
-        if sim.settings.ext.transactions && !sim.settings.ext.combined {
-            sim.ext.transactions.audit(sim.seed);
-        }
-    }
-
-    fn unfinished_requests(sim: &Simulation) -> Option<&'static str> {
-        match sim.phase {
-            RunPhase::Resting | RunPhase::Draining | RunPhase::Reading => {
-                (!sim.ext.transactions.are_idle()).then_some("T-PROGRESS")
-            }
-            RunPhase::Settling => sim.has_unanswered_command().then_some("T-ANSWER"),
-            RunPhase::Faults | RunPhase::Probing | RunPhase::Done => None,
-        }
-    }
-
-    fn describe_requests(sim: &Simulation) -> String {
-        sim.ext.transactions.describe()
-    }
-
-    fn pending_work(sim: &Simulation) -> Vec<Unmet> {
-        sim.pending_workloads().collect()
-    }
-
-    fn unsettled_regions(sim: &Simulation, regions: &[Region]) -> Option<Unmet> {
-        sim.unfinished_merge().or_else(|| sim.unsettled_placement(regions))
-    }
-
-    fn on_settled(sim: &mut Simulation) -> Result<Ending, Broken> {
-        sim.check_surviving()?;
-        if !sim.settings.ext.combined && sim.begin_trial() {
-            return Ok(Ending::TakenOver);
-        }
-        Ok(if sim.begin_epilogue() { Ending::SettleAgain } else { Ending::Done })
-    }
-
-    fn check_end(sim: &Simulation) -> Result<(), Broken> {
-        sim.finish_checkers()
-    }
-
-    fn finish_report(sim: &Simulation, report: Report) -> Result<Report, Broken> {
-        Ok(Report { transactions: sim.check_transactions()?, mistakes: sim.ext.admin_errors.counters, ..report })
-    }
+/// Checks the histories of the extensions' clients, after the linearizability check. Adds their counters to `report`.
+pub(crate) fn check_histories(sim: &Simulation, report: Report) -> Result<Report, Broken> {
+    Ok(Report { transactions: sim.check_transactions()?, mistakes: sim.ext.admin_errors.counters, ..report })
 }

@@ -94,7 +94,7 @@ impl KeyShapes {
 }
 
 impl Simulation {
-    /// The operator's next request and its region; `None` leaves the choice to `sim/admin.rs`.
+    /// The administrator's next request and its region; `None` leaves the choice to `sim/admin.rs`.
     pub(crate) fn draw_shaped_request(&mut self) -> Option<(Region, AdminRequest)> {
         self.ext.key_shapes.as_mut()?.draw_request(&self.scheduler, self.clock.now().as_micros() / 1000)
     }

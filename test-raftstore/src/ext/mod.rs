@@ -21,7 +21,7 @@ pub mod admin_errors;
 mod auto_schedule;
 pub mod crash_points;
 mod feeds;
-mod hooks;
+pub(crate) mod hooks;
 mod key_shapes;
 mod majority_loss;
 mod merges;

@@ -5,7 +5,7 @@ use crate::faults::FaultMix;
 use crate::mistakes::Mistakes;
 use crate::sim::settings::{CommandLine, Settings};
 
-/// The same with transactions, of which one second sees many.
+/// The length of the fault phase with transactions, in microseconds. One second sees many of them.
 const TRANSACTION_TIME: u64 = 3_000_000;
 
 /// The extensions of a run. By default it has only those that its seed draws.

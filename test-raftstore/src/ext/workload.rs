@@ -1,7 +1,7 @@
 //! Workloads and checkers that keep their own state, outside [`Simulation`].
 //!
 //! Owner: the driver, which gives each a turn every few virtual milliseconds. Invariant: the trace of a run without
-//! extensions does not depend on this module.
+//! workloads or checkers does not depend on this module.
 
 use crate::ext::ExtEvent;
 use crate::sim::driver::{Broken, Simulation};
@@ -40,7 +40,7 @@ pub(crate) trait Checker {
     }
 }
 
-/// The extensions of a run.
+/// The workloads and checkers of a run.
 #[derive(Default)]
 pub(crate) struct Workloads {
     pub(crate) workloads: Vec<Box<dyn Workload>>,
@@ -71,13 +71,5 @@ impl Simulation {
             self.settings.heal_limit = self.clock.now().as_micros() - self.heal_at.as_micros() + micros;
         }
         micros.is_some()
-    }
-
-    pub(crate) fn pending_workloads(&self) -> impl Iterator<Item = (&'static str, String)> {
-        self.ext.combined.workloads.iter().filter_map(|workload| workload.pending(self))
-    }
-
-    pub(crate) fn finish_checkers(&self) -> Result<(), Broken> {
-        self.ext.combined.checkers.iter().try_for_each(|checker| checker.finish(self))
     }
 }

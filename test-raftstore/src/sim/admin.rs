@@ -10,7 +10,7 @@ use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::external::External;
 use super::finish::RunPhase;
-use super::hooks::{Ext, Hooks};
+use super::hooks;
 use super::members::describe_admin;
 use super::world::CallId;
 use crate::cluster::driver::header;
@@ -35,7 +35,7 @@ impl Simulation {
             return Ok(());
         }
         let regions = self.scheduler.regions();
-        let (region, request) = Ext::draw_admin_request(self).unzip();
+        let (region, request) = hooks::draw_admin_request(self).unzip();
         let Some(region) = region.or_else(|| self.rng.pick(&regions).cloned()) else { return Ok(()) };
         let leader = self.scheduler.leader(region.id).map(|leader| leader.store_id);
         let Some(store) = leader.or_else(|| self.rng.pick(&region.peers).map(|peer| peer.store_id)) else {
@@ -46,7 +46,7 @@ impl Simulation {
         }
         // A faster administrator must not shut stores down more often.
         if self.admin_requests.is_multiple_of(self.admin_speedup) {
-            Ext::before_admin_request(self, store, region.id);
+            hooks::before_admin_request(self, store, region.id);
             self.maybe_shut_down(store);
         }
         let request = request.unwrap_or_else(|| split_request_at(self.draw_split_keys(&region)));
@@ -73,7 +73,7 @@ impl Simulation {
 
     /// Split keys near the workload's keys, which may be outside the region. No keys means a split in the middle.
     fn draw_split_keys(&mut self, region: &Region) -> Vec<Bytes> {
-        if let Some(keys) = Ext::draw_split_keys(self, region) {
+        if let Some(keys) = hooks::draw_split_keys(self, region) {
             return keys;
         }
         let all: Vec<Bytes> = self.workload.keys.iter().flatten().cloned().collect();

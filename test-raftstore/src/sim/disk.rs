@@ -3,6 +3,7 @@
 //! A [`SimDisk`] is a [`MemEngine`], which models what a crash loses. A [`DiskBug`] violates one of its guarantees, so
 //! that the crate's tests can prove that an invariant detects it.
 
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,12 +11,27 @@ use prost::Message;
 use proto::raft_serverpb::RaftLocalState;
 use storage::{Cf, Durability, Engine, Error, MemEngine, Modify, Reader, Result, TableWriter, WriteBatch};
 
-use super::hooks::DiskInterceptor;
 use crate::rng::SeededRng;
 
 #[cfg(not(without_compat))]
 #[doc(no_inline)]
 pub use crate::compat::DiskLie;
+
+/// Creates, finishes, ingests or removes SST files.
+pub(crate) type TableChange<'a> = Box<dyn FnOnce() -> Result<()> + 'a>;
+
+/// Gets every change of a [`SimDisk`] that it is attached to, and decides whether to carry it out.
+pub(crate) trait DiskInterceptor: Send + Sync + RefUnwindSafe {
+    fn write(&self, disk: &SimDisk, batch: WriteBatch, durability: Durability) -> Result<()>;
+
+    fn sync(&self, disk: &SimDisk) -> Result<()> {
+        disk.sync_directly()
+    }
+
+    fn change_tables(&self, _: &SimDisk, _what: &str, _name: &str, change: TableChange<'_>) -> Result<()> {
+        change()
+    }
+}
 
 /// The name of the change that ingests SST files.
 pub(crate) const INGESTED: &str = "ingested";
@@ -38,13 +54,19 @@ pub enum DiskBug {
 pub struct SimDisk {
     engine: MemEngine,
     bug: Option<DiskBug>,
-    pub(crate) interceptor: Option<Arc<dyn DiskInterceptor>>,
+    interceptor: Option<Arc<dyn DiskInterceptor>>,
 }
 
 impl SimDisk {
     /// An empty disk.
     pub fn new(bug: Option<DiskBug>) -> Self {
         Self { engine: MemEngine::new(), bug, interceptor: None }
+    }
+
+    /// Passes all further changes to `interceptor`.
+    pub(crate) fn intercept(&mut self, interceptor: impl DiskInterceptor + 'static) {
+        assert!(self.interceptor.is_none(), "invariant: a disk has at most one interceptor");
+        self.interceptor = Some(Arc::new(interceptor));
     }
 
     /// A copy of its current contents, without bugs or faults.

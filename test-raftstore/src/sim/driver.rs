@@ -22,7 +22,7 @@ use super::client::{Client, Workload};
 use super::event::{Event, Queued};
 use super::external::{External, Externals, Gate};
 use super::finish::RunPhase;
-use super::hooks::{Ext, Hooks};
+use super::hooks;
 use super::members::MemberCounters;
 use super::settings::Settings;
 use super::snapshot::SnapshotCounters;
@@ -193,9 +193,9 @@ impl Simulation {
         while self.phase != RunPhase::Done {
             self.run_event()?;
         }
-        Ext::check_end(self)?;
+        hooks::check_end(self)?;
         self.check_history()?;
-        Ext::finish_report(self, self.report())
+        hooks::check_histories(self, self.report())
     }
 
     fn report(&self) -> Report {
@@ -268,7 +268,7 @@ impl Simulation {
         self.current = cause;
         self.at_work = event.stage();
         self.handle(event)?;
-        Ext::after_event(self);
+        hooks::after_event(self);
         self.at_work = None;
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::disk::SimDisk;
 use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::finish::RunPhase;
-use super::hooks::{Ext, Hooks};
+use super::hooks;
 use super::members::MemberCounters;
 use super::snapshot::SnapshotCounters;
 use super::store::SimStore;
@@ -68,7 +68,7 @@ impl Simulation {
                     disk.engine().faults().fail_next(kind, 1);
                 }
             }
-            Fault::Mistake(mistake) => Ext::on_admin_error(self, mistake)?,
+            Fault::Mistake(mistake) => hooks::on_admin_error(self, mistake)?,
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ impl Simulation {
     pub(crate) fn on_restart(&mut self, id: u64, incarnation: u64) -> Result<(), Broken> {
         let is_wanted =
             |store: &SimStore| store.incarnation == incarnation && store.running.is_none() && !store.is_kept_down;
-        if Ext::is_absent(self, id) || !self.stores.get(&id).is_some_and(is_wanted) {
+        if hooks::is_absent(self, id) || !self.stores.get(&id).is_some_and(is_wanted) {
             return Ok(());
         }
         self.draw_file_error(id);
@@ -172,7 +172,7 @@ impl Simulation {
         let timing = store.timing;
         let started = store.start(&self.config, self.layout, &self.scheduler, &self.logger);
         let (incarnation, tick) = (store.incarnation, store.tick_interval());
-        if Ext::interrupt_start(self, id) {
+        if hooks::interrupt_start(self, id) {
             return Ok(());
         }
         if let Err(error) = started {
@@ -197,7 +197,7 @@ impl Simulation {
         }
         self.scheduler.register(id, incarnation, self.clock.now().as_micros() / 1000);
         self.send_features(id);
-        Ext::on_store_started(self, id);
+        hooks::on_store_started(self, id);
         self.check_applied_state(id)?;
         self.check_logs_on_disk(id)?;
         self.check_log_owners(id)?;

@@ -13,7 +13,7 @@ use super::checks::size::is_too_large;
 use super::client::{Client, Errand};
 use super::driver::{Broken, Simulation};
 use super::event::Event;
-use super::hooks::{Ending, Ext, Hooks};
+use super::hooks;
 use super::store::SimStore;
 use crate::faults::HEALTHY_SYNC;
 use crate::linearizability::{self, Verdict};
@@ -70,11 +70,28 @@ impl RunPhase {
     }
 }
 
+/// The id of a liveness invariant that does not hold yet, and the reason.
+pub(crate) type Unmet = (&'static str, String);
+
+/// What follows when a run has settled.
+pub(crate) enum Ending {
+    Done,
+    /// An extension disturbs the cluster again.
+    SettleAgain,
+    /// An extension drives the rest of the run, and ends it.
+    TakenOver,
+}
+
 impl Simulation {
+    pub(crate) fn enter(&mut self, phase: RunPhase) {
+        self.phase = phase;
+        hooks::on_phase(self);
+    }
+
     /// Ends all faults, and restarts every store that is down.
     pub(crate) fn on_heal(&mut self) -> Result<(), Broken> {
         self.current = 0;
-        Ext::before_heal(self)?;
+        hooks::before_heal(self)?;
         self.note("heal", 0, 0, Vec::new());
         self.network.heal();
         self.work_micros = HEALTHY_WORK;
@@ -90,10 +107,10 @@ impl Simulation {
         for (store, incarnation) in down {
             self.on_restart(store, incarnation)?;
         }
-        Ext::after_heal(self)?;
+        hooks::after_heal(self)?;
         self.push_in(PROGRESS_INTERVAL, Event::Progress);
         match self.variations.resting {
-            true => self.phase = RunPhase::Resting,
+            true => self.enter(RunPhase::Resting),
             false => self.probe(),
         }
         Ok(())
@@ -106,31 +123,30 @@ impl Simulation {
         let mut probe = Client::new(PROBE, SeededRng::stream(self.seed, "probe"));
         probe.script = Some(script);
         self.clients.insert(PROBE, probe);
-        self.phase = RunPhase::Probing;
+        self.enter(RunPhase::Probing);
         for client in self.clients.keys().copied().collect::<Vec<_>>() {
             self.push_in(1, Event::ClientNext { client });
         }
     }
 
     pub(crate) fn on_progress(&mut self) -> Result<(), Broken> {
-        Ext::on_progress(self)?;
+        hooks::on_progress(self)?;
         let probe_done =
             self.clients.get(&PROBE).is_some_and(|probe| probe.script.as_ref().is_some_and(VecDeque::is_empty));
         let all_idle =
-            self.clients.values().all(|client| client.current.is_none()) && Ext::unfinished_requests(self).is_none();
+            self.clients.values().all(|client| client.current.is_none()) && hooks::unfinished_requests(self).is_none();
         match self.phase {
             RunPhase::Resting if all_idle && self.has_caught_up() => self.probe(),
             RunPhase::Probing if probe_done && self.clock.now() > self.heal_at + self.settings.calm_time => {
-                Ext::on_drain(self);
-                self.phase = RunPhase::Draining;
+                self.enter(RunPhase::Draining);
             }
             RunPhase::Draining if all_idle => self.read_everything(),
-            RunPhase::Reading if probe_done && all_idle => self.phase = RunPhase::Settling,
+            RunPhase::Reading if probe_done && all_idle => self.enter(RunPhase::Settling),
             // A read that a follower forwarded to a former leader reaches the new one a little later.
             RunPhase::Settling if self.has_settled() && self.check_callbacks().is_ok() => {
                 self.check_replicas()?;
-                match Ext::on_settled(self)? {
-                    Ending::Done => self.phase = RunPhase::Done,
+                match hooks::on_settled(self)? {
+                    Ending::Done => self.enter(RunPhase::Done),
                     Ending::SettleAgain => {}
                     Ending::TakenOver => return Ok(()),
                 }
@@ -162,8 +178,7 @@ impl Simulation {
         if let Some(probe) = self.clients.get_mut(&PROBE) {
             probe.script = Some(script);
         }
-        Ext::on_final_reads(self);
-        self.phase = RunPhase::Reading;
+        self.enter(RunPhase::Reading);
         self.push_in(1, Event::ClientNext { client: PROBE });
     }
 
@@ -182,11 +197,11 @@ impl Simulation {
         if self.stores.values().any(|store| store.running.is_none()) {
             return false;
         }
-        if self.local_reads.held_up > 0 || !Ext::pending_work(self).is_empty() {
+        if self.local_reads.held_up > 0 || !hooks::pending_work(self).is_empty() {
             return false;
         }
         // A split whose ids were lost in transit times out some ticks later.
-        if self.outstanding.keys().any(|call| call.client == ADMIN) || Ext::unfinished_requests(self).is_some() {
+        if self.outstanding.keys().any(|call| call.client == ADMIN) || hooks::unfinished_requests(self).is_some() {
             return false;
         }
         let regions = self.scheduler.regions();
@@ -287,6 +302,6 @@ impl Simulation {
                 newest.insert(region.id, region);
             }
         }
-        newest.into_values().filter(|region| !Ext::is_retired(self, region.id)).collect()
+        newest.into_values().filter(|region| !hooks::is_retired(self, region.id)).collect()
     }
 }

@@ -19,7 +19,7 @@ use super::driver::{Broken, Simulation};
 use super::event::Event;
 use super::external::External;
 use super::finish::RunPhase;
-use super::hooks::{Ext, Hooks};
+use super::hooks;
 use super::world::CallId;
 use crate::show::Show;
 use crate::sim::world::Node;
@@ -98,7 +98,7 @@ impl Simulation {
             return Ok(());
         }
         let regions = self.scheduler.regions();
-        let all: Vec<u64> = self.stores.keys().copied().filter(|store| !Ext::is_absent(self, *store)).collect();
+        let all: Vec<u64> = self.stores.keys().copied().filter(|store| !hooks::is_absent(self, *store)).collect();
         let Some(region) = self.rng.pick(&regions).cloned() else { return Ok(()) };
         let members: Vec<u64> = region.peers.iter().map(|peer| peer.store_id).collect();
         let Some(kind) = self.draw_operator(&all, &members) else { return Ok(()) };
@@ -134,7 +134,7 @@ impl Simulation {
             return;
         }
         let lost = self.phase == RunPhase::Faults && self.rng.chance(self.mail_loss_permille);
-        let lost = lost || Ext::is_cut(self, Node::Scheduler, Node::Store(store));
+        let lost = lost || hooks::is_cut(self, Node::Scheduler, Node::Store(store));
         self.note("order", store, answer.region_id, vec![("lost", u64::from(lost).into())]);
         if !lost {
             let delay = self.rng.within(100..=5_000);
@@ -173,11 +173,11 @@ impl Simulation {
         if let Some(operator) = regions.iter().find_map(|region| self.scheduler.running_operator(region.id)) {
             return Some(("L-CONF", format!("the scheduler's operator has not finished: {operator}")));
         }
+        if let Some(unsettled) = hooks::unsettled_regions(self, &regions) {
+            return Some(unsettled);
+        }
         if let Some(region) = regions.iter().find(|region| is_joint(region)) {
             return Some(("L-CONF", format!("{} is still in a joint configuration", region.show())));
-        }
-        if let Some(unsettled) = Ext::unsettled_regions(self, &regions) {
-            return Some(unsettled);
         }
         let orphan = self.view.peers.values().find(|peer| {
             let region = regions.iter().find(|region| region.id == peer.key.region);

@@ -20,10 +20,11 @@
 //! | `world/`, `snapshot/` | what a store talks to: the network, the scheduler, callbacks, snapshot transfers |
 //! | `client/` | the clients and their requests |
 //! | `faults.rs`, `admin.rs`, `members.rs` | crashes and partitions; splits; conf changes and leader transfers |
-//! | `checks/` | the safety invariants |
+//! | `checks/` | the invariants of stores and regions |
 //! | `finish.rs`, `stuck.rs` | parts 2 to 4, and the report of a run that makes no progress |
 //! | `lab.rs`, `campaign.rs`, `shrink.rs`, `playground/` | the ways to drive a simulation |
-//! | `hooks.rs` | where the extensions enter |
+//!
+//! A call of `hooks::…` enters the extensions, which no graded test uses.
 
 pub(crate) mod admin;
 pub mod campaign;
@@ -34,7 +35,6 @@ pub(crate) mod driver;
 pub(crate) mod event;
 mod faults;
 pub(crate) mod finish;
-pub(crate) mod hooks;
 pub mod lab;
 pub mod members;
 mod playground;
@@ -48,6 +48,11 @@ pub(crate) mod variations;
 pub(crate) mod world;
 
 use storage::Engine;
+
+#[cfg(not(core_only))]
+use crate::ext::hooks;
+#[cfg(core_only)]
+use crate::no_ext as hooks;
 
 pub use sim_kit::external;
 

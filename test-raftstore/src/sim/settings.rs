@@ -6,7 +6,7 @@ use raftstore::Config;
 use raftstore::store::Layout;
 
 use super::external::Externals;
-use super::hooks::{Ext, Hooks};
+use super::hooks;
 use super::store::DiskBugs;
 use crate::faults::FaultMix;
 use crate::rng::SeededRng;
@@ -113,7 +113,7 @@ impl Settings {
         if self.scripted {
             return format!("make replay-test TEST={} SEEDS={seed}", self.name);
         }
-        let CommandLine { campaign, implies_cluster, extra_flags, make_target, fault_time } = Ext::command_line(self);
+        let CommandLine { campaign, implies_cluster, extra_flags, make_target, fault_time } = hooks::command_line(self);
         let mut flags = String::new();
         if !implies_cluster {
             if self.config.is_some() || self.replicas.is_some() || self.clock_drift.is_some() {

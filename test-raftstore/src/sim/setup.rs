@@ -25,7 +25,7 @@ use super::driver::Simulation;
 use super::event::Event;
 use super::external::Gate;
 use super::finish::{HEALTHY_WORK, RunPhase};
-use super::hooks::{Bootstrap, Ext, Hooks};
+use super::hooks;
 use super::members::{MEMBER_INTERVAL, MemberCounters};
 use super::settings::{NOMINAL_TICK, Settings};
 use super::snapshot::SnapshotCounters;
@@ -121,7 +121,7 @@ impl Simulation {
             true_time,
             settings,
         };
-        Ext::on_setup(&mut simulation, &store_ids, &mut plan);
+        hooks::on_setup(&mut simulation, &store_ids, &mut plan);
         simulation.create_stores(&store_ids, &regions, &mut setup);
         simulation.create_clients(clients);
         if simulation.settings.scripted {
@@ -131,7 +131,7 @@ impl Simulation {
             simulation.push(at, Event::Fault { number, fault });
         }
         simulation.push(heal_at, Event::Heal);
-        if !Ext::replace_admin(&mut simulation) {
+        if !hooks::replace_admin(&mut simulation) {
             simulation.push(VirtualTime::from_micros(ADMIN_INTERVAL), Event::AdminRequest);
         }
         if simulation.settings.conf_changes {
@@ -151,9 +151,8 @@ impl Simulation {
             let regions = if empty == Some(Some(id)) { &[] } else { regions };
             let tick = setup.within(NOMINAL_TICK * 9 / 10..=NOMINAL_TICK * 11 / 10);
             let mut store = SimStore::new(*id, tick, self.settings.disk_bugs);
-            if Ext::on_store_created(self, &mut store) == Bootstrap::Now {
-                store.bootstrap(regions).expect("invariant: a new store in memory can be bootstrapped");
-            }
+            hooks::bootstrap_store(self, &mut store, regions)
+                .expect("invariant: a new store in memory can be bootstrapped");
             store.clock = self.make_clock(*id);
             store.lends_pollers = self.variations.lending;
             self.stores.insert(*id, store);

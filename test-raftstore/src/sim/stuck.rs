@@ -6,7 +6,7 @@ use super::admin::ADMIN;
 use super::checks::regions::check_cover;
 use super::driver::{Broken, Simulation};
 use super::finish::RunPhase;
-use super::hooks::{Ext, Hooks};
+use super::hooks;
 use crate::show::{Show, error_counts, peer_or_none};
 use crate::verdict::FailureKind;
 use crate::view::{PeerRole, PeerView};
@@ -21,7 +21,9 @@ impl Simulation {
         let regions = self.newest_regions();
         let members = self.unsettled_members();
         let too_large = self.too_large_region();
-        let (pending, requests) = (Ext::pending_work(self), Ext::unfinished_requests(self));
+        let pending = hooks::pending_work(self);
+        let awaits_requests = matches!(self.phase, RunPhase::Draining | RunPhase::Reading | RunPhase::Settling);
+        let requests = hooks::unfinished_requests(self).filter(|_| awaits_requests);
         let unmet: Vec<&str> = pending.iter().map(|(id, _)| *id).chain(requests).collect();
         let id = match self.phase {
             // A range that is in no region on any disk has no store to wait for.
@@ -40,7 +42,7 @@ impl Simulation {
             true => format!("state of the cluster at {now}:\n"),
             false => format!("the faults ended at {healed}; at {now} the run still waits for {goal}\n"),
         };
-        details += &Ext::describe_requests(self);
+        details += &hooks::describe_requests(self);
         for (_, reason) in pending.into_iter().chain(members) {
             let _ = writeln!(details, "{reason}");
         }

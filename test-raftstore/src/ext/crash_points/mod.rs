@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `scenarios.rs` | the scripts |
 //! | `run.rs` | a run, and all of them |
-//! | `watch.rs`, `store.rs`, `dir.rs` | numbers the changes of a store's disks, and refuses them when its power has failed |
+//! | `watch.rs`, `store.rs`, `dir.rs` | numbers a store's disk changes, and rejects them after a power failure |
 //! | `strike.rs` | what the driver does then |
 //! | `point.rs` | names of crashes |
 //! | `records.rs`, `rows.rs` | what a change is about, the rows of the table, and the count of crashes |

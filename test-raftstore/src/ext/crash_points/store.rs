@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::metapb::Region;
 use raftstore::Engines;
 use raftstore::snapshot::SnapshotDir;
 use raftstore::store::bootstrap::read_ident;
@@ -12,17 +13,17 @@ use super::records::{Description, of_batch, of_sync, of_tables};
 use super::{Disk, Unsynced, Watch};
 use crate::sim::SimScheduler;
 use crate::sim::checks::write_order::regions_with_log;
-use crate::sim::disk::SimDisk;
-use crate::sim::hooks::{Bootstrap, DiskInterceptor, TableChange};
+use crate::sim::disk::{DiskInterceptor, SimDisk, TableChange};
 use crate::sim::store::SimStore;
 
-/// Attaches `watch` to a new store. If it numbers changes already, the bootstrap has crash points too.
-pub(crate) fn watch_store(watch: &Watch, store: &mut SimStore) -> Bootstrap {
+/// Attaches `watch` to a new store and bootstraps it. If the watch numbers changes already, the bootstrap has crash
+/// points too, and is left to [`around_start`].
+pub(crate) fn watch_store(watch: &Watch, store: &mut SimStore, regions: &[Region]) -> raftstore::Result<()> {
     for (engine, kind) in [(&mut store.engines.kv, Disk::Kv), (&mut store.engines.raft, Disk::Raft)] {
-        engine.interceptor = Some(Arc::new(WatchedEngine { watch: watch.clone(), kind }));
+        engine.intercept(WatchedEngine { watch: watch.clone(), kind });
     }
     store.ext.watch = Some(watch.clone());
-    if watch.is_open() { Bootstrap::AtStart } else { Bootstrap::Now }
+    if watch.is_open() { Ok(()) } else { store.bootstrap(regions) }
 }
 
 /// Starts a store. A watched store first completes its bootstrap, which a crash may have interrupted.

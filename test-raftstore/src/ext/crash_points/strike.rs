@@ -18,14 +18,6 @@ impl Simulation {
         self.settings.ext.watch.as_ref().is_some_and(|watch| watch.is_struck(store))
     }
 
-    /// An event is over.
-    pub(crate) fn end_event(&mut self) {
-        if let Some(watch) = &self.settings.ext.watch {
-            watch.next_event();
-            self.strike_down();
-        }
-    }
-
     /// Takes down the store whose power has failed, if there is one.
     pub(crate) fn strike_down(&mut self) {
         let strike = self.settings.ext.watch.as_ref().and_then(super::Watch::take_strike);

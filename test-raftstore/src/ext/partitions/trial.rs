@@ -124,7 +124,7 @@ impl Simulation {
         }
         clients.retain(|client| client.rounds_left > 0);
         if clients.is_empty() {
-            self.phase = RunPhase::Done;
+            self.enter(RunPhase::Done);
         }
         if let Some(trial) = &mut self.ext.partitions.trial {
             trial.clients = clients;

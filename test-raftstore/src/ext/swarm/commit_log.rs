@@ -10,8 +10,7 @@ use bytes::Bytes;
 use storage::mvcc::{Key, Write, WriteKind, split_versioned};
 use storage::{Cf, Durability, Modify, Reader, WriteBatch};
 
-use crate::sim::disk::SimDisk;
-use crate::sim::hooks::DiskInterceptor;
+use crate::sim::disk::{DiskInterceptor, SimDisk};
 
 /// A put or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,7 +27,6 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use raftstore::split::SplitLimits;
 
@@ -95,7 +94,7 @@ fn prepare(seed: u64) -> (Simulation, Rc<Run>) {
     let keyspaces = if features.has(Feature::Keyspaces) { 1 + usize::from(rng.chance(250)) } else { 0 };
     let (keys, keyspaces) = (sim.ext.transactions.workload.keys().to_vec(), vec![Cell::new(None); keyspaces]);
     let run = Rc::new(Run { features, keys, keyspaces, ..Run::default() });
-    sim.stores.values_mut().for_each(|store| store.engines.kv.interceptor = Some(Arc::new(run.commits.clone())));
+    sim.stores.values_mut().for_each(|store| store.engines.kv.intercept(run.commits.clone()));
     let programs = programs::Programs::start(&mut sim, &run);
     sim.ext.combined.workloads = cluster::workloads(&mut sim, &run);
     sim.ext.combined.workloads.insert(0, Box::new(programs));

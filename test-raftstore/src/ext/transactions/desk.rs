@@ -244,7 +244,7 @@ pub struct Desk {
     last_sent: RefCell<BTreeMap<u64, (&'static str, u64)>>,
     /// No more transactions are to be begun.
     is_closed: Cell<bool>,
-    /// Extensions run the clients, the stores' GC and expiry jobs, and the check of the history. The safe points are
+    /// Workloads run the clients, the stores' GC and expiry jobs, and the check of the history. The safe points are
     /// then those of the run's scheduler instead of `gc`, and may pass running transactions.
     pub(crate) is_combined: bool,
 }

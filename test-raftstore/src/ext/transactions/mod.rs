@@ -127,7 +127,7 @@ impl Transactions {
         transactions
     }
 
-    /// No clients, for a run whose extensions start their own.
+    /// No clients, for a run whose workloads start their own.
     pub(crate) fn for_combined(seed: u64, scheduler: &Arc<SimScheduler>, clock: &Arc<AtomicU64>) -> Self {
         Self { desk: Rc::new(Desk::for_combined()), ..Self::new(seed, false, scheduler, clock) }
     }

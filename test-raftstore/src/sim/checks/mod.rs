@@ -1,7 +1,7 @@
 //! The invariants of stores and regions, one topic per file. Those of Raft itself are in the crate `raft-rules`.
 //!
-//! A failure report names an invariant by its id, such as S-EPOCH: search this directory for it. This file runs the
-//! checks that follow a write to a store's disks.
+//! A failure report names an invariant by its id, such as S-EPOCH: search `test-raftstore/src` for it. This file runs
+//! the checks that follow a write to a store's disks.
 
 pub(crate) mod acknowledgement;
 pub(crate) mod applied_state;
@@ -29,7 +29,7 @@ use raftstore::Engines;
 use self::metadata::check_restoring;
 use self::size::check_bound;
 use crate::sim::driver::{Broken, Simulation};
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 use crate::sim::store::records::{Records, in_use, of_region};
 use crate::view::PeerKey;
 
@@ -59,7 +59,7 @@ impl Simulation {
         self.region_records
             .check_boundaries(store, &in_use(&states))
             .map_err(|(id, details)| Broken::safety(id, details))?;
-        Ext::check_records(self, store, &states)?;
+        hooks::check_records(self, store, &states)?;
         self.check_members(store, &states)?;
         Ok(states)
     }
@@ -74,7 +74,7 @@ impl Simulation {
         for region in whole.filter_map(|state| state.region.as_ref()) {
             let checked = self.applied_states.check(store, region, kv);
             let Some(applied) = checked.map_err(|details| Broken::safety("R-APPLY-SAME", details))? else { continue };
-            Ext::on_applied(sim_store, region, applied);
+            hooks::on_applied(sim_store, region, applied);
             let checked = self.region_history.check(region, applied, raft, kv);
             checked.map_err(|(id, details)| Broken::safety(id, format!("store {store}: {details}")))?;
         }
@@ -84,7 +84,7 @@ impl Simulation {
     /// S-SIZE: a region does not exceed its peer's upper bound for its size.
     pub(crate) fn check_size(&self, key: PeerKey) -> Result<(), (&'static str, String)> {
         // The keys of an absorbed region change without it.
-        let peer = self.view.peers.get(&key).filter(|_| !Ext::is_retired(self, key.region));
+        let peer = self.view.peers.get(&key).filter(|_| !hooks::is_retired(self, key.region));
         let Some(peer) = peer else { return Ok(()) };
         let (Some(bound), Some(size)) = (peer.size_bound, self.applied_states.size(key.region, peer.applied)) else {
             return Ok(());

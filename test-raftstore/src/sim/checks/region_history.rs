@@ -31,7 +31,7 @@ use storage::{Cf, Reader};
 use super::applied_state::summarize;
 use crate::show::{Show, quoted};
 use crate::sim::disk::SimDisk;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 
 /// The course of one region.
 #[derive(Debug)]
@@ -260,7 +260,7 @@ fn value_of(request: &Request) -> Option<(&str, &Bytes, &Bytes)> {
     let put = request.put.as_ref().map(|put| (&put.cf[..], &put.key, &put.value));
     let written = put.or_else(|| request.compare_and_swap.as_ref().map(|swap| (&swap.cf[..], &swap.key, &swap.value)));
     // The own client repeats a write that got no response, so its values are not unique.
-    written.filter(|(_, key, _)| !Ext::is_private_key(key))
+    written.filter(|(_, key, _)| !hooks::is_private_key(key))
 }
 
 /// Does a store hold what a request writes?

@@ -18,7 +18,7 @@ use crate::sim::disk::{SimDisk, pairs};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::finish::RunPhase;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 use crate::sim::members::is_joint;
 use crate::sim::store::SimStore;
 use crate::sim::store::records::in_use;
@@ -145,18 +145,18 @@ impl Simulation {
         let Some(sim_store) = self.stores.get(&store) else { return Ok(()) };
         let incarnation = sim_store.incarnation;
         let broken = |(id, details)| Broken::safety(id, details);
-        let news = states.iter().filter(|state| self.tombstones.is_new(store, state));
-        for buried in news.filter_map(|state| state.region.as_ref()).filter(|region| !region.peers.is_empty()) {
-            let left = check_no_data(&sim_store.engines.kv, buried, &in_use(states));
+        let added = states.iter().filter(|state| self.tombstones.is_new(store, state));
+        for region in added.filter_map(|state| state.region.as_ref()).filter(|region| !region.peers.is_empty()) {
+            let left = check_no_data(&sim_store.engines.kv, region, &in_use(states));
             left.map_err(|details| {
-                broken(("S-TOMB", format!("store {store} removed its peer of {}: {details}", buried.show())))
+                broken(("S-TOMB", format!("store {store} removed its peer of {}: {details}", region.show())))
             })?;
         }
         // The stores that applied the removal may have been lost.
         if self.lost.is_empty() {
-            let mut news = states.iter().filter(|state| self.tombstones.is_new(store, state));
-            let mut news = news.by_ref().filter(|it| !it.region.iter().any(|it| Ext::is_retired(self, it.id)));
-            let ended = news.try_for_each(|state| self.region_records.check_end(state));
+            let added = states.iter().filter(|state| self.tombstones.is_new(store, state));
+            let mut added = added.filter(|it| !it.region.iter().any(|it| hooks::is_retired(self, it.id)));
+            let ended = added.try_for_each(|state| self.region_records.check_end(state));
             ended.map_err(|details| broken(("S-END", format!("store {store}: {details}"))))?;
         }
         let (tombstones, returned, joint) = self.tombstones.check(store, states).map_err(broken)?;

@@ -21,7 +21,7 @@ use super::world::SimScheduler;
 use crate::cluster::work::Work;
 use crate::history::{Answer, History, Operation, OperationId};
 use crate::rng::SeededRng;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 
 /// The keys that clients share.
 #[derive(Clone, Debug)]
@@ -304,7 +304,7 @@ pub fn read_from(operation: &Operation, reader: &impl Reader) -> Answer {
             let upper = (!end.is_empty()).then_some(end.as_ref());
             let cursor = reader.cursor(Cf::Raw, Some(start), upper).expect("invariant: reading memory does not fail");
             let found = pairs(cursor).into_iter().filter_map(|(key, stored)| Some((key, plain(stored)?)));
-            let found = found.filter(|(key, _)| !Ext::is_private_key(key));
+            let found = found.filter(|(key, _)| !hooks::is_private_key(key));
             Answer::Pairs(found.take(*limit).collect())
         }
         other => {

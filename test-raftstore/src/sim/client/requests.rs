@@ -13,7 +13,7 @@ use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::external::External;
 use crate::sim::finish::RunPhase;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 use crate::sim::settings::{InjectedBug, NOMINAL_TICK};
 use crate::sim::world::{CallId, Node, StoreAnswer};
 use crate::verdict::FailureKind;
@@ -75,7 +75,7 @@ impl Simulation {
         let replica = if current.operation.is_read_only() { self.draw_replica(&region) } else { None };
         let store = replica.unwrap_or(leader);
         self.note("call", store, region.id, vec![("client", id.into()), ("call", call.call.into())]);
-        if !self.client_loses() && !Ext::is_cut(self, Node::Clients, Node::Store(store)) {
+        if !self.client_loses() && !hooks::is_cut(self, Node::Clients, Node::Store(store)) {
             let delay = self.rng.within(50..=1_000);
             self.push_in(delay, Event::Arrive { call, store, region: Box::new(region) });
         }
@@ -170,7 +170,7 @@ impl Simulation {
     }
 
     fn send_reply(&mut self, call: CallId, store: u64, reply: Reply) -> Result<(), Broken> {
-        if !self.client_loses() && !Ext::is_cut(self, Node::Store(store), Node::Clients) {
+        if !self.client_loses() && !hooks::is_cut(self, Node::Store(store), Node::Clients) {
             let delay = self.rng.within(50..=1_000);
             self.push_in(delay, Event::Reply { call, store, reply });
         }

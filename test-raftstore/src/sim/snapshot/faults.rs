@@ -38,7 +38,7 @@ impl TransferFault {
         }
     }
 
-    /// Is there something wrong with the first `chunks` pieces?
+    /// Whether a transfer of this many chunks contains a corrupted one.
     pub fn corrupts(self, chunks: usize) -> bool {
         match self {
             Self::ChangesAt(at) => at < chunks,

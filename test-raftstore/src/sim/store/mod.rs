@@ -45,7 +45,7 @@ use super::variations::HandedOver;
 use super::world::{Outbox, SimScheduler};
 use crate::faults::HEALTHY_SYNC;
 use crate::rng::SeededRng;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 use crate::view::{ClusterView, DurableEntry, PeerKey};
 
 /// The cluster of a run.
@@ -184,7 +184,7 @@ impl SimStore {
         let config = &self.timing.map_or_else(|| config.clone(), |timing| timing.apply_to(config));
         self.outbox = Outbox::of(self.id, self.engines.clone());
         let (engines, outbox) = (self.engines.clone(), self.outbox.clone());
-        let (mut parts, snapshots) = Ext::around_start(self, scheduler, |directory| {
+        let (mut parts, snapshots) = hooks::around_start(self, scheduler, |directory| {
             let snapshots = SnapshotStore::new(directory, self.engines.kv.clone());
             let parts = build(config.clone(), layout, engines, snapshots.clone(), outbox, scheduler.clone(), logger)?;
             Ok((parts, snapshots))
@@ -281,7 +281,7 @@ impl SimStore {
         };
         agrees.map_err(|details| ("S-META-AGREE", details))?;
         running.stream.check().map_err(|details| ("S-STREAM", details))?;
-        Ext::check_store(self)?;
+        hooks::check_store(self)?;
         check_own_disk(self.durable(), peer).map_err(|details| ("R-OWN-DISK", details))?;
         let raft = &peer.node().raft;
         // A former leader's proposals may be missing from its log until it learns their outcome.

@@ -12,7 +12,7 @@ use super::threads::Stage;
 use super::{CLUSTER_ID, Polled, Running, Stores, ident};
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 use crate::trace::Field;
 use crate::verdict::FailureKind;
 use crate::view::{DiskProbe, DurableEntry, PeerKey, PeerRole};
@@ -247,7 +247,7 @@ impl Simulation {
     /// process exits a little later. Any other error is a bug.
     fn on_fatal(&mut self, store: u64, stage: Stage, error: raftstore::Error) -> Result<(), Broken> {
         self.note("fatal", store, 0, vec![("stage", stage.name().into()), ("error", error.to_string().into())]);
-        let struck = Ext::has_lost_power(self, store);
+        let struck = hooks::has_lost_power(self, store);
         if !is_injected(&error) && !struck {
             let details = format!("store {store}: the {} stage failed: {error}", stage.name());
             return Err(Broken { kind: FailureKind::Contract, id: "STORE-ERROR", details });

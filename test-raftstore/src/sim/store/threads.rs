@@ -40,7 +40,7 @@ pub enum Work {
     Stopped,
 }
 
-/// Which stage has failed.
+/// A stage of a store's pipeline.
 #[derive(Clone, Copy)]
 pub enum Stage {
     Raft,

@@ -5,7 +5,7 @@ use proto::format;
 use crate::sim::driver::{Broken, Simulation};
 use crate::sim::event::Event;
 use crate::sim::finish::RunPhase;
-use crate::sim::hooks::{Ext, Hooks};
+use crate::sim::hooks;
 use crate::sim::world::{Node, SchedulerMail};
 
 /// The delay of a store heartbeat, in microseconds.
@@ -16,7 +16,7 @@ impl Simulation {
     pub(crate) fn send_mail(&mut self, store: u64) {
         self.scheduler.answer_probes(self.are_connected(Node::Store(store), Node::Scheduler));
         for mail in self.scheduler.take_mail() {
-            if Ext::is_cut(self, Node::Store(store), Node::Scheduler) {
+            if hooks::is_cut(self, Node::Store(store), Node::Scheduler) {
                 self.note_mail(store, &mail, true);
                 continue;
             }
@@ -42,19 +42,19 @@ impl Simulation {
     pub(crate) fn on_mail(&mut self, store: u64, mail: SchedulerMail) -> Result<(), Broken> {
         self.note("mail arrives", store, 0, vec![("what", mail.name().into())]);
         if matches!(mail, SchedulerMail::Region(..) | SchedulerMail::Question(..))
-            && Ext::is_cut(self, Node::Scheduler, Node::Store(store))
+            && hooks::is_cut(self, Node::Scheduler, Node::Store(store))
         {
             return Ok(()); // The response would be lost.
         }
         let now_ms = self.clock.now().as_micros() / 1000;
         let is_report = matches!(mail, SchedulerMail::Store(_));
         if let Some(answer) = self.scheduler.deliver(mail, now_ms) {
-            Ext::check_operator_step(self, &answer)?;
+            hooks::check_operator_step(self, &answer)?;
             self.send_operator_step(store, answer);
         }
         if is_report {
             self.send_features(store);
-            Ext::on_store_heartbeat(self, store, now_ms)?;
+            hooks::on_store_heartbeat(self, store, now_ms)?;
         }
         // A response is now in a mailbox of the store, unless the store has restarted.
         self.after_step(store, &[])
@@ -69,6 +69,6 @@ impl Simulation {
 
     /// Whether two nodes reach each other in both directions.
     pub(crate) fn are_connected(&self, one: Node, other: Node) -> bool {
-        !Ext::is_cut(self, one, other) && !Ext::is_cut(self, other, one)
+        !hooks::is_cut(self, one, other) && !hooks::is_cut(self, other, one)
     }
 }
