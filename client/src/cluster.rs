@@ -11,8 +11,8 @@ use client_core::bulk::{PageRequest, PageResponse};
 use client_core::call::{Incoming, Outgoing};
 use client_core::{Answer, Call, Cluster, Located, Sender, Unreachable};
 use proto::codec::{self, Codec};
+use proto::kvrpcpb::{RawCasRequest, RawCasResponse, ScanRequest, ScanResponse};
 use proto::kvrpcpb::{RawGetKeyTtlRequest, RawGetKeyTtlResponse, RawScanRequest, RawScanResponse};
-use proto::kvrpcpb::{ScanRequest, ScanResponse};
 use proto::metapb::{Store, StoreLabel};
 use proto::tikvpb::tikv_client::TikvClient;
 use security::Security;
@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 
+use crate::BoxFuture;
 use crate::discovery::Endpoints;
 use crate::error::Result;
 use crate::scheduler_client::SchedulerClient;
@@ -274,17 +275,19 @@ impl Stores {
     }
 
     /// Where a store is now. Without the scheduler, where it was: most do not move, and the leader of a region may have died together with it.
-    async fn address(&self, id: u64) -> Result<String, Unreachable> {
-        let reason = match self.load_directory().await {
-            Ok(()) => format!("the cluster has no store {id}"),
-            Err(error) if error.is_retryable() => error.to_string(),
-            Err(error) => {
-                let is_final = matches!(error, crate::Error::ClusterMismatch { .. });
-                return Err(Unreachable { is_final, ..Unreachable::unsent(error) });
-            }
-        };
-        let directory = self.directory.read().unwrap_or_else(PoisonError::into_inner);
-        directory.get(&id).map(|store| store.address.clone()).ok_or_else(|| Unreachable::unsent(reason))
+    fn address(&self, id: u64) -> BoxFuture<'_, Result<String, Unreachable>> {
+        Box::pin(async move {
+            let reason = match self.load_directory().await {
+                Ok(()) => format!("the cluster has no store {id}"),
+                Err(error) if error.is_retryable() => error.to_string(),
+                Err(error) => {
+                    let is_final = matches!(error, crate::Error::ClusterMismatch { .. });
+                    return Err(Unreachable { is_final, ..Unreachable::unsent(error) });
+                }
+            };
+            let directory = self.directory.read().unwrap_or_else(PoisonError::into_inner);
+            directory.get(&id).map(|store| store.address.clone()).ok_or_else(|| Unreachable::unsent(reason))
+        })
     }
 
     async fn load_directory(&self) -> Result<()> {
@@ -338,14 +341,32 @@ impl Stores {
         self.on_channel(store, call).await
     }
 
+    fn compare_and_swap(
+        &self,
+        store: u64,
+        request: RawCasRequest,
+    ) -> BoxFuture<'_, Result<RawCasResponse, Unreachable>> {
+        Box::pin(self.unary(store, |mut rpc| async move { rpc.raw_compare_and_swap(request).await }))
+    }
+
+    fn scan_regions(&self, start: Bytes, end: Bytes, limit: u32) -> BoxFuture<'_, Result<Vec<proto::pdpb::Region>>> {
+        Box::pin(async move { self.scheduler.scan_regions(&start, &end, limit).await })
+    }
+
+    /// The store's connection for unary calls, which is opened on first use.
+    fn channel(&self, store: u64) -> BoxFuture<'_, Result<StoreChannel, Unreachable>> {
+        Box::pin(async move {
+            let store = self.store(store).await?;
+            let dial = || async { store.route.with_timeout(UNARY_PATIENCE).connect().await };
+            store.channel.get_or_try_init(dial).await.cloned().map_err(Unreachable::unsent)
+        })
+    }
+
     async fn on_channel<A, F>(&self, store: u64, call: impl FnOnce(StoreChannel) -> F) -> Result<A, Unreachable>
     where
         F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
     {
-        let store = self.store(store).await?;
-        let dial = || async { store.route.with_timeout(UNARY_PATIENCE).connect().await };
-        let channel = store.channel.get_or_try_init(dial).await.map_err(Unreachable::unsent)?.clone();
-        call(channel).await.map(tonic::Response::into_inner).map_err(|status| Unreachable {
+        call(self.channel(store).await?).await.map(tonic::Response::into_inner).map_err(|status| Unreachable {
             reason: status.message().to_owned(),
             is_unsent: could_not_connect(&status),
             is_final: matches!(status.code(), tonic::Code::OutOfRange | tonic::Code::PermissionDenied),
@@ -372,7 +393,7 @@ impl Cluster for Stores {
     }
 
     async fn regions_in(&self, start: Bytes, end: Bytes, limit: u32) -> Result<Vec<Located>, Unreachable> {
-        let found = self.scheduler.scan_regions(&start, &end, limit).await.map_err(|error| {
+        let found = self.scan_regions(start, end, limit).await.map_err(|error| {
             let is_final = matches!(
                 error,
                 crate::Error::Status { code: tonic::Code::PermissionDenied, .. } | crate::Error::ClusterMismatch { .. }
@@ -390,10 +411,7 @@ impl Cluster for Stores {
     async fn send<C: Call>(&self, store: u64, call: C) -> Result<C::Answer, Unreachable> {
         let incoming = match call.into_outgoing() {
             Outgoing::Batched(command) => Incoming::Batched(self.store(store).await?.stream.send(command).await?),
-            Outgoing::Swap(request) => {
-                let swap = self.unary(store, |mut rpc| async move { rpc.raw_compare_and_swap(request).await });
-                Incoming::Swap(swap.await?)
-            }
+            Outgoing::Swap(request) => Incoming::Swap(self.compare_and_swap(store, request).await?),
         };
         let other = "the response type does not match the request".to_owned();
         C::Answer::from_incoming(incoming).ok_or(Unreachable { reason: other, is_unsent: false, is_final: true })

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
+use crate::BoxFuture;
 use crate::backoff::Backoff;
 use crate::choice::{choose_cluster, foreign};
 use crate::discovery::{Endpoints, Found, Leader, discover};
@@ -107,18 +108,22 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Asks all endpoints until one leads to the leader. While they elect one it waits.
-    pub(crate) async fn open(endpoints: Endpoints, logger: Logger) -> Result<Arc<Self>> {
-        let endpoints = endpoints.normalised()?;
-        let begin = Instant::now();
-        let cluster_id = choose_cluster(&endpoints).await?;
-        let found = loop {
-            match discover(&endpoints, &[], cluster_id).await {
-                Err(Error::NoLeader { .. }) if begin.elapsed() < ELECTION => tokio::time::sleep(ELECTION / 50).await,
-                result => break result?,
-            }
-        };
-        debug!(logger, "connected to the scheduler"; "leader" => &found.leader.address, "cluster_id" => found.cluster_id);
-        Ok(Self::start(endpoints, found, logger))
+    pub(crate) fn open(endpoints: Endpoints, logger: Logger) -> BoxFuture<'static, Result<Arc<Self>>> {
+        Box::pin(async move {
+            let endpoints = endpoints.normalised()?;
+            let begin = Instant::now();
+            let cluster_id = choose_cluster(&endpoints).await?;
+            let found = loop {
+                match discover(&endpoints, &[], cluster_id).await {
+                    Err(Error::NoLeader { .. }) if begin.elapsed() < ELECTION => {
+                        tokio::time::sleep(ELECTION / 50).await
+                    }
+                    result => break result?,
+                }
+            };
+            debug!(logger, "connected to the scheduler"; "leader" => &found.leader.address, "cluster_id" => found.cluster_id);
+            Ok(Self::start(endpoints, found, logger))
+        })
     }
 
     /// A connection to the scheduler of a known cluster, which may be away: the first call looks for it.
@@ -210,23 +215,25 @@ impl Connection {
     }
 
     /// Like [`refresh`](Self::refresh), but fails if every known address belongs to another cluster.
-    async fn rediscover(&self) -> Result<()> {
-        let members = self.members.read().unwrap_or_else(PoisonError::into_inner).clone();
-        match discover(&self.endpoints, &members, Some(self.cluster_id)).await {
-            Ok(found) => {
-                *self.members.write().unwrap_or_else(PoisonError::into_inner) = found.members;
-                let mut leader = self.leader.write().unwrap_or_else(PoisonError::into_inner);
-                if leader.address != found.leader.address {
-                    info!(self.logger, "scheduler leader changed"; "address" => &found.leader.address);
-                    self.moves.send_replace(());
+    fn rediscover(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let members = self.members.read().unwrap_or_else(PoisonError::into_inner).clone();
+            match discover(&self.endpoints, &members, Some(self.cluster_id)).await {
+                Ok(found) => {
+                    *self.members.write().unwrap_or_else(PoisonError::into_inner) = found.members;
+                    let mut leader = self.leader.write().unwrap_or_else(PoisonError::into_inner);
+                    if leader.address != found.leader.address {
+                        info!(self.logger, "scheduler leader changed"; "address" => &found.leader.address);
+                        self.moves.send_replace(());
+                    }
+                    *leader = found.leader;
+                    self.is_silent.store(false, Ordering::Relaxed);
                 }
-                *leader = found.leader;
-                self.is_silent.store(false, Ordering::Relaxed);
+                Err(error @ Error::ClusterMismatch { .. }) => return Err(error),
+                Err(error) => debug!(self.logger, "scheduler discovery failed"; "error" => %error),
             }
-            Err(error @ Error::ClusterMismatch { .. }) => return Err(error),
-            Err(error) => debug!(self.logger, "scheduler discovery failed"; "error" => %error),
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Turns a rejection by another cluster's scheduler into a transport error, so that the caller retries elsewhere.

@@ -165,3 +165,7 @@ pub use region_heartbeats::RegionHeartbeatSender;
 pub use safe_point_hold::SafePointHold;
 pub use scheduler_client::SchedulerClient;
 pub use security::{Error as TlsError, Security, Settings as TlsSettings};
+
+/// The future of a large function that is off the hot path. An `async fn` is compiled again in every crate that awaits
+/// it, and enlarges each caller's future. A boxed one is compiled once.
+type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

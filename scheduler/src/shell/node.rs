@@ -135,6 +135,11 @@ impl<E: Engine> Node<E> {
     /// # Errors
     /// Those of the call; [`Error::Storage`] with a region error if this scheduler does not lead.
     pub(crate) fn with_cluster<R>(&self, call: impl FnOnce(&mut Cluster<E>) -> Result<R>) -> Result<R> {
+        call(&mut *self.lock_cluster()?)
+    }
+
+    /// Separate from [`with_cluster`](Self::with_cluster), which is compiled once for each caller.
+    fn lock_cluster(&self) -> Result<Taken<'_, Cluster<E>>> {
         let load = |engine| {
             let mut cluster = Cluster::open(engine, self.options)?;
             cluster.set_location_labels(self.location_labels.clone());
@@ -145,7 +150,7 @@ impl<E: Engine> Node<E> {
                 "stores" => cluster.stores().iter().count(), "regions" => cluster.regions().len());
             Ok(cluster)
         };
-        call(&mut *self.in_session(&self.cluster, load)?)
+        self.in_session(&self.cluster, load)
     }
 
     /// Takes a part of the state, which is loaded if the session is a new one.
