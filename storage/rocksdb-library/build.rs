@@ -5,6 +5,7 @@
 //! not need it:
 //!
 //! - Neighbouring sources are compiled together, as one file that includes them. They share their headers, which are most of the work.
+//! - With clang++, the headers that most sources include are precompiled.
 //! - Parts of RocksDB that nothing here can reach are left out, and clang++ is taken where there is one: it needs a third less time than g++.
 //! - The library is kept in the user's cache folder (`~/.cache/tinykv`), under a name that stands for version, compiler and flags.
 //!   All target folders of the machine link it. It is whole or not there, and of several builds one compiles while the others wait.
@@ -19,10 +20,14 @@ use std::{
     io,
     path::{Path, PathBuf},
     process::Command,
+    time::{Duration, SystemTime},
 };
 
 /// How many files the sources become. Fewer would leave a core idle at the end and take more than 2 GB of memory.
 const FILES: usize = 14;
+/// Parsing these headers and instantiating their templates would otherwise take a third of each file's time.
+const PRECOMPILED: [&str; 3] =
+    ["db/db_impl/db_impl.h", "rocksdb/utilities/options_type.h", "table/block_based/block_based_table_reader.h"];
 /// Sources that run at the start or never, here. The compiler spends a fifth of its time on making them fast if it is let.
 const CALM: [&str; 3] = ["options/", "tools/", "utilities/"];
 /// What makes clang++ less eager: functions of some size are called instead of copied into their callers, and loops stay as they are. That
@@ -134,9 +139,17 @@ fn keep(sources: &Path, compiler: &cc::Build) -> io::Result<PathBuf> {
         remove(&kept)?;
         fs::create_dir(&building)?;
         compile(sources, compiler, &building)?;
+        backdate(&building.join("librocksdb.a"))?;
         fs::rename(&building, &kept)?;
     }
     Ok(kept)
+}
+
+/// Cargo treats a watched file that is newer than the start of this script as changed. The next build would then
+/// recompile every crate that depends on RocksDB.
+fn backdate(library: &Path) -> io::Result<()> {
+    const DAY: Duration = Duration::from_secs(24 * 3600);
+    File::options().append(true).open(library)?.set_modified(SystemTime::now() - DAY)
 }
 
 /// Where libraries are kept: the user's cache folder, or the target folder where there is none.
@@ -203,8 +216,7 @@ fn archive(
     let join = |kind: &str, list: &[&str]| -> Vec<PathBuf> {
         let write = |(number, group): (usize, &[&str])| {
             let file = folder.join(format!("{kind}{number}.cc"));
-            let text: String = group.iter().map(|name| format!("#include \"{name}\"\n")).collect();
-            fs::write(&file, text).expect("the folder was made just now");
+            fs::write(&file, includes(group)).expect("the folder was made just now");
             file
         };
         list.chunks(size).enumerate().map(write).collect()
@@ -212,7 +224,29 @@ fn archive(
     let (calm, busy) = (join("calm", calm), join("busy", busy));
     let mut build = compiler.clone();
     build.out_dir(folder);
+    // The checksum's source renames functions with macros, which must precede every header.
+    let mut library = build.clone();
+    if size > 1 && build.try_get_compiler()?.is_like_clang() {
+        build.flag("-include-pch").flag(precompile(compiler, folder)?);
+    }
     let calm = build.clone().opt_level(opt_level().min(1)).files(calm).try_compile_intermediates()?;
-    build.file("src/crc32c.cc").file(sources.join("build_version.cc")).files(busy).objects(calm);
-    build.try_compile("rocksdb")
+    let busy = build.files(busy).try_compile_intermediates()?;
+    library.file("src/crc32c.cc").file(sources.join("build_version.cc")).objects(busy).objects(calm);
+    library.try_compile("rocksdb")
+}
+
+/// Precompiles [`PRECOMPILED`] with clang++, and returns the resulting file.
+fn precompile(compiler: &cc::Build, folder: &Path) -> Result<PathBuf, cc::Error> {
+    let (header, precompiled) = (folder.join("common.hpp"), folder.join("common.pch"));
+    fs::write(&header, includes(&PRECOMPILED))?;
+    let mut command = compiler.try_get_compiler()?.to_command();
+    let output = command.arg("-fpch-instantiate-templates").arg(header).arg("-o").arg(&precompiled).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr)).into());
+    }
+    Ok(precompiled)
+}
+
+fn includes(files: &[&str]) -> String {
+    files.iter().map(|name| format!("#include \"{name}\"\n")).collect()
 }
