@@ -31,7 +31,12 @@ take_crates debug
 if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; then
   say "the first build takes up to ten minutes on two cores; for a quick trial, make cluster OPTIMIZE=0 builds faster"
 fi
-with_progress "building" cargo build "${PROGRAM_PACKAGES[@]}" --bins
+options=(--bins)
+if [[ -v TINYKV_UNOPTIMIZED ]]; then
+  # A package's own level in Cargo.toml takes precedence over CARGO_PROFILE_DEV_OPT_LEVEL.
+  for package in backup scheduler tinykv; do options+=(--config "profile.dev.package.$package.opt-level=0"); done
+fi
+with_progress "building" cargo build "${PROGRAM_PACKAGES[@]}" "${options[@]}"
 if [[ -v TINYKV_UNOPTIMIZED ]]; then
   say "these programs are not optimised: pass OPTIMIZE=0 to make shell too, and restart the cluster without it before you benchmark"
   exit
