@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
 use crate::Counted;
-use crate::shares::Shares;
 
 /// Messages up to this size are not counted.
 const SMALL: usize = 8 << 10;
@@ -20,13 +20,13 @@ const SMALL: usize = 8 << 10;
 #[derive(Clone)]
 pub struct Bounded<S> {
     service: S,
-    quota: Arc<Shares>,
+    quota: Arc<Semaphore>,
 }
 
 impl<S> Bounded<S> {
     /// Limits the large messages of all requests to `bytes` in total.
     pub fn new(service: S, bytes: usize) -> Self {
-        Self { service, quota: Arc::new(Shares::with_largest(bytes)) }
+        Self { service, quota: Arc::new(Semaphore::new(bytes)) }
     }
 }
 
@@ -40,41 +40,22 @@ impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Bounded<S
     }
 
     fn call(&mut self, request: http::Request<Body>) -> S::Future {
-        let mut reservation = Reservation { quota: self.quota.clone(), bytes: 0 };
-        let begin = move |length| reservation.begin(length);
+        let begin = reserver(self.quota.clone());
         self.service.call(request.map(|body| Body::new(Counted::new(body, begin))))
     }
 }
 
-/// What the current message of a request holds. All requests count as one connection.
-struct Reservation {
-    quota: Arc<Shares>,
-    bytes: usize,
-}
-
-impl Reservation {
-    fn begin(&mut self, length: usize) -> Result<(), Status> {
-        self.release();
+/// Reserves the length of each large message of one request, until it is called again or dropped.
+fn reserver(quota: Arc<Semaphore>) -> impl FnMut(usize) -> Result<(), Status> + Send + Unpin {
+    let mut reserved = None;
+    move |length| {
+        drop(reserved.take());
         if length > SMALL {
-            if !self.quota.take(None, length) {
-                let reason = "the memory quota for requests is exhausted; send fewer large requests concurrently";
-                return Err(Status::resource_exhausted(reason));
-            }
-            self.bytes = length;
+            let permit = u32::try_from(length).ok().and_then(|bytes| quota.clone().try_acquire_many_owned(bytes).ok());
+            let reason = "the memory quota for requests is exhausted; send fewer large requests concurrently";
+            reserved = Some(permit.ok_or_else(|| Status::resource_exhausted(reason))?);
         }
         Ok(())
-    }
-
-    fn release(&mut self) {
-        if self.bytes > 0 {
-            self.quota.give_back(None, std::mem::take(&mut self.bytes));
-        }
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.release();
     }
 }
 
@@ -84,17 +65,17 @@ mod tests {
 
     #[test]
     fn a_large_message_takes_room_until_the_next_one_begins_or_its_request_ends() {
-        let quota = Arc::new(Shares::with_largest(100_000));
-        let request = || Reservation { quota: quota.clone(), bytes: 0 };
+        let quota = Arc::new(Semaphore::new(100_000));
+        let request = || reserver(quota.clone());
         let mut first = request();
-        first.begin(60_000).unwrap();
-        assert_eq!(request().begin(60_000).unwrap_err().code(), tonic::Code::ResourceExhausted);
-        request().begin(SMALL).unwrap();
-        first.begin(3).unwrap();
+        first(60_000).unwrap();
+        assert_eq!(request()(60_000).unwrap_err().code(), tonic::Code::ResourceExhausted);
+        request()(SMALL).unwrap();
+        first(3).unwrap();
         let mut second = request();
-        second.begin(60_000).unwrap();
+        second(60_000).unwrap();
         drop(second);
-        request().begin(100_000).unwrap();
-        request().begin(100_001).unwrap_err();
+        request()(100_000).unwrap();
+        request()(100_001).unwrap_err();
     }
 }

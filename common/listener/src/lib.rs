@@ -8,14 +8,13 @@
 //! A connection that sends nothing is closed after a few seconds, even below the limit. After that, gRPC's keepalive
 //! pings detect dead clients. HTTP/1 has no pings, so its connections also have a longer idle timeout.
 //!
-//! [`shares`] and [`Bounded`] limit the memory that the connections' messages take.
+//! [`Bounded`] limits the memory that the connections' messages take.
 
 mod bounded;
 mod connection;
 mod files;
 mod messages;
 mod serve;
-pub mod shares;
 #[cfg(test)]
 mod tests;
 

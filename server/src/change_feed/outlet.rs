@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
-use listener::shares::{Client, Shares};
 use prometheus::IntGauge;
 use proto::cdcpb::{ChangeDataEvent, Event, ResolvedTs};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::Status;
 
+use crate::service::shares::{Client, Shares};
 use crate::stop::StopSignal;
 
 /// Events are joined into messages of about this size.

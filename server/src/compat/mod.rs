@@ -21,11 +21,6 @@ use crate::config::{Config, Settings};
 use crate::logging::open;
 use crate::service::region_error::Failure;
 
-/// The former location of [`listener::shares`].
-pub mod shares {
-    pub use listener::shares::{Client, Shares};
-}
-
 /// The former location of [`raftstore::RaftStorage`].
 pub mod raft_storage {
     pub use raftstore::RaftStorage;

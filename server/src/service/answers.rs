@@ -7,7 +7,7 @@
 //! command ── takes room pair by pair ──► response ── encoded ──► frames of HTTP/2 ──► socket: the room is free again
 //! ```
 //!
-//! The memory is divided among the connections (see [`listener::shares`]).
+//! The memory is divided among the connections (see [`super::shares`]).
 //!
 //! Small answers are not counted: a running command takes more than they do, and the number of those is bounded.
 
@@ -16,7 +16,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use listener::shares::{Client, Shares};
 use prometheus::IntCounter;
 use proto::kvrpcpb::KvPair;
 use storage::raw::MemoryQuota;
@@ -24,6 +23,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 
 use super::read_load::KeyCount;
+use super::shares::{Client, Shares};
 use crate::metrics::Metrics;
 
 /// Answers up to this size are not counted.

@@ -41,6 +41,7 @@ mod read_load;
 pub mod region_error;
 pub mod requests;
 pub mod router;
+pub mod shares;
 pub mod split;
 pub mod tinysql;
 mod ttl_guard;
@@ -68,9 +69,6 @@ use storage::ext::lock_wait::LockWaits;
 use storage::kv::AnyStorage;
 use tonic::{Request, Response, Status, Streaming};
 
-#[cfg(not(without_compat))]
-#[doc(no_inline)]
-pub use crate::compat::shares;
 use crate::metrics::Metrics;
 use crate::snapshots::SnapshotTraffic;
 use crate::stop::StopSignal;

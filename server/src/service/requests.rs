@@ -7,7 +7,7 @@
 //! HTTP/2 ── headers, then frame by frame ──► message ── decoded: its parts, too ──► commands ── the last one is done: the room is free again
 //! ```
 //!
-//! The memory is divided among the connections (see [`listener::shares`]). What finds no room is refused with
+//! The memory is divided among the connections (see [`super::shares`]). What finds no room is refused with
 //! RESOURCE_EXHAUSTED.
 //!
 //! Streams between stores have as much again for themselves, because they must not wait for clients (see [`super::incoming`]).
@@ -16,13 +16,13 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use listener::Counted;
-use listener::shares::{Client, Shares};
 use prometheus::IntCounter;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Extensions, HeaderMap, Request};
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
+use super::shares::{Client, Shares};
 use crate::metrics::Metrics;
 
 /// A message has to have fewer parts (see [`proto::codec`]): enough for tens of thousands of pairs.

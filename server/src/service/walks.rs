@@ -9,9 +9,9 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 
-use listener::shares::Client;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use super::shares::Client;
 use crate::blocking::in_pool;
 
 /// Walks of one connection that run at a time.

@@ -17,7 +17,7 @@ pub struct Shares {
     limit: usize,
     used: Mutex<Used>,
     /// Shows what is taken.
-    bytes: Option<IntGauge>,
+    bytes: IntGauge,
 }
 
 #[derive(Default)]
@@ -30,18 +30,7 @@ struct Used {
 impl Shares {
     /// Memory of `limit` bytes.
     pub fn new(limit: usize, bytes: IntGauge) -> Self {
-        Self { limit, used: Mutex::default(), bytes: Some(bytes) }
-    }
-
-    /// A quota without a metric, of which one connection can take `largest` bytes.
-    pub(crate) fn with_largest(largest: usize) -> Self {
-        Self { limit: largest.saturating_mul(2), used: Mutex::default(), bytes: None }
-    }
-
-    fn report(&self, total: usize) {
-        if let Some(bytes) = &self.bytes {
-            bytes.set(total as i64);
-        }
+        Self { limit, used: Mutex::default(), bytes }
     }
 
     /// The most that one connection can have.
@@ -64,7 +53,7 @@ impl Shares {
         }
         used.total = total;
         used.by_client.insert(client, held);
-        self.report(total);
+        self.bytes.set(total as i64);
         true
     }
 
@@ -72,7 +61,7 @@ impl Shares {
     pub fn give_back(&self, client: Client, bytes: usize) {
         let mut used = self.lock();
         used.total -= bytes;
-        self.report(used.total);
+        self.bytes.set(used.total as i64);
         let held = used.by_client.entry(client).or_default();
         *held -= bytes;
         if *held == 0 {
