@@ -35,6 +35,7 @@ pub mod metrics;
 pub mod node;
 #[cfg(feature = "rocksdb")]
 pub mod process;
+mod remedies;
 pub mod service;
 pub mod snapshot_folder;
 pub mod snapshots;

@@ -1,5 +1,7 @@
 //! Why a command failed, and what to do about it.
 
+use crate::remedies::{scheduler_failure, timed_out};
+
 /// Result of a command of the tool.
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -7,7 +9,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The scheduler could not help.
-    #[error("scheduler: {0}{remedy}", remedy = remedy(.0))]
+    #[error("{}", scheduler_failure(.0))]
     Scheduler(#[from] client::Error),
     /// A key or value on the command line is not written as it should be.
     #[error("`{0}`: a backslash must be followed by xNN (two hexadecimal digits) or another backslash")]
@@ -41,10 +43,7 @@ pub enum Error {
         how: &'static str,
     },
     /// Nobody could serve the key; the text says what the last try met.
-    #[error(
-        "the request timed out. {last}. Check `tinykv-ctl status` for stores and leaders, `txn lock list` for locks, \
-         and `gc status` for an interrupted flashback"
-    )]
+    #[error("{}", timed_out(.last))]
     Unavailable {
         /// How many calls were made, each with retries of its own.
         tries: u32,
@@ -79,27 +78,6 @@ impl Error {
             | Self::Setting(_)
             | Self::Certificates(_) => false,
         }
-    }
-}
-
-/// What a person can do about it, where the client's own words do not say it.
-fn remedy(error: &client::Error) -> &'static str {
-    match error {
-        client::Error::Unreachable { causes, .. } if causes.contains("InvalidContentType") => {
-            "; the scheduler does not use TLS: omit --ca-path, --cert-path and --key-path"
-        }
-        client::Error::Unreachable { .. } => "; check that a scheduler is running at the address given by --scheduler",
-        client::Error::NoLeader { .. } => "; a majority of the schedulers must be running: start those that are down",
-        client::Error::NotBootstrapped { .. } => {
-            "; a new cluster bootstraps once enough stores have registered, so start them. If the cluster existed and \
-             this scheduler lost its data, restart it on an empty directory with --join and another scheduler's \
-             address, or, if it was the only one, run `tinykv-ctl scheduler recover`"
-        }
-        client::Error::StoreNotFound { .. } => "; `tinykv-ctl store list` lists the stores",
-        client::Error::Status { code: tonic::Code::Unimplemented, .. } => {
-            "; the scheduler runs an earlier version, which lacks this command: upgrade the cluster"
-        }
-        _ => "",
     }
 }
 

@@ -25,6 +25,7 @@ use super::replicated::EngineExtras;
 use crate::config::GcConfig;
 use crate::maintenance::paced_maintenance;
 use crate::metrics::Metrics;
+use crate::remedies::{call_failure, scheduler_failure};
 use crate::stop::StopSignal;
 
 /// The [`Host`] of a running store.
@@ -94,13 +95,13 @@ impl<S: AnyStorage, E: Engine> Host for Collector<S, E> {
 
     async fn collect(&self, keyspace: Option<u32>, wanted: u64, pause: Duration) -> Result<Collection, String> {
         let client = self.client.in_keyspace_id(keyspace);
-        let maintenance = paced_maintenance(&client, pause).await.map_err(|error| error.to_string())?;
-        maintenance.collect_garbage(wanted, pause).await.map_err(|error| error.to_string())
+        let maintenance = paced_maintenance(&client, pause).await.map_err(|error| scheduler_failure(&error))?;
+        maintenance.collect_garbage(wanted, pause).await.map_err(call_failure)
     }
 
     async fn republish(&self, keyspace: Option<u32>, ts: u64) -> Result<(), String> {
         let maintenance = self.client.in_keyspace_id(keyspace).maintenance();
-        maintenance.republish_safe_point(ts).await.map_err(|error| error.to_string())
+        maintenance.republish_safe_point(ts).await.map_err(call_failure)
     }
 
     fn observe(&self, event: Event) {
