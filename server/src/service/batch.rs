@@ -318,6 +318,7 @@ async fn run_added<S: AnyStorage>(
         Some(AddedRequest::Flush(request)) => AddedResponse::Flush(txn.run(request, room).await),
         Some(AddedRequest::BufferBatchGet(request)) => AddedResponse::BufferBatchGet(txn.run(request, room).await),
         Some(AddedRequest::BroadcastTxnStatus(_)) => AddedResponse::BroadcastTxnStatus(Default::default()),
+        // The enum is non-exhaustive, so a test checks that each member has an arm.
         _ => return response,
     });
     response
@@ -325,18 +326,38 @@ async fn run_added<S: AnyStorage>(
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+    use prost::encoding;
+    use proto::OneOf;
     use storage::{MemEngine, Standalone};
 
     use super::*;
     use crate::clock::SystemClock;
 
-    /// The future of a command has room for the largest of all, and all of it is copied when one starts.
-    #[test]
-    fn little_is_copied_when_a_command_starts() {
+    fn fixture() -> (Message<Standalone<MemEngine>>, Arc<AnswerRoom>) {
         let metrics = Arc::new(Metrics::new());
         let (storage, room) = (Standalone::new(MemEngine::new()), AnswerMemory::new(1 << 20, &metrics).room(None));
         let raw = RawCommands::new(storage, Default::default(), Arc::new(SystemClock), 0, metrics);
-        let message = Message { txn: raw.transactions(), raw, _taken: None };
+        (Message { txn: raw.transactions(), raw, _taken: None }, room)
+    }
+
+    #[tokio::test]
+    async fn every_added_command_gets_the_response_with_its_number() {
+        let (message, room) = fixture();
+        for &number in BatchRequestExt::MEMBERS {
+            let mut empty_command = Vec::new();
+            encoding::message::encode(number, &(), &mut empty_command);
+            let request = Box::new(BatchRequestExt::decode(&empty_command[..]).unwrap());
+            let response = run_added(&message.txn, request, &room).await.encode_to_vec();
+            let found = encoding::decode_key(&mut &response[..]).ok().map(|(number, _)| number);
+            assert_eq!(found, Some(number), "run_added needs an arm that responds to member {number}");
+        }
+    }
+
+    /// The future of a command has room for the largest of all, and all of it is copied when one starts.
+    #[test]
+    fn little_is_copied_when_a_command_starts() {
+        let (message, room) = fixture();
         let bytes = size_of_val(&run(&message, Request::Empty(Default::default()), &room));
         assert!(bytes <= 4096, "{bytes} bytes");
     }
