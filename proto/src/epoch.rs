@@ -12,7 +12,7 @@ const MAX_LOSSES: u64 = (1 << (KEYSPACE_SHIFT - LOSSES_SHIFT - 1)) - 1;
 ///
 /// | Bits | Value |
 /// |---|---|
-/// | 0 to 19 | a counter, which splits and merges increase |
+/// | 0 to 19 | a counter, which splits and merges increase, and which restarts after a recovery |
 /// | 20 to 35 | the number of recoveries from a lost majority |
 /// | from 36 | the [keyspace](crate::keyspace) id plus 1, or 0 for a region of API V1 |
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,11 +32,6 @@ impl EpochVersion {
     /// The value for `RegionEpoch.version`.
     pub const fn get(self) -> u64 {
         self.0
-    }
-
-    /// The counter, which restarts when [`losses`](Self::losses) grows.
-    pub const fn counter(self) -> u64 {
-        self.0 & ((1 << LOSSES_SHIFT) - 1)
     }
 
     /// How often the region or its ancestors had recovered from a lost majority when the version last changed.
@@ -75,7 +70,7 @@ mod tests {
     use crate::keyspace::MAX_ID;
 
     fn parts(version: EpochVersion) -> (Option<u32>, u64, u64) {
-        (version.keyspace(), version.losses(), version.counter())
+        (version.keyspace(), version.losses(), version.get() % (1 << LOSSES_SHIFT))
     }
 
     #[test]

@@ -30,7 +30,6 @@ mod stores;
 mod transactions;
 mod versions;
 
-use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -64,7 +63,7 @@ pub use crate::compat::ctl::Collected;
 #[doc(no_inline)]
 pub use crate::compat::recover::{recover_scheduler, recover_scheduler_with};
 pub use crate::maintenance::MIN_CHECK_RATE;
-use crate::maintenance::{STEP_TIMEOUT, check_bootstrapped, paced_maintenance};
+use crate::maintenance::{STEP_TIMEOUT, check_bootstrapped, paced_maintenance, range};
 
 /// Bytes as people write them on a command line.
 ///
@@ -153,11 +152,6 @@ impl Ctl {
         check_bootstrapped(&self.client).await?;
         Ok(&self.client)
     }
-}
-
-/// `[start, end)`, where an empty end is unbounded.
-pub(crate) fn range(start: Bytes, end: Bytes) -> (Bound<Bytes>, Bound<Bytes>) {
-    (Bound::Included(start), if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) })
 }
 
 async fn first_pairs(

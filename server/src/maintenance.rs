@@ -1,7 +1,9 @@
-//! The limits of maintenance work, which the store and the admin tool share. Stateless.
+//! The parts of maintenance work that the store and the admin tool share. Stateless.
 
+use std::ops::Bound;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::{Client, Maintenance};
 
 /// The time for one step of a command.
@@ -25,4 +27,9 @@ pub(crate) async fn check_bootstrapped(client: &Client) -> client::Result<()> {
 pub(crate) async fn paced_maintenance(client: &Client, pause: Duration) -> client::Result<Maintenance> {
     check_bootstrapped(client).await?;
     Ok(client.maintenance_with(if pause.is_zero() { STEP_TIMEOUT } else { PACED_STEP_TIMEOUT }))
+}
+
+/// `[start, end)`, where an empty end is unbounded.
+pub(crate) fn range(start: Bytes, end: Bytes) -> (Bound<Bytes>, Bound<Bytes>) {
+    (Bound::Included(start), if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) })
 }

@@ -113,9 +113,9 @@ async fn serve(settings: &Settings, standalone: bool, log: &Logger, asked_to_sto
     tokio::pin!(signalled);
     let open = async {
         if standalone {
-            node::open_standalone_with(settings, log).await
+            node::start_standalone(settings, log).await
         } else {
-            node::open_replicated_with(settings, log).await
+            node::start_replicated(settings, log).await
         }
     };
     let node = tokio::select! {

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use client::Collection;
 use storage::Storage;
 
-use crate::ctl::{Ctl, Result, range};
+use crate::ctl::{Ctl, Result};
+use crate::maintenance::range;
 use crate::service::TikvService;
 
 /// The result of advancing the safe point.

@@ -44,18 +44,27 @@ pub fn build(level: &str, file: &Path) -> Result<(Logger, LogGuard)> {
 
 impl Config {
     /// Reads a configuration file.
+    ///
+    /// # Errors
+    /// Those of [`Settings::from_file`].
     #[deprecated(note = "use `Settings::from_file`")]
     pub fn from_file(path: &Path) -> Result<Self> {
         Self::from_file_with_warnings(path).map(|(config, _)| config)
     }
 
     /// Reads a configuration file, with the warnings of [`Settings::parse`].
+    ///
+    /// # Errors
+    /// Those of [`Settings::from_file`].
     #[deprecated(note = "use `Settings::from_file`")]
     pub fn from_file_with_warnings(path: &Path) -> Result<(Self, Vec<String>)> {
         Settings::from_file(path).map(|(settings, warnings)| (settings.config, warnings))
     }
 
     /// Reads TOML text.
+    ///
+    /// # Errors
+    /// Those of [`Settings::parse`].
     #[deprecated(note = "use `Settings::parse`")]
     pub fn from_toml(text: &str) -> Result<Self> {
         Settings::parse(text).map(|(settings, _)| settings.config)

@@ -14,6 +14,9 @@ use crate::node::replicated::{self, EngineExtras, Membership, wait_for_scheduler
 use crate::node::{Node, Ports, standalone};
 
 /// Runs a store until SIGTERM or SIGINT.
+///
+/// # Errors
+/// The store cannot start, or fails while it runs.
 #[cfg(feature = "rocksdb")]
 #[deprecated(note = "use `run_with`")]
 pub fn run(config: &Config, standalone: bool) -> Result<()> {
@@ -21,20 +24,29 @@ pub fn run(config: &Config, standalone: bool) -> Result<()> {
 }
 
 /// Starts a standalone store over RocksDB.
+///
+/// # Errors
+/// Those of [`crate::node::start_standalone`].
 #[cfg(feature = "rocksdb")]
-#[deprecated(note = "use `open_standalone_with`")]
+#[deprecated(note = "use `start_standalone`")]
 pub async fn open_standalone(config: &Config, log: &Logger) -> Result<Node> {
-    crate::node::open_standalone_with(&config.clone().into(), log).await
+    crate::node::start_standalone(&config.clone().into(), log).await
 }
 
 /// Starts a replicated store over RocksDB.
+///
+/// # Errors
+/// Those of [`crate::node::start_replicated`].
 #[cfg(feature = "rocksdb")]
-#[deprecated(note = "use `open_replicated_with`")]
+#[deprecated(note = "use `start_replicated`")]
 pub async fn open_replicated(config: &Config, log: &Logger) -> Result<Node> {
-    crate::node::open_replicated_with(&config.clone().into(), log).await
+    crate::node::start_replicated(&config.clone().into(), log).await
 }
 
 /// Serves `engine` on `ports`.
+///
+/// # Errors
+/// Those of [`standalone::start`].
 #[deprecated(note = "use `standalone::start`")]
 pub async fn serve_standalone<E: Engine>(
     ports: Ports,
@@ -47,6 +59,9 @@ pub async fn serve_standalone<E: Engine>(
 }
 
 /// Joins the cluster and serves `engines` on `ports`.
+///
+/// # Errors
+/// Those of [`replicated::start`].
 #[deprecated(note = "use `replicated::start`")]
 pub async fn serve_replicated<E: Engine>(
     ports: Ports,

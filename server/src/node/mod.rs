@@ -42,7 +42,7 @@ mod tests;
 use edge::Edge;
 pub use edge::Ports;
 #[cfg(feature = "rocksdb")]
-pub use open::{open_replicated_with, open_standalone_with};
+pub use open::{start_replicated, start_standalone};
 
 use std::net::SocketAddr;
 

@@ -28,7 +28,7 @@ const OPENING: &str = "starting: opening the data directory";
 ///
 /// # Errors
 /// A busy port, a data folder that cannot be used, an engine that does not open.
-pub async fn open_standalone_with(settings: &Settings, log: &Logger) -> Result<Node> {
+pub async fn start_standalone(settings: &Settings, log: &Logger) -> Result<Node> {
     let config = &settings.config;
     let security = Security::open(&config.security, log)?;
     let mut ports = Ports::bind(&config.server).await?.secured(security);
@@ -61,7 +61,7 @@ pub async fn open_standalone_with(settings: &Settings, log: &Logger) -> Result<N
 ///
 /// # Errors
 /// A busy port, a data folder that cannot be used or belongs to another cluster, a scheduler that refuses this store.
-pub async fn open_replicated_with(settings: &Settings, log: &Logger) -> Result<Node> {
+pub async fn start_replicated(settings: &Settings, log: &Logger) -> Result<Node> {
     let config = &settings.config;
     let security = Security::open(&config.security, log)?;
     let mut ports = Ports::bind(&config.server).await?.secured(security.clone());

@@ -1,6 +1,6 @@
-//! Sees to it that replicas of this store can be read without their leaders, where somebody does that ([`storage::ext::stale_read`]).
+//! Advances the resolved timestamps of the regions that serve [stale reads](storage::ext::stale_read).
 //!
-//! Owner: the thread `resolve`. It looks through all locks of a region, which can take a while, and nobody who serves clients may wait for that.
+//! Owner: the thread `resolve`. It scans all locks of a region, which must not delay a thread that serves clients.
 
 use std::thread::JoinHandle;
 use std::time::Duration;

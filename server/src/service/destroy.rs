@@ -5,8 +5,6 @@
 //! visits the others too, because leaders move and a client may ask only one store; a range that is already empty costs
 //! one read there, and no log entry.
 
-use std::ops::Bound;
-
 use bytes::Bytes;
 use client::Client;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -14,6 +12,8 @@ use proto::keyspace::{self, Mode};
 use proto::pdpb::Region;
 use storage::codec::decode_bytes_exact;
 use storage::mvcc::Key;
+
+use crate::maintenance::range;
 
 /// Regions that are handled concurrently.
 const CONCURRENCY: usize = 32;
@@ -54,11 +54,7 @@ pub(super) async fn destroy_range(
     let maintenance = &client.in_keyspace_id(id).maintenance();
     // The client adds the prefix itself. Without it, the end of the keyspace becomes the unbounded end.
     let bare = |key: Bytes| if is_v2 { key.slice(keyspace::PREFIX_LEN..) } else { key };
-    let deletions = stream::iter(parts).map(|part| {
-        let end = bare(part.end);
-        let end = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) };
-        maintenance.destroy_range((Bound::Included(bare(part.start)), end))
-    });
+    let deletions = stream::iter(parts).map(|part| maintenance.destroy_range(range(bare(part.start), bare(part.end))));
     deletions.buffer_unordered(CONCURRENCY).try_collect().await.map_err(|error| error.to_string())
 }
 
