@@ -48,7 +48,7 @@ cargo x markers
 say "generated code"
 cargo x proto --check
 say "standalone packaging of raft-core, client and their dependencies"
-libraries=(eraftpb raft-core kv-types proto listener tinykv-security security client-core client)
+libraries=(eraftpb raft-core kv-types proto tinykv-listener listener tinykv-security security client-core client)
 cargo package --quiet --offline --no-verify --allow-dirty "${libraries[@]/#/--package=}"
 for library in "${libraries[@]}"; do
   name=$library-$(package_version)
@@ -63,7 +63,7 @@ must_not_depend server scheduler
 if grep -rnE '\bctl::' server/src --exclude=ctl.rs --exclude-dir=ctl --exclude-dir=compat; then
   die "the store must not call the admin tool, as it does above; use the crate client"
 fi
-must_not_depend client axum clap listener rcgen
+must_not_depend client axum clap rcgen tinykv-listener
 features=$(cargo tree -p client -e normal --prefix none --format '{p} ,{f},')
 if grep -E ',(server|router|grpc),' <<<"$features"; then die "client must not enable the features listed above"; fi
 # Every other build unifies the client's features with the servers'.
