@@ -7,7 +7,8 @@
 //! A released message or enum never grows: [`extpb`] declares the additions, and [`Extended`] encodes them.
 //!
 //! Every `bytes` field is a [`bytes::Bytes`], so that cloning a message does not copy its payload. The services require
-//! the feature `grpc`, or `grpc-client` for their clients alone; without these, the crate needs only prost.
+//! the feature `grpc`; for their clients alone, turn default features off and enable `grpc-client`. Without either
+//! feature, the crate needs only prost.
 //!
 //! Messages are plain data: no thread owns them, and they uphold no invariant.
 
@@ -25,7 +26,7 @@ pub mod keyspace;
 mod member;
 pub mod merge;
 mod problem;
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod server;
 
 #[doc(inline)]

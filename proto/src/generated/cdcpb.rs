@@ -366,7 +366,7 @@ pub mod changedata_client {
     }
 }
 /// The server of `cdcpb.ChangeData`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod changedata_server {
     use std::{
         convert::Infallible,

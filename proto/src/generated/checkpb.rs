@@ -132,7 +132,7 @@ pub mod consistency_client {
     }
 }
 /// The server of `checkpb.Consistency`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod consistency_server {
     use std::{
         convert::Infallible,

@@ -153,7 +153,7 @@ pub mod deadlock_client {
     }
 }
 /// The server of `deadlock.Deadlock`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod deadlock_server {
     use std::{
         convert::Infallible,

@@ -830,7 +830,7 @@ pub mod kv_client {
     }
 }
 /// The server of `etcdserverpb.KV`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod kv_server {
     use std::{
         convert::Infallible,
@@ -1026,7 +1026,7 @@ pub mod watch_client {
     }
 }
 /// The server of `etcdserverpb.Watch`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod watch_server {
     use std::{
         convert::Infallible,
@@ -1239,7 +1239,7 @@ pub mod lease_client {
     }
 }
 /// The server of `etcdserverpb.Lease`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod lease_server {
     use std::{
         convert::Infallible,
@@ -1447,7 +1447,7 @@ pub mod cluster_client {
     }
 }
 /// The server of `etcdserverpb.Cluster`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod cluster_server {
     use std::{
         convert::Infallible,
@@ -1629,7 +1629,7 @@ pub mod maintenance_client {
     }
 }
 /// The server of `etcdserverpb.Maintenance`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod maintenance_server {
     use std::{
         convert::Infallible,
@@ -1814,7 +1814,7 @@ pub mod auth_client {
     }
 }
 /// The server of `etcdserverpb.Auth`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod auth_server {
     use std::{
         convert::Infallible,

@@ -207,7 +207,7 @@ pub mod features_client {
     }
 }
 /// The server of `featurepb.Features`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod features_server {
     use std::{
         convert::Infallible,

@@ -242,7 +242,7 @@ pub mod health_client {
     }
 }
 /// The server of `healthpb.Health`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod health_server {
     use std::{
         convert::Infallible,
@@ -434,7 +434,7 @@ pub mod clocks_client {
     }
 }
 /// The server of `healthpb.Clocks`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod clocks_server {
     use std::{
         convert::Infallible,

@@ -272,7 +272,7 @@ pub mod keyspace_client {
     }
 }
 /// The server of `keyspacepb.Keyspace`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod keyspace_server {
     use std::{
         convert::Infallible,
@@ -498,7 +498,7 @@ pub mod keyspaceadmin_client {
     }
 }
 /// The server of `keyspacepb.KeyspaceAdmin`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod keyspaceadmin_server {
     use std::{
         convert::Infallible,

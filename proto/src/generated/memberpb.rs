@@ -129,7 +129,7 @@ pub mod members_client {
     }
 }
 /// The server of `memberpb.Members`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod members_server {
     use std::{
         convert::Infallible,

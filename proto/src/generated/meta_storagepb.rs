@@ -248,7 +248,7 @@ pub mod metastorage_client {
     }
 }
 /// The server of `meta_storagepb.MetaStorage`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod metastorage_server {
     use std::{
         convert::Infallible,

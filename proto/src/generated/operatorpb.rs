@@ -461,7 +461,7 @@ pub mod operators_client {
     }
 }
 /// The server of `operatorpb.Operators`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod operators_server {
     use std::{
         convert::Infallible,

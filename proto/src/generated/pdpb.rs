@@ -1697,7 +1697,7 @@ pub mod pd_client {
     }
 }
 /// The server of `pdpb.PD`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod pd_server {
     use std::{
         convert::Infallible,

@@ -381,7 +381,7 @@ pub mod resourcemanager_client {
     }
 }
 /// The server of `resource_manager.ResourceManager`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod resourcemanager_server {
     use std::{
         convert::Infallible,

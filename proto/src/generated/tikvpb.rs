@@ -680,7 +680,7 @@ pub mod tikv_client {
     }
 }
 /// The server of `tikvpb.Tikv`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod tikv_server {
     use std::{
         convert::Infallible,

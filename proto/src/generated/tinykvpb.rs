@@ -104,7 +104,7 @@ pub mod tinykv_client {
     }
 }
 /// The server of `tinykvpb.TinyKv`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod tinykv_server {
     use std::{
         convert::Infallible,

@@ -175,7 +175,7 @@ pub mod election_client {
     }
 }
 /// The server of `v3electionpb.Election`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod election_server {
     use std::{
         convert::Infallible,

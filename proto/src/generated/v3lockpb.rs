@@ -108,7 +108,7 @@ pub mod lock_client {
     }
 }
 /// The server of `v3lockpb.Lock`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod lock_server {
     use std::{
         convert::Infallible,

@@ -168,7 +168,7 @@ fn server(service: &Service, code: &mut String) {
         format!(
             r#"
 /// The server of `{package}.{proto_name}`.
-#[cfg(feature = "grpc")]
+#[cfg(all(feature = "grpc-client", feature = "grpc-server"))]
 pub mod {module}_server {{
     use std::{{convert::Infallible, sync::Arc, task::{{Context, Poll}}}};
 
