@@ -207,16 +207,6 @@ impl Client {
         stores.load_directory().await
     }
 
-    /// The former name of [`set_location`](Self::set_location).
-    ///
-    /// # Errors
-    /// The scheduler does not respond.
-    #[cfg(not(without_compat))]
-    #[deprecated(note = "renamed to `set_location`")]
-    pub async fn set_place(&self, labels: &[(&str, &str)]) -> Result<()> {
-        self.set_location(labels).await
-    }
-
     /// Loads all regions, or those of the client's keyspace, into the region cache. Returns their number.
     ///
     /// # Errors

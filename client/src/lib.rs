@@ -69,7 +69,9 @@
 //! |---|---|---|
 //! | [`CallError::Undetermined`] | Is applied in full or not at all | May be applied |
 //! | [`CallError::TimedOut`] | Is not applied | May be applied |
-//! | Any other | Is not applied | Is rejected, but parts of a batch or range may be applied |
+//! | Any other | Is not applied | Is rejected, but an earlier attempt, or part of a batch or range, may be applied |
+//!
+//! A raw write that gets no response is sent again, so it can be applied twice. Only a compare-and-swap is not resent.
 //!
 //! Dropping the future of a commit or a raw write leaves its result undetermined too. Before you repeat an operation
 //! that is not idempotent, read the data. A transaction can also [`insert`](client_core::Transaction::insert) a key
@@ -131,6 +133,8 @@ mod choice;
 pub mod clock;
 mod cluster;
 mod cluster_health;
+#[cfg(not(without_compat))]
+mod compat;
 mod connection;
 mod discovery;
 mod error;

@@ -78,7 +78,7 @@ impl<C: Cluster> RawClient<C> {
     ///
     /// # Errors
     /// [`Error::Refused`], [`Error::TimedOut`] or [`Error::Undetermined`], as for all raw writes. After the last two,
-    /// the write may have been applied.
+    /// the write may have been applied. That also holds after a rejection, if an earlier attempt got no response.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<()> {
         self.put_with_ttl(key, value, 0).await
     }

@@ -18,6 +18,8 @@
 //!
 //! [`Feed`] does no I/O. Its driver, the crate `client` or a test, owns it and carries its messages.
 
+#[cfg(not(without_compat))]
+mod compat;
 mod matcher;
 mod recovery;
 #[cfg(test)]
@@ -270,16 +272,6 @@ impl Feed {
             locks.entry(*start_ts).or_default().push(key.clone());
         }
         locks
-    }
-
-    /// A locked key of the oldest undecided transaction, if that began before `ts`. The feed cannot advance until the
-    /// lock is resolved.
-    #[cfg(not(without_compat))]
-    #[deprecated(note = "use `locks_before`")]
-    pub fn held_up_by(&self, ts: u64) -> Option<Bytes> {
-        let subscriptions = self.parts.values().filter_map(|part| part.subscription.as_ref());
-        let oldest = subscriptions.filter_map(|subscription| subscription.matcher.oldest()).min()?;
-        (oldest.0 < ts).then(|| oldest.1.clone())
     }
 }
 

@@ -42,7 +42,7 @@ impl<C: Cluster> Transaction<C> {
     /// locked a key returns its start timestamp.
     ///
     /// The call returns once the outcome is durable, and releases the remaining locks in the background. If its future
-    /// is dropped before that, the outcome is unknown.
+    /// is dropped before it returns, the outcome is unknown.
     ///
     /// # Errors
     /// After [`Error::Undetermined`] the transaction may or may not be committed. After any other error, such as
