@@ -18,7 +18,6 @@ RUN --mount=type=cache,target=/root/.cache/tinykv \
 
 FROM debian:bookworm-slim
 # curl is for health checks, and the certificates are for backups to S3. Debian drops old versions, so none is pinned.
-# hadolint ignore=DL3008
 RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates curl libstdc++6 \
     && rm -rf /var/lib/apt/lists/* \
