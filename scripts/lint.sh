@@ -65,7 +65,9 @@ if grep -rnE '\bctl::' server/src --exclude=ctl.rs --exclude-dir=ctl --exclude-d
 fi
 must_not_depend client axum clap rcgen tinykv-listener
 features=$(cargo tree -p client -e normal --prefix none --format '{p} ,{f},')
-if grep -E ',(server|router|grpc|grpc-server),' <<<"$features"; then die "client must not enable the features listed above"; fi
+if grep -E ',(server|router|grpc|grpc-server),' <<<"$features"; then
+  die "client must not enable the features listed above"
+fi
 # Every other build unifies the client's features with the servers'.
 cargo check --quiet --profile quick -p client
 users=$(cargo tree --workspace --invert rustflags --depth 1 --prefix none | cut -d' ' -f1 | xargs)
