@@ -89,11 +89,23 @@ impl Ctl {
     /// # Errors
     /// No scheduler answers at these addresses, or the certificates are of no use.
     pub async fn connect(endpoints: Vec<String>, security: &security::Settings) -> Result<Self> {
+        Self::connect_with_timeout(endpoints, security, STEP_TIMEOUT).await
+    }
+
+    /// Like [`Ctl::connect`], with `timeout` for each later request to a region, retries included.
+    ///
+    /// # Errors
+    /// Those of [`Ctl::connect`].
+    pub async fn connect_with_timeout(
+        endpoints: Vec<String>,
+        security: &security::Settings,
+        timeout: Duration,
+    ) -> Result<Self> {
         let log = slog::Logger::root(slog::Discard, slog::o!());
         let security = Security::open(security, &log)?;
         let endpoints = Endpoints::new(endpoints, security.clone()).with_forwarding().without_empty_minority();
         let scheduler = SchedulerClient::connect(endpoints, log).await?;
-        let client = Client::with_scheduler(scheduler.clone(), security.clone(), STEP_TIMEOUT);
+        let client = Client::with_scheduler(scheduler.clone(), security.clone(), timeout);
         Ok(Self { scheduler, security, client, opened_keyspace: None })
     }
 

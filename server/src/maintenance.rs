@@ -26,7 +26,7 @@ pub(crate) async fn check_bootstrapped(client: &Client) -> client::Result<()> {
 /// Maintenance for a scan with this pause between regions.
 pub(crate) async fn paced_maintenance(client: &Client, pause: Duration) -> client::Result<Maintenance> {
     check_bootstrapped(client).await?;
-    Ok(client.maintenance_with(if pause.is_zero() { STEP_TIMEOUT } else { PACED_STEP_TIMEOUT }))
+    Ok(if pause.is_zero() { client.maintenance() } else { client.maintenance_with(PACED_STEP_TIMEOUT) })
 }
 
 /// `[start, end)`, where an empty end is unbounded.

@@ -40,6 +40,10 @@ struct Flags {
     #[arg(long, global = true, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", require_equals = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     watch: Option<u64>,
+    /// How long to retry a read, a write or a split, for example while its region has no leader.
+    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 5)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
     #[command(flatten)]
     certificates: CertificateFlags,
     #[command(subcommand)]
@@ -174,8 +178,14 @@ fn main() -> ExitCode {
 async fn run(flags: Flags) -> ExitCode {
     let mut settings = SecuritySettings::default();
     flags.certificates.override_settings(&mut settings);
-    let mut cluster =
-        Cluster { addresses: flags.scheduler, keyspace: flags.keyspace, settings, connected: None, has_failed: false };
+    let mut cluster = Cluster {
+        addresses: flags.scheduler,
+        keyspace: flags.keyspace,
+        settings,
+        timeout: Duration::from_secs(flags.timeout),
+        connected: None,
+        has_failed: false,
+    };
     loop {
         let found = execute(&mut cluster, flags.command.clone(), flags.json).await;
         let verdict = if std::mem::take(&mut cluster.has_failed) { ExitCode::FAILURE } else { ExitCode::SUCCESS };
@@ -205,6 +215,7 @@ struct Cluster {
     addresses: Vec<String>,
     keyspace: Option<String>,
     settings: SecuritySettings,
+    timeout: Duration,
     connected: Option<Ctl>,
     /// Set by a command whose output describes a failure, for the exit code.
     has_failed: bool,
@@ -213,7 +224,7 @@ struct Cluster {
 impl Cluster {
     async fn connect(&mut self) -> ctl::Result<&Ctl> {
         if self.connected.is_none() {
-            let ctl = Ctl::connect(self.addresses.clone(), &self.settings).await?;
+            let ctl = Ctl::connect_with_timeout(self.addresses.clone(), &self.settings, self.timeout).await?;
             if let Some(notice) = ctl.certificate_notice() {
                 eprintln!("tinykv-ctl: {notice}");
             }

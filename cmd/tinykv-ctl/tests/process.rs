@@ -13,6 +13,8 @@ fn it_says_what_is_wrong() {
     assert!(code == Some(1) && said.contains("port is missing"), "{code:?} {said}");
     let (code, said) = ctl(&["regoin", "list"]);
     assert!(code == Some(2) && said.contains("'region'"), "{code:?} {said}");
+    let (code, said) = ctl(&["--scheduler", "nowhere", "status", "--timeout", "0"]);
+    assert!(code == Some(2) && said.contains("1..=86400"), "{code:?} {said}");
 }
 
 #[test]
