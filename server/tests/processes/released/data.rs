@@ -40,6 +40,9 @@ struct Expected {
     region_starts: Option<Vec<String>>,
     /// The newest timestamp that the release allocated.
     newest: u64,
+    /// The data was restored from a backup, which adds receipts to the etcd keys.
+    #[serde(skip)]
+    is_restored: bool,
 }
 
 #[derive(Deserialize)]
@@ -107,7 +110,7 @@ async fn each_backup_of_aacd2bc2_restores() {
     for (number, expected) in ["1", "2", "3"].into_iter().zip(chain) {
         let cluster = Cluster::start().await;
         tinykv(&["--scheduler", cluster.scheduler_addr(), "restore", "--backup", number]);
-        compare(&cluster, &cluster.client().await, &expected).await;
+        compare(&cluster, &cluster.client().await, &Expected { is_restored: true, ..expected }).await;
         for (keyspace, property) in [("shop", "keyspace_level"), ("old", "disabled")] {
             let shown = run_json(&cluster, &["keyspace", "show", keyspace]).to_string();
             assert!(shown.to_lowercase().contains(property), "{shown}");
@@ -193,7 +196,9 @@ async fn compare(cluster: &Cluster, client: &Client, expected: &Expected) {
     let all =
         RangeRequest { key: Bytes::from_static(b"\0"), range_end: Bytes::from_static(b"\0"), ..Default::default() };
     let mut response = etcd.range(all).await.expect("etcd range").into_inner();
-    response.kvs.retain(|kv| !kv.key.starts_with(proto::RESTORE_RECEIPT_PREFIX.as_bytes()));
+    if expected.is_restored {
+        response.kvs.retain(|kv| !kv.key.starts_with(proto::RESTORE_RECEIPT_PREFIX.as_bytes()));
+    }
     assert_eq!(as_text(response.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect()), expected.etcd, "etcd keys");
     if let Some(revision) = expected.etcd_revision {
         assert_eq!(response.header.expect("a header").revision, revision, "etcd revision");
