@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use test_cluster::limits::{retry_if_relaxed, strict_bound};
 use test_cluster::status::positions;
 use test_cluster::wait::{retry, wait_true, wait_until};
 use test_cluster::{Cluster, TIMEOUT, rpc};
@@ -21,7 +22,7 @@ async fn writes_succeed_again_after_the_leader_is_killed() {
         let leader = cluster.leader_store(&key).await;
         let killed = Instant::now();
         cluster.kill_store(leader);
-        wait_until("a write to succeed without the old leader", TIMEOUT, || async {
+        wait_until("a write to succeed without the old leader", strict_bound(20), || async {
             client.put(key.clone(), b"after".to_vec()).await.map_err(|error| error.to_string())
         })
         .await;
@@ -57,7 +58,7 @@ async fn an_orderly_stop_keeps_data_and_exits_with_0() {
     cluster.wait_serving(TIMEOUT).await;
     eprintln!("the whole cluster serves again after {:?}", started.elapsed());
     let client = cluster.raw_client().await;
-    let found = client.scan(b"stop/".to_vec()..b"stop0".to_vec(), 1000).await.expect("scan");
+    let found = retry_if_relaxed("a scan", || client.scan(b"stop/".to_vec()..b"stop0".to_vec(), 1000)).await;
     assert_eq!(found.len(), 500);
     for (n, pair) in found.iter().enumerate() {
         assert_eq!(pair.value(), &(n as u32).to_be_bytes().to_vec());
@@ -75,7 +76,7 @@ async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() 
     let writer = tokio::spawn(write_until(client.clone(), stop.clone(), written.clone()));
     for round in 0..3 {
         let goal = written.load(Ordering::SeqCst) + 200;
-        wait_true("writes before the stop", TIMEOUT, || written.load(Ordering::SeqCst) >= goal).await;
+        wait_true("writes before the stop", strict_bound(20), || written.load(Ordering::SeqCst) >= goal).await;
         let leader = cluster.leader_store(b"scheduler/").await;
         let ordered = |cluster: &Cluster| {
             let others = (0..cluster.store_count()).filter(|store| *store != leader);
@@ -89,7 +90,7 @@ async fn an_orderly_stop_of_the_leader_costs_no_write_and_no_election_timeout() 
         eprintln!("round {round}: the leader stopped in {:?}", started.elapsed());
         assert!(ordered(&cluster) > before, "nobody was told to lead before store {leader} stopped");
         let goal = written.load(Ordering::SeqCst) + 200;
-        wait_true("writes after the stop", TIMEOUT, || written.load(Ordering::SeqCst) >= goal).await;
+        wait_true("writes after the stop", strict_bound(20), || written.load(Ordering::SeqCst) >= goal).await;
         cluster.start_store(leader);
         cluster.wait_serving(TIMEOUT).await;
         wait_replicated(&cluster, leader).await;
@@ -129,7 +130,7 @@ async fn elections_and_restarts_do_not_wait_for_the_scheduler() {
     let write = |value: &'static str| {
         let peers = peers.clone();
         async move {
-            wait_until(&format!("a write of {value:?} without the scheduler"), TIMEOUT, || {
+            wait_until(&format!("a write of {value:?} without the scheduler"), strict_bound(20), || {
                 rpc::put_at_any(&peers, b"scheduler/away", value.as_bytes())
             })
             .await;
@@ -166,7 +167,7 @@ async fn writes_go_on_while_the_scheduler_is_away() {
         let (written, from) = (written.clone(), written.load(Ordering::SeqCst));
         async move {
             let what = format!("{count} more writes after {from}");
-            wait_true(&what, TIMEOUT, || written.load(Ordering::SeqCst) >= from + count).await;
+            wait_true(&what, strict_bound(20), || written.load(Ordering::SeqCst) >= from + count).await;
         }
     };
     more(100).await;
@@ -212,7 +213,7 @@ async fn two_stores_down_means_no_writes_and_one_back_means_writes() {
     let lonely = tokio::time::timeout(Duration::from_secs(3), client.put(b"quorum/b".to_vec(), b"2".to_vec())).await;
     assert!(!matches!(lonely, Ok(Ok(()))), "one store of three acknowledged a write");
     cluster.start_store(first);
-    wait_until("a write to succeed with two stores", TIMEOUT, || async {
+    wait_until("a write to succeed with two stores", strict_bound(20), || async {
         client.put(b"quorum/c".to_vec(), b"3".to_vec()).await.map_err(|error| error.to_string())
     })
     .await;

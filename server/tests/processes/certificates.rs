@@ -8,7 +8,7 @@ use proto::tikvpb::tikv_client::TikvClient;
 use security::{Security, Settings};
 use slog::{Discard, Logger, o};
 use tempfile::TempDir;
-use test_cluster::process::{Process, program, scheduler_binary, server_binary};
+use test_cluster::process::{Process, scheduler_binary, server_binary};
 use test_cluster::wait::wait_until;
 use test_cluster::{TIMEOUT, clients, ports};
 use tikv_client::{Config, RawClient};
@@ -33,7 +33,7 @@ fn flags(certificate: &Settings) -> Vec<String> {
 }
 
 fn ctl(args: &[&str], flags: &[String]) -> Output {
-    Command::new(program("tinykv-ctl")).args(args).args(flags).output().expect("run tinykv-ctl")
+    test_cluster::ctl::tool().args(args).args(flags).output().expect("run tinykv-ctl")
 }
 
 fn make_certificates(folder: &Path) {

@@ -83,7 +83,7 @@ async fn the_benchmark_deletes_its_records_and_nothing_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_releases_its_locks_before_it_exits() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with_stable_leaders().await;
     // A transaction in one region would commit in one phase, without locks.
     test_cluster::ctl::run(&cluster, &["region", "split", "--txn", "m"]);
     let located = cluster.locate(&storage::codec::encode_bytes(b"x")).await;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use test_cluster::limits::strict_bound;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, TIMEOUT};
 use tikv_client::{Key, KvPair, RawClient};
@@ -128,7 +129,7 @@ async fn one_round(cluster: &mut Cluster, progress: &Progress, writers: &[JoinHa
 /// Waits for `count` more acknowledged writes. A writer that has ended has found a contradiction.
 async fn wait_writes(progress: &Progress, writers: &[JoinHandle<Record>], count: u64, when: &str) {
     let goal = progress.acknowledged.load(Ordering::SeqCst) + count;
-    wait_until(&format!("{count} more writes {when}"), TIMEOUT, || async {
+    wait_until(&format!("{count} more writes {when}"), strict_bound(30), || async {
         assert!(writers.iter().all(|writer| !writer.is_finished()), "a writer ended: see its panic above");
         let now = progress.acknowledged.load(Ordering::SeqCst);
         if now >= goal { Ok(()) } else { Err(format!("{} are missing", goal - now)) }
@@ -182,7 +183,7 @@ async fn check_everything(cluster: &Cluster, records: Vec<Record>) {
 }
 
 async fn read_all(client: &RawClient, keys: &[Vec<u8>]) -> std::collections::BTreeMap<Vec<u8>, Vec<u8>> {
-    let found = wait_until("the final read", TIMEOUT, || async {
+    let found = wait_until("the final read", strict_bound(30), || async {
         let keys: Vec<Key> = keys.iter().cloned().map(Key::from).collect();
         client.batch_get(keys).await.map_err(|error| error.to_string())
     })

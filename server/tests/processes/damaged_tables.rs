@@ -9,12 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
-use test_cluster::clients::begin;
 use test_cluster::ctl::ctl;
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT};
-use tikv_client::{RawClient, TransactionClient};
+use tikv_client::{CheckLevel, RawClient, Transaction, TransactionClient, TransactionOptions};
 use tokio::task::JoinHandle;
 
 use crate::engine;
@@ -76,6 +75,10 @@ impl Client {
             Self::Transactional(client) => begin(client).await.get(key).await.expect("get"),
         }
     }
+}
+
+async fn begin(client: &TransactionClient) -> Transaction {
+    client.begin_with_options(TransactionOptions::new_optimistic().drop_check(CheckLevel::None)).await.expect("begin")
 }
 
 /// Whether the client has seen to it that these pairs are written.

@@ -15,7 +15,7 @@ use crate::transactions::key;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.txn_client().await;
     run(&cluster, &["txn", "put", "a", "first"]);
     let version: u64 = run(&cluster, &["txn", "put", "b", "first"]).trim().parse().expect("a timestamp");
@@ -43,7 +43,7 @@ async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     let killed = cluster.number_of(&located.address);
     cluster.kill_store(killed);
     wait_until("another leader to know that the region is closed", TIMEOUT, || async {
-        let told = String::from_utf8_lossy(&ctl(&cluster, &["txn", "get", "b"]).stderr).into_owned();
+        let told = String::from_utf8_lossy(&ctl(&cluster, &["--timeout", "2", "txn", "get", "b"]).stderr).into_owned();
         if told.contains("flashback") { Ok(()) } else { Err(told) }
     })
     .await;

@@ -88,7 +88,7 @@ async fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_room() {
     assert!(margin >= LEAST_MARGIN, "{free} bytes of disk are free; this test needs {}", 4 * LEAST_MARGIN);
     let reserve = free - margin;
     let store_config = format!("[storage]\nreserve-space = {reserve}\n");
-    let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;
+    let mut cluster = Cluster::start_with(Options::default().stable_leaders().store_config(store_config)).await;
     assert_eq!(put(&cluster, b"full/kept").await, Ok(None));
     assert_eq!(put(&cluster, b"full/removed").await, Ok(None));
     wait_until("a keyspace", TIMEOUT, || async {

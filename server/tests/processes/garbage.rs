@@ -24,7 +24,7 @@ async fn pause_gc(cluster: &Cluster) -> client::SafePointHold {
 #[tokio::test(flavor = "multi_thread")]
 async fn old_versions_and_old_transactions_go_by_themselves() {
     let store_config = "[gc]\ninterval = \"200ms\"\nlife-time = \"1s\"\n";
-    let mut cluster = Cluster::start_with(Options::default().store_config(store_config)).await;
+    let mut cluster = Cluster::start_with(Options::default().stable_leaders().store_config(store_config)).await;
     let client = cluster.txn_client().await;
     let pause = pause_gc(&cluster).await;
     let before = client.current_timestamp().await.expect("timestamp");

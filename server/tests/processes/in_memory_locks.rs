@@ -30,7 +30,7 @@ async fn is_locked(client: &TransactionClient, name: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_locked_a_key_writes_it_whoever_leads_by_then() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.txn_client().await;
     let mut txn = begin_pessimistic(&client).await;
     assert_eq!(txn.get_for_update(key("a")).await.expect("lock"), None);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use proto::metapb::{Peer, Region};
 use test_cluster::ctl::{ctl, run};
+use test_cluster::limits::strict_bound;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT};
 
@@ -14,7 +15,7 @@ fn key(number: u64) -> Vec<u8> {
 
 /// The first region and its leader, as the scheduler knows them.
 async fn first_region(cluster: &Cluster) -> (Region, Peer) {
-    wait_until("a leader of the first region", TIMEOUT, || async {
+    wait_until("a leader of the first region", strict_bound(30), || async {
         let (region, leader) = cluster.regions().await.into_iter().next().ok_or("no region")?;
         leader.filter(|leader| leader.id != 0).map(|leader| (region, leader)).ok_or("no leader".to_owned())
     })
@@ -24,7 +25,7 @@ async fn first_region(cluster: &Cluster) -> (Region, Peer) {
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_come_and_go_and_leaders_are_handed_over_while_the_official_client_goes_on() {
     let settings = "[raftstore]\nmax-leader-missing = \"2s\"\n";
-    let options = Options::default().stores(4).store_config(settings);
+    let options = Options::default().stable_leaders().stores(4).store_config(settings);
     let mut cluster = Cluster::start_with(options).await;
     let client = cluster.raw_client().await;
     for number in 0..100 {
@@ -98,7 +99,7 @@ async fn peers_come_and_go_and_leaders_are_handed_over_while_the_official_client
     // The official client does not ask again where a region is when a store is gone.
     cluster.locate(&key(1)).await;
     let client = cluster.raw_client().await;
-    wait_until("a write with the new member", TIMEOUT, || async {
+    wait_until("a write with the new member", strict_bound(30), || async {
         client.put(key(1), b"later".to_vec()).await.map_err(|error| error.to_string())
     })
     .await;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use test_cluster::ctl::run;
+use test_cluster::limits::{retry_if_relaxed, strict_bound};
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, TIMEOUT, clients, ports};
 use tikv_client::{ColumnFamily, Key, KvPair, RawClient, Value};
@@ -24,7 +25,7 @@ fn pairs(found: Vec<KvPair>) -> BTreeMap<Vec<u8>, Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_operation_of_the_raw_client() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.raw_client().await;
     single_keys(&client).await;
     batches(&client).await;
@@ -199,7 +200,7 @@ async fn time_to_live(client: &RawClient) {
     let expiring = vec![KvPair::new(key("ttl/s1"), b"1".to_vec()), KvPair::new(key("ttl/s2"), b"2".to_vec())];
     let started = Instant::now();
     client.batch_put_with_ttl(expiring, [2, 1000]).await.expect("batch put with ttls");
-    wait_until("a key with a ttl of two seconds to expire", TIMEOUT, || async {
+    wait_until("a key with a ttl of two seconds to expire", strict_bound(20), || async {
         match client.get(key("ttl/s1")).await.expect("get") {
             None => Ok(()),
             Some(_) => Err("it is still there".to_owned()),
@@ -247,7 +248,7 @@ async fn unsupported(client: &RawClient) {
     // The client retries every gRPC error, even this one.
     let client = client.with_backoff(tikv_client::Backoff::no_backoff());
     let answer = client.coprocessor("none", ">=1.0.0", ranges, |_, _| Vec::new());
-    let answer = tokio::time::timeout(TIMEOUT, answer).await.expect("a bounded answer");
+    let answer = tokio::time::timeout(strict_bound(20), answer).await.expect("a bounded answer");
     let refused = answer.expect_err("there are no coprocessor plug-ins").to_string();
     assert!(refused.contains("RawCoprocessor is not supported"), "{refused}");
 }
@@ -270,7 +271,7 @@ async fn keyspaces(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_keys_and_large_values() {
     const KEYS: usize = 10_000;
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.raw_client().await;
     let name = |n: usize| key(format!("many/{n:05}"));
     let value = |n: usize| format!("value of {n:05} {}", "x".repeat(n % 200)).into_bytes();
@@ -311,16 +312,16 @@ async fn ten_thousand_keys_and_large_values() {
 async fn a_wrong_endpoint_is_an_error_in_bounded_time() {
     let nobody = ports::free_address();
     let connecting = RawClient::new(vec![nobody]);
-    let answer = tokio::time::timeout(TIMEOUT, connecting).await.expect("an answer in bounded time");
+    let answer = tokio::time::timeout(strict_bound(20), connecting).await.expect("an answer in bounded time");
     answer.err().expect("nobody listens there");
 
     let cluster = Cluster::start().await;
     let connecting = RawClient::new(vec![cluster.store_addr(0).to_owned()]);
-    let answer = tokio::time::timeout(TIMEOUT, connecting).await.expect("an answer in bounded time");
+    let answer = tokio::time::timeout(strict_bound(20), connecting).await.expect("an answer in bounded time");
     answer.err().expect("a store is no scheduler");
 
     let connecting = RawClient::new(vec![cluster.status_addr(0).to_owned()]);
-    let answer = tokio::time::timeout(TIMEOUT, connecting).await.expect("an answer in bounded time");
+    let answer = tokio::time::timeout(strict_bound(20), connecting).await.expect("an answer in bounded time");
     answer.err().expect("a status port is no scheduler");
 
     // One dead endpoint beside the right one does no harm.
@@ -355,7 +356,7 @@ async fn a_store_down_does_not_stop_the_client() {
         put_until_acknowledged(&client, &format!("down/l{n}")).await;
     }
     assert_eq!(client.get(key("down/before")).await.expect("get"), Some(b"1".to_vec()));
-    let found = client.scan_keys(key("down/")..key("down0"), 1000).await.expect("scan");
+    let found = retry_if_relaxed("a scan", || client.scan_keys(key("down/")..key("down0"), 1000)).await;
     assert_eq!(found.len(), 402);
     cluster.start_store(leader);
     cluster.wait_serving(TIMEOUT).await;
@@ -364,7 +365,7 @@ async fn a_store_down_does_not_stop_the_client() {
 
 /// The official client does not retry if it cannot connect to a store.
 async fn put_until_acknowledged(client: &RawClient, name: &str) {
-    wait_until("a put to be acknowledged", TIMEOUT, || async {
+    wait_until("a put to be acknowledged", strict_bound(20), || async {
         client.put(key(name), b"l".to_vec()).await.map_err(|error| error.to_string())
     })
     .await;

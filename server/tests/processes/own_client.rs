@@ -81,7 +81,7 @@ async fn a_region_is_found_by_its_id_and_remembered() {
 /// A swap must not be done twice. So it matters that a store which cannot be reached has certainly not done it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_swap_goes_to_the_next_leader() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let raw = cluster.client().await.raw();
     assert!(raw.compare_and_swap("swapped", None, "1").await.expect("swap").is_done);
     let leader = cluster.leader_store(b"swapped").await;

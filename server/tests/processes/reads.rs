@@ -5,8 +5,9 @@ use proto::kvrpcpb::{Context, GetRequest, RawGetRequest, RawGetResponse, StoreSa
 use rustix::process::{Pid, Signal, kill_process};
 use storage::mvcc::Key;
 use test_cluster::ctl::run;
+use test_cluster::limits::strict_bound;
 use test_cluster::wait::{retry, wait_until};
-use test_cluster::{Cluster, TIMEOUT, rpc};
+use test_cluster::{Cluster, rpc};
 
 const KEY: &[u8] = b"reads/key";
 
@@ -36,7 +37,7 @@ async fn a_leader_that_was_stopped_gives_no_old_answer() {
         let pid = cluster.store_pid(store).and_then(|pid| Pid::from_raw(pid as i32)).expect("the leader runs");
         kill_process(pid, Signal::STOP).expect("stop the leader");
         let newer = (round + 1000).to_be_bytes().to_vec();
-        wait_until("a write to succeed without the leader", TIMEOUT, || async {
+        wait_until("a write to succeed without the leader", strict_bound(20), || async {
             official.put(KEY.to_vec(), newer.clone()).await.map_err(|error| error.to_string())
         })
         .await;
@@ -78,7 +79,7 @@ async fn any_replica_answers() {
             assert_eq!((answer.region_error, answer.error, answer.value), (None, None, value.clone().into()));
             if round == 0 {
                 // As of a moment that lies back it is there a little later, and nobody is asked.
-                wait_until("a stale read", TIMEOUT, || async {
+                wait_until("a stale read", strict_bound(20), || async {
                     let stale = request(Context { stale_read: true, ..context.clone() });
                     let answer = store.clone().kv_get(stale).await.expect("an answer").into_inner();
                     answer.region_error.map_or(Ok(answer.value), |error| Err(format!("{error:?}")))

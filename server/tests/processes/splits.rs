@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use test_cluster::ctl::{ctl, run, run_json};
+use test_cluster::limits::strict_bound;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT};
 use tikv_client::{Key, RawClient};
@@ -42,7 +43,7 @@ async fn check(client: &RawClient, count: u32, value: &[u8]) {
 
 /// Waits until the scheduler knows `count` regions without a hole, all of them with a leader.
 async fn wait_regions(cluster: &Cluster, count: impl Fn(usize) -> bool) -> usize {
-    wait_until("all regions to be known and led", TIMEOUT, || async {
+    wait_until("all regions to be known and led", strict_bound(30), || async {
         let regions = cluster.regions().await;
         let touch = regions.windows(2).all(|pair| pair[0].0.end_key == pair[1].0.start_key);
         let bounded = regions.first().is_some_and(|first| first.0.start_key.is_empty())
@@ -55,7 +56,7 @@ async fn wait_regions(cluster: &Cluster, count: impl Fn(usize) -> bool) -> usize
 
 #[tokio::test(flavor = "multi_thread")]
 async fn regions_are_split_by_request_while_the_official_client_goes_on() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.raw_client().await;
     put(&client, 0..300, b"before").await;
 
@@ -133,7 +134,7 @@ async fn raw_keys_with_a_common_prefix_split_beside_transactions_once_the_operat
     let cluster = Cluster::start_with(options).await;
     let client = cluster.client().await;
     client.transactions().transact(client::Mode::OPTIMISTIC, |txn| Box::pin(txn.put("t", "1"))).await.expect("commit");
-    wait_until("exact splits to stop", TIMEOUT, || async {
+    wait_until("exact splits to stop", strict_bound(30), || async {
         let features = client.scheduler().get_features().await.map_err(|error| error.to_string())?;
         if features.exact_splits { Err(format!("{features:?}")) } else { Ok(()) }
     })
@@ -144,7 +145,7 @@ async fn raw_keys_with_a_common_prefix_split_beside_transactions_once_the_operat
     for key in &keys {
         raw.put(key.clone(), vec![b'v'; 1_000]).await.expect("put");
     }
-    wait_until("the status to name the remedy", TIMEOUT, || async {
+    wait_until("the status to name the remedy", strict_bound(30), || async {
         let status = String::from_utf8_lossy(&ctl(&cluster, &["status"]).stdout).into_owned();
         if status.contains("exact-raw-splits on") { Ok(()) } else { Err(status) }
     })

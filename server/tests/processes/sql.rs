@@ -145,7 +145,7 @@ fn figures(answer: &Response) -> (i64, i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sum_is_gathered_from_all_regions_and_stops_at_a_lock() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.client().await;
     let transactions = client.transactions();
     let mut txn = transactions.begin(Mode::OPTIMISTIC).await.expect("begin");

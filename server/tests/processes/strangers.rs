@@ -115,7 +115,7 @@ impl Scene {
     fn set() -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let (cluster, other, others, leader, status, requests) = runtime.block_on(async {
-            let cluster = Cluster::start_with(Options::default()).await;
+            let cluster = Cluster::start_with(Options::default().stable_leaders()).await;
             let other = cluster.raw_client().await;
             for number in 0..ROWS {
                 other.put(row(number), vec![number]).await.expect("put");

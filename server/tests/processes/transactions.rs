@@ -5,7 +5,8 @@ use proto::kvrpcpb::{Mutation, Op, PrewriteRequest};
 use serde_json::Value;
 use test_cluster::clients::{begin, begin_pessimistic, optimistic, pessimistic};
 use test_cluster::ctl::{run, run_json};
-use test_cluster::{Cluster, TIMEOUT, rpc};
+use test_cluster::limits::strict_bound;
+use test_cluster::{Cluster, rpc};
 use tikv_client::{Key, Timestamp, TimestampExt, TransactionClient};
 
 use crate::bank;
@@ -20,7 +21,7 @@ async fn read(client: &TransactionClient, name: &str) -> Option<Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_transaction() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::start_with_stable_leaders().await;
     let client = cluster.txn_client().await;
     one_after_the_other(&client).await;
     optimistic_ones_meet(&client).await;
@@ -137,7 +138,7 @@ async fn a_client_that_is_gone(cluster: &Cluster, client: &TransactionClient) {
         let answer = store.kv_prewrite(request).await.expect("prewrite").into_inner();
         assert_eq!((answer.errors, answer.region_error), (Vec::new(), None));
     }
-    tokio::time::timeout(TIMEOUT, async {
+    tokio::time::timeout(strict_bound(20), async {
         assert_eq!(read(client, "gone/2").await, None);
         assert_eq!(read(client, "gone/1").await, None);
         assert_eq!(read(client, "gone/3").await, None);

@@ -1,7 +1,12 @@
-//! Clients whose timeouts and retry budgets outlast a busy machine.
+//! Clients whose timeouts and retry budgets outlast a busy machine, unless [`limits`] are strict.
 //!
 //! By default `tikv-client` waits 2 s for a response and retries for 1.5 s, less than one election can take under load.
 //! `server/clippy.toml` therefore makes the process tests connect through this module.
+//!
+//! Its raw scans, `Transaction::get`, `Snapshot::get` and lock resolution ignore the configured backoff. A test that
+//! uses them needs [stable leaders](crate::Options::stable_leaders), or must [`retry`].
+
+use std::time::Duration;
 
 use client::{Client, SchedulerClient};
 use slog::{Discard, Logger, o};
@@ -9,25 +14,31 @@ use tikv_client::{
     Backoff, CheckLevel, Config, RawClient, RetryOptions, Transaction, TransactionClient, TransactionOptions,
 };
 
-use crate::Cluster;
 use crate::wait::{TIMEOUT, retry};
+use crate::{Cluster, limits};
 
 /// About as long as [`TIMEOUT`]. With more attempts the crate's doubling delay would overflow to zero.
 const BACKOFF: Backoff = Backoff::no_jitter_backoff(2, 1_000, 63);
+/// Short enough that a hung RPC is repeated within [`TIMEOUT`].
+const RPC_TIMEOUT: Duration = Duration::from_secs(TIMEOUT.as_secs() / 4);
 
 /// The project's own client.
 pub async fn own(schedulers: Vec<String>) -> Client {
+    if limits::are_strict() {
+        return Client::connect(schedulers, no_log()).await.expect("connect");
+    }
     retry("the client to connect", || Client::connect_with(schedulers.clone(), TIMEOUT, no_log())).await
 }
 
 /// The official raw client. Makes one attempt to connect.
 pub async fn raw(schedulers: Vec<String>, config: Config) -> tikv_client::Result<RawClient> {
-    Ok(RawClient::new_with_config(schedulers, config.with_timeout(TIMEOUT)).await?.with_backoff(BACKOFF))
+    let client = RawClient::new_with_config(schedulers, with_timeout(config)).await?;
+    Ok(if limits::are_strict() { client } else { client.with_backoff(BACKOFF) })
 }
 
 /// The official transactional client. Makes one attempt to connect. [`optimistic`] sets a transaction's retry budget.
 pub async fn txn(schedulers: Vec<String>) -> tikv_client::Result<TransactionClient> {
-    TransactionClient::new_with_config(schedulers, Config::default().with_timeout(TIMEOUT)).await
+    TransactionClient::new_with_config(schedulers, with_timeout(Config::default())).await
 }
 
 /// Options of an optimistic transaction that waits for leaders and locks, and may be dropped unfinished.
@@ -50,8 +61,14 @@ pub async fn begin_pessimistic(client: &TransactionClient) -> Transaction {
     client.begin_with_options(pessimistic()).await.expect("begin")
 }
 
+fn with_timeout(config: Config) -> Config {
+    if limits::are_strict() { config } else { config.with_timeout(RPC_TIMEOUT) }
+}
+
 fn with_retries(options: TransactionOptions) -> TransactionOptions {
-    options.retry_options(RetryOptions { region_backoff: BACKOFF, lock_backoff: BACKOFF }).drop_check(CheckLevel::None)
+    let options = options.drop_check(CheckLevel::None);
+    let retries = RetryOptions { region_backoff: BACKOFF, lock_backoff: BACKOFF };
+    if limits::are_strict() { options } else { options.retry_options(retries) }
 }
 
 fn no_log() -> Logger {
@@ -71,7 +88,7 @@ impl Cluster {
 
     /// The official transactional client.
     pub async fn txn_client(&self) -> TransactionClient {
-        retry("the official client to connect", || txn(self.scheduler_addrs())).await
+        limits::retry_if_relaxed("the official client to connect", || txn(self.scheduler_addrs())).await
     }
 
     /// The official raw client.

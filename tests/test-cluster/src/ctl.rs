@@ -1,38 +1,31 @@
 //! Runs `tinykv-ctl` against a cluster.
 
 use std::process::{Command, Output};
-use std::time::Instant;
 
 use crate::process::program;
-use crate::{Cluster, TIMEOUT};
+use crate::{Cluster, TIMEOUT, limits};
 
-/// How the tool reports that one of its own time limits, a few seconds each, has passed.
-const TIMED_OUT: [&str; 3] = ["the request timed out", "deadline exceeded", "no response from the scheduler within"];
-
-/// Runs a command once. It may fail.
-pub fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
-    Command::new(program("tinykv-ctl"))
-        .args(["--scheduler", &cluster.scheduler_addrs().join(",")])
-        .args(arguments)
-        .output()
-        .expect("run tinykv-ctl")
+/// The tool, without a command. Unless [`limits`] are strict, it retries its requests for [`TIMEOUT`].
+pub fn tool() -> Command {
+    let mut tool = Command::new(program("tinykv-ctl"));
+    if !limits::are_strict() {
+        tool.args(["--timeout", &TIMEOUT.as_secs().to_string()]);
+    }
+    tool
 }
 
-/// The standard output of a command that must succeed. The tool's time limits are fixed, so a command that timed out is
-/// repeated for up to [`TIMEOUT`].
+/// Runs a command that may fail. One that must time out should bring its own `--timeout`.
+pub fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
+    let mut tool = if arguments.contains(&"--timeout") { Command::new(program("tinykv-ctl")) } else { tool() };
+    tool.args(["--scheduler", &cluster.scheduler_addrs().join(",")]).args(arguments).output().expect("run tinykv-ctl")
+}
+
+/// The standard output of a command that must succeed. It runs once, because a failed command may have taken effect.
 #[track_caller]
 pub fn run(cluster: &Cluster, arguments: &[&str]) -> String {
-    let started = Instant::now();
-    loop {
-        let output = ctl(cluster, arguments);
-        if output.status.success() {
-            return String::from_utf8(output.stdout).expect("the tool prints text");
-        }
-        let error = String::from_utf8_lossy(&output.stderr);
-        let timed_out = TIMED_OUT.iter().any(|words| error.contains(words));
-        assert!(timed_out && started.elapsed() < TIMEOUT, "{arguments:?}: {output:?}");
-        eprintln!("repeating {arguments:?}: {error}");
-    }
+    let output = ctl(cluster, arguments);
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("the tool prints text")
 }
 
 /// Like [`run`], with `--json`.

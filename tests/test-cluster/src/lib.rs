@@ -9,6 +9,7 @@
 
 pub mod clients;
 pub mod ctl;
+pub mod limits;
 mod members;
 mod options;
 mod partitions;
@@ -79,10 +80,9 @@ impl Cluster {
         Self::start_with(Options::default()).await
     }
 
-    /// Like [`Cluster::start`], for a test that sends RPCs straight to a leader and needs no further election. An
-    /// election timeout of 3 s keeps a busy machine from deposing that leader, and every follower knows it.
+    /// Like [`Cluster::start`], with [`Options::stable_leaders`]. Also waits until every follower knows its leader.
     pub async fn start_with_stable_leaders() -> Self {
-        let cluster = Self::start_with(Options::default().store_config("[raftstore]\nelection-ticks = 60\n")).await;
+        let cluster = Self::start_with(Options::default().stable_leaders()).await;
         cluster.wait_equal_applied(TIMEOUT).await;
         cluster
     }
@@ -110,11 +110,11 @@ impl Cluster {
 
     /// Chooses folders and ports, starts nothing.
     pub fn prepare(options: Options) -> Self {
-        let parent = options.parent.unwrap_or_else(default_parent);
+        let parent = options.parent.clone().unwrap_or_else(default_parent);
         std::fs::create_dir_all(&parent).expect("create the parent folder of the cluster");
         let folder =
             tempfile::Builder::new().prefix("cluster-").tempdir_in(parent).expect("create the cluster's folder");
-        let config_file = options.store_config.map(|text| {
+        let config_file = options.store_toml().map(|text| {
             let path = folder.path().join("store.toml");
             std::fs::write(&path, text).expect("write the stores' configuration file");
             path

@@ -2,12 +2,15 @@
 
 use std::path::PathBuf;
 
+use crate::limits;
+
 /// What a cluster is made of. By default, three stores and one scheduler that leaves replicas and leaders to the test.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub(crate) stores: usize,
     pub(crate) schedulers: usize,
-    pub(crate) store_config: Option<String>,
+    store_config: Option<String>,
+    has_stable_leaders: bool,
     pub(crate) scheduler_args: Vec<String>,
     pub(crate) open_files: Option<u32>,
     pub(crate) parent: Option<PathBuf>,
@@ -16,7 +19,15 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         let scheduler_args = vec!["--manual".to_owned()];
-        Options { stores: 3, schedulers: 1, store_config: None, scheduler_args, open_files: None, parent: None }
+        Options {
+            stores: 3,
+            schedulers: 1,
+            store_config: None,
+            has_stable_leaders: false,
+            scheduler_args,
+            open_files: None,
+            parent: None,
+        }
     }
 }
 
@@ -34,6 +45,22 @@ impl Options {
     /// The text of every store's configuration file.
     pub fn store_config(self, toml: impl Into<String>) -> Self {
         Self { store_config: Some(toml.into()), ..self }
+    }
+
+    /// An election timeout of 3 s, unless [`limits`] are strict, so that a busy machine does not depose a leader. Every
+    /// election takes that long, the first included, so this is only for tests that an election would break.
+    pub fn stable_leaders(self) -> Self {
+        Self { has_stable_leaders: !limits::are_strict(), ..self }
+    }
+
+    /// The stores' configuration file, if they need one.
+    pub(crate) fn store_toml(&self) -> Option<String> {
+        if !self.has_stable_leaders {
+            return self.store_config.clone();
+        }
+        let toml = self.store_config.as_deref().unwrap_or_default();
+        let (before, after) = toml.split_once("[raftstore]").unwrap_or((toml, ""));
+        Some(format!("{before}\n[raftstore]\nelection-ticks = 60\n{after}"))
     }
 
     /// Further arguments of the schedulers, in place of `--manual`.

@@ -125,7 +125,11 @@ pub fn program(name: &str) -> PathBuf {
         Some(directory) => Path::new(&directory).join(name),
         None => profile_directory().join(name),
     };
-    assert!(path.exists(), "{} is missing; build it with: cargo build --workspace --bin {name}", path.display());
+    assert!(
+        path.exists(),
+        "{} is missing; run `cargo build --workspace --bin {name}`, or set TINYKV_PROGRAMS to its directory",
+        path.display()
+    );
     path
 }
 

@@ -8,7 +8,7 @@ use futures_util::TryStreamExt;
 use slog::{Discard, Logger, o};
 use test_cluster::Cluster;
 use test_cluster::ctl::run;
-use test_cluster::wait::retry;
+use test_cluster::limits::retry_if_relaxed;
 
 async fn get(client: &TxnClient, key: &'static str) -> Option<Bytes> {
     client.snapshot().await.expect("snapshot").get(key).await.expect("get")
@@ -25,7 +25,8 @@ async fn a_commit_after_a_failed_lock_survives_its_client() {
     // The program ends with its runtime, before the background commit of the secondary keys.
     let program = async |addresses: Vec<String>| {
         let connect = || Client::connect_with(addresses.clone(), Duration::from_secs(2), Logger::root(Discard, o!()));
-        let mut txn = retry("the client to connect", connect).await.transactions().begin(Mode::PESSIMISTIC).await?;
+        let mut txn =
+            retry_if_relaxed("the client to connect", connect).await.transactions().begin(Mode::PESSIMISTIC).await?;
         let failed = txn.lock(["a"]).await;
         assert!(matches!(failed, Err(CallError::TimedOut { .. })), "{failed:?}");
         txn.put("b", "1").await?;
@@ -33,7 +34,7 @@ async fn a_commit_after_a_failed_lock_survives_its_client() {
         txn.commit().await
     };
     // The short timeout that ends the lock wait can also end another call on a busy machine.
-    retry("the program to commit", || async {
+    retry_if_relaxed("the program to commit", || async {
         let addresses = cluster.scheduler_addrs();
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let ended =
