@@ -163,41 +163,10 @@ pub fn names_in(listed: &[u8]) -> Vec<String> {
     String::from_utf8_lossy(listed).split_terminator('\0').map(str::to_owned).collect()
 }
 
-/// What a copy of the tree has in the place of a file.
-#[non_exhaustive]
-pub enum Copied {
-    /// The same.
-    Unchanged,
-    /// Another text.
-    As(String),
-    /// Nothing.
-    Not,
-}
-
-/// Copies the tree into `folder`, as `change` says of each file by its name. A file that is there with the right contents already is left
-/// alone, so that cargo does not compile it again.
+/// Makes `directory` a copy of the tree. Unchanged files keep their times, so cargo does not rebuild them.
 #[cfg(feature = "full")]
-pub fn copy(folder: &Path, change: impl Fn(&str) -> Result<Copied>) -> Result<()> {
-    for name in files()? {
-        let (from, to) = (root().join(&name), folder.join(&name));
-        let contents = match change(&name)? {
-            Copied::As(text) => text.into_bytes(),
-            Copied::Unchanged => fs::read(&from).map_err(at(&from))?,
-            Copied::Not => continue,
-        };
-        if fs::read(&to).is_ok_and(|there| there == contents) {
-            continue;
-        }
-        write_like(&to, &contents, &from)?;
-    }
-    Ok(())
-}
-
-/// Removes from a copy of the tree what the tree does not have any more.
-#[cfg(feature = "full")]
-pub fn prune(folder: &Path) -> Result<()> {
-    let kept = files()?.iter().map(|name| folder.join(name)).collect();
-    remove_others(folder, &kept)
+pub fn copy(directory: &Path) -> Result<()> {
+    crate::snapshot::Snapshot::of_tree()?.write(directory)
 }
 
 /// Removes all files below `folder` but these.

@@ -13,8 +13,7 @@ use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project},
     test_project::{Runner, complaint, find, graded, limit_of, run_tests},
-    tree::{self, Copied},
-    verdict,
+    tree, verdict,
 };
 
 /// The limit on the size of a handout, with its documentation and lock files.
@@ -51,8 +50,7 @@ pub fn run(ids: &[String]) -> Result<()> {
     let mut problems = check_handouts(&directory)?;
     for project in labs.design.iter().filter(|project| ids.is_empty() || ids.contains(&project.id)) {
         println!("\nproject {}: {}\n", project.id, project.title);
-        tree::copy(&copy, |_| Ok(Copied::Unchanged))?;
-        tree::prune(&copy)?;
+        tree::copy(&copy)?;
         problems.extend(check(&runner, &copy, project)?.into_iter().map(|it| format!("{}: {it}", project.id)));
     }
     if problems.is_empty() { Ok(()) } else { Err(Error::TestsFailed(problems.join("\n"))) }

@@ -13,8 +13,7 @@ use crate::{
     error::{Error, Result, at},
     grade::given,
     handout::{classroom, conditions},
-    subset,
-    tree::{self, Copied},
+    subset, tree,
 };
 
 /// The profiles that the track's commands use.
@@ -32,9 +31,9 @@ pub fn run(out: &Path, release: usize) -> Result<usize> {
     let track = Track::load()?;
     let files = files(&track, release)?;
     subset::must_be_empty(out)?;
-    // `tree::copy` keeps the scripts executable.
-    tree::copy(out, |name| Ok(files.get(name).cloned().map_or(Copied::Not, Copied::As)))?;
-    files.iter().try_for_each(|(name, text)| tree::write(&out.join(name), text))?;
+    for (name, text) in &files {
+        tree::write_like(&out.join(name), text.as_bytes(), &tree::root().join(name))?;
+    }
     subset::prune_lock_file(out)?;
     subset::format(out)?;
 

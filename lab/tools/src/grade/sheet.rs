@@ -228,7 +228,7 @@ mod tests {
         };
         let wrong = Some("wrong\nhere");
         let tests = vec![mark("a", None), mark("b", wrong), mark("c", wrong), violation("d"), violation("e")];
-        let suspects = vec![Suspect { exercise: "2B x".to_owned(), file: "x.rs".to_owned(), line: None, was: None }];
+        let suspects = vec![Suspect { exercise: "2B x".to_owned(), file: "x.rs".to_owned(), line: None }];
         let projects = vec![
             Graded { efficiency: vec!["efficiency  score 90".to_owned()], ..project("1", vec![mark("a", None)]) },
             Graded { suspects, ..project("2b", tests) },

@@ -6,22 +6,14 @@
 use std::path::Path;
 
 use super::{Marked, Markers, Region, tag_of};
-use crate::{
-    error::Result,
-    labs::Project,
-    tree::{self, Copied},
-};
+use crate::{error::Result, labs::Project, snapshot::Snapshot};
 
 /// Writes the copy; how many pieces are missing in it.
 pub(super) fn write(markers: &Markers, projects: &[Project], out: &Path) -> Result<usize> {
     let tags: Vec<String> = projects.iter().map(tag_of).collect();
-    tree::copy(out, |name| blanked(markers, &tags, name))?;
+    let stub = |file: &Marked, region: &Region| tags.contains(&region.tag).then(|| todo(file, region));
+    Snapshot::of_tree()?.filled(markers, |_| "", stub).write(out)?;
     Ok(markers.regions().filter(|region| tags.contains(&region.tag)).count())
-}
-
-/// A file of the copy without the pieces of these projects.
-fn blanked(markers: &Markers, tags: &[String], name: &str) -> Result<Copied> {
-    markers.copied_with_helpers(name, "", |file, region| tags.contains(&region.tag).then(|| todo(file, region)))
 }
 
 /// What stands in the place of a piece.

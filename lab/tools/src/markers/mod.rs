@@ -30,7 +30,7 @@ use crate::{
     error::{Error, Result, at},
     grade::given,
     labs::{Labs, Project},
-    tree::{self, Copied},
+    tree,
 };
 
 /// The directory of the second solution, whose markers are not those of the tree.
@@ -137,31 +137,6 @@ impl Markers {
     /// Their names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
-    }
-
-    /// What a copy of the tree has in the place of a file: other pieces, as `piece` says in the way of [`Marked::with`], and no warnings of what these no
-    /// longer use.
-    #[cfg(feature = "full")]
-    pub fn copied(&self, name: &str, piece: impl Fn(&Marked, &Region) -> Option<String>) -> Result<Copied> {
-        if name.ends_with("Cargo.toml") {
-            let path = tree::root().join(name);
-            return Ok(Copied::As(without_warnings(&fs::read_to_string(&path).map_err(at(path))?)));
-        }
-        Ok(self.0.get(name).map_or(Copied::Unchanged, |file| Copied::As(file.with(|region| piece(file, region)))))
-    }
-
-    /// The same, with a helper block that holds `code` in a file with exercises.
-    #[cfg(feature = "full")]
-    pub fn copied_with_helpers(
-        &self,
-        name: &str,
-        code: &str,
-        piece: impl Fn(&Marked, &Region) -> Option<String>,
-    ) -> Result<Copied> {
-        Ok(match self.copied(name, piece)? {
-            Copied::As(text) if self.0.contains_key(name) => Copied::As(helpers::appended(text, code)),
-            other => other,
-        })
     }
 }
 

@@ -16,8 +16,9 @@ use super::{
 use crate::{
     error::{Error, Result},
     markers::Markers,
+    snapshot::Snapshot,
     test_project::{Program, Runner},
-    tree::{self, Copied},
+    tree,
 };
 
 /// The mutated copy of the tree.
@@ -111,10 +112,9 @@ impl<'a> Workspace<'a> {
                 schemata.insert(name, schemata::render(&file.text, &mutants));
             }
         }
-        tree::copy(&self.tree, |name| {
-            Ok(schemata.get(name).map_or(Copied::Unchanged, |schema| Copied::As(schema.text.clone())))
-        })?;
-        tree::prune(&self.tree)?;
+        let mut files = Snapshot::of_tree()?;
+        files.texts.extend(schemata.iter().map(|(name, schema)| (name.to_string(), schema.text.clone())));
+        files.write(&self.tree)?;
         Ok(schemata)
     }
 

@@ -16,6 +16,7 @@ use crate::{
     error::{Error, Result, at},
     labs::{Labs, Project, Test},
     markers::{Markers, Region, pieces_of},
+    snapshot::Snapshot,
     test_project::{Runner, graded, limit_of, report},
     tree,
 };
@@ -43,8 +44,7 @@ pub fn check(ids: &[String], mistakes: bool) -> Result<()> {
     let solution = solution(&markers, plain);
     let known = Mistakes::load(&solution)?;
     let built = known.built_into(&solution);
-    tree::copy(&copy, |name| markers.copied(name, |_, region| built.get(&key(region)).cloned()))?;
-    tree::prune(&copy)?;
+    Snapshot::of_tree()?.filled(&markers, |_| "", |_, region| built.get(&key(region)).cloned()).write(&copy)?;
     let runner = Runner::of_copy(&copy, &build);
     let projects = labs.projects.iter().filter(|project| ids.is_empty() || ids.contains(&project.id));
     let outcome = if mistakes { known.are_noticed(&runner, projects) } else { passes(&runner, projects) };

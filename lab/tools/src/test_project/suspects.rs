@@ -28,9 +28,6 @@ const EARLIER: f64 = 0.5;
 pub struct Suspect {
     /// Its tag and name, as in `2B peer::persist`.
     pub exercise: String,
-    /// Its name in released handouts, if that differs.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub was: Option<String>,
     /// Its file.
     pub file: String,
     /// The line of its opening marker in the student's file, if that was found.
@@ -42,7 +39,6 @@ impl Suspect {
     pub fn locate(&mut self, read: impl Fn(&str) -> Option<String>) {
         let mut regions = regions_in(&read(&self.file).unwrap_or_default()).into_iter();
         let region = regions.find(|region| format!("{} {}", region.tag, region.name) == self.exercise);
-        self.was = region.as_ref().and_then(|region| region.was.clone());
         self.line = region.map(|region| region.begin + 1);
     }
 }
@@ -115,7 +111,7 @@ impl Symptoms {
             let by_panic = if has_panicked { PANIC } else { 0.0 };
             let score = weight * (by_tests + by_invariants / violated.len().max(1) as f64) + by_panic;
             if score > 0.0 {
-                scores.push((score, Suspect { exercise: exercise.clone(), file: file.clone(), line: None, was: None }));
+                scores.push((score, Suspect { exercise: exercise.clone(), file: file.clone(), line: None }));
             }
         }
         scores.sort_by(|(one, _), (other, _)| other.total_cmp(one));
@@ -216,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_suspect_has_the_line_of_its_marker() {
-        let mut suspect = Suspect { exercise: "2B b".to_owned(), file: "a.rs".to_owned(), line: None, was: None };
+        let mut suspect = Suspect { exercise: "2B b".to_owned(), file: "a.rs".to_owned(), line: None };
         suspect.locate(|_| Some("use x;\n\n// lab:begin 2B b hint=\"h\"\ncode();\n// lab:end\n".to_owned()));
         assert!(suspect.to_string().ends_with(" a.rs:3"), "{suspect}");
     }

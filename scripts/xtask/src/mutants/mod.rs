@@ -157,7 +157,7 @@ pub fn run(names: &[String], package: Option<&str>, quick: bool) -> Result<()> {
         }
     }
     println!("\n{} of {count} bugs detected by the expected invariant or test", count - survivors.len());
-    if survivors.is_empty() { Ok(()) } else { Err(Error::Tool(ToolError::BugsSurvived { names: survivors })) }
+    if survivors.is_empty() { Ok(()) } else { Err(ToolError::BugsSurvived { names: survivors }.into()) }
 }
 
 fn try_bug(tree: &Tree, zoo: &Zoo, patch: &Patch, quick: bool) -> Result<Row> {

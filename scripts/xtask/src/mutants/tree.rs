@@ -8,7 +8,7 @@ use std::process::{Command, Output, Stdio};
 
 use super::patch::{Patch, Tests};
 use crate::error::{Error, Result, ToolError};
-use crate::tree::{self, Copied};
+use crate::tree;
 use crate::verdict::{self, Verdict};
 
 /// See the module.
@@ -28,8 +28,7 @@ impl Tree {
     pub fn copy(name: &str) -> Result<Self> {
         let target = tree::target();
         let copy = Self { folder: target.join("mutants").join(name), target: target.join("mutants/build") };
-        tree::copy(&copy.folder, |_| Ok(Copied::Unchanged))?;
-        tree::prune(&copy.folder)?;
+        tree::copy(&copy.folder)?;
         Ok(copy)
     }
 
@@ -50,7 +49,7 @@ impl Tree {
         if reverse {
             command.arg("--reverse");
         }
-        command.arg(&patch.path).output().map_err(|error| Error::Tool(ToolError::Git(error.to_string())))
+        command.arg(&patch.path).output().map_err(|error| ToolError::Git(error.to_string()).into())
     }
 
     /// Compiles a program of a crate, as the tree is now.
@@ -66,7 +65,7 @@ impl Tree {
     /// What a compiled program prints.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Result<String> {
         let output = Command::new(self.target.join("debug").join(program)).args(arguments).output();
-        let output = output.map_err(|error| Error::Tool(ToolError::Cargo(error.to_string())))?;
+        let output = output.map_err(|error| ToolError::Cargo(error.to_string()))?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
@@ -75,7 +74,7 @@ impl Tree {
         must_succeed(self.cargo(&["test", "-q", "-p", package, "--test", test, "--no-run"]))?;
         let tag = format!("_{project}");
         let output = self.cargo(&["test", "-q", "-p", package, "--test", test, "--no-fail-fast", "--", &tag]).output();
-        let output = output.map_err(|error| Error::Tool(ToolError::Cargo(error.to_string())))?;
+        let output = output.map_err(|error| ToolError::Cargo(error.to_string()))?;
         Ok(verdict::of_tests(&String::from_utf8_lossy(&output.stdout)))
     }
 
@@ -90,8 +89,7 @@ impl Tree {
         must_succeed(self.cargo(&only_build))?;
         arguments.push("--");
         arguments.extend(tests.names.iter().map(String::as_str));
-        let output =
-            self.cargo(&arguments).output().map_err(|error| Error::Tool(ToolError::Cargo(error.to_string())))?;
+        let output = self.cargo(&arguments).output().map_err(|error| ToolError::Cargo(error.to_string()))?;
         let output = String::from_utf8_lossy(&output.stdout);
         if verdict::tests_run(&output) == 0 {
             let reason = format!("no test of {} matches {}", tests.package, tests.names.join(" or "));
@@ -127,10 +125,10 @@ impl Applied<'_> {
 }
 
 fn must_succeed(mut command: Command) -> Result<()> {
-    let output = command.output().map_err(|error| Error::Tool(ToolError::Cargo(error.to_string())))?;
+    let output = command.output().map_err(|error| ToolError::Cargo(error.to_string()))?;
     if output.status.success() {
         Ok(())
     } else {
-        Err(Error::Tool(ToolError::Cargo(String::from_utf8_lossy(&output.stderr).into_owned())))
+        Err(ToolError::Cargo(String::from_utf8_lossy(&output.stderr).into_owned()).into())
     }
 }

@@ -17,7 +17,7 @@ use self::{
     tally::Tally,
 };
 use crate::{
-    error::{Error, Result, ToolError, at},
+    error::{Result, ToolError, at},
     test_project::{Program, Runner, run_each},
     tree,
 };
@@ -58,10 +58,11 @@ pub fn test_all(names: &[String]) -> Result<()> {
     print!("\n{summary}");
     match failed.is_empty() {
         true => Ok(()),
-        false => Err(Error::Tool(ToolError::TestsFailed(format!(
+        false => Err(ToolError::TestsFailed(format!(
             "some parts failed; to rerun them: make test-all PARTS=\"{}\"",
             failed.join(" ")
-        )))),
+        ))
+        .into()),
     }
 }
 
@@ -79,7 +80,7 @@ fn run_part(part: &Part) -> Result<()> {
         // Variables on the command line of the calling make would override the defaults of the targets here.
         shell.env_remove("MAKEFLAGS").env_remove("MAKELEVEL").env_remove("PARTS");
         if !shell.status().map_err(at("bash"))?.success() {
-            return Err(Error::Tool(ToolError::TestsFailed(format!("`{line}` failed"))));
+            return Err(ToolError::TestsFailed(format!("`{line}` failed")).into());
         }
     }
     let Some(selection) = &part.tests else { return Ok(()) };
@@ -104,9 +105,10 @@ fn run_tests(selection: &Selection, programs: &[Program], is_chosen: impl Fn(&st
         tests.extend(paths.map(|path| (program.clone(), path)));
     }
     if tests.is_empty() {
-        return Err(Error::Tool(ToolError::TestsFailed(
+        return Err(ToolError::TestsFailed(
             "no test matches; an id looks like raftstore/stores::split::NAME".to_owned(),
-        )));
+        )
+        .into());
     }
     tests.sort_by_key(|(program, path)| id(program, path));
     let mut tally = Tally::new(&tests);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::id;
 use crate::{
-    error::{Error, Result, ToolError},
+    error::{Result, ToolError},
     test_project::{Outcome, Program},
 };
 
@@ -56,9 +56,10 @@ impl Tally {
         println!("{passed} passed, {} failed", self.failed.len());
         match self.failed.first() {
             None => Ok(()),
-            Some(id) => Err(Error::Tool(ToolError::TestsFailed(format!(
-                "some tests failed; to rerun the first: make test TEST={id}"
-            )))),
+            Some(id) => {
+                Err(ToolError::TestsFailed(format!("some tests failed; to rerun the first: make test TEST={id}"))
+                    .into())
+            }
         }
     }
 }
