@@ -51,6 +51,11 @@ impl Stamp {
         tree::write(&out.join(FILE), &(json + "\n"))
     }
 
+    /// Whether a file was handed out with this [`skeleton`].
+    pub fn matches(&self, name: &str, skeleton: &[u8]) -> bool {
+        self.files.get(name) == Some(&digest(skeleton))
+    }
+
     /// The release in words.
     pub fn title(&self) -> String {
         self.through.as_ref().map_or("the full handout".to_owned(), |id| format!("the release through project {id}"))

@@ -14,6 +14,9 @@ use serde::de::DeserializeOwned;
 
 use crate::error::{Error, Result, at};
 
+/// Where an upgrade keeps a student's unmerged files. Git sees them, but they are not part of the build.
+pub const KEPT: &str = "lab/kept";
+
 /// The folder of the whole tree.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("invariant: this crate is in lab/tools")
@@ -77,18 +80,24 @@ pub fn cargo() -> Command {
     command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
-/// Names of all files that git knows, or would take in, as they are now; relative to the root, in order.
+/// Names of all files that git knows, or would take in, except those in [`KEPT`]; relative to the root, in order.
 #[cfg(feature = "guided")]
 pub fn files() -> Result<Vec<String>> {
+    files_of(root())
+}
+
+/// The same for the tree in `root`.
+#[cfg(feature = "guided")]
+pub(crate) fn files_of(root: &Path) -> Result<Vec<String>> {
     let mut git = Command::new("git");
-    git.current_dir(root()).args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"]);
+    git.current_dir(root).args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"]);
     let listed = git.output().map_err(|error| Error::Git(error.to_string()))?;
     if !listed.status.success() {
         return Err(Error::Git(String::from_utf8_lossy(&listed.stderr).trim().to_owned()));
     }
     let mut names = names_in(&listed.stdout);
     // What git knows may have been deleted.
-    names.retain(|name| root().join(name).is_file());
+    names.retain(|name| root.join(name).is_file() && !Path::new(name).starts_with(KEPT));
     names.sort();
     names.dedup();
     Ok(names)
@@ -136,7 +145,7 @@ pub fn walk(root: &Path) -> Result<Vec<String>> {
         for entry in fs::read_dir(root.join(&directory)).map_err(at(root.join(&directory)))? {
             let entry = entry.map_err(at(root.join(&directory)))?;
             let name = format!("{directory}{}", entry.file_name().to_string_lossy());
-            let is_skipped = [".git", ".upgrade", "lab/kept", "target"].contains(&name.as_str());
+            let is_skipped = [".git", ".upgrade", KEPT, "target"].contains(&name.as_str());
             if entry.path().is_file() {
                 names.push(name);
             } else if entry.file_type().is_ok_and(|it| it.is_dir())

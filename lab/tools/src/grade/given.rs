@@ -93,7 +93,7 @@ pub fn check(root: &Path, project: &Project) -> Result<()> {
 }
 
 /// Whether a handout records this file.
-pub fn is_source(name: &str) -> bool {
+fn is_source(name: &str) -> bool {
     name.ends_with(".rs") || name.ends_with("Cargo.toml")
 }
 
@@ -101,16 +101,6 @@ pub fn is_source(name: &str) -> bool {
 #[cfg(feature = "guided")]
 pub fn marked_files(root: &Path) -> Result<Vec<String>> {
     Ok(Given::read(root)?.unwrap_or_default().lines.into_keys().collect())
-}
-
-/// The source files that the handout in `root` records, each with whether its given code has changed.
-#[cfg(feature = "guided")]
-pub fn sources(root: &Path) -> Result<BTreeMap<String, bool>> {
-    let given = Given::read(root)?.unwrap_or_default();
-    let changes = given.changes(root);
-    let has_changed = |name: &str| changes.iter().any(|change| change.split(':').next() == Some(name));
-    let names = given.lines.keys().chain(given.files.keys()).filter(|name| tree::is_inside(name));
-    Ok(names.map(|name| (name.clone(), has_changed(name))).collect())
 }
 
 impl Given {

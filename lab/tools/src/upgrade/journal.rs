@@ -4,7 +4,7 @@
 //! its list of files is there. Each new file is then renamed into place, which a later run can resume.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::plan::Plan;
 use crate::{
     error::{Error, Result, at},
-    tree,
+    stamp, tree,
 };
 
 /// The skeletons of the last release. Git never sees them, because the student commits the merged files.
@@ -44,7 +44,7 @@ fn backups(number: u32) -> String {
 
 /// Where work goes that was not carried over. Git sees it.
 fn kept(number: u32) -> String {
-    format!("lab/kept/{number}")
+    format!("{}/{number}", tree::KEPT)
 }
 
 impl<'a> Journal<'a> {
@@ -77,6 +77,7 @@ impl<'a> Journal<'a> {
             changes.insert(name, contents.is_none());
         }
         plan.bases.iter().try_for_each(|(name, base)| tree::write(&staged.join(BASES).join(name), base))?;
+        self.sync(changes.keys().map(|name| staged.join(name)))?;
         self.save(&Pending { number, changes, kept: plan.kept, report: plan.report })
     }
 
@@ -87,7 +88,10 @@ impl<'a> Journal<'a> {
         let invalid = |error| Error::Usage(format!("{} is invalid ({error}); delete it and try again", list.display()));
         let mut pending: Pending = serde_json::from_slice(&json).map_err(invalid)?;
         let (backups, kept) = (backups(pending.number), kept(pending.number));
-        for (name, is_removed) in &pending.changes {
+        // Kept files come first and the stamp last, so a tree with the new stamp is complete even if the list is lost.
+        let mut changes = Vec::from_iter(&pending.changes);
+        changes.sort_by_key(|(name, _)| (*name == stamp::FILE, !name.starts_with(&kept)));
+        for (name, is_removed) in changes {
             let (file, new) = (self.work.join(name), staged.join(name));
             let is_done = if *is_removed { !file.exists() } else { !new.exists() };
             if is_done || name.starts_with(&kept) && file.exists() {
@@ -108,6 +112,7 @@ impl<'a> Journal<'a> {
                 fs::create_dir_all(parent).and_then(|()| fs::rename(new, &file)).map_err(at(&file))?;
             }
         }
+        self.sync(pending.changes.keys().map(|name| self.work.join(name)))?;
         if staged.join(BASES).exists() {
             tree::remove(&self.work.join(BASES))?;
             fs::rename(staged.join(BASES), self.work.join(BASES)).map_err(at(BASES))?;
@@ -129,12 +134,22 @@ impl<'a> Journal<'a> {
         let Some(contents) = tree::read_if_present(&from)? else { return Ok(()) };
         tree::write_like(&to, &contents, &from)?;
         // The copy must reach the disk before its original is replaced.
-        fs::File::open(&to).and_then(|file| file.sync_all()).map_err(at(to))
+        self.sync([to])
     }
 
     fn save(&self, pending: &Pending) -> Result<()> {
         let (list, draft) = (self.work.join(PENDING), self.work.join(PENDING).with_extension("tmp"));
         tree::write(&draft, &serde_json::to_string(pending).expect("invariant: strings can be serialised"))?;
-        fs::rename(draft, &list).map_err(at(list))
+        self.sync([draft.clone()])?;
+        fs::rename(draft, &list).map_err(at(&list))?;
+        self.sync([list])
+    }
+
+    /// Makes these files durable, if they exist, and the directories that lead to them.
+    fn sync(&self, files: impl IntoIterator<Item = PathBuf>) -> Result<()> {
+        let files = Vec::from_iter(files);
+        let paths: BTreeSet<&Path> = files.iter().flat_map(|file| file.ancestors()).collect();
+        let mut paths = paths.into_iter().filter(|path| path.starts_with(self.work) && path.exists());
+        paths.try_for_each(|path| fs::File::open(path).and_then(|file| file.sync_all()).map_err(at(path)))
     }
 }

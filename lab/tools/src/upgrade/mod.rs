@@ -8,7 +8,7 @@
 //! | `journal.rs` | applies a plan, and resumes after an interruption |
 //!
 //! Invariants: no file changes before it has a backup, an edit that is not carried over is reported, and the
-//! student's git repository is only read.
+//! student's git repository is only read. Only a stamp tells given text from a student's, so a tree must have one.
 
 mod journal;
 mod merge;
@@ -23,8 +23,11 @@ use self::{journal::Journal, origin::Origin};
 use crate::{
     design,
     error::{Error, Result, at},
-    stamp::Stamp,
+    stamp::{self, Stamp},
 };
+
+/// The remedy for a tree of another edition, whose exercises have other names and contracts.
+const STAY: &str = "keep working in it, and ask your instructor for a handout of its edition";
 
 /// Upgrades the tree in `work` to the handout in `release`, and returns the report.
 pub fn run(release: &Path, work: &Path) -> Result<String> {
@@ -42,22 +45,29 @@ pub fn run(release: &Path, work: &Path) -> Result<String> {
     }
     let journal = Journal::lock(work)?;
     let resumed = journal.apply()?;
-    let old = Stamp::read(work)?;
-    if old.as_ref() == Some(&new) {
-        return Ok(resumed.unwrap_or_else(|| format!("{} already has {}\n", work.display(), new.title())));
-    }
-    print!("{}", resumed.unwrap_or_default());
-    if old.as_ref().is_some_and(|old| old.edition > new.edition) {
-        return refuse(format!("{} has a newer edition than this release", work.display()));
-    }
-    // Project ids sort in the order of the course. Only the full handout has a server.
-    let is_later = |id: &String| match &old {
-        Some(old) => old.through.as_ref().is_none_or(|last| last > id),
-        None => work.join("server").exists(),
+    let Some(old) = Stamp::read(work)? else {
+        return Err(Error::Usage(format!(
+            "{} has no {}, so nothing was changed; if your handout had that file, restore it; if not, {STAY}",
+            work.display(),
+            stamp::FILE
+        )));
     };
-    if new.through.as_ref().is_some_and(is_later) {
+    match resumed {
+        Some(report) if old == new => return Ok(report),
+        report => print!("{}", report.unwrap_or_default()),
+    }
+    if old.edition != new.edition {
+        let (work, old, new) = (work.display(), old.edition, new.edition);
+        return Err(Error::Usage(format!("{work} has edition {old}, but this release has edition {new}; {STAY}")));
+    }
+    // Project ids sort in the order of the course.
+    if new.through.as_ref().is_some_and(|id| old.through.as_ref().is_none_or(|last| last > id)) {
         return refuse(format!("{} already has more than {}", work.display(), new.title()));
     }
-    journal.prepare(release, plan::make(release, &new, &Origin::of(work, old)?, &journal.scratch())?)?;
+    let files = plan::read_release(release, &new)?;
+    if old == new {
+        return Ok(format!("{} already has {}\n", work.display(), new.title()));
+    }
+    journal.prepare(release, plan::make(&files, &new, &Origin { work, stamp: old }, &journal.scratch())?)?;
     Ok(journal.apply()?.unwrap_or_default())
 }

@@ -8,10 +8,7 @@ use std::{
     path::Path,
 };
 
-use super::{
-    merge,
-    origin::{Evidence, Origin},
-};
+use super::{merge, origin::Origin};
 use crate::{
     error::{Error, Result},
     grade::given,
@@ -20,8 +17,9 @@ use crate::{
     tree,
 };
 
+const LOCK_FILE: &str = "Cargo.lock";
 /// Files that tools write, and that always come from the new release.
-const GENERATED: [&str; 3] = ["Cargo.lock", given::FILE, stamp::FILE];
+const GENERATED: [&str; 3] = [LOCK_FILE, given::FILE, stamp::FILE];
 
 type Files = BTreeMap<String, Vec<u8>>;
 /// The tag and name of an exercise.
@@ -45,19 +43,32 @@ pub struct Plan {
 struct Graded {
     exercises: BTreeMap<Id, String>,
     helpers: BTreeMap<String, String>,
+    /// The new path of each of the student's files with exercises.
+    homes: BTreeMap<String, String>,
 }
 
-/// Plans the upgrade of a student's tree to the handout in `release`.
-pub fn make(release: &Path, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Result<Plan> {
-    let new = read(release, stamp.files.keys().map(String::as_str).chain([stamp::FILE]))?;
-    let is_missing = |name: &&String| given::is_source(name) && !new.contains_key(*name);
-    if let Some(name) = stamp.files.keys().find(is_missing) {
-        return Err(Error::Usage(format!("this release lacks {name}; download it again")));
+/// The files of the handout in `release`. They must match its stamp, or the next upgrade would take them for edits.
+pub fn read_release(release: &Path, stamp: &Stamp) -> Result<Files> {
+    let files = read(release, stamp.files.keys().map(String::as_str).chain([stamp::FILE]))?;
+    for name in stamp.files.keys() {
+        let problem = match files.get(name) {
+            // Cargo may rewrite its lock file when it builds this tool.
+            Some(contents) if name == LOCK_FILE || stamp.matches(name, &stamp::skeleton(name, contents)) => continue,
+            Some(_) => "was edited",
+            None => "is missing",
+        };
+        let remedy = "download the release again; if that does not help, your instructor must generate it again";
+        return Err(Error::Usage(format!("this release's {name} {problem}, so nothing was changed; {remedy}")));
     }
-    let names: BTreeSet<&str> = origin.names.iter().chain(new.keys()).map(String::as_str).collect();
+    Ok(files)
+}
+
+/// Plans the upgrade of a student's tree to the release with these files and this stamp.
+pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Result<Plan> {
+    let names: BTreeSet<&str> = origin.stamp.files.keys().chain(new.keys()).map(String::as_str).collect();
     let mine = read(origin.work, names.iter().copied())?;
     let mut plan = Plan::default();
-    let graded = Graded::collect(&mine, &new, &mut plan.kept)?;
+    let graded = Graded::collect(&mine, new, &mut plan.kept)?;
     plan.report.push(format!("{} now has {}", origin.work.display(), stamp.title()));
     let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
     plan.report.push(format!("  carried   {counts}"));
@@ -65,9 +76,20 @@ pub fn make(release: &Path, stamp: &Stamp, origin: &Origin, scratch: &Path) -> R
         let (mine, new) = (mine.get(name), new.get(name));
         let mut skeleton = new.map(|it| stamp::skeleton(name, it));
         plan.bases.extend(skeleton.clone().map(|it| (name.to_owned(), it)));
-        if let Some(mine) = mine.filter(|_| !GENERATED.contains(&name)) {
-            let merged = plan.merge_edits(origin, name, &stamp::skeleton(name, mine), skeleton.as_deref(), scratch)?;
-            skeleton = merged.or(skeleton);
+        let is_edited = |it: &Vec<u8>| name != stamp::FILE && !origin.stamp.matches(name, it);
+        match (mine.map(|it| stamp::skeleton(name, it)).filter(is_edited), &skeleton) {
+            (Some(edited), Some(new)) => skeleton = plan.merge_edits(origin, name, &edited, new, scratch)?.or(skeleton),
+            (Some(_), None) => match graded.homes.get(name) {
+                Some(home) => {
+                    plan.keep(name, &format!("it has moved to {home}, without your edits outside the markers"))
+                }
+                None => plan.keep(name, "this release has no such file"),
+            },
+            (None, None) if mine.is_some() => plan.report.push(match graded.homes.get(name) {
+                Some(home) => format!("  moved     {name} to {home}"),
+                None => format!("  removed   {name}"),
+            }),
+            (None, _) => {}
         }
         let contents = skeleton.zip(new).map(|(skeleton, new)| match String::from_utf8(skeleton) {
             Ok(text) => with_line_ends_of(mine, graded.fill(name, text, new)).into_bytes(),
@@ -77,35 +99,30 @@ pub fn make(release: &Path, stamp: &Stamp, origin: &Origin, scratch: &Path) -> R
             plan.changes.insert(name.to_owned(), contents);
         }
     }
-    if !matches!(&origin.evidence, Evidence::Stamp(old) if old.edition == stamp.edition) {
-        plan.report.push("  note      the given code has new names; the compiler shows where yours needs them".into());
-    }
-    if matches!(origin.evidence, Evidence::Suspects(_)) {
-        let note = "git lacks your original handout, so edits of comments, pages and scripts are only in the backup";
-        plan.report.push(format!("  note      {note}"));
-    }
     Ok(plan)
 }
 
 impl Plan {
-    /// The new skeleton with the student's edits, if there are any and they merge. Reports what became of them.
+    /// The new skeleton with the student's edits, if they merge. Reports what became of them.
     fn merge_edits(
         &mut self,
         origin: &Origin,
         name: &str,
         mine: &[u8],
-        new: Option<&[u8]>,
+        new: &[u8],
         scratch: &Path,
     ) -> Result<Option<Vec<u8>>> {
-        if Some(mine) == new {
+        if mine == new {
             return Ok(None);
         }
-        let reason = match (origin.base(name, mine, new)?, new) {
-            (Some(base), _) if base == mine => return Ok(None),
-            (_, None) => "this release has no such file",
-            (None, _) if !origin.names.contains(name) => "this release has a file of the same name",
-            (None, _) => "merging your edits needs the original file, which is not in your git history",
-            (Some(base), Some(new)) => match merge::three_way(&base, mine, new, scratch)? {
+        if GENERATED.contains(&name) {
+            self.report.push(format!("  replaced  {name}, which is generated; your version is in the backup"));
+            return Ok(None);
+        }
+        let reason = match origin.base(name, new)? {
+            None if !origin.stamp.files.contains_key(name) => "this release has a file of the same name",
+            None => "merging your edits needs the original file, which is not in your git history",
+            Some(base) => match merge::three_way(&base, mine, new, scratch)? {
                 Some(merged) if graded_places(name, &merged) == graded_places(name, new) => {
                     self.report.push(format!("  merged    {name}"));
                     return Ok(Some(merged));
@@ -114,8 +131,12 @@ impl Plan {
                 None => "this release changes the same lines as you did",
             },
         };
-        self.kept.entry(name.to_owned()).or_insert_with(|| reason.to_owned());
+        self.keep(name, reason);
         Ok(None)
+    }
+
+    fn keep(&mut self, name: &str, reason: &str) {
+        self.kept.entry(name.to_owned()).or_insert_with(|| reason.to_owned());
     }
 }
 
@@ -147,9 +168,11 @@ impl Graded {
                 }
             }
             let block = helpers::code_of(code);
-            match pieces.iter().find_map(|(key, _)| places.get(key)) {
+            let home = pieces.iter().find_map(|(key, _)| places.get(key)).map(|(home, _)| *home);
+            graded.homes.extend(home.map(|home| (file.clone(), home.clone())));
+            match home {
                 _ if block.is_empty() => {}
-                Some((home, _)) => graded.helpers.entry((*home).clone()).or_default().push_str(&block),
+                Some(home) => graded.helpers.entry(home.clone()).or_default().push_str(&block),
                 None => drop(kept.insert(file.clone(), "its helper block has no place in this release".to_owned())),
             }
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use super::*;
-use crate::{markers::helpers, stamp, tree};
+use crate::{markers::helpers, tree};
 
 const STUB: &str = "todo!(\"1: get\")";
 const MODULES: &str = "mod one;\n\nfn a() {}\n\nfn b() {}\n";
@@ -69,6 +69,14 @@ impl Course {
         tree::walk(&self.work).unwrap().into_iter().map(|name| (name.clone(), self.read(&name))).collect()
     }
 
+    /// Checks that an upgrade fails and changes nothing, and returns the error.
+    fn refusal(&self, release: &Path, work: &Path) -> String {
+        let before = self.files();
+        let error = run(release, work).unwrap_err().to_string();
+        assert_eq!(self.files(), before);
+        error
+    }
+
     /// Upgrades, checks that the graded code has arrived, and returns the report.
     fn upgrade(&self) -> String {
         let report = run(&self.next, &self.work).unwrap();
@@ -103,12 +111,9 @@ fn all_kinds_of_work_are_carried_over_and_a_second_run_changes_nothing() {
 }
 
 #[test]
-fn edits_that_cannot_be_merged_are_kept_and_named_with_or_without_history_and_stamp() {
-    for (with_history, with_stamp) in [(true, true), (true, false), (false, true), (false, false)] {
+fn edits_that_cannot_be_merged_are_kept_and_named_with_or_without_history() {
+    for with_history in [true, false] {
         let course = Course::new(with_history);
-        if !with_stamp {
-            fs::remove_file(course.work.join(stamp::FILE)).unwrap();
-        }
         let outside = format!("use mine;\n{}", course.read("old/a.rs"));
         let edits = [("tests.rs", "mod other;\n"), ("two.rs", "fn own() {}\n"), ("old/a.rs", &outside)];
         edits.iter().for_each(|(name, text)| course.write(name, text));
@@ -118,16 +123,54 @@ fn edits_that_cannot_be_merged_are_kept_and_named_with_or_without_history_and_st
             assert_eq!(course.read(&format!("lab/kept/1/{name}")), text);
         }
         assert_eq!(course.read("two.rs"), "fn two() {}\n");
+        assert!(report.contains("old/a.rs: it has moved to b.rs"), "{report}");
+        course.commit();
+        assert_eq!(
+            tree::files_of(&course.work).unwrap(),
+            ["b.rs", stamp::FILE, "labs.toml", "page.md", "tests.rs", "two.rs"]
+        );
     }
 }
 
 #[test]
-fn a_first_commit_with_work_in_it_is_not_taken_for_the_handout() {
-    let course = Course::new(false);
+fn a_tree_of_another_edition_or_without_a_stamp_is_refused() {
+    let course = Course::new(true);
+    let intact = course.read(stamp::FILE);
+    let field = |edition| format!("\"edition\": {edition}");
+    for edition in [stamp::EDITION - 1, stamp::EDITION + 1] {
+        course.write(stamp::FILE, &intact.replace(&field(stamp::EDITION), &field(edition)));
+        assert!(course.refusal(&course.next, &course.work).contains(&format!("has edition {edition}, but")));
+    }
     fs::remove_file(course.work.join(stamp::FILE)).unwrap();
-    course.write("tests.rs", "mod other;\n");
-    course.commit();
-    assert!(course.upgrade().contains("UNMERGED  tests.rs"));
+    assert!(course.refusal(&course.next, &course.work).contains("has no lab/release.json"));
+}
+
+#[test]
+fn a_release_that_differs_from_its_stamp_is_refused_before_and_after_the_upgrade() {
+    let course = Course::new(false);
+    let page = course.next.join("page.md");
+    for _ in 0..2 {
+        fs::remove_file(&page).unwrap();
+        assert!(course.refusal(&course.next, &course.work).contains("page.md is missing"));
+        tree::write(&page, "corrected\n").unwrap();
+        assert!(course.refusal(&course.next, &course.work).contains("page.md was edited"));
+        tree::write(&page, "text\r\n").unwrap();
+        course.upgrade();
+    }
+}
+
+#[test]
+fn moved_removed_and_replaced_files_are_reported_and_have_backups() {
+    let course = Course::new(false);
+    course.write("Cargo.lock", "mine\n");
+    let files = [("b.rs", &*exercise("get", STUB, "")), ("Cargo.lock", "")];
+    let (last, before) = (release(course.directory.path().join("last"), None, &files), course.files());
+    tree::write(&last.join("Cargo.lock"), "rewritten by cargo\n").unwrap();
+    let report = run(&last, &course.work).unwrap();
+    for (verb, name) in [("moved", "old/a.rs"), ("removed", "page.md"), ("replaced", "Cargo.lock")] {
+        assert!(report.contains(&format!("  {verb:10}{name}")), "{report}");
+        assert_eq!(course.read(&format!(".upgrade/backup-1/{name}")), before[name]);
+    }
 }
 
 #[test]
@@ -141,19 +184,13 @@ fn windows_line_ends_are_no_edits_and_stay() {
 #[test]
 fn broken_markers_and_wrong_directories_change_nothing() {
     let course = Course::new(false);
-    let refusal = |release: &Path, work: &Path| {
-        let before = course.files();
-        let error = run(release, work).unwrap_err().to_string();
-        assert_eq!(course.files(), before);
-        error
-    };
-    assert!(refusal(&course.work, &course.next).contains("already has more than the release through project 1"));
-    assert!(refusal(&course.work, &course.work).contains("WORK is this directory"));
-    assert!(refusal(&course.next, course.directory.path()).contains("not a handout"));
+    assert!(course.refusal(&course.work, &course.next).contains("already has more than the release through project 1"));
+    assert!(course.refusal(&course.work, &course.work).contains("WORK is this directory"));
+    assert!(course.refusal(&course.next, course.directory.path()).contains("not a handout"));
     let intact = course.read("old/a.rs");
     for (marker, place) in [("// lab:end\n", "old/a.rs:2:"), ("// lab:end-helpers\n", "old/a.rs:8:")] {
         course.write("old/a.rs", &intact.replace(marker, "\n"));
-        assert!(refusal(&course.next, &course.work).contains(place), "{marker}");
+        assert!(course.refusal(&course.next, &course.work).contains(place), "{marker}");
     }
 }
 
@@ -164,13 +201,18 @@ fn an_upgrade_that_stops_at_any_file_is_resumed_and_keeps_edits_made_meanwhile()
     for name in ["b.rs", stamp::FILE, "old/a.rs", "tests.rs", "two.rs"] {
         let course = Course::new(false);
         let journal = Journal::lock(&course.work).unwrap();
-        let origin = Origin::of(&course.work, Stamp::read(&course.work).unwrap()).unwrap();
-        let plan = plan::make(&course.next, &Stamp::read(&course.next).unwrap().unwrap(), &origin, &journal.scratch());
+        let [old, new] = [&course.work, &course.next].map(|it| Stamp::read(it).unwrap().unwrap());
+        let origin = Origin { work: &course.work, stamp: old };
+        let plan = plan::make(&plan::read_release(&course.next, &new).unwrap(), &new, &origin, &journal.scratch());
         journal.prepare(&course.next, plan.unwrap()).unwrap();
         // A directory in the file's place stops the upgrade there.
         course.write(name, "");
         fs::remove_file(course.work.join(name)).and_then(|()| fs::create_dir(course.work.join(name))).unwrap();
         assert!(journal.apply().is_err());
+        assert!(
+            name == stamp::FILE || Stamp::read(&course.work).unwrap() == Some(origin.stamp),
+            "stamped before {name}"
+        );
         drop(journal);
         fs::remove_dir(course.work.join(name)).unwrap();
         course.write(name, "meanwhile\n");
