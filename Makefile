@@ -138,12 +138,12 @@ handout: setup-rust ## write the tree that students get, without the solution an
 	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
 .PHONY: grade
-grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) $(xtask) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
+grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2)
+	@$(seeds_if_asked) $(xtask) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
 
 .PHONY: grade-class
-grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010)
-	@$(seeds_if_asked) $(xtask) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
+grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2)
+	@$(seeds_if_asked) $(xtask) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
 
 #### Test
 

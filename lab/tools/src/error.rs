@@ -93,8 +93,8 @@ pub enum Error {
     },
     /// The repository lacks the sources of an earlier edition.
     #[error(
-        "a submission without lab/release.json needs commit {commit}, which this repository lacks; \
-         run `git fetch --unshallow`, or grade in a clone with the full history"
+        "edition 1, the handout without lab/release.json, needs commit {commit}, which this repository lacks; \
+         run `git fetch --unshallow`, grade in a clone with the full history, or rule it out with EDITION=2"
     )]
     MissingHistory {
         /// The edition's commit.

@@ -69,6 +69,9 @@ pub enum Command {
         /// The projects to grade, separated by commas (default: those that the student has started).
         #[arg(long, value_delimiter = ',')]
         projects: Vec<String>,
+        /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial (default: that of each submission).
+        #[arg(long)]
+        edition: Option<String>,
         /// The directory for the results.
         #[arg(long)]
         out: PathBuf,
@@ -130,10 +133,12 @@ pub fn run(command: Command) -> Result<()> {
         Command::Handout { .. } => {
             Err(Error::Usage("RELEASE needs TRACK=design; the guided track takes THROUGH".to_owned()))
         }
-        Command::Grade { submission, class: true, projects, out } => {
-            grade::desk::class(&submission, projects, &out).map(drop)
+        Command::Grade { submission, class: true, projects, edition, out } => {
+            grade::desk::class(&submission, projects, edition.as_deref(), &out).map(drop)
         }
-        Command::Grade { submission, projects, out, .. } => grade::desk::one(&submission, projects, &out),
+        Command::Grade { submission, projects, edition, out, .. } => {
+            grade::desk::one(&submission, projects, edition.as_deref(), &out)
+        }
         Command::CheckGrading => grade::hostile::check(),
         Command::CheckEditions { projects } => grade::check::run(projects),
         Command::CheckHandouts { releases } => handout::check::run(&releases),

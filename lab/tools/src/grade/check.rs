@@ -1,14 +1,17 @@
-//! `make check-editions`: a class that hands in the solution of each edition earns every point.
+//! `make check-editions`: a class that hands in the solution of each edition earns every point, and a typical
+//! mistake fails the same tests in the full handout as in a partial one.
 
 use std::path::Path;
 
 use super::{
     desk,
     edition::{Course, Edition, Editions},
+    sheet::Graded,
 };
 use crate::{
     error::{Error, Result},
     labs::Labs,
+    plain::{self, Pieces},
     tree,
 };
 
@@ -17,24 +20,37 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     if ids.is_empty() {
         ids = Labs::load()?.projects.into_iter().map(|project| project.id).collect();
     }
-    let (editions, scratch) = (Editions::new(tree::root()), tree::Scratch::claim("editions")?);
+    let (editions, scratch) = (Editions::new(tree::root(), None)?, tree::Scratch::claim("editions")?);
     let (class, grades) = (scratch.join("class"), scratch.join("grades"));
     tree::remove(&grades)?;
     let students = [("first", Edition::First), ("full", Edition::Full), ("partial", Edition::Partial)];
     for (name, edition) in students {
-        hand_in(editions.course(edition)?, &class.join(name))?;
+        hand_in(editions.course(edition)?, &Pieces::new(), &class.join(name))?;
     }
-    for (sheet, (_, edition)) in desk::class(&class, ids, &grades)?.iter().zip(students) {
-        if sheet.points == 0 || sheet.points != sheet.possible || sheet.edition != Some(edition.title()) {
-            return Err(Error::TestsFailed(format!("expected all points in edition {}:\n{sheet}", edition.title())));
+    for (sheet, (_, edition)) in desk::class(&class, ids.clone(), None, &grades)?.iter().zip(students) {
+        let title = editions.title(edition);
+        if sheet.points == 0 || sheet.points != sheet.possible || sheet.edition.as_ref() != Some(&title) {
+            return Err(Error::TestsFailed(format!("expected all points in edition {title}:\n{sheet}")));
         }
+    }
+
+    let (course, class) = (editions.course(Edition::Full)?, scratch.join("mistaken"));
+    hand_in(course, &plain::with_mistakes(&course.markers)?, &class.join("mistakes"))?;
+    let grade = |edition| desk::class(&class, ids.clone(), Some(edition), &grades.join(edition));
+    let (full, partial) = (grade("2-full")?.remove(0), grade("2-partial")?.remove(0));
+    let points = |project: &Graded| project.tests.iter().map(|test| test.points).collect::<Vec<_>>();
+    let is_detected = |project: &Graded| project.refusal.is_none() && project.points < project.possible;
+    if !full.projects.iter().all(is_detected)
+        || full.projects.iter().map(points).ne(partial.projects.iter().map(points))
+    {
+        return Err(Error::TestsFailed(format!("expected the same failed tests in every project:\n{full}\n{partial}")));
     }
     Ok(())
 }
 
-/// Writes only the files with exercises, so that the grader has no stamp to go by.
-fn hand_in(course: &Course, directory: &Path) -> Result<()> {
-    let mut files = course.files.filled(&course.markers, |_| "", |_, _| None);
+/// Writes only the files with exercises, so that the grader has no stamp to go by. `pieces` replace the solution.
+fn hand_in(course: &Course, pieces: &Pieces, directory: &Path) -> Result<()> {
+    let mut files = course.files.filled(&course.markers, |_| "", |_, region| pieces.get(&plain::key(region)).cloned());
     files.retain(|name| course.markers.names().any(|marked| marked == name));
     files.write(directory)
 }

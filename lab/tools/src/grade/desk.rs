@@ -13,7 +13,7 @@ use std::{
 };
 
 use super::{
-    edition::{self, Edition, Editions},
+    edition::{Edition, Editions},
     sheet::{self, Graded, Mark, Sheet},
     submission::{self, Submission},
 };
@@ -29,6 +29,14 @@ use crate::{
 /// The marks of a project, or why its tests did not run.
 type Verdict = std::result::Result<Graded, String>;
 
+/// The guided track's part of a [`Sheet`].
+#[derive(Default)]
+struct Guided {
+    edition: Option<String>,
+    warnings: Vec<String>,
+    projects: Vec<Graded>,
+}
+
 /// Where submissions are graded.
 struct Desk {
     labs: Labs,
@@ -41,15 +49,15 @@ struct Desk {
 }
 
 /// Grades the submission in a folder, and writes `grade.json` and `report.txt` into `out`.
-pub fn one(submission: &Path, ids: Vec<String>, out: &Path) -> Result<()> {
-    let sheet = Desk::new(ids)?.grade(submission, out)?;
+pub fn one(submission: &Path, ids: Vec<String>, edition: Option<&str>, out: &Path) -> Result<()> {
+    let sheet = Desk::new(ids, edition)?.grade(submission, out)?;
     print!("{sheet}");
     Ok(())
 }
 
 /// Grades each folder in a folder, and writes a folder for each into `out`, and a table. Who has a sheet already keeps it.
-pub fn class(submissions: &Path, ids: Vec<String>, out: &Path) -> Result<Vec<Sheet>> {
-    let desk = Desk::new(ids)?;
+pub fn class(submissions: &Path, ids: Vec<String>, edition: Option<&str>, out: &Path) -> Result<Vec<Sheet>> {
+    let desk = Desk::new(ids, edition)?;
     let entries = fs::read_dir(submissions).map_err(at(submissions))?;
     let mut folders: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
     folders.sort();
@@ -57,13 +65,20 @@ pub fn class(submissions: &Path, ids: Vec<String>, out: &Path) -> Result<Vec<She
     for folder in folders {
         let sheets = out.join(folder.file_name().unwrap_or_default());
         let path = sheets.join("grade.json");
-        let sheet = match fs::read_to_string(&path) {
+        let sheet: Sheet = match fs::read_to_string(&path) {
             Ok(text) => {
                 serde_json::from_str(&text).map_err(|error| Error::Sheet { path, reason: error.to_string() })?
             }
             Err(_) => desk.grade(&folder, &sheets).inspect_err(|_| eprintln!("{} was not graded", folder.display()))?,
         };
-        println!("{}: {} of {} points", sheet.student, sheet.points, sheet.possible);
+        if let Some(title) = sheet.edition.as_ref().filter(|title| desk.editions.excludes(title)) {
+            let remedy = "delete that directory to grade the submission again";
+            let sheets = sheets.display();
+            return Err(Error::Usage(format!(
+                "{sheets} has a grade from edition {title}, which EDITION excludes; {remedy}"
+            )));
+        }
+        print!("{}", sheet.summary());
         class.push(sheet);
     }
     let ids: Vec<&str> = desk.labs.all().map(|project| &*project.id).collect();
@@ -73,25 +88,24 @@ pub fn class(submissions: &Path, ids: Vec<String>, out: &Path) -> Result<Vec<She
 }
 
 impl Desk {
-    fn new(ids: Vec<String>) -> Result<Self> {
+    fn new(ids: Vec<String>, edition: Option<&str>) -> Result<Self> {
         let labs = Labs::load()?;
         ids.iter().try_for_each(|id| labs.any_project(id).map(drop))?;
-        let editions = Editions::new(tree::root());
+        let editions = Editions::new(tree::root(), edition)?;
         Ok(Self { labs, editions, sound: RefCell::default(), copy: tree::Scratch::claim("grade")?, ids })
     }
 
     fn grade(&self, folder: &Path, out: &Path) -> Result<Sheet> {
         fs::read_dir(folder).map_err(at(folder))?;
-        let (edition, projects) = self.grade_guided(folder)?.unzip();
-        let (edition, mut projects) = (edition.map(Edition::title), projects.unwrap_or_default());
+        let Guided { edition, warnings, mut projects } = self.grade_guided(folder)?;
         for project in self.chosen(&self.labs.design) {
             let package = project.solution.as_ref().expect("invariant: a design project has a crate");
             projects.extend(self.grade_crate(folder, package, project)?.map(|it| or_zero(it, project, project)));
         }
         let name =
             folder.canonicalize().map_err(at(folder))?.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let sheet =
-            Sheet { edition, ..Sheet::new(name, projects) }.located(|file| submission::marked_file(folder, file));
+        let sheet = Sheet { edition, warnings, ..Sheet::new(name, projects) }
+            .located(|file| submission::marked_file(folder, file));
         fs::create_dir_all(out).map_err(at(out))?;
         let json = serde_json::to_string_pretty(&sheet).expect("invariant: a grade sheet can be serialised");
         for (name, text) in [("report.txt", sheet.to_string()), ("grade.json", json + "\n")] {
@@ -106,30 +120,31 @@ impl Desk {
     }
 
     /// Grades the guided projects, if any. If several editions fit and one rejects the code, the best result counts.
-    fn grade_guided(&self, folder: &Path) -> Result<Option<(Edition, Vec<Graded>)>> {
-        if self.chosen(&self.labs.projects).next().is_none() {
-            return Ok(None);
+    fn grade_guided(&self, folder: &Path) -> Result<Guided> {
+        let chosen: Vec<&Project> = self.chosen(&self.labs.projects).collect();
+        if chosen.is_empty() {
+            return Ok(Guided::default());
         }
-        let through = edition::stamp_of(folder).and_then(|stamp| stamp.through);
-        // A file of a partial handout can have exercises of projects that have not been released.
-        let last = self.labs.projects.iter().position(|it| self.ids.is_empty() && Some(&it.id) == through.as_ref());
-        let released = last.map_or(&self.labs.projects[..], |last| &self.labs.projects[..=last]);
         let mut results = Vec::new();
         for edition in self.editions.recognise(folder)? {
             let course = self.editions.course(edition)?;
+            let warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
             let (submission, mut projects) = (Submission::read(folder, &course.markers), Vec::new());
-            for project in self.chosen(released) {
+            for project in &chosen {
                 let Ok(theirs) = course.labs.project(&project.id) else { continue };
                 let verdict = self.grade_exercises(&submission, edition, project, theirs)?;
                 projects.extend(verdict.map(|it| or_zero(it, project, theirs)));
             }
             let is_accepted = projects.iter().all(|project| project.refusal.is_none());
-            results.extend((!projects.is_empty()).then_some((edition, projects)));
+            if !projects.is_empty() || !warnings.is_empty() {
+                results.push(Guided { edition: Some(self.editions.title(edition)), warnings, projects });
+            }
             if is_accepted {
                 break;
             }
         }
-        Ok(results.into_iter().max_by_key(|(_, projects)| projects.iter().map(|it| it.points).sum::<u32>()))
+        let points = |result: &Guided| result.projects.iter().map(|it| it.points).sum::<u32>();
+        Ok(results.into_iter().max_by_key(points).unwrap_or_default())
     }
 
     /// Grades a guided project, which the edition knows as `theirs`; `None` if the student has not started it and the
@@ -159,7 +174,7 @@ impl Desk {
         if verdict.is_err() && !self.sound.borrow().contains(&(edition, project.id.clone())) {
             self.write_solution(edition)?;
             find(&Runner::of_copy(&self.tree(edition), &self.build(edition)), theirs).map_err(|error| {
-                Error::Usage(format!("edition {} fails with its own solution: {error}", edition.title()))
+                Error::Usage(format!("edition {} fails with its own solution: {error}", self.editions.title(edition)))
             })?;
         }
         self.sound.borrow_mut().insert((edition, project.id.clone()));

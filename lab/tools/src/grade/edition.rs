@@ -1,7 +1,8 @@
 //! The given code that a submission was written against, and how the grader recognises it.
 //!
 //! Exercises use private names of the code around them, so each is graded inside the edition that its author had.
-//! Invariant: all sources come from the instructor's repository. A submission only selects among them.
+//! Invariant: all sources come from the instructor's repository. A submission selects only among the editions that the
+//! instructor accepts, and never silently selects one that lacks the instructor's changes.
 
 use std::{
     cell::OnceCell,
@@ -14,7 +15,7 @@ use crate::{
     design,
     error::{Error, Result},
     handout,
-    labs::Labs,
+    labs::{Labs, Project},
     markers::{self, Markers},
     snapshot::Snapshot,
     stamp::{self, Stamp},
@@ -22,7 +23,7 @@ use crate::{
 };
 
 /// The last commit of edition 1. It also grades the handouts of earlier commits.
-pub const FIRST_EDITION: &str = "aacd2bc2";
+pub const FIRST_EDITION: &str = "aacd2bc29992989224456d61dcbc50dce78aed16";
 
 /// A version of the given code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,19 +37,10 @@ pub enum Edition {
 }
 
 impl Edition {
-    /// Its name in a report.
-    pub fn title(self) -> String {
-        match self {
-            Self::First => format!("1 (commit {FIRST_EDITION})"),
-            Self::Full => stamp::EDITION.to_string(),
-            Self::Partial => format!("{} (partial handout)", stamp::EDITION),
-        }
-    }
-
     /// Its directory in the grader's. Editions must not share a build, because cargo compares only the times of files.
     pub fn directory(self) -> &'static str {
         match self {
-            Self::First => FIRST_EDITION,
+            Self::First => "first",
             Self::Full => "",
             Self::Partial => "partial",
         }
@@ -67,14 +59,77 @@ pub struct Course {
 
 /// All editions, each loaded when it is first needed.
 pub struct Editions {
-    history: PathBuf,
+    repository: PathBuf,
+    /// The commit of edition 1.
+    first: String,
+    /// The editions that a submission may be graded in; never empty.
+    accepted: Vec<Edition>,
+    /// Whether the instructor named them.
+    is_chosen: bool,
     loaded: [OnceCell<Course>; 3],
 }
 
 impl Editions {
-    /// The editions of this tree, and of the git repository in `history`.
-    pub fn new(history: &Path) -> Self {
-        Self { history: history.to_owned(), loaded: Default::default() }
+    /// The editions of this tree and of the history of `repository` that `choice`, the value of `EDITION`, accepts.
+    pub fn new(repository: &Path, choice: Option<&str>) -> Result<Self> {
+        let invalid = |why: &str| Error::Usage(format!("EDITION={}: {why}", choice.unwrap_or_default()));
+        let mut first = FIRST_EDITION.to_owned();
+        let mut accepted = match choice {
+            None => vec![Edition::First, Edition::Full, Edition::Partial],
+            Some("1") => vec![Edition::First],
+            Some("2") => vec![Edition::Full, Edition::Partial],
+            Some("2-full") => vec![Edition::Full],
+            Some("2-partial") => vec![Edition::Partial],
+            Some(other) => {
+                let name =
+                    other.strip_prefix("1:").ok_or_else(|| invalid("expected 1, 1:COMMIT, 2, 2-full or 2-partial"))?;
+                let hash = tree::git(repository, &["rev-parse", "--verify", &format!("{name}^{{commit}}")])?;
+                let hash = hash.ok_or_else(|| invalid("this repository has no such commit; fetch it first"))?;
+                first = String::from_utf8_lossy(&hash).trim().to_owned();
+                vec![Edition::First]
+            }
+        };
+        accepted.retain(|it| *it != Edition::Partial || repository.join(handout::partial::DIRECTORY).exists());
+        if accepted.is_empty() {
+            return Err(invalid("a handout cannot generate a partial one; grade in the instructor's repository"));
+        }
+        let (repository, is_chosen) = (repository.to_owned(), choice.is_some());
+        Ok(Self { repository, first, accepted, is_chosen, loaded: Default::default() })
+    }
+
+    /// The name of an edition in a report.
+    pub fn title(&self, edition: Edition) -> String {
+        match edition {
+            Edition::First => format!("1 (commit {:.8})", self.first),
+            Edition::Full => stamp::EDITION.to_string(),
+            Edition::Partial => format!("{} (partial handout)", stamp::EDITION),
+        }
+    }
+
+    /// Whether the instructor has ruled out the edition with this title.
+    pub fn excludes(&self, title: &str) -> bool {
+        self.is_chosen && self.accepted.iter().all(|it| self.title(*it) != title)
+    }
+
+    /// What the instructor must know before accepting a grade for `projects` from an edition that has `theirs`.
+    ///
+    /// # Errors
+    /// The edition lacks one of the instructor's tests, and the submission selected it.
+    pub fn warnings(&self, edition: Edition, theirs: &Labs, projects: &[&Project]) -> Result<Vec<String>> {
+        let known: BTreeSet<&str> = theirs.projects.iter().flat_map(|it| &it.tests).map(|it| &*it.name).collect();
+        let ours = projects.iter().flat_map(|it| &it.tests).map(|it| &*it.name);
+        let missing = ours.filter(|name| !known.contains(name)).collect::<Vec<_>>().join(", ");
+        let remedy = "set EDITION=2 to grade in this tree, or EDITION=1 or 1:COMMIT to accept the earlier handout";
+        if !missing.is_empty() {
+            let lack = format!("edition {} lacks these tests of labs.toml: {missing}", self.title(edition));
+            return match self.is_chosen && self.accepted == [edition] {
+                true => Ok(vec![format!("{lack}; they do not count")]),
+                false => Err(Error::Usage(format!("the submission's {lack}; {remedy}"))),
+            };
+        }
+        // The editions' sources differ throughout, so no comparison reveals a tightened test or a moved marker.
+        let warning = "the submission selected edition 1, which has no instructor's changes to tests or markers";
+        Ok(Vec::from_iter((edition == Edition::First && !self.is_chosen).then(|| format!("{warning}; {remedy}"))))
     }
 
     /// The sources of an edition.
@@ -84,7 +139,7 @@ impl Editions {
             return Ok(course);
         }
         let files = match edition {
-            Edition::First => Snapshot::of_commit(&self.history, FIRST_EDITION)?
+            Edition::First => Snapshot::of_commit(&self.repository, &self.first)?
                 .ok_or(Error::MissingHistory { commit: FIRST_EDITION })?,
             Edition::Full => Snapshot::of_tree()?,
             Edition::Partial => {
@@ -96,26 +151,28 @@ impl Editions {
         Ok(cell.get_or_init(|| Course { files, labs, markers }))
     }
 
-    /// The editions that a submission may be written against: one, unless its files fit several equally well.
+    /// The accepted editions that a submission may be written against: one, unless its files fit several equally well.
     pub fn recognise(&self, submission: &Path) -> Result<Vec<Edition>> {
+        if self.accepted.len() == 1 {
+            return Ok(self.accepted.clone());
+        }
+        let second = |is_partial: bool| match is_partial && self.accepted.contains(&Edition::Partial) {
+            true => Ok(vec![Edition::Partial]),
+            false => Ok(vec![Edition::Full]),
+        };
         if let Some(stamp) = stamp_of(submission) {
-            return Ok(vec![if stamp.through.is_some() { Edition::Partial } else { Edition::Full }]);
+            return second(stamp.through.is_some());
         }
         let has = |name: &str| submission.join(name).exists();
         if has("lab/tools/Cargo.toml") && has("storage/Cargo.toml") {
-            return Ok(vec![if has("server") { Edition::Full } else { Edition::Partial }]);
+            return second(!has("server"));
         }
         // The design track uses only public interfaces, which all editions share.
-        if has(design::DIRECTORY) && self.fit(Edition::Full, submission)?.0 == 0 {
+        if has_no_exercises(submission) || has(design::DIRECTORY) && self.fit(Edition::Full, submission)?.0 == 0 {
             return Ok(vec![Edition::Full]);
         }
-        let mut fits = Vec::new();
-        for edition in [Edition::First, Edition::Full, Edition::Partial] {
-            // A handout cannot generate a partial one.
-            if edition != Edition::Partial || tree::root().join(handout::partial::DIRECTORY).exists() {
-                fits.push((self.fit(edition, submission)?, edition));
-            }
-        }
+        let fits = self.accepted.iter().map(|&edition| Ok((self.fit(edition, submission)?, edition)));
+        let fits = fits.collect::<Result<Vec<_>>>()?;
         let best = fits.iter().map(|(fit, _)| *fit).max();
         if best.is_some_and(|(exercises, _)| exercises == 0) {
             return Ok(vec![Edition::Full]);
@@ -141,6 +198,11 @@ impl Editions {
 }
 
 /// The stamp of a submission, if it is intact and of this edition.
-pub fn stamp_of(submission: &Path) -> Option<Stamp> {
+fn stamp_of(submission: &Path) -> Option<Stamp> {
     serde_json::from_str(&own_file(submission, stamp::FILE)?).ok().filter(|it: &Stamp| it.edition == stamp::EDITION)
+}
+
+fn has_no_exercises(submission: &Path) -> bool {
+    let is_marked = |name: &String| own_file(submission, name).is_some_and(|it| !markers::regions_in(&it).is_empty());
+    tree::walk(submission).is_ok_and(|names| !names.iter().filter(|name| name.ends_with(".rs")).any(is_marked))
 }

@@ -30,6 +30,9 @@ pub struct Sheet {
     /// The edition of the given code in which its exercises were graded.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub edition: Option<String>,
+    /// How that edition may differ from the instructor's lab.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub warnings: Vec<String>,
     /// What was earned in all projects.
     pub points: u32,
     /// What could have been.
@@ -85,10 +88,19 @@ impl Sheet {
         Self {
             student,
             edition: None,
+            warnings: Vec::new(),
             points: sum(|graded| graded.points),
             possible: sum(|graded| graded.possible),
             projects,
         }
+    }
+
+    /// The first lines of the report: the points, the edition and the warnings.
+    pub fn summary(&self) -> String {
+        let mut text = format!("{}: {} of {} points\n", self.student, self.points, self.possible);
+        text.extend(self.edition.iter().map(|edition| format!("  graded against edition {edition}\n")));
+        text.extend(self.warnings.iter().map(|warning| format!("  warning: {warning}\n")));
+        text
     }
 
     /// Adds the suspects' line numbers. `read` returns the text of a file as the student submitted it.
@@ -151,8 +163,7 @@ fn is_unspecific(id: &str) -> bool {
 /// `report.txt`. The projects in which points were lost come first.
 impl Display for Sheet {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "{}: {} of {} points", self.student, self.points, self.possible)?;
-        self.edition.iter().try_for_each(|edition| writeln!(formatter, "graded against edition {edition}"))?;
+        formatter.write_str(&self.summary())?;
         if self.projects.is_empty() {
             writeln!(
                 formatter,
@@ -176,13 +187,14 @@ pub fn table(class: &[Sheet], ids: &[&str]) -> String {
         |sheet: &Sheet, id: &str| sheet.projects.iter().find(|graded| graded.id == id).map(|graded| graded.points);
     let ids: Vec<&str> =
         ids.iter().copied().filter(|id| class.iter().any(|sheet| points(sheet, id).is_some())).collect();
-    let mut table = ["student", "points", "possible"].iter().chain(&ids).copied().collect::<Vec<_>>().join(",") + "\n";
+    let mut table = [&["student", "points", "possible"], &ids[..], &["edition", "warnings"]].concat().join(",") + "\n";
     for sheet in class {
         table.push_str(&format!("{:?},{},{}", sheet.student, sheet.points, sheet.possible));
         for id in &ids {
             table.push_str(&points(sheet, id).map_or(",".to_owned(), |points| format!(",{points}")));
         }
-        table.push('\n');
+        let edition = sheet.edition.as_deref().unwrap_or_default();
+        table.push_str(&format!(",{edition},{}\n", sheet.warnings.len()));
     }
     table
 }
@@ -201,7 +213,8 @@ mod tests {
         ];
         assert_eq!(
             table(&class, &["1", "2aa", "2b"]),
-            "student,points,possible,1,2b\n\"ada\",50,100,10,40\n\"ben, jr.\",0,50,,0\n\"cleo\",0,0,,\n"
+            "student,points,possible,1,2b,edition,warnings\n\
+             \"ada\",50,100,10,40,,0\n\"ben, jr.\",0,50,,0,,0\n\"cleo\",0,0,,,,0\n"
         );
     }
 

@@ -1,26 +1,120 @@
 //! Tests of editions that need no git history; `make check-editions` has the rest. Handouts do not have this file.
 
+use std::{fs, path::Path};
+
 use super::{
-    desk::marks,
+    desk::{self, marks},
     edition::{Edition, Editions},
+    sheet::Sheet,
 };
 use crate::{
     labs::Labs,
+    markers::Markers,
     stamp::{self, Stamp},
     tree,
 };
 
+fn editions(choice: Option<&str>) -> Editions {
+    Editions::new(tree::root(), choice).unwrap()
+}
+
+/// Writes one file of project 4A, with code that the grader rejects without compiling it.
+fn begin_4a(submission: &Path) {
+    let markers = Markers::load(&Labs::load().unwrap()).unwrap();
+    let mut files = markers.names().zip(markers.files());
+    let (name, file) = files.find(|(_, file)| file.regions.iter().all(|it| it.tag == "4A")).unwrap();
+    tree::write(&submission.join(name), &file.with(|_| Some("unsafe {}".to_owned()))).unwrap();
+}
+
 #[test]
-fn only_a_submission_without_a_stamp_needs_the_history() {
+fn only_exercises_without_a_stamp_need_the_history() {
     let directory = tempfile::tempdir().unwrap();
-    let (submission, editions) = (directory.path(), Editions::new(directory.path()));
+    let (submission, editions) = (directory.path(), Editions::new(directory.path(), None).unwrap());
     assert_eq!(editions.recognise(tree::root()).unwrap(), [Edition::Full]);
-    for (through, edition) in [(None, Edition::Full), (Some("2ac"), Edition::Partial)] {
-        Stamp::write(submission, through).unwrap();
-        assert_eq!(editions.recognise(submission).unwrap(), [edition]);
-    }
+    tree::write(&submission.join("main.rs"), "fn main() {}\n").unwrap();
+    assert_eq!(editions.recognise(submission).unwrap(), [Edition::Full]);
+    begin_4a(submission);
     tree::write(&submission.join(stamp::FILE), "<<<<<<< HEAD").unwrap();
     assert!(editions.recognise(submission).unwrap_err().to_string().contains("git fetch --unshallow"));
+}
+
+#[test]
+fn the_instructors_edition_overrides_the_stamp() {
+    for (choice, through, edition) in [
+        (None, None, Edition::Full),
+        (None, Some("2ac"), Edition::Partial),
+        (Some("2"), Some("2ac"), Edition::Partial),
+        (Some("2-full"), Some("2ac"), Edition::Full),
+        (Some("2-partial"), None, Edition::Partial),
+        (Some("1"), None, Edition::First),
+    ] {
+        let submission = tempfile::tempdir().unwrap();
+        Stamp::write(submission.path(), through).unwrap();
+        assert_eq!(editions(choice).recognise(submission.path()).unwrap(), [edition], "{choice:?}");
+    }
+    for (choice, reason) in [("3", "expected 1, "), ("1:", "no such commit"), ("1:no-such-branch", "no such commit")] {
+        assert!(Editions::new(tree::root(), Some(choice)).err().unwrap().to_string().contains(reason), "{choice}");
+    }
+}
+
+#[test]
+fn edition_1_can_be_the_instructors_own_commit() {
+    let repository = tempfile::tempdir().unwrap();
+    let git = |line: &str| tree::git(repository.path(), &Vec::from_iter(line.split(' '))).unwrap().expect(line);
+    tree::write(&repository.path().join("labs.toml"), "project = []\n").unwrap();
+    for line in ["init", "add -A", "-c user.name=i -c user.email=i@example.org commit --no-gpg-sign -m lab"] {
+        git(line);
+    }
+    let editions = Editions::new(repository.path(), Some("1:HEAD")).unwrap();
+    assert_eq!(Vec::from_iter(editions.course(Edition::First).unwrap().files.names()), ["labs.toml"]);
+    let hash = String::from_utf8(git("rev-parse HEAD")).unwrap();
+    assert_eq!(editions.title(Edition::First), format!("1 (commit {})", &hash[..8]));
+}
+
+#[test]
+fn a_full_handout_grades_a_partial_one_in_its_own_code() {
+    let directory = tempfile::tempdir().unwrap();
+    let handout = directory.path();
+    Stamp::write(handout, Some("2ac")).unwrap();
+    assert_eq!(Editions::new(handout, None).unwrap().recognise(handout).unwrap(), [Edition::Full]);
+    assert!(Editions::new(handout, Some("2-partial")).is_err());
+}
+
+#[test]
+fn a_submission_cannot_bypass_the_instructors_changes_unnoticed() {
+    let [ours, mut theirs] = [(); 2].map(|()| Labs::load().unwrap());
+    let warnings = |choice, edition, theirs: &Labs| editions(choice).warnings(edition, theirs, &[&ours.projects[0]]);
+    assert!(warnings(None, Edition::First, &theirs).unwrap()[0].contains("set EDITION=2"));
+    assert!(warnings(Some("1"), Edition::First, &theirs).unwrap().is_empty());
+    assert!(warnings(None, Edition::Full, &theirs).unwrap().is_empty());
+    let added = theirs.projects[0].tests.remove(0).name;
+    assert!(warnings(None, Edition::First, &theirs).unwrap_err().to_string().contains(&added));
+    assert!(warnings(Some("1"), Edition::First, &theirs).unwrap()[0].contains(&added));
+}
+
+#[test]
+fn the_stamp_does_not_decide_which_projects_count() {
+    let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    begin_4a(&class.path().join("ada"));
+    Stamp::write(&class.path().join("ada"), Some("2ac")).unwrap();
+    let sheets = desk::class(class.path(), Vec::new(), Some("2-full"), out.path()).unwrap();
+    assert_eq!(Vec::from_iter(sheets[0].projects.iter().map(|it| &it.id)), ["4a"]);
+    assert_eq!(sheets[0].edition.as_deref(), Some("2"));
+}
+
+#[test]
+fn a_resumed_class_shows_editions_and_warnings_and_rejects_a_grade_from_an_excluded_edition() {
+    let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    fs::create_dir(class.path().join("ada")).unwrap();
+    let (edition, warnings) = (Some(editions(None).title(Edition::First)), vec!["why".to_owned()]);
+    let sheet = Sheet { edition, warnings, ..Sheet::new("ada".to_owned(), Vec::new()) };
+    tree::write(&out.path().join("ada/grade.json"), &serde_json::to_string(&sheet).unwrap()).unwrap();
+    let resume = |choice| desk::class(class.path(), Vec::new(), choice, out.path());
+    assert!(resume(None).unwrap()[0].to_string().contains("edition 1 (commit aacd2bc2)\n  warning: why\n"));
+    let table = fs::read_to_string(out.path().join("class.csv")).unwrap();
+    assert_eq!(table, "student,points,possible,edition,warnings\n\"ada\",0,0,1 (commit aacd2bc2),1\n");
+    assert!(resume(Some("1")).is_ok());
+    assert!(resume(Some("2")).unwrap_err().to_string().contains("which EDITION excludes"));
 }
 
 #[test]

@@ -87,6 +87,16 @@ impl Mistakes {
         built
     }
 
+    /// The solution with the first mistake that each project has in one of its own exercises.
+    pub fn one_per_project(&self, mut solution: Pieces) -> Pieces {
+        for (id, mistakes) in &self.0 {
+            if let Some(mistake) = mistakes.iter().find(|it| it.key().0.eq_ignore_ascii_case(id)) {
+                solution.entry(mistake.key()).and_modify(|it| *it = it.replace(&mistake.right, &mistake.wrong));
+            }
+        }
+        solution
+    }
+
     /// Runs the graded tests of projects once for each mistake, and writes into the book who notices it.
     ///
     /// # Errors

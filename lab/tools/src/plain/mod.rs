@@ -25,7 +25,7 @@ use crate::{
 pub const FOLDER: &str = crate::markers::SECOND_SOLUTION;
 
 /// Pieces by their tags and names.
-type Pieces = BTreeMap<(String, String), String>;
+pub type Pieces = BTreeMap<(String, String), String>;
 
 /// Runs the graded tests of the projects with these ids, of all if there are none; with `mistakes`, once for each typical mistake.
 pub fn check(ids: &[String], mistakes: bool) -> Result<()> {
@@ -52,6 +52,12 @@ pub fn check(ids: &[String], mistakes: bool) -> Result<()> {
     outcome.inspect_err(|_| println!("\nto rerun one test: {again}{}", if mistakes { " MISTAKE=\"...\"" } else { "" }))
 }
 
+/// The second solution with one typical mistake in each project.
+pub fn with_mistakes(markers: &Markers) -> Result<Pieces> {
+    let solution = solution(markers, load(markers)?);
+    Ok(Mistakes::load(&solution)?.one_per_project(solution))
+}
+
 /// Whether the solution passes the tests of projects.
 fn passes<'a>(runner: &Runner, projects: impl Iterator<Item = &'a Project>) -> Result<()> {
     let mut failed = Vec::new();
@@ -64,7 +70,8 @@ fn passes<'a>(runner: &Runner, projects: impl Iterator<Item = &'a Project>) -> R
     if failed.is_empty() { Ok(()) } else { Err(Error::TestsFailed(failed.join("; "))) }
 }
 
-fn key(region: &Region) -> (String, String) {
+/// The key of an exercise in [`Pieces`].
+pub fn key(region: &Region) -> (String, String) {
     (region.tag.clone(), region.name.clone())
 }
 
