@@ -15,8 +15,8 @@ export PATH="$LINTERS/bin:$PATH"
 
 # Prints the files whose paths match an extended regular expression, except the exempt ones. A handout has no git.
 files_matching() {
-  find . \( -name target -o -name node_modules -o -name .git -o -name .venv -o -path ./.cluster -o -path ./out \) \
-    -prune -o -type f -printf '%P\n' |
+  find . \( -name target -o -name node_modules -o -name .git -o -name .venv -o -path ./.cluster -o -path ./out \
+    -o -path ./.upgrade -o -path ./lab/kept \) -prune -o -type f -printf '%P\n' |
     awk -v pattern="$1" 'NR == FNR { exempt[$0]; next } $0 ~ pattern && !($0 in exempt)' "$SETTINGS/exempt.txt" - | sort
 }
 

@@ -37,6 +37,8 @@ write app/go.mod 'module app\n\ngo 1.21'
 printf '%s\n' app/old.{js,py,go} >>scripts/linters/exempt.txt
 
 check shell app/new.sh '#!/bin/sh\ncd app' SC2164
+check shell .upgrade/given/new.sh '#!/bin/sh\ncd app'
+check shell lab/kept/1/new.sh '#!/bin/sh\ncd app'
 
 check javascript app/new.js '/* global shared */\nshared.toFixed();'
 check javascript app/new.js '/* global shared */\nshared.missing();' TS2339
