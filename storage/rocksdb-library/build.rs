@@ -224,15 +224,20 @@ fn archive(
     let (calm, busy) = (join("calm", calm), join("busy", busy));
     let mut build = compiler.clone();
     build.out_dir(folder);
-    // The checksum's source renames functions with macros, which must precede every header.
-    let mut library = build.clone();
-    if size > 1 && build.try_get_compiler()?.is_like_clang() {
-        build.flag("-include-pch").flag(precompile(compiler, folder)?);
+    // Each level needs its own precompiled header: recent versions of clang++ reject one from another level.
+    for (files, level) in [(busy, opt_level()), (calm, opt_level().min(1))] {
+        let mut part = compiler.clone();
+        part.out_dir(folder).opt_level(level);
+        if size > 1 && part.try_get_compiler()?.is_like_clang() {
+            match precompile(&part, folder) {
+                Ok(header) => _ = part.flag("-include-pch").flag(header),
+                Err(error) => println!("cargo::warning=compiling RocksDB without precompiled headers: {error}"),
+            }
+        }
+        build.objects(part.files(files).try_compile_intermediates()?);
     }
-    let calm = build.clone().opt_level(opt_level().min(1)).files(calm).try_compile_intermediates()?;
-    let busy = build.files(busy).try_compile_intermediates()?;
-    library.file("src/crc32c.cc").file(sources.join("build_version.cc")).objects(busy).objects(calm);
-    library.try_compile("rocksdb")
+    // The checksum's source renames functions with macros, which must precede every header.
+    build.file("src/crc32c.cc").file(sources.join("build_version.cc")).try_compile("rocksdb")
 }
 
 /// Precompiles [`PRECOMPILED`] with clang++, and returns the resulting file.
