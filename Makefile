@@ -20,6 +20,7 @@ xtask := cargo run -q --profile quick -p xtask --
 # These compile in target/optimized, and run the programs of `make build`. As in scripts/build.sh, the build is not incremental.
 test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
 test-crash test-faults bench-% soak: export TINYKV_PROGRAMS := $(target)/debug
+test-crash test-faults: export TINYKV_STRICT_LIMITS := 1
 
 # For a first look: programs that are compiled in little more than half the time, and do a third of the work.
 ifeq ($(OPTIMIZE),0)

@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
+use test_cluster::limits::strict_bound;
 use test_cluster::process::{Process, scheduler_binary, server_binary};
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
@@ -39,7 +40,7 @@ pub(crate) async fn run_to_end(binary: PathBuf, args: &[&str], folder: &TempDir)
     std::fs::remove_file(&log).ok();
     let args: Vec<String> = args.iter().map(|&arg| arg.to_owned()).collect();
     let mut process = Process::spawn("a start that must fail", &binary, &args, &log);
-    let status = process.wait_end(TIMEOUT).await;
+    let status = process.wait_end(strict_bound(30)).await;
     Ended { code: status.code(), output: std::fs::read_to_string(&log).expect("read the output") }
 }
 

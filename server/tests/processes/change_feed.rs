@@ -14,6 +14,7 @@ use proto::cdcpb::{ChangeDataEvent, ChangeDataRequest, Error, Header};
 use proto::metapb::RegionEpoch;
 use storage::mvcc::Key;
 use test_cluster::ctl::run;
+use test_cluster::limits::strict_bound;
 use test_cluster::status::http_get;
 use test_cluster::wait::wait_until;
 use test_cluster::{Cluster, Options, TIMEOUT, process};
@@ -248,7 +249,7 @@ async fn subscribe(address: &str, request: ChangeDataRequest) -> (Vec<(LogType, 
     let mut events = client.event_feed(requests).await.expect("a stream").into_inner();
     let mut rows = Vec::new();
     loop {
-        let next = tokio::time::timeout(TIMEOUT, events.message()).await.expect("an answer");
+        let next = tokio::time::timeout(strict_bound(20), events.message()).await.expect("an answer");
         let ChangeDataEvent { events, .. } = next.expect("an answer").expect("the stream goes on");
         for event in events {
             match event.event {

@@ -44,7 +44,7 @@ async fn data_goes_back_and_a_region_that_was_left_closed_opens_again() {
     cluster.kill_store(killed);
     wait_until("another leader to know that the region is closed", TIMEOUT, || async {
         let told = String::from_utf8_lossy(&ctl(&cluster, &["--timeout", "2", "txn", "get", "b"]).stderr).into_owned();
-        if told.contains("flashback") { Ok(()) } else { Err(told) }
+        if told.contains("a flashback with start_ts") { Ok(()) } else { Err(told) }
     })
     .await;
     cluster.start_store(killed);

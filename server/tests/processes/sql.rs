@@ -19,9 +19,10 @@ use proto::tipb::{
     TableScan,
 };
 use storage::mvcc::Key;
+use test_cluster::Cluster;
+use test_cluster::limits::strict_bound;
 use test_cluster::rpc::{Located, split_regions};
 use test_cluster::wait::retry;
-use test_cluster::{Cluster, TIMEOUT};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::{Channel, Endpoint};
@@ -110,7 +111,7 @@ impl Store {
     async fn of(cluster: &Cluster, key: &[u8]) -> Self {
         let located = cluster.locate(Key::new(key).encoded()).await;
         let endpoint = Endpoint::from_shared(format!("http://{}", located.address)).expect("an address");
-        let channel = proto::client::connect(endpoint.timeout(TIMEOUT)).await.expect("the store answers");
+        let channel = proto::client::connect(endpoint.timeout(strict_bound(10))).await.expect("the store answers");
         Self { located, tikv: TikvClient::new(Renamed(channel.clone())), tinykv: TinyKvClient::new(channel) }
     }
 

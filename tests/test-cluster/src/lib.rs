@@ -255,13 +255,13 @@ impl Cluster {
     /// Stops store `number` with SIGTERM and returns how it ended.
     pub async fn stop_store(&mut self, number: usize) -> ExitStatus {
         let mut process = self.stores[number].process.take().expect("a store to stop must be running");
-        process.terminate(TIMEOUT).await
+        process.terminate(limits::strict_bound(20)).await
     }
 
     /// Waits until store `number` has ended by itself.
     pub async fn wait_store_end(&mut self, number: usize) -> ExitStatus {
         let mut process = self.stores[number].process.take().expect("the store is running");
-        process.wait_end(TIMEOUT).await
+        process.wait_end(limits::strict_bound(20)).await
     }
 
     /// Stops the scheduler with SIGTERM and returns how it ended.
@@ -272,7 +272,7 @@ impl Cluster {
     /// The same for any of them.
     pub async fn stop_scheduler_number(&mut self, number: usize) -> ExitStatus {
         let mut process = self.schedulers[number].process.take().expect("a scheduler to stop must be running");
-        process.terminate(TIMEOUT).await
+        process.terminate(limits::strict_bound(20)).await
     }
 
     /// Panics when a process that should be running has ended by itself.

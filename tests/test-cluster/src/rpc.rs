@@ -1,6 +1,6 @@
 //! Raw RPCs to the scheduler and the stores through the generated clients, for what the official client cannot ask.
 //!
-//! [`store_client`] and [`scheduler_client`] wait for [`TIMEOUT`]. The other functions are probes: they give up sooner,
+//! [`store_client`] and [`scheduler_client`] use a [`strict_bound`]. The other functions are probes: they give up sooner,
 //! because the process may be stopped or cut off, so call them through [`retry`](crate::wait::retry).
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use proto::tikvpb::tikv_client::TikvClient;
 use proto::{metapb, pdpb};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::TIMEOUT;
+use crate::limits::strict_bound;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// More than the largest message that a test sends or receives.
@@ -57,13 +57,13 @@ pub type StoreClient = TikvClient<Channel>;
 
 /// Connects one.
 pub async fn store_client(addr: &str) -> Result<StoreClient, String> {
-    let client = TikvClient::new(connect(addr, TIMEOUT).await?);
+    let client = TikvClient::new(connect(addr, strict_bound(5)).await?);
     Ok(client.max_decoding_message_size(MESSAGE_LIMIT).max_encoding_message_size(MESSAGE_LIMIT))
 }
 
 /// A client of the scheduler.
 pub async fn scheduler_client(addr: &str) -> Result<PdClient<Channel>, String> {
-    Ok(PdClient::new(connect(addr, TIMEOUT).await?))
+    Ok(PdClient::new(connect(addr, strict_bound(5)).await?))
 }
 
 async fn store_probe(addr: &str) -> Result<StoreClient, String> {
