@@ -23,7 +23,7 @@ pub(crate) struct Operators {
     pub(super) running: BTreeMap<u64, Operator>,
     /// The finished operators with their regions, the newest last.
     ended: VecDeque<(u64, Operator)>,
-    /// Whether an operator has ended since the last scheduling round.
+    /// Whether an operator or a merge has ended since the last scheduling round.
     pub(in crate::state) is_round_due: bool,
 }
 

@@ -90,7 +90,7 @@ impl<E: Engine> Cluster<E> {
         Ok(started)
     }
 
-    /// Whether an operator has ended since the last round, which may allow another.
+    /// Whether an operator or a merge has ended since the last round, which may allow another.
     pub fn is_round_due(&self) -> bool {
         self.operators.is_round_due
     }
