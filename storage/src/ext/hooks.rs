@@ -20,8 +20,8 @@
 //! | reads | `View::{before_get, on_lock, on_versions}` | `rc_check_ts` |
 //!
 //! Besides calling hooks, the core builds a request's [`Options`], passes `Extensions::orphans` to commands, and reads
-//! `shared_locks::is_shared` (to validate a request) and `MvccTxn::generation` (in a heartbeat). It binds a write to
-//! the term of its in-memory locks with `LockSnapshot::in_term`.
+//! `shared_locks::is_shared` (to validate a request) and `MvccTxn::generation` (in a heartbeat). It discards the
+//! in-memory locks of another term with `LockSnapshot::in_term`.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
