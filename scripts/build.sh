@@ -34,7 +34,7 @@ fi
 options=(--bins)
 if [[ -v TINYKV_UNOPTIMIZED ]]; then
   # A package's own level in Cargo.toml takes precedence over CARGO_PROFILE_DEV_OPT_LEVEL.
-  for package in backup scheduler tinykv; do options+=(--config "profile.dev.package.$package.opt-level=0"); done
+  for package in backup scheduler; do options+=(--config "profile.dev.package.$package.opt-level=0"); done
 fi
 with_progress "building" cargo build "${PROGRAM_PACKAGES[@]}" "${options[@]}"
 if [[ -v TINYKV_UNOPTIMIZED ]]; then
