@@ -159,14 +159,14 @@ impl Labs {
         self.projects.iter().chain(&self.design)
     }
 
-    /// The project of either track with this id.
+    /// The project of either track with this id. Case is ignored, because the chapters write `2AA`.
     pub fn any_project(&self, id: &str) -> Result<&Project> {
-        if self.later.iter().any(|later| later == id) {
+        if self.later.iter().any(|later| later.eq_ignore_ascii_case(id)) {
             return Err(Error::Usage(format!("project {id} comes with a later release; see docs/lab/upgrading.md")));
         }
         let known = || self.all().map(|project| project.id.clone()).collect();
         self.all()
-            .find(|project| project.id == id)
+            .find(|project| project.id.eq_ignore_ascii_case(id))
             .ok_or_else(|| Error::UnknownProject { id: id.to_owned(), known: known() })
     }
 
@@ -209,6 +209,12 @@ mod tests {
                 assert!(test.points > 0 && !test.title.is_empty(), "{} has no points or no title", test.name);
             }
         }
+    }
+
+    #[test]
+    fn a_project_is_found_as_the_chapters_spell_it() {
+        let labs = Labs::load().expect("labs.toml is valid");
+        assert_eq!(labs.any_project("2AA").expect("2aa is a project").id, "2aa");
     }
 
     #[test]

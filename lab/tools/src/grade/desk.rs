@@ -90,7 +90,7 @@ pub fn class(submissions: &Path, ids: Vec<String>, edition: Option<&str>, out: &
 impl Desk {
     fn new(ids: Vec<String>, edition: Option<&str>) -> Result<Self> {
         let labs = Labs::load()?;
-        ids.iter().try_for_each(|id| labs.any_project(id).map(drop))?;
+        let ids = ids.iter().map(|id| Ok(labs.any_project(id)?.id.clone())).collect::<Result<_>>()?;
         let editions = Editions::new(tree::root(), edition)?;
         Ok(Self { labs, editions, sound: RefCell::default(), copy: tree::Scratch::claim("grade")?, ids })
     }

@@ -74,7 +74,8 @@ pub fn check(root: &Path, project: &Project) -> Result<()> {
     if !changes.is_empty() {
         let remedy = match &project.solution {
             Some(package) => format!("The grader takes only the Rust files in {package}/src."),
-            None => "Move imports and helper functions to the `lab:helpers` block at the end of a file with exercises."
+            None => "Move imports and helper functions to the `lab:helpers` block at the end of a file with \
+                     exercises.\nLeave your own tests where they are."
                 .to_owned(),
         };
         eprintln!(

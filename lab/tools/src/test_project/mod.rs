@@ -37,6 +37,7 @@ use crate::{
 pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     let labs = Labs::load()?;
     let project = labs.any_project(id)?;
+    let id = project.id.as_str();
     let prefix = milestone.map_or_else(String::new, |number| format!("m{number}_"));
     let is_chosen = |name: &str| name.starts_with(&prefix) && name.contains(only);
     let tests: Vec<&Test> = project.tests.iter().filter(|test| is_chosen(&test.name)).collect();

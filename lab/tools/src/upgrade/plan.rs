@@ -57,7 +57,8 @@ pub fn read_release(release: &Path, stamp: &Stamp) -> Result<Files> {
             Some(_) => "was edited",
             None => "is missing",
         };
-        let remedy = "download the release again; if that does not help, your instructor must generate it again";
+        let remedy = "if this directory has your work, run `make upgrade` in the new release instead; otherwise \
+                      download the release again, or ask your instructor to generate it again";
         return Err(Error::Usage(format!("this release's {name} {problem}, so nothing was changed; {remedy}")));
     }
     Ok(files)

@@ -160,6 +160,14 @@ fn a_release_that_differs_from_its_stamp_is_refused_before_and_after_the_upgrade
 }
 
 #[test]
+fn upgraded_work_that_is_used_as_the_release_is_told_the_direction() {
+    let course = Course::new(false);
+    course.upgrade();
+    course.write("page.md", "my note\n");
+    assert!(course.refusal(&course.work, &course.next).contains("run `make upgrade` in the new release"));
+}
+
+#[test]
 fn moved_removed_and_replaced_files_are_reported_and_have_backups() {
     let course = Course::new(false);
     course.write("Cargo.lock", "mine\n");
