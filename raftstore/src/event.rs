@@ -39,7 +39,7 @@ pub struct RegionEvent {
     pub region_id: u64,
     /// Index of the entry that caused the event. For leadership events, the peer's applied index.
     pub index: u64,
-    /// Term of that entry. For leadership: the term that begins with it.
+    /// Term of that entry. For leadership events, the peer's term after the event.
     pub term: u64,
     /// What happened.
     pub kind: EventKind,
@@ -78,7 +78,7 @@ pub enum EventKind {
     SteppedDown,
     /// This peer has begun a leader transfer. An aborted transfer has no event.
     TransferStarted {
-        /// The other peer.
+        /// Id of the peer that is to become the leader.
         to: u64,
     },
 }
@@ -168,7 +168,7 @@ pub enum Interest {
 pub struct DataChange {
     /// The change.
     pub op: Modify,
-    /// What the key had before, if that was asked for. Not known of the removal of a range.
+    /// The key's previous value, if a subscriber requested it. Always `None` for a range deletion.
     pub replaced: Option<Bytes>,
 }
 

@@ -5,7 +5,7 @@
 //! share the prefix E(key).
 //!
 //! Raw keys are compared with boundaries unencoded. In general an encoding separates them only if they differ within
-//! their first eight bytes, because its ninth byte is a marker. `exact.rs` separates the others.
+//! their first eight bytes, because its ninth byte is a marker. `ext/exact_split/` separates the others.
 
 use bytes::Bytes;
 use proto::metapb::Region;
