@@ -29,7 +29,7 @@ for at in 0..=request.requests.len() {
 Ok(parts)
 // lab:end
 
-// lab:begin 3B split::cut_by_limits  hint="the whole region is walked over, and judged at the end"
+// lab:begin 3B split::find_split_keys  hint="the whole region is scanned, and judged at the end"
 let mut found = Checked::default();
 let (mut part, mut part_before) = (Part::default(), Part::default());
 scan(reader, region, |before, key, bytes| {

@@ -221,7 +221,7 @@ impl<E: Engine, T: Transport> RaftPoller<E, T> {
             // The send fails only after the worker has reported a fatal error.
             let _ = self.downstream.apply[worker].send(task);
         }
-        effects.persist.iter().for_each(PersistTask::assert_whole);
+        effects.persist.iter().for_each(PersistTask::assert_last_index);
         match &self.persist {
             PersistRoute::Stage(writer) => {
                 for task in effects.persist {

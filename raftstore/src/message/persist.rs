@@ -32,7 +32,7 @@ pub struct PersistTask {
 
 impl PersistTask {
     /// Panics if the Raft state's last index is not that of the last entry. Otherwise only a restart would detect it.
-    pub(crate) fn assert_whole(&self) {
+    pub(crate) fn assert_last_index(&self) {
         let (Some(state), Some(last)) = (&self.raft_state, self.entries.last()) else { return };
         assert!(
             state.last_index == last.index,

@@ -67,7 +67,7 @@ pub fn check_region<R: Reader>(
     policy: CutPolicy,
 ) -> Result<Checked> {
     match policy {
-        CutPolicy::Limits => cut_by_limits(reader, region, limits),
+        CutPolicy::Limits => find_split_keys(reader, region, limits),
         CutPolicy::Half => cut_in_half(reader, region),
     }
 }
@@ -96,8 +96,8 @@ impl Part {
 }
 
 /// Divides an oversized region into parts of the split size, avoiding a needlessly small last part.
-fn cut_by_limits<R: Reader>(reader: &R, region: &Region, limits: &SplitLimits) -> Result<Checked> {
-    // lab:begin 3B split::cut_by_limits  hint="counts the pairs; only a region over a maximum gets cuts, one after each full part and at most max_cuts; the last is omitted if the last two parts fit into one region"
+fn find_split_keys<R: Reader>(reader: &R, region: &Region, limits: &SplitLimits) -> Result<Checked> {
+    // lab:begin 3B split::find_split_keys was=split::cut_by_limits  hint="counts the pairs; only a region over a maximum gets cuts, one after each full part and at most max_cuts; the last is omitted if the last two parts fit into one region"
     let mut found = Checked::default();
     let (mut part, mut part_before) = (Part::default(), Part::default());
     scan(reader, region, |before, key, bytes| {

@@ -316,7 +316,7 @@ impl<E: Engine> Peer<E> {
     }
 
     /// Starts the peers of a split's new regions. Those in `uninitialized` already have a peer.
-    pub(crate) fn start_parts(
+    pub(crate) fn start_new_peers(
         &self,
         event: &RegionEvent,
         uninitialized: &BTreeSet<u64>,
@@ -325,7 +325,7 @@ impl<E: Engine> Peer<E> {
         let EventKind::Changed(RegionChange { cause: ChangeCause::Split(split), .. }) = &event.kind else {
             return Ok(());
         };
-        // lab:begin 3B split::start_parts  hint="each new region that is not skipped is in effects.adopted if it has an uninitialised peer, else in effects.created; it campaigns only if this peer leads the parent"
+        // lab:begin 3B split::start_new_peers was=split::start_parts  hint="each new region that is not skipped is in effects.adopted if it has an uninitialised peer, else in effects.created; it campaigns only if this peer leads the parent"
         for part in split.taken().filter(|part| part.id != self.region.id) {
             if uninitialized.contains(&part.id) {
                 effects.adopted.push((part.clone(), self.is_leader()));

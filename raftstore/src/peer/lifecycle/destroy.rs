@@ -211,7 +211,7 @@ impl<E: Engine> Peer<E> {
     fn stop(&mut self, lifecycle: Lifecycle) {
         self.membership.lifecycle = lifecycle;
         let gone = Refusal::RegionNotFound { region_id: self.region.id };
-        self.proposals.end(self.region.id, &self.context.metrics);
+        self.proposals.fail_all(self.region.id, &self.context.metrics);
         self.reads.refuse(&gone);
         self.splits.refuse(&gone);
         hooks::on_stop(self);

@@ -62,7 +62,7 @@ fn new_regions_start_elections_only_on_the_store_of_the_parents_leader_3b() {
             after,
         });
         let (event, mut effects) = (RegionEvent { region_id: REGION, index: 7, term: 6, kind }, Effects::default());
-        parent.start_parts(&event, &BTreeSet::from([30]), &mut effects).unwrap();
+        parent.start_new_peers(&event, &BTreeSet::from([30]), &mut effects).unwrap();
 
         let case = format!("region 30 has an uninitialised peer, region 40 is skipped, and the parent leads: {leads}");
         let campaigns = |peer: &Peer| peer.node.raft.role() != Role::Follower;

@@ -48,7 +48,7 @@ impl Proposals {
                 self.changes.clear();
                 self.refuse_writes(not_leader, metrics);
             }
-            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), .. }) => self.end_covered(*id),
+            EventKind::Changed(RegionChange { cause: ChangeCause::Snapshot(id), .. }) => self.fail_covered(*id),
             _ => {}
         }
     }
@@ -67,7 +67,7 @@ impl Proposals {
 
     /// Fails the proposals that a snapshot makes obsolete. The result of one that the snapshot covers is unknown. One
     /// with a higher index and an older term can never be committed.
-    fn end_covered(&mut self, id: SnapshotId) {
+    fn fail_covered(&mut self, id: SnapshotId) {
         for proposal in std::mem::take(&mut self.proposed) {
             match proposal.index > id.index {
                 true if proposal.term >= id.term => self.proposed.push_back(proposal),
@@ -78,7 +78,7 @@ impl Proposals {
     }
 
     /// Fails all requests, because the peer is being destroyed.
-    pub(crate) fn end(&mut self, region_id: u64, metrics: &Metrics) {
+    pub(crate) fn fail_all(&mut self, region_id: u64, metrics: &Metrics) {
         for proposal in std::mem::take(&mut self.proposed) {
             // Other peers may have the entry and still commit it.
             proposal.waiting.refuse(Refusal::OutcomeUnknown { region_id });
@@ -129,7 +129,7 @@ mod tests {
         let proposed =
             [(4, 2), (5, 2), (6, 2), (7, 3)].into_iter().map(|(index, term)| proposal(index, term)).collect();
         let mut proposals = Proposals { proposed, ..Proposals::default() };
-        proposals.end_covered(SnapshotId { region_id: 1, term: 3, index: 5 });
+        proposals.fail_covered(SnapshotId { region_id: 1, term: 3, index: 5 });
         assert_eq!(answers.try_iter().collect::<Vec<_>>(), [(4, Some(false)), (5, Some(false)), (6, Some(true))]);
         assert_eq!(proposals.proposed.iter().map(|proposal| proposal.index).collect::<Vec<_>>(), [7]);
     }
