@@ -48,6 +48,9 @@ impl Mode {
     /// Detects conflicts at the commit, which then fails with [`Error::Conflict`]. Best when conflicts are rare.
     pub const OPTIMISTIC: Self = Self { is_pessimistic: false, may_promise: true };
     /// Locks keys as the transaction runs, so that conflicting writers wait. Best for contended keys.
+    ///
+    /// A write does not fail if the key has changed since the transaction began. So [`get`](Transaction::get) followed
+    /// by [`put`](Transaction::put) can lose an update: read with [`lock`](Transaction::lock) instead.
     pub const PESSIMISTIC: Self = Self { is_pessimistic: true, may_promise: true };
 }
 
