@@ -98,8 +98,8 @@ impl Client {
     /// Like [`changes`](Self::changes), for a reader that resumes after a restart.
     ///
     /// Save each batch's [`resolved_ts`](Changes::resolved_ts) atomically with its effects, and resume with that as
-    /// `since`. GC keeps the unprocessed changes, and the minute before them, for 24 hours after the feed ends. Use
-    /// each name for one reader at a time.
+    /// `since`. GC keeps the unprocessed changes, and the minute before them, for 24 hours after the reader's last
+    /// progress. Use each name for one reader at a time.
     pub fn named_changes(
         &self,
         name: &str,

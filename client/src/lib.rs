@@ -51,12 +51,14 @@
 //! Keys and values are [`Bytes`](bytes::Bytes). Raw and transactional data are separate, even under the same key. The
 //! client runs on tokio. Its clones share their connections, so connect once per process.
 //!
+//! The examples also use the crates `slog`, `bytes`, and `tokio-stream` to consume a scan. Add them to your manifest.
+//!
 //! # Errors
 //!
 //! | Type | Returned by |
 //! |---|---|
-//! | [`CallError`] | Reads, writes, transactions, change feeds and maintenance |
-//! | [`Error`] | [`Client::connect`], [`Client::in_keyspace`], and other calls that involve only the scheduler |
+//! | [`CallError`] | Reads, writes, transactions, change feeds, maintenance and safe point holds |
+//! | [`Error`] | [`Client::connect`], [`Client::in_keyspace`], [`Client::set_location`], and the calls of [`SchedulerClient`] |
 //! | [`TlsError`] | [`Security::open`], which loads certificates |
 //!
 //! The alias [`Result<T>`] defaults to [`Error`], so a function that reads or writes returns `Result<T, CallError>`.

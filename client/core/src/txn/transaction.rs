@@ -178,7 +178,8 @@ impl<C: Cluster> Transaction<C> {
     /// optimistic one gets the values of its snapshot, and its commit fails if another transaction has written one.
     ///
     /// # Errors
-    /// [`Error::Deadlock`], or [`Error::TimedOut`] if the keys stay locked. The call then locks none of them.
+    /// [`Error::Deadlock`], [`Error::TimedOut`] if the keys stay locked, or [`Error::Refused`], among others. The call
+    /// then locks none of them.
     pub async fn lock(&mut self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<BTreeMap<Bytes, Bytes>> {
         let keys: BTreeSet<Bytes> = keys.into_iter().map(Into::into).collect();
         let new: Vec<Bytes> = keys.iter().filter(|key| !self.buffer.contains(key)).cloned().collect();
