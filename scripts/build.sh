@@ -29,7 +29,7 @@ if take_programs "$programs"; then
 fi
 take_crates debug
 if [[ ! -d $(target_folder)/debug/.fingerprint && ! -v TINYKV_UNOPTIMIZED ]]; then
-  say "the first build takes up to ten minutes on two cores; for a quick trial, make cluster OPTIMIZE=0 builds faster"
+  say "the first build takes up to a quarter of an hour on two cores; for a quick trial, make cluster OPTIMIZE=0 builds faster"
 fi
 options=(--bins)
 if [[ -v TINYKV_UNOPTIMIZED ]]; then
