@@ -22,7 +22,7 @@ const TOOLS: [(&str, &str); 5] = [
     ("2ac", "make check-contract"),
     ("2b", "bash scripts/playground.sh build"),
     ("3a", "make sim-raft SEEDS=0..5"),
-    ("3b", "make sim replay SEEDS=0..2 SEED=1"),
+    ("3c", "make sim replay SEEDS=0..2 SEED=1"),
 ];
 
 /// Checks these releases in the order given, or one for each project and then the full handout.
