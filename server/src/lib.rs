@@ -21,6 +21,7 @@
 pub mod blocking;
 pub mod change_feed;
 pub mod clock;
+mod command_name;
 #[cfg(not(without_compat))]
 mod compat;
 pub mod config;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use proto::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType};
 use proto::metapb::Region;
-use proto::raft_cmdpb::{AdminCmdType, CmdType, RaftCmdRequest};
+use proto::raft_cmdpb::{CmdType, RaftCmdRequest};
 use proto::raft_serverpb::{PeerState, RaftApplyState, RaftLocalState, RegionLocalState};
 use raftstore::ext::recovery::scheduler::Report;
 use raftstore::keys;
@@ -18,7 +18,7 @@ use storage::{Cf, Cursor, Reader, RocksEngine, RocksOptions};
 use super::{Cell, Output, escape};
 use crate::data_dir::{DataDir, Kind};
 use crate::node::starts::Starts;
-use crate::{Error, Result};
+use crate::{Error, Result, command_name};
 
 /// The engines of a store that does not run.
 pub struct StoppedStore {
@@ -162,7 +162,7 @@ fn describe(entry: &Entry) -> String {
 
 fn describe_command(command: &RaftCmdRequest) -> String {
     if let Some(admin) = &command.admin_request {
-        let name = AdminCmdType::try_from(admin.cmd_type).map_or("?", |kind| kind.as_str_name());
+        let name = command_name::of(admin);
         let keys = admin.splits.iter().flat_map(|splits| &splits.requests).map(|split| escape(&split.split_key));
         let id = |region: &Option<Region>| region.as_ref().map_or(0, |region| region.id);
         let detail = match (&admin.compact_log, &admin.prepare_merge, &admin.commit_merge) {
@@ -191,7 +191,8 @@ fn describe_command(command: &RaftCmdRequest) -> String {
 #[cfg(test)]
 mod tests {
     use proto::eraftpb::ConfChangeType;
-    use proto::raft_cmdpb::{AdminRequest, CompactLogRequest, DeleteRequest, PutRequest, Request};
+    use proto::extpb::AdminCmdTypeExt;
+    use proto::raft_cmdpb::{AdminCmdType, AdminRequest, CompactLogRequest, DeleteRequest, PutRequest, Request};
 
     use super::*;
 
@@ -225,6 +226,16 @@ mod tests {
         assert_eq!(text, "conf change: RemoveNode peer 4");
         assert!(describe(&entry(EntryType::EntryNormal, vec![0xff])).starts_with("cannot be decoded"));
         assert!(describe(&entry(EntryType::EntryNormal, Vec::new())).starts_with("empty"));
+    }
+
+    #[test]
+    fn added_admin_commands_are_named() {
+        let name = |cmd_type| {
+            let admin_request = Some(AdminRequest { cmd_type, ..Default::default() });
+            describe_command(&RaftCmdRequest { admin_request, ..Default::default() })
+        };
+        assert_eq!(name(AdminCmdTypeExt::AssignKeyspace as i32), "AssignKeyspace");
+        assert_eq!(name(i32::MAX), "?");
     }
 
     #[test]

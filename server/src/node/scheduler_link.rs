@@ -23,6 +23,7 @@ use super::beacon::Beacon;
 use super::load::Load;
 use super::registration::Registration;
 use crate::clock::SystemClock;
+use crate::command_name;
 use crate::config::StorageConfig;
 use storage::raw::WallClock as _;
 
@@ -105,7 +106,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// A region that is busy, such as one whose leader has just been elected, or one that has to catch up first, is asked again soon: the next report
 /// may be a minute away. The epoch in the order sees to it that nothing is done twice.
 async fn carry_out<E: Engine>(header: RequestHeader, request: AdminRequest, router: Router<E>, log: Logger) {
-    let (region_id, what) = (header.region_id, request.cmd_type().as_str_name());
+    let (region_id, what) = (header.region_id, command_name::of(&request));
     let (start, mut pause, mut said) = (Instant::now(), PAUSE, String::new());
     while start.elapsed() < PATIENCE {
         let (answer, outcome) = oneshot::channel();
