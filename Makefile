@@ -277,8 +277,8 @@ check-mutation: setup-rust ## mutate the exercises mechanically, and check that 
 	@cargo x check-mutation $(PROJECTS)
 
 .PHONY: check-design
-check-design: setup-raft-peer ## check that the design projects' tests accept the reference solutions and detect typical mistakes (PROJECTS=design-raft SEEDS=5000..5050)
-	@$(seeds_if_asked) $(xtask) check-design $(PROJECTS)
+check-design: setup-raft-peer ## check that the design projects' tests accept the reference solutions and detect typical mistakes (PROJECTS=design-raft ONLY=rules SEEDS=5000..5050)
+	@$(seeds_if_asked) cargo x check-design $(PROJECTS) $(if $(ONLY),--only=$(call quoted,$(ONLY)))
 
 .PHONY: check-api
 check-api: ## check that the public Rust API of each release still exists, that new types can grow, and that no code uses compat modules

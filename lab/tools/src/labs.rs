@@ -67,6 +67,9 @@ pub struct Project {
     /// In a design project, the directory of the crate that the student writes.
     #[serde(skip)]
     pub solution: Option<String>,
+    /// In a design project without a crate of its own, the directories of the other projects' crates that it combines.
+    #[serde(skip)]
+    pub(crate) layers: Vec<String>,
 }
 
 /// One graded test.
@@ -100,6 +103,16 @@ pub struct Stage<'a> {
 }
 
 impl Project {
+    /// The directories of the student's crates that it tests. A guided project has none.
+    pub(crate) fn packages(&self) -> impl Iterator<Item = &String> {
+        self.solution.iter().chain(&self.layers)
+    }
+
+    /// Whether it belongs to the design track.
+    pub(crate) fn is_design(&self) -> bool {
+        self.packages().next().is_some()
+    }
+
     /// What the names of its tests end in, after an underscore.
     pub fn suffix(&self) -> &str {
         self.id.strip_prefix("design-").unwrap_or(&self.id)
@@ -107,7 +120,7 @@ impl Project {
 
     /// The make target that runs its tests.
     pub fn make_target(&self) -> String {
-        format!("test-{}{}", if self.solution.is_some() { "" } else { "project" }, self.id)
+        format!("test-{}{}", if self.is_design() { "" } else { "project" }, self.id)
     }
 
     /// Whether the grader takes this exercise from the submission when it grades this project.

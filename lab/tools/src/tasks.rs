@@ -105,9 +105,13 @@ pub enum Command {
         mistakes: bool,
     },
     /// Check that the design projects' tests accept the reference solutions, and reject starters and typical mistakes.
+    #[cfg(feature = "upkeep")]
     CheckDesign {
-        /// The projects to check, such as `design-raft` (default: all).
+        /// The projects to check, such as `design-raft` (default: all, and the handouts).
         projects: Vec<String>,
+        /// Check only `rules`, `handouts`, `alternatives`, or the entries whose `what` or `breaks` contains this text.
+        #[arg(long)]
+        only: Option<String>,
     },
     /// Mutate the solution's exercises mechanically, and check that the graded tests detect 95 % of the mutants.
     #[cfg(feature = "upkeep")]
@@ -144,7 +148,8 @@ pub fn run(command: Command) -> Result<()> {
         Command::CheckHandouts { releases } => handout::check::run(&releases),
         Command::CheckBlanks { projects, earlier } => markers::check::run(&projects, earlier.as_deref()),
         Command::CheckPlain { projects, mistakes } => plain::check(&projects, mistakes),
-        Command::CheckDesign { projects } => design::check::run(&projects),
+        #[cfg(feature = "upkeep")]
+        Command::CheckDesign { projects, only } => design::check::run(&projects, only.as_deref()),
         #[cfg(feature = "upkeep")]
         Command::CheckMutation(options) => mutation::check(&options),
     }

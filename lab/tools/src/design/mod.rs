@@ -5,9 +5,9 @@
 //! | `track.rs` | `lab/design/track.toml` and each project's `project.toml` |
 //! | `solution.rs` | the source files of a solution, and the rules that the grader applies to them |
 //! | `handout.rs` | `make handout TRACK=design` |
-//! | `check.rs` | `make check-design`: the tests accept the reference solution, and reject its typical mistakes |
+//! | `check/` | `make check-design`: the tests accept the reference solution, and reject its typical mistakes |
 
-#[cfg(feature = "full")]
+#[cfg(feature = "upkeep")]
 pub mod check;
 #[cfg(feature = "full")]
 pub mod handout;

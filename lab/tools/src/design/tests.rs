@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Solution, Track, check, handout};
+use super::{Solution, Track, handout};
 use crate::{labs::Labs, tree};
 
 fn rejection(code: &str) -> Option<String> {
@@ -13,16 +13,27 @@ fn reference(package: &str) -> Solution {
     Solution::read(tree::root(), package).unwrap()
 }
 
+#[cfg(feature = "upkeep")]
 #[test]
-fn each_project_has_a_short_reference_that_the_grader_accepts_and_typical_mistakes() {
+fn every_rule_has_an_id_a_test_and_a_mistake() {
+    use super::check::rules;
+
     let projects = Labs::load().unwrap().design;
-    assert_eq!(projects.len(), 4);
+    let problems: Vec<String> = projects.iter().flat_map(|project| rules::problems(project).unwrap()).collect();
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+#[test]
+fn each_project_has_a_short_reference_that_the_grader_accepts() {
+    let projects = Labs::load().unwrap().design;
+    assert_eq!(projects.len(), 6);
     for project in projects {
-        let (id, solution) = (&project.id, reference(project.solution.as_ref().unwrap()));
-        assert_eq!(solution.rejection(), None, "{id}");
-        let lines: usize = solution.0.values().map(|code| code.lines().count()).sum();
-        assert!(lines <= 1_600, "the reference of {id} has {lines} lines");
-        assert!(id == "design-mixed" || check::mistakes(&project).unwrap().len() >= 15, "{id}");
+        for package in project.packages() {
+            let solution = reference(package);
+            assert_eq!(solution.rejection(), None, "{package}");
+            let lines: usize = solution.0.values().map(|code| code.lines().count()).sum();
+            assert!(lines <= 1_600, "{package} has {lines} lines");
+        }
         for test in &project.tests {
             let number = test.milestone.as_ref().unwrap().split([' ', ':']).nth(1).unwrap();
             assert!(test.name.starts_with(&format!("m{number}_")), "{} is in milestone {number}", test.name);

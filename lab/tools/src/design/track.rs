@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::{
-    error::Result,
+    error::{Error, Result},
     labs::{Project, Test},
     tree,
 };
@@ -30,6 +30,8 @@ pub struct Track {
 pub struct Release {
     /// Prefixes of paths.
     pub files: Vec<String>,
+    /// The limit on the size of the whole handout, with its documentation and lock files.
+    pub max_lines: usize,
 }
 
 #[derive(Deserialize)]
@@ -38,7 +40,9 @@ struct ProjectFile {
     id: String,
     title: String,
     seconds: u64,
-    solution: String,
+    solution: Option<String>,
+    #[serde(default)]
+    layers: Vec<String>,
     cargo: Vec<String>,
     milestone: Vec<Milestone>,
 }
@@ -61,24 +65,28 @@ impl Track {
     pub fn projects(&self) -> Result<Vec<Project>> {
         let names = self.projects.iter().map(|directory| format!("{DIRECTORY}{directory}/project.toml"));
         let released = names.filter(|name| tree::root().join(name).exists());
-        released.map(|name| tree::read_toml(&name).map(ProjectFile::into_project)).collect()
+        released.map(|name| tree::read_toml::<ProjectFile>(&name)?.into_project(&name)).collect()
     }
 }
 
 impl ProjectFile {
-    fn into_project(self) -> Project {
+    fn into_project(self, name: &str) -> Result<Project> {
+        if self.solution.is_some() != self.layers.is_empty() {
+            return Err(Error::Usage(format!("{name}: set exactly one of `solution` and `layers`")));
+        }
         let tests = (1..).zip(self.milestone).flat_map(|(number, Milestone { title, tests })| {
             let heading = format!("Milestone {number}: {title}");
             tests.into_iter().map(move |test| Test { milestone: Some(heading.clone()), ..test })
         });
-        Project {
+        Ok(Project {
             id: self.id,
             title: self.title,
             cargo: self.cargo,
             seconds: self.seconds,
             tests: tests.collect(),
-            solution: Some(self.solution),
+            solution: self.solution,
+            layers: self.layers,
             ..Project::default()
-        }
+        })
     }
 }

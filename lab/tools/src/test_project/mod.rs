@@ -115,7 +115,7 @@ pub fn replay(name: &str) -> Result<()> {
 pub fn shrink(name: &str) -> Result<()> {
     let labs = Labs::load()?;
     let project = labs.project_of_test(name)?;
-    if project.solution.is_none() {
+    if !project.is_design() {
         return Err(Error::Usage(format!("only design projects can be shrunk; use `make replay-test TEST={name}`")));
     }
     let mut tests = named(project, name)?;

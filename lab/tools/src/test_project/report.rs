@@ -48,7 +48,7 @@ fn lines(project: &Project, results: &[(&Test, Outcome)], sources: &Sources) -> 
     let mut failed: Vec<(&str, Complaint)> =
         failures.map(|(test, outcome)| (test.name.as_str(), complaint::read_with(&outcome.output, sources))).collect();
     // A design project's tests are in the order in which a student should make them pass.
-    if let Some(at) = most_telling(&failed).map(|at| if project.solution.is_some() { 0 } else { at }) {
+    if let Some(at) = most_telling(&failed).map(|at| if project.is_design() { 0 } else { at }) {
         let complaint = |test: &Test| failed.iter().find(|(name, _)| *name == test.name).map(|(_, it)| it);
         let tested: Vec<Tested> = results.iter().map(|(test, _)| (test.name.as_str(), complaint(test))).collect();
         let suspects = name_suspects(project, &tested, sources)?;

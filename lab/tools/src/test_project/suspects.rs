@@ -69,7 +69,7 @@ pub type Tested<'a> = (&'a str, Option<&'a Complaint>);
 impl Symptoms {
     /// The symptoms that apply to a project. A design project has no exercises, and its handout has no such file.
     pub fn of(project: &Project, root: &Path) -> Result<Self> {
-        if project.solution.is_some() { Ok(Self::default()) } else { Self::load(root) }
+        if project.is_design() { Ok(Self::default()) } else { Self::load(root) }
     }
 
     fn load(root: &Path) -> Result<Self> {
