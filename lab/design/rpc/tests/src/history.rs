@@ -9,7 +9,11 @@ use rpc_interface::Command;
 /// Shortens a long text for reports. A hash keeps different texts different.
 pub fn abridge(text: &str) -> String {
     let hash = || BuildHasherDefault::<DefaultHasher>::new().hash_one(text);
-    if text.len() <= 120 { text.to_owned() } else { format!("{text:.40}... ({} bytes, hash {:x})", text.len(), hash()) }
+    match text.len() {
+        0 => "(empty)".to_owned(),
+        1..=200 => text.to_owned(),
+        length => format!("{text:.80}... ({length} bytes, hash {:x})", hash()),
+    }
 }
 
 pub fn operation(command: &Command) -> Operation {

@@ -1,7 +1,7 @@
 //! What each graded test does. Afterwards [`crate::run`] checks that the history is linearizable.
 
 use design_harness::sim_kit::{external::External, faults::FaultMix};
-use design_harness::{Broken, Checked, MILLISECOND, SECOND};
+use design_harness::{Broken, Checked, MILLISECOND, SECOND, check_linearizable};
 use rpc_interface::Command;
 
 use crate::service::{SERVER, Service, client};
@@ -149,12 +149,15 @@ pub fn under_faults(service: &mut Service, crashes: bool) -> Checked {
         }
         service.run_for(20 * MILLISECOND)?;
     }
+    // Checked now too, so that a shrunk trace ends with the commands that matter.
+    check_linearizable(&service.observed.history)?;
     service.outputs_until_crash = None;
     service.world.heal();
     (1..=3).try_for_each(|id| service.await_result(client(id)))?;
     ["a", "b"].iter().try_for_each(|key| service.execute(RIVAL, &get(key)))?;
-    (1..=3)
-        .try_for_each(|id| (0..COMMANDS).try_for_each(|kind| service.execute(client(id), &command(kind, "c", "", ""))))
+    (1..=3).try_for_each(|id| {
+        (0..COMMANDS).try_for_each(|kind| service.execute(client(id), &command(kind, "c", "v", "v")))
+    })
 }
 
 /// While the victim's responses are lost, 98 more clients submit commands.

@@ -160,12 +160,13 @@ impl<'a> Service<'a> {
             Output::Request(text) => self.send(node, SERVER, text),
             Output::Response(id, text) => self.send(SERVER, client(id), text),
             Output::Write(records) => {
-                let what = format!("writes {}", abridge(&format!("{records:?}")));
-                self.world.note("write", SERVER, 0, vec![("what", what.into())]);
+                let mut changes = Vec::new();
                 for (name, contents) in records {
+                    changes.push(abridge(&format!("{name} = {}", contents.as_deref().unwrap_or("(deleted)"))));
                     self.observed.disk.remove(&name);
                     self.observed.disk.extend(contents.map(|contents| (name, contents)));
                 }
+                self.world.note("write", SERVER, 0, vec![("what", format!("writes {}", changes.join(", ")).into())]);
             }
             Output::Complete(result) => {
                 let idle = || format!("client {} called `complete` without a pending command", node - FIRST_CLIENT);
