@@ -273,8 +273,8 @@ check-plain: setup-rust ## check that a second solution passes the graded tests,
 	@$(seeds_if_asked) $(xtask) check-plain $(if $(MISTAKES),--mistakes) $(PROJECTS)
 
 .PHONY: check-mutation
-check-mutation: setup-rust ## mutate the exercises mechanically, and check that the graded tests detect 95 % of the mutants (PROJECTS="2aa 2b")
-	@cargo x check-mutation $(PROJECTS)
+check-mutation: setup-rust ## mutate a reference solution mechanically, and check that the graded tests detect 95 % of the mutants (PROJECTS="2aa design-raft" QUICK=1 FULL=1 ONLY=log:: TEST=name)
+	@cargo x check-mutation $(PROJECTS) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(filter-out 0,$(FULL)),--full) $(if $(ONLY),--exercises=$(call quoted,$(ONLY))) $(if $(TEST),--tests=$(call quoted,$(TEST)))
 
 .PHONY: check-design
 check-design: setup-raft-peer ## check that the design projects' tests accept the reference solutions and detect typical mistakes (PROJECTS=design-raft ONLY=rules SEEDS=5000..5050)

@@ -11,11 +11,11 @@ use super::{
     Case,
     generate::{Mutant, Switch},
     schemata::{self, Schema},
+    sources::Source,
     verdicts::{Verdict, Verdicts},
 };
 use crate::{
     error::{Error, Result},
-    markers::Markers,
     snapshot::Snapshot,
     test_project::{Program, Runner},
     tree,
@@ -23,7 +23,7 @@ use crate::{
 
 /// The mutated copy of the tree.
 pub struct Workspace<'a> {
-    markers: &'a Markers,
+    sources: &'a [Source],
     cases: &'a [Case],
     tree: PathBuf,
     target: PathBuf,
@@ -70,9 +70,9 @@ impl Diagnostic {
 
 impl<'a> Workspace<'a> {
     /// A workspace in `directory`. Nothing is written before the first build.
-    pub fn new(directory: &Path, markers: &'a Markers, cases: &'a [Case]) -> Self {
+    pub fn new(directory: &Path, sources: &'a [Source], cases: &'a [Case]) -> Self {
         let (tree, target) = (directory.join("tree"), directory.join("build"));
-        Self { markers, cases, tree, target, isolated: BTreeSet::new() }
+        Self { sources, cases, tree, target, isolated: BTreeSet::new() }
     }
 
     /// Compiles the test programs that these arguments of `cargo test` select.
@@ -100,8 +100,8 @@ impl<'a> Workspace<'a> {
     /// Writes the copy, and returns the schemata by file name.
     fn write(&self, verdicts: &Verdicts) -> Result<BTreeMap<&'a str, Schema>> {
         let mut schemata = BTreeMap::new();
-        for (name, file) in self.markers.names().zip(self.markers.files()) {
-            let is_included = |case: &&Case| case.file == name && verdicts.of(case) != Some(&Verdict::NotCompiling);
+        for Source { name, text, .. } in self.sources {
+            let is_included = |case: &&Case| case.file == *name && verdicts.of(case) != Some(&Verdict::NotCompiling);
             let with_switch = |case: &Case| {
                 let switch = if self.isolated.contains(&case.id) { Switch::Function } else { case.mutant.switch };
                 (case.id, Mutant { switch, ..case.mutant.clone() })
@@ -109,7 +109,7 @@ impl<'a> Workspace<'a> {
             let mutants: Vec<_> = self.cases.iter().filter(is_included).map(with_switch).collect();
             if !mutants.is_empty() {
                 let mutants: Vec<_> = mutants.iter().map(|(id, mutant)| (*id, mutant)).collect();
-                schemata.insert(name, schemata::render(&file.text, &mutants));
+                schemata.insert(name.as_str(), schemata::render(text, &mutants));
             }
         }
         let mut files = Snapshot::of_tree()?;

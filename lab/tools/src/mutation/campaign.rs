@@ -22,6 +22,10 @@ use crate::{
 /// The seeds of each round. Unit tests have none, and the two cluster rounds add up to the seeds that students run.
 const ROUNDS: [Option<&str>; 3] = [None, Some("0"), Some("1..10")];
 
+/// The same for a design project. The last round has the default seeds, and the others are parts of it. A single seed is
+/// also a single case of a test that enumerates cases.
+const DESIGN_ROUNDS: [Option<&str>; 3] = [Some("0"), Some("0..4"), None];
+
 /// A run over the mutants of several projects.
 pub struct Campaign<'a> {
     /// All projects.
@@ -38,7 +42,44 @@ pub struct Campaign<'a> {
 
 impl Campaign<'_> {
     /// Gives a verdict to each of `pending`, which are mutants of `project`.
-    pub fn run(&mut self, project: &Project, mut pending: Vec<&Case>) -> Result<()> {
+    pub fn run(&mut self, project: &Project, mut pending: Vec<&Case>, is_listed: impl Fn(&Case) -> bool) -> Result<()> {
+        if project.is_design() {
+            self.design_rounds(project, &mut pending, is_listed)?;
+        } else {
+            self.guided_rounds(project, &mut pending)?;
+        }
+        pending.iter().filter(|_| !self.options.no_run).try_for_each(|case| self.verdicts.set(case, Verdict::Survived))
+    }
+
+    /// Leaves the survivors in `pending`. Listed mutants skip the last round, the longest, unless the run is full.
+    fn design_rounds(
+        &mut self,
+        project: &Project,
+        pending: &mut Vec<&Case>,
+        is_listed: impl Fn(&Case) -> bool,
+    ) -> Result<()> {
+        // This build runs thousands of times, so optimising the solution pays.
+        let optimised = format!("--config=profile.design.package.my-{}.opt-level=2", project.suffix());
+        let cargo = [&project.cargo[..], &[optimised]].concat();
+        let stage = Stage { cargo: &cargo, cluster: false, tests: project.tests.iter().collect() };
+        let mut trials = self.trials(project, &stage, None)?;
+        pending.retain(|case| self.is_alive(case));
+        for seeds in DESIGN_ROUNDS.into_iter().filter(|seeds| seeds.is_some() || !self.options.quick) {
+            let is_tried = |case: &&Case| seeds.is_some() || self.options.full || !is_listed(case);
+            let cases: Vec<&Case> = pending.iter().copied().filter(is_tried).collect();
+            if self.options.no_run || cases.is_empty() {
+                break;
+            }
+            println!("  {} mutants, seeds: {}", cases.len(), seeds.unwrap_or("default"));
+            trials.iter_mut().for_each(|trial| trial.seeds = seeds);
+            self.round(&cases, &trials, true)?;
+            pending.retain(|case| self.is_alive(case));
+        }
+        Ok(())
+    }
+
+    /// Leaves the survivors in `pending`.
+    fn guided_rounds(&mut self, project: &Project, pending: &mut Vec<&Case>) -> Result<()> {
         for seeds in ROUNDS.into_iter().take(if self.options.quick { 2 } else { ROUNDS.len() }) {
             for grader in &self.labs.projects {
                 let is_graded = |case: &&Case| grader.id == project.id || grader.extends.contains(&case.exercise);
@@ -52,11 +93,11 @@ impl Campaign<'_> {
                 let cases: Vec<&Case> = pending.iter().copied().filter(is_graded).collect();
                 let kind = seeds.map_or("unit tests".to_owned(), |seeds| format!("cluster tests, SEEDS={seeds}"));
                 println!("  {} mutants against project {}'s {kind}", cases.len(), grader.id);
-                self.round(&cases, &trials)?;
+                self.round(&cases, &trials, stage.cluster)?;
                 pending.retain(|case| self.is_alive(case));
             }
         }
-        pending.iter().filter(|_| !self.options.no_run).try_for_each(|case| self.verdicts.set(case, Verdict::Survived))
+        Ok(())
     }
 
     fn is_alive(&self, case: &Case) -> bool {
@@ -79,7 +120,8 @@ impl Campaign<'_> {
         Ok(trials)
     }
 
-    fn round(&mut self, cases: &[&Case], trials: &[Trial]) -> Result<()> {
+    /// A long round prints its survivors as it finds them.
+    fn round(&mut self, cases: &[&Case], trials: &[Trial], is_long: bool) -> Result<()> {
         let (jobs, scratch) = (self.options.jobs.get(), self.scratch);
         let mut measured = in_parallel(jobs, trials, |trial| trial.measure(scratch))?;
         measured.sort_by(|one, other| one.cpu_seconds.total_cmp(&other.cpu_seconds));
@@ -96,7 +138,7 @@ impl Campaign<'_> {
                     return lock(&verdicts).set(case, Verdict::KilledBy(name.to_owned()));
                 }
             }
-            if trials.iter().any(|trial| trial.seeds.is_some()) {
+            if is_long {
                 println!("    alive: {}: {}", case.exercise, case.mutant.change);
             }
             Ok(())

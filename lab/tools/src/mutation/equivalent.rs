@@ -1,4 +1,5 @@
-//! `lab/plain/equivalent/PROJECT.toml`: the mutants that no test may kill, each with a reason.
+//! The mutants that no test may kill, each with a reason: `lab/plain/equivalent/PROJECT.toml`, or `equivalent.toml` in the
+//! directory of a design project.
 
 use std::{collections::BTreeMap, fs, io::ErrorKind};
 
@@ -6,6 +7,7 @@ use serde::Deserialize;
 
 use super::Case;
 use crate::{
+    design,
     error::{Error, Result, at},
     labs::Project,
     markers::tag_of,
@@ -33,6 +35,7 @@ struct File {
 #[serde(deny_unknown_fields)]
 struct Entry {
     /// The exercise's name, without the project's tag.
+    #[serde(alias = "function")]
     exercise: String,
     /// The changes, as the report prints them.
     changes: Vec<String>,
@@ -42,6 +45,9 @@ struct Entry {
 
 /// The name of a project's list, relative to the root of the tree.
 pub fn file_of(project: &Project) -> String {
+    if project.is_design() {
+        return format!("{}{}/equivalent.toml", design::DIRECTORY, project.suffix());
+    }
     format!("{}equivalent/{}.toml", plain::FOLDER, project.id)
 }
 

@@ -1,10 +1,13 @@
-//! `cargo x check-mutation`: measures the graded tests by mechanical mutation of the solution's exercises.
+//! `cargo x check-mutation`: measures the graded tests by mechanical mutation of the reference solutions.
+//!
+//! In a design project, each function counts as an exercise.
 //!
 //! All mutants are compiled into one copy of the tree, and an environment variable selects one when a test runs.
 //! `docs/contribute/mutation.md` describes the method.
 //!
 //! | File | Job |
 //! |---|---|
+//! | `sources.rs` | selects the code to mutate |
 //! | `generate.rs` | finds the mutants of a file |
 //! | `schemata.rs`, `switch.rs` | put them all into one source text |
 //! | `build.rs` | compiles the copy, and drops the mutants that do not compile |
@@ -20,6 +23,7 @@ mod equivalent;
 mod generate;
 mod schemata;
 mod score;
+mod sources;
 mod trial;
 mod verdicts;
 
@@ -35,12 +39,14 @@ use self::{
     campaign::Campaign,
     generate::Mutant,
     score::Score,
+    sources::Source,
     verdicts::{Verdict, Verdicts},
 };
 use crate::{
+    design,
     error::{Error, Result, at},
     labs::{Labs, Project},
-    markers::{Markers, tag_of},
+    markers::tag_of,
     tree,
 };
 
@@ -48,7 +54,7 @@ use crate::{
 #[derive(clap::Args)]
 #[non_exhaustive]
 pub struct Options {
-    /// The projects to measure (default: all).
+    /// The projects to measure (default: all guided ones).
     projects: Vec<String>,
     /// How many tests run at a time.
     #[arg(long, default_value_t = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN))]
@@ -56,7 +62,7 @@ pub struct Options {
     /// Ignore the cached verdicts. Use it after changing or weakening a test, or changing given code.
     #[arg(long)]
     full: bool,
-    /// Run cluster tests with seed 0 only, which gives a lower bound of the score.
+    /// Skip the last round, which has most of the seeds, which gives a lower bound of the score.
     #[arg(long)]
     quick: bool,
     /// Try and count only the exercises whose names contain one of these texts, separated by commas.
@@ -92,23 +98,27 @@ impl Case {
 /// Measures the chosen projects, and fails if one scores too low or lists a mutant wrongly.
 pub fn check(options: &Options) -> Result<()> {
     let labs = Labs::load()?;
-    options.projects.iter().try_for_each(|id| labs.project(id).map(drop))?;
-    let is_chosen = |project: &&Project| options.projects.is_empty() || options.projects.contains(&project.id);
-    let projects: Vec<&Project> = labs.projects.iter().filter(is_chosen).collect();
-    let markers = Markers::load(&labs)?;
-    let cases = cases_of(&markers, &projects)?;
+    options.projects.iter().try_for_each(|id| labs.any_project(id).map(drop))?;
+    let is_chosen = |project: &&Project| match &options.projects[..] {
+        [] => !project.is_design(),
+        ids => ids.iter().any(|id| id.eq_ignore_ascii_case(&project.id)),
+    };
+    let projects: Vec<&Project> = labs.all().filter(is_chosen).collect();
+    let sources = sources::of(&labs, &projects)?;
+    let cases = cases_of(&sources)?;
     let lists = projects.iter().map(|project| equivalent::load(project, &cases)).collect::<Result<Vec<_>>>()?;
     let is_wanted =
         |case: &&Case| options.exercises.is_empty() || options.exercises.iter().any(|it| case.exercise.contains(it));
     if !cases.iter().any(|case| is_wanted(&case)) {
         return Err(Error::TestsFailed("no exercise of these projects matches --exercises".to_owned()));
     }
-    let names = || labs.projects.iter().flat_map(|project| &project.tests).map(|test| &test.name);
+    let names = || labs.all().flat_map(|project| &project.tests).map(|test| &test.name);
     if let Some(text) = options.tests.iter().find(|text| !names().any(|name| name.contains(*text))) {
         return Err(Error::UnknownTest(text.clone()));
     }
 
-    let directory = tree::Scratch::claim("mutation")?;
+    let is_design = projects.iter().all(|project| project.is_design());
+    let directory = tree::Scratch::claim(if is_design { design::check::SCRATCH } else { "mutation" })?;
     let scratch = directory.join("scratch");
     fs::create_dir_all(&scratch).map_err(at(&scratch))?;
     let mut verdicts = Verdicts::load(&directory.join("verdicts.json"));
@@ -119,7 +129,7 @@ pub fn check(options: &Options) -> Result<()> {
             verdicts.forget(case);
         }
     }
-    let workspace = Workspace::new(&directory, &markers, &cases);
+    let workspace = Workspace::new(&directory, &sources, &cases);
     let mut campaign = Campaign { labs: &labs, options, workspace, verdicts, scratch: &scratch };
     let (mut rows, mut problems) = (Vec::new(), Vec::new());
     for (project, listed) in projects.into_iter().zip(lists) {
@@ -133,7 +143,7 @@ pub fn check(options: &Options) -> Result<()> {
             None => true,
         };
         let pending = own().filter(is_pending).collect();
-        campaign.run(project, pending)?;
+        campaign.run(project, pending, |case| listed.contains_key(&case.id))?;
         if options.no_run {
             continue;
         }
@@ -151,23 +161,16 @@ pub fn check(options: &Options) -> Result<()> {
     if problems.is_empty() { Ok(()) } else { Err(Error::TestsFailed(problems.join("\n  "))) }
 }
 
-/// The mutants of the projects' own exercises.
-fn cases_of(markers: &Markers, projects: &[&Project]) -> Result<Vec<Case>> {
+/// The mutants of these files.
+fn cases_of(sources: &[Source]) -> Result<Vec<Case>> {
     let mut cases = Vec::new();
-    for (name, file) in markers.names().zip(markers.files()) {
-        let mut regions = file.regions.clone();
-        regions.retain(|region| projects.iter().any(|project| tag_of(project) == region.tag));
-        if regions.is_empty() {
-            continue;
-        }
-        let unparsable = |error: syn::Error| Error::Markers {
-            problems: vec![format!("{name}:{}: {error}", error.span().start().line)],
-        };
-        for mutant in generate::mutants_of(&file.text, &regions).map_err(unparsable)? {
+    for Source { name, text, regions } in sources {
+        let lines: Vec<&str> = text.lines().collect();
+        for mutant in generate::mutants_of(text, regions).map_err(|error| sources::unparsable(name, &error))? {
             let region = &regions[mutant.region];
             let exercise = format!("{} {}", region.tag, region.name);
             let mut hasher = DefaultHasher::new();
-            generate::normalized(&file.piece(region)).hash(&mut hasher);
+            generate::normalized(&lines[region.begin + 1..region.end].join("\n")).hash(&mut hasher);
             let key = format!("{exercise} ({:016x}): {}", hasher.finish(), mutant.change);
             cases.push(Case { id: cases.len(), file: name.to_owned(), exercise, key, mutant });
         }
@@ -189,8 +192,10 @@ mod tests {
     #[test]
     fn every_listed_mutant_exists() {
         let labs = Labs::load().unwrap();
-        let cases = cases_of(&Markers::load(&labs).unwrap(), &labs.projects.iter().collect::<Vec<_>>()).unwrap();
-        for project in &labs.projects {
+        let projects: Vec<&Project> =
+            labs.all().filter(|it| !it.is_design() || sources::own_crate(it).is_some()).collect();
+        let cases = cases_of(&sources::of(&labs, &projects).unwrap()).unwrap();
+        for project in projects {
             equivalent::load(project, &cases).unwrap_or_else(|error| panic!("{error}"));
         }
     }

@@ -30,7 +30,7 @@ pub struct Trial {
     pub program: Program,
     /// The test's path in the program.
     pub path: String,
-    /// The value of `SEEDS`, for a cluster test.
+    /// The value of `SEEDS`, if it is set.
     pub seeds: Option<&'static str>,
     /// The project's time limit.
     pub limit: Duration,
@@ -78,7 +78,7 @@ impl Trial {
         command.arg(&self.program.file).args(["--exact", &self.path, "--test-threads", "2"]);
         command.current_dir(&self.program.package).env("CARGO_MANIFEST_DIR", &self.program.package);
         command.env("CARGO_TARGET_DIR", directory).env("RUST_BACKTRACE", "0").stdin(Stdio::null());
-        for name in ["MUTANT", "SEEDS", "DRIVER", "ENGINE"] {
+        for name in ["MUTANT", "SEEDS", "DRIVER", "ENGINE", "ONLY", "GIVEN", "SHRINK"] {
             command.env_remove(name);
         }
         command.envs(self.seeds.map(|seeds| ("SEEDS", seeds)));
