@@ -40,7 +40,7 @@ overview: ## list the main targets; the default
 
 .PHONY: help
 help: ## list all targets and their variables
-	@awk -F ':.* ## ' '/^#### /{printf "\n%s\n", substr($$0, 6)} /^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.* ## ' '/^#### /{printf "\n%s\n", substr($$0, 6)} /^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 #### Run a cluster
 
@@ -104,8 +104,8 @@ test-project%: ## run the graded tests of one project, as in test-project1 (TEST
 	@$(first_tools)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
 
-test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200)
-	$(call takes,MILESTONE TEST SEED SEEDS)
+test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200; in the capstone GIVEN=raft,store)
+	$(call takes,MILESTONE TEST SEED SEEDS$(if $(filter stack,$*), GIVEN))
 	@bash scripts/setup.sh $(if $(filter mixed,$*),raft-peer)
 	@$(first_tools)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
@@ -115,7 +115,7 @@ hint: setup-rust ## show the contract of an exercise, and further hints in steps
 	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=election::tick_election)) $(if $(STEP),--step $(STEP))
 
 .PHONY: replay-test
-replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,...)
+replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,... GIVEN=raft)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. Example: make replay-test TEST=basic_2b SEED=7))
 
 .PHONY: check-contract
@@ -180,7 +180,7 @@ replay: setup-rust ## replay one simulated seed, and check that it is determinis
 	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error SEED is required. Example: make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: shrink
-shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7; TEST=name for a design project's test)
+shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7; TEST=name GIVEN=raft for a design project's test)
 	$(if $(SEED),,$(error SEED is required. Example: make shrink SEED=7))
 	$(if $(TEST),@SEEDS=$(SEED) $(xtask) shrink-test $(TEST),cargo run -p test-raftstore --bin sim -- --shrink $(SEED))
 
@@ -366,3 +366,6 @@ dist: setup-dist ## build the release programs, and write a tarball, a Debian pa
 .PHONY: loc
 loc: ## count the lines of each crate
 	@bash scripts/loc.sh
+
+#### The design track's cluster
+-include lab/design/cluster/targets.mk

@@ -13,24 +13,27 @@ takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(w
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' Makefile
+	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200)
-	$(call takes,MILESTONE TEST SEED SEEDS)
+test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200; in the capstone GIVEN=raft,store)
+	$(call takes,MILESTONE TEST SEED SEEDS$(if $(filter stack,$*), GIVEN))
 	@bash scripts/setup.sh $(if $(filter mixed,$*),raft-peer)
 	@test -e $(or $(CARGO_TARGET_DIR),target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
 
 .PHONY: replay-test
-replay-test: ## rerun one graded test with a given seed, and show all its output (TEST=name SEED=7 ONLY=fault:3,...)
+replay-test: ## rerun one graded test with a given seed, and show all its output (TEST=name SEED=7 ONLY=fault:3,... GIVEN=raft)
 	@bash scripts/setup.sh
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
 
 .PHONY: shrink
-shrink: ## reduce a failing seed to the faults and operations that it needs to fail (TEST=name SEED=7)
+shrink: ## reduce a failing seed to the faults and operations that it needs to fail (TEST=name SEED=7 GIVEN=raft)
 	@bash scripts/setup.sh
 	@SEEDS=$(or $(SEED),$(error SEED is required. A failure prints the whole command)) $(xtask) shrink-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
 
 .PHONY: fmt
 fmt: ## format the code
 	cargo fmt
+
+# The targets of your own cluster, from release 3.
+-include lab/design/cluster/targets.mk

@@ -190,6 +190,7 @@ impl Labs {
     }
 
     /// The guided project with this id.
+    #[cfg(feature = "guided")]
     pub fn project(&self, id: &str) -> Result<&Project> {
         self.projects.iter().find(|project| project.id == id).ok_or_else(|| Error::UnknownProject {
             id: id.to_owned(),

@@ -49,7 +49,7 @@ pub enum Command {
         /// Include only what the guided projects up to this project or group need, such as `2a` or `3b`.
         #[arg(long, value_name = "PROJECT")]
         through: Option<String>,
-        /// The design track's release: 1 has Raft and transactions; 2 adds the projects that reveal a Raft solution.
+        /// The design track's release: 1 has RPC, Raft and transactions; 2 adds the projects on raft-core; 3 the capstone.
         #[arg(long)]
         release: Option<usize>,
         /// Leave out the hints of `make hint`.

@@ -35,8 +35,7 @@ pub fn check(run: bool) -> Result<()> {
     if PROGRAMS.iter().any(|name| !built(name).exists()) {
         return Err(Error::Commands { wrong: vec!["the programs have not been built: run `make build`".to_owned()] });
     }
-    let makefile = tree::root().join("Makefile");
-    let targets = targets(&fs::read_to_string(&makefile).map_err(at(makefile))?, &Labs::load()?);
+    let targets = targets(&makefile()?, &Labs::load()?);
     let (mut wrong, mut to_run) = (Vec::new(), Vec::new());
     for name in tree::files()?.into_iter().filter(|name| name.ends_with(".md")) {
         let path = tree::root().join(&name);
@@ -53,6 +52,16 @@ pub fn check(run: bool) -> Result<()> {
     } else {
         Err(Error::Commands { wrong })
     }
+}
+
+/// The Makefile, followed by those of its optional includes that this tree has.
+fn makefile() -> Result<String> {
+    let main = fs::read_to_string(tree::root().join("Makefile")).map_err(at("Makefile"))?;
+    let mut text = main.clone();
+    for name in main.lines().filter_map(|line| line.strip_prefix("-include ")) {
+        text += &String::from_utf8_lossy(&tree::read_if_present(&tree::root().join(name))?.unwrap_or_default());
+    }
+    Ok(text)
 }
 
 fn carry_out(page: &str, lines: &str) -> Result<()> {

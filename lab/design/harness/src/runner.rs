@@ -14,7 +14,7 @@ use sim_kit::verdict::Failure;
 
 use crate::broken::{Broken, Checked};
 use crate::efficiency::{self, Figure};
-use crate::settings::{Seeds, Settings};
+use crate::settings::{Seeds, Settings, given_argument};
 use crate::world::World;
 
 /// Case `c` of [`Test::each_case`] with seed `s` is reported as the seed `s * CASES + c`.
@@ -137,7 +137,7 @@ impl Test {
 
     fn report<E, T>(&self, run: &Run<E, T>, world: &World<E>, broken: Broken, only: Option<&Externals>) -> String {
         let Broken { kind, id, details } = broken;
-        let (name, seed) = (self.name, run.reported_seed);
+        let (name, seed, given) = (self.name, run.reported_seed, given_argument());
         let definition = page::look_up(self.invariants, id);
         let details = definition.map_or_else(String::new, |text| format!("must hold: {text}\n")) + &details;
         let selection = only.map_or_else(String::new, |only| format!(" ONLY={only}"));
@@ -149,14 +149,14 @@ impl Test {
             step: world.steps(),
             details: details.into(),
             trace: None,
-            replay: format!("make replay-test TEST={name} SEED={seed}{selection}").into(),
+            replay: format!("make replay-test TEST={name} SEED={seed}{given}{selection}").into(),
         };
         let has_events = world.trace.events().next().is_some();
         let written = has_events.then(|| world.trace.write(&default_folder(), &failure)).transpose();
         failure.trace = written.as_ref().ok().cloned().flatten();
         let mut report = failure.to_string();
         if only.is_none() && id != "REPLAY" && !world.externals().0.is_empty() {
-            let _ = write!(report, "\n  shrink  make shrink TEST={name} SEED={seed}");
+            let _ = write!(report, "\n  shrink  make shrink TEST={name} SEED={seed}{given}");
         }
         if let Err(error) = written {
             let _ = write!(report, "\n  the trace could not be written: {error}");

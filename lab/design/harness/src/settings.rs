@@ -34,6 +34,12 @@ impl Settings {
     }
 }
 
+/// The capstone's `GIVEN` as an argument of `make`, if it is set. A failure repeats only with the same layers.
+pub(crate) fn given_argument() -> String {
+    let layers = env::var("GIVEN").unwrap_or_default().replace(' ', ",");
+    if layers.is_empty() { layers } else { format!(" GIVEN={layers}") }
+}
+
 fn parse_seeds(text: &str) -> Result<Seeds, String> {
     let seeds = match text.split_once("..") {
         Some((first, end)) => match (first.parse(), end.parse()) {

@@ -8,11 +8,12 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use toml::{Table, Value};
 
-use super::{DIRECTORY, Solution, Track};
+use super::{DIRECTORY, Solution, Track, track::Release};
 use crate::{
     error::{Error, Result, at},
     grade::given,
-    handout::{classroom, conditions},
+    handout::{classroom, conditions, manifests},
+    snapshot::Snapshot,
     subset, tree,
 };
 
@@ -20,21 +21,33 @@ use crate::{
 const PROFILES: [&str; 3] = ["dev", "quick", "design"];
 
 /// The crates that are handed out without their optional parts and tests.
-const TRIMMED: [&str; 3] = ["lab/tools/", "scripts/xtask/", "tests/sim-kit/"];
+const TRIMMED: [&str; 7] = [
+    "lab/design/cluster/",
+    "lab/tools/",
+    "proto/Cargo.toml",
+    "proto/src/",
+    "scripts/xtask/",
+    "tests/chaos/",
+    "tests/sim-kit/",
+];
+
+/// The features of those crates whose code is removed.
+const FEATURES_OFF: [&str; 6] = ["full", "grpc", "grpc-client", "grpc-server", "guided", "upkeep"];
 
 /// Text by path.
-pub type Files = BTreeMap<String, String>;
+type Files = BTreeMap<String, String>;
 
 /// Writes release number `release`, counted from 1, into the directory `out`, which must be new or empty.
-/// Returns the number of lines in all its files.
+/// Returns the number of lines in all its text files.
 pub fn run(out: &Path, release: usize) -> Result<usize> {
     let track = Track::load()?;
-    let files = files(&track, release)?;
+    let snapshot = files(&track, release)?;
+    let files = &snapshot.texts;
     subset::must_be_empty(out)?;
-    for (name, text) in &files {
-        tree::write_like(&out.join(name), text.as_bytes(), &tree::root().join(name))?;
-    }
+    snapshot.write(out)?;
     subset::prune_lock_file(out)?;
+    let lock = fs::read_to_string(out.join("Cargo.lock")).map_err(at(out.join("Cargo.lock")))?;
+    tree::write(&out.join("Cargo.toml"), &manifests::without_unused_overrides(&files["Cargo.toml"], &lock)?)?;
     subset::format(out)?;
 
     let mut projects = track.projects()?;
@@ -52,20 +65,31 @@ pub fn run(out: &Path, release: usize) -> Result<usize> {
     Ok(lines)
 }
 
-/// The files of a release.
-pub fn files(track: &Track, release: usize) -> Result<Files> {
+/// The files that `track.toml` selects for a release, with those of `handout/` on top.
+fn select(track: &Track, release: usize) -> Result<Snapshot> {
     let unknown = || Error::Usage(format!("there is no release {release}; use 1 to {}", track.releases.len()));
-    let releases = track.releases.get(..release).filter(|releases| !releases.is_empty()).ok_or_else(unknown)?;
-    let is_released = |name: &str| releases.iter().flat_map(|it| &it.files).any(|prefix| name.starts_with(prefix));
-    let (mut files, overlay) = (Files::new(), format!("{DIRECTORY}handout/"));
-    for name in tree::files()? {
-        let read = || fs::read_to_string(tree::root().join(&name)).map_err(at(&name));
-        if let Some(top) = name.strip_prefix(&overlay) {
-            files.insert(top.to_owned(), read()?.replace("](../../../", "]("));
-        } else if is_released(&name) && !subset::is_listed(&track.withheld, &name) {
-            files.insert(name.clone(), read()?);
+    let (released, later) = track.releases.split_at_checked(release).filter(|_| release > 0).ok_or_else(unknown)?;
+    let is_in = |releases: &[Release], name: &str| {
+        releases.iter().flat_map(|it| &it.files).any(|prefix| name.starts_with(prefix))
+    };
+    let (all, overlay) = (tree::files()?, format!("{DIRECTORY}handout/"));
+    let chosen = all.iter().filter(|name| is_in(released, name) && !subset::is_listed(&track.withheld, name));
+    let mut snapshot = Snapshot::read(tree::root(), chosen.cloned().collect())?;
+    for name in &all {
+        if let Some(top) = name.strip_prefix(&overlay).filter(|top| !is_in(later, top)) {
+            let text = fs::read_to_string(tree::root().join(name)).map_err(at(name))?;
+            snapshot.texts.insert(top.to_owned(), text.replace("](../../../", "]("));
         }
     }
+    Ok(snapshot)
+}
+
+/// The files of a release.
+pub fn files(track: &Track, release: usize) -> Result<Snapshot> {
+    let mut snapshot = select(track, release)?;
+    let files = &mut snapshot.texts;
+    let projects = format!("# The projects' directories, in all releases.\nprojects = {:?}\n", track.projects);
+    files.insert(format!("{DIRECTORY}track.toml"), projects);
     for package in track.projects()?.into_iter().filter_map(|project| project.solution) {
         if files.contains_key(&format!("{package}/Cargo.toml")) {
             files.retain(|name, _| !name.starts_with(&format!("{package}/src/")));
@@ -74,7 +98,7 @@ pub fn files(track: &Track, release: usize) -> Result<Files> {
             );
         }
     }
-    let off = ["full", "guided", "upkeep"].map(str::to_owned);
+    let off = FEATURES_OFF.map(str::to_owned);
     for (name, text) in files.iter_mut().filter(|(name, _)| TRIMMED.iter().any(|it| name.starts_with(it))) {
         if name.ends_with("Cargo.toml") {
             *text = trimmed_manifest(text);
@@ -84,17 +108,18 @@ pub fn files(track: &Track, release: usize) -> Result<Files> {
             *text = conditions::resolve(name, &code, &off)?.unwrap_or_default();
         }
     }
-    let has = |path: &str| files.contains_key(path) || files.keys().any(|name| name.starts_with(&format!("{path}/")));
+    let has = |path: &str| snapshot.names().any(|name| Path::new(name).starts_with(path));
     let adapt = |(name, text): (&String, &String)| {
         let text = match name.rsplit_once('.') {
-            Some(("Cargo", "toml")) => workspace_manifest(text, &files)?,
+            Some(("Cargo", "toml")) => workspace_manifest(text, &snapshot.texts)?,
             Some((_, "md")) => subset::without_dead_links(name, text, has),
             Some((_, "rs")) => subset::without_missing_modules(name, &as_given_code(text), has),
             _ => text.clone(),
         };
         Ok((name.clone(), text))
     };
-    files.iter().map(adapt).collect()
+    snapshot.texts = snapshot.texts.iter().map(adapt).collect::<Result<_>>()?;
+    Ok(snapshot)
 }
 
 /// Source code without the guided track's markers, and without the module of unit tests at its end.
@@ -137,12 +162,7 @@ fn workspace_manifest(text: &str, files: &Files) -> Result<String> {
     }
     workspace.insert("exclude".to_owned(), vec![format!("{DIRECTORY}mixed")].into());
     table(workspace, "dependencies").map_err(invalid)?.retain(|package, _| is_named(package));
-    let profiles = table(&mut manifest, "profile").map_err(invalid)?;
-    profiles.retain(|name, _| PROFILES.contains(&name));
-    for name in PROFILES {
-        let overrides = table(profiles, name).and_then(|profile| table(profile, "package")).map_err(invalid)?;
-        overrides.retain(|package, _| package == "*" || is_named(package));
-    }
+    table(&mut manifest, "profile").map_err(invalid)?.retain(|name, _| PROFILES.contains(&name));
     Ok(manifest.to_string())
 }
 

@@ -54,7 +54,13 @@ impl Solution {
         Ok(solution)
     }
 
+    /// The same, but a [rejection](Self::rejection) is an error too.
+    pub fn accept(root: &Path, package: &str) -> std::result::Result<Self, String> {
+        Self::read(root, package).and_then(|solution| solution.rejection().map_or(Ok(solution), Err))
+    }
+
     /// What the crate `package` holds in a handout.
+    #[cfg(feature = "full")]
     pub fn starter(package: &str) -> Result<Self> {
         let file = tree::root().join(package).with_file_name("starter.rs");
         Ok(Self([("src/lib.rs".to_owned(), fs::read_to_string(&file).map_err(at(file))?)].into()))
@@ -74,6 +80,7 @@ impl Solution {
     }
 
     /// Replaces the source code of the crate in `directory`.
+    #[cfg(feature = "full")]
     pub fn write(&self, directory: &Path) -> Result<()> {
         tree::remove(&directory.join("src"))?;
         self.0.iter().try_for_each(|(name, code)| tree::write(&directory.join(name), code))

@@ -1,9 +1,13 @@
 //! Tests of the design track's handout and of the rules for a submission. Handouts do not have this file.
 
-use std::fs;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    sync::LazyLock,
+};
 
 use super::{Solution, Track, handout};
-use crate::{labs::Labs, tree};
+use crate::{error::Error, grade::layers, handout::threes_of, labs::Labs, snapshot::Snapshot, tree};
 
 fn rejection(code: &str) -> Option<String> {
     Solution([("src/lib.rs".to_owned(), code.to_owned())].into()).rejection()
@@ -51,22 +55,92 @@ fn instructors_are_told_the_points() {
     }
 }
 
-#[test]
-fn a_handout_has_starters_instead_of_solutions() {
+/// The files of each release.
+static RELEASES: LazyLock<Vec<Snapshot>> = LazyLock::new(|| {
     let track = Track::load().unwrap();
-    let [first, last] = [1, track.releases.len()].map(|release| handout::files(&track, release).unwrap());
-    assert!(first.keys().all(|name| !name.starts_with("raft-core/")) && last.contains_key("raft-core/src/lib.rs"));
-    assert!(first.keys().all(|name| last.contains_key(name)));
-    for package in track.projects().unwrap().into_iter().filter_map(|project| project.solution) {
-        let sources = last.iter().filter_map(|(name, code)| Some((name.strip_prefix(&format!("{package}/"))?, code)));
-        let sources = sources.filter(|(name, _)| name.starts_with("src/"));
-        let handed_out = Solution(sources.map(|(name, code)| (name.to_owned(), code.clone())).collect());
-        assert!(handed_out == Solution::starter(&package).unwrap(), "{package}");
+    (1..=track.releases.len()).map(|release| handout::files(&track, release).unwrap()).collect()
+});
+
+fn packages() -> BTreeSet<String> {
+    Labs::load().unwrap().design.into_iter().filter_map(|project| project.solution).collect()
+}
+
+#[test]
+fn each_part_comes_with_its_release_and_stays() {
+    let first_with =
+        |prefix: &str| Some(RELEASES.iter().position(|it| it.names().any(|name| name.starts_with(prefix)))? + 1);
+    for (part, release) in [("rpc", 1), ("raft", 1), ("txn", 1), ("store", 2), ("stack", 3), ("cluster", 3)] {
+        assert_eq!(first_with(&format!("lab/design/{part}/")), Some(release), "{part}");
+        assert_eq!(first_with(&format!("docs/lab/design/{part}")), Some(release), "{part}");
     }
-    for revealing in ["mistakes.toml", ".patch", "storage/", "raftstore/", "lab/plain/", "lab/hints/"] {
-        assert_eq!(last.keys().find(|name| name.starts_with(revealing) || name.ends_with(revealing)), None);
+    assert_eq!(["raft-core/", "tests/chaos/", "tests/chaos/preload"].map(first_with), [Some(2), Some(3), None]);
+    for name in tree::files().unwrap().iter().filter(|name| name.starts_with("docs/lab/design/")) {
+        assert!(first_with(name).is_some(), "no release has {name}; add it to track.toml");
     }
-    assert!(handout::files(&track, 0).is_err() && handout::files(&track, track.releases.len() + 1).is_err());
+    for pair in RELEASES.windows(2) {
+        assert!(BTreeSet::from_iter(pair[0].names()).is_subset(&pair[1].names().collect()));
+    }
+    let track = Track::load().unwrap();
+    assert!(handout::files(&track, 0).is_err() && handout::files(&track, RELEASES.len() + 1).is_err());
+}
+
+/// A later release therefore changes none of a student's files.
+#[test]
+fn every_release_has_the_same_starters_instead_of_solutions() {
+    for package in packages() {
+        for release in RELEASES.iter().filter(|it| it.texts.contains_key(&format!("{package}/Cargo.toml"))) {
+            let sources = release.texts.iter().filter(|(name, _)| name.starts_with(&format!("{package}/src/")));
+            let sources = sources.map(|(name, code)| (name[package.len() + 1..].to_owned(), code.clone()));
+            assert!(Solution(sources.collect()) == Solution::starter(&package).unwrap(), "{package}");
+        }
+    }
+}
+
+#[test]
+fn no_release_has_three_lines_of_a_reference_or_a_file_that_reveals_one() {
+    let mut secrets = BTreeMap::new();
+    for package in packages() {
+        for (file, code) in reference(&package).0 {
+            let threes = threes_of(&code).into_iter().filter(|(_, three)| !three[0].starts_with("use "));
+            secrets.extend(threes.map(|(line, three)| (three, format!("{package}/{file}:{line}"))));
+        }
+    }
+    assert!(secrets.len() > 100);
+    let endings = ["alternatives.toml", "equivalent.toml", "mistakes.toml", "rules.toml", ".patch"];
+    let directories = ["storage/", "raftstore/", "lab/plain/", "lab/hints/"];
+    let mut leaks = BTreeSet::new();
+    for (name, text) in RELEASES.iter().flat_map(|release| &release.texts).collect::<BTreeSet<_>>() {
+        assert!(
+            !endings.iter().any(|it| name.ends_with(it)) && !directories.iter().any(|it| name.starts_with(it)),
+            "{name}"
+        );
+        leaks.extend(
+            threes_of(text).iter().filter_map(|(_, three)| Some(format!("{name} has {}", secrets.get(three)?))),
+        );
+    }
+    assert!(leaks.is_empty(), "{leaks:#?}");
+}
+
+#[test]
+fn the_grader_replaces_a_missing_rejected_or_broken_layer_by_its_starter() {
+    let packages = ["rpc", "raft", "store", "txn"].map(|name| format!("lab/design/{name}/solution"));
+    let (submission, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    packages.iter().for_each(|package| reference(package).write(&copy.path().join(package)).unwrap());
+    for (package, code) in packages.iter().zip(["broken", "sound", "unsafe"]) {
+        tree::write(&submission.path().join(package).join("src/lib.rs"), code).unwrap();
+    }
+    let installed = |package: &String| Solution::read(copy.path(), package).unwrap();
+    let compile = || {
+        assert!(packages.iter().all(|package| installed(package) != reference(package)));
+        let is_broken = packages.iter().any(|package| installed(package).0["src/lib.rs"] == "broken");
+        if is_broken { Err(Error::DoesNotCompile { errors: "E0425".to_owned() }) } else { Ok(()) }
+    };
+    let notes = layers::install(submission.path(), &packages, copy.path(), compile).unwrap();
+    assert_eq!((notes.len(), installed(&packages[1]).0["src/lib.rs"].as_str()), (3, "sound"));
+    for (package, reason) in [(&packages[0], "E0425"), (&packages[2], "`unsafe`"), (&packages[3], "is missing")] {
+        assert!(installed(package) == Solution::starter(package).unwrap(), "{package}");
+        assert!(notes.iter().any(|note| note.starts_with(package) && note.contains(reason)), "{notes:?}");
+    }
 }
 
 #[test]

@@ -16,11 +16,12 @@ pub const DIRECTORY: &str = "lab/design/";
 #[serde(deny_unknown_fields)]
 pub struct Track {
     /// The projects' directories.
-    projects: Vec<String>,
+    pub projects: Vec<String>,
     /// What is never handed out.
+    #[serde(default)]
     pub withheld: Vec<String>,
     /// The releases in their order.
-    #[serde(rename = "release")]
+    #[serde(default, rename = "release")]
     pub releases: Vec<Release>,
 }
 

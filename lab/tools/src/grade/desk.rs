@@ -14,6 +14,7 @@ use std::{
 
 use super::{
     edition::{Edition, Editions},
+    layers,
     sheet::{self, Graded, Mark, Sheet},
     submission::{self, Submission},
 };
@@ -99,8 +100,7 @@ impl Desk {
         fs::read_dir(folder).map_err(at(folder))?;
         let Guided { edition, warnings, mut projects } = self.grade_guided(folder)?;
         for project in self.chosen(&self.labs.design) {
-            let package = project.solution.as_ref().expect("invariant: a design project has a crate");
-            projects.extend(self.grade_crate(folder, package, project)?.map(|it| or_zero(it, project, project)));
+            projects.extend(self.grade_crates(folder, project)?.map(|it| or_zero(it, project, project)));
         }
         let name =
             folder.canonicalize().map_err(at(folder))?.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -194,20 +194,32 @@ impl Desk {
         course.files.filled(&course.markers, |_| "", |_, _| None).write(&self.tree(edition))
     }
 
-    /// The same for a design project, whose solution is the crate `package` of the submission in `directory`.
-    fn grade_crate(&self, directory: &Path, package: &str, project: &Project) -> Result<Option<Verdict>> {
-        let solution = Solution::read(directory, package);
+    /// Grades a design project of the submission in `directory`; `None` as for a guided project.
+    fn grade_crates(&self, directory: &Path, project: &Project) -> Result<Option<Verdict>> {
+        let mut has_begun = false;
+        for package in project.packages() {
+            has_begun |= Solution::read(directory, package).ok() != Some(Solution::starter(package)?);
+        }
         let is_released = directory.join(design::DIRECTORY).join(project.suffix()).exists();
-        if self.ids.is_empty() && (!is_released || solution.as_ref().ok() == Some(&Solution::starter(package)?)) {
+        if self.ids.is_empty() && !(is_released && has_begun) {
             return Ok(None);
         }
-        let solution = match solution.and_then(|solution| solution.rejection().map_or(Ok(solution), Err)) {
+        let Some(package) = &project.solution else { return self.grade_layers(directory, project).map(Some) };
+        let solution = match Solution::accept(directory, package) {
             Ok(solution) => solution,
             Err(refusal) => return Ok(Some(Err(refusal))),
         };
         self.write_solution(Edition::Full)?;
         solution.write(&self.tree(Edition::Full).join(package))?;
         self.run(Edition::Full, project, project).map(Some)
+    }
+
+    fn grade_layers(&self, directory: &Path, project: &Project) -> Result<Verdict> {
+        self.write_solution(Edition::Full)?;
+        let copy = self.tree(Edition::Full);
+        let runner = Runner::of_copy(&copy, &self.build(Edition::Full)).locked_in();
+        let replaced = layers::install(directory, &project.layers, &copy, || runner.build(&project.cargo).map(drop))?;
+        Ok(self.run(Edition::Full, project, project)?.map(|graded| Graded { replaced, ..graded }))
     }
 
     /// Runs the tests of a project in the sandbox, in the copy of an edition that has the student's code.

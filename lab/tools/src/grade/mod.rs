@@ -5,6 +5,7 @@
 //! | `submission.rs` | the exercises and helper blocks of a student's tree |
 //! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
 //! | `desk.rs`, `sheet.rs` | `make grade`, and its reports |
+//! | `layers.rs` | the crates of a project that combines several |
 //! | `edition.rs` | the given code that a submission was written against |
 //! | `hostile.rs`, `check.rs` | `make check-grading` and `make check-editions` |
 
@@ -17,6 +18,8 @@ mod edition;
 pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;
+#[cfg(feature = "full")]
+pub mod layers;
 #[cfg(feature = "full")]
 mod sheet;
 mod submission;

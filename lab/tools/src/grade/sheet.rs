@@ -12,9 +12,11 @@ use crate::{
     error::Result,
     labs::Project,
     test_project::{
-        Run, complaint, report,
+        Run,
+        complaint::{self, Tested},
+        report,
         sources::Sources,
-        suspects::{self, Scope, Suspect, Symptoms, Tested},
+        suspects::{self, Scope, Suspect, Symptoms},
     },
     verdict,
 };
@@ -55,6 +57,9 @@ pub struct Graded {
     /// Why no test ran, if none did.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub refusal: Option<String>,
+    /// Which of the student's crates were replaced by their starters, and why.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub replaced: Vec<String>,
     /// Its tests.
     pub tests: Vec<Mark>,
     /// The exercises that are most likely at fault.
@@ -133,6 +138,7 @@ impl Graded {
         }
         let (passed, failed): (Vec<&Mark>, Vec<&Mark>) = self.tests.iter().partition(|it| it.points == it.possible);
         let (mut lines, mut first_with) = (Vec::new(), BTreeMap::new());
+        lines.extend(self.replaced.iter().flat_map(|note| report::shortened(note, LINES)));
         for Mark { name, title, points, possible, complaint } in failed {
             let lost = possible.saturating_sub(*points);
             lines.extend([format!("{lost} points lost in {name}"), format!("    it checks: {title}")]);

@@ -16,7 +16,7 @@ pub mod check;
 pub mod classroom;
 pub mod conditions;
 mod cuts;
-mod manifests;
+pub mod manifests;
 mod modules;
 pub mod partial;
 #[cfg(test)]
@@ -132,13 +132,17 @@ pub fn with_solution(labs: &Labs, release: Option<&[Project]>) -> Result<Snapsho
         files.texts.insert("README.md".to_owned(), readme.replace("](../", "]("));
     }
     files.edit("Cargo.toml", |text| Ok(without_design_track(text)))?;
+    files.edit(".gitignore", |text| {
+        Ok(text.split_inclusive('\n').filter(|line| words.iter().all(|word| !line.contains(word))).collect())
+    })?;
     files.edit("tests/tiers.toml", |text| {
         // A line of an array goes alone, without the table around it.
         let is_named = |line: &&str| line.starts_with("    \"") && words.iter().any(|it| line.contains(it));
         Ok(without_words(&text.split_inclusive('\n').filter(|line| !is_named(line)).collect::<String>(), words))
     })?;
     for (_, text) in files.texts.iter_mut().filter(|(name, _)| name.ends_with(".md") || *name == "Makefile") {
-        *text = without_words(text, words);
+        // Two targets of both tracks take this variable of the design track.
+        *text = without_words(text, words).replace(" GIVEN=raft", "");
     }
     if let Some(projects) = release {
         partial::reduce(&mut files, labs, projects)?;
@@ -205,7 +209,7 @@ fn telling_threes(markers: &Markers) -> BTreeMap<Three, &Region> {
 }
 
 /// Lines that tell something, three at a time, each with the number of its first line. Comments do not count.
-fn threes_of(text: &str) -> Vec<(usize, Three)> {
+pub fn threes_of(text: &str) -> Vec<(usize, Three)> {
     // A patch has a sign before each line.
     let code = |line: &str| line.trim_start_matches(['+', '-', ' ']).trim_end().to_owned();
     let lines: Vec<_> = (1..).zip(text.lines().map(code)).filter(|(_, line)| !line.starts_with("//")).collect();

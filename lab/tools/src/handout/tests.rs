@@ -42,6 +42,10 @@ fn nothing_of_the_solution_is_handed_out() {
     for (name, manifest) in files.texts.iter().filter(|(name, _)| name.ends_with(".toml")) {
         manifest.parse::<toml::Table>().expect(name);
     }
+    for (name, text) in files.texts.iter().filter(|(name, _)| !name.ends_with(".rs") && !name.ends_with(".lock")) {
+        let word = ["my-cluster", "make my-", "design-stack", "GIVEN="].into_iter().find(|word| text.contains(word));
+        assert!(word.is_none() || name == "labs.toml", "{name} mentions {word:?} of the design track");
+    }
 }
 
 #[test]

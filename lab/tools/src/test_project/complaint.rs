@@ -24,6 +24,9 @@ pub struct Complaint {
     pub exercise: Option<String>,
 }
 
+/// A test's name, and its complaint if it failed.
+pub type Tested<'a> = (&'a str, Option<&'a Complaint>);
+
 impl Complaint {
     /// Whether the test reached an exercise that is not written yet. The text then names it.
     pub fn is_stub(&self) -> bool {

@@ -15,6 +15,7 @@ mod runner;
 mod settings;
 mod single;
 pub(crate) mod sources;
+#[cfg(feature = "guided")]
 pub(crate) mod suspects;
 mod syntax;
 
@@ -27,6 +28,7 @@ pub use self::{
     single::Outcome,
 };
 use crate::{
+    design::Solution,
     error::{Error, Result},
     grade::given,
     labs::{Labs, Project, Stage, Test},
@@ -37,6 +39,7 @@ use crate::{
 pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     let labs = Labs::load()?;
     let project = labs.any_project(id)?;
+    settings::given_layers(project)?;
     let id = project.id.as_str();
     let prefix = milestone.map_or_else(String::new, |number| format!("m{number}_"));
     let is_chosen = |name: &str| name.starts_with(&prefix) && name.contains(only);
@@ -68,7 +71,10 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
         run_each(waiting, limit_of(project), |_, path, outcome| record(&mut run, path, outcome))?;
     }
     let verdict = report::print(project, &tests, &run);
-    given::check(tree::root(), project).and(verdict)
+    // A project without a crate of its own is checked as one of its layers: a rejected one, if there is one.
+    let owners = project.layers.iter().filter_map(|layer| labs.all().find(|it| it.solution.as_ref() == Some(layer)));
+    let owner = owners.min_by_key(|it| it.packages().all(|package| Solution::accept(tree::root(), package).is_ok()));
+    given::check(tree::root(), owner.unwrap_or(project)).and(verdict)
 }
 
 /// Runs every test with seed 0 alone, records the failures, and returns the tests that passed.

@@ -1,12 +1,14 @@
 //! What a student reads after `make test-project...`: a line for each test, one failure in full, the exercises that are
 //! most likely at fault, and the points.
 
+#[cfg(feature = "guided")]
+use super::suspects::{self, Scope, Symptoms};
 use super::{
-    complaint::{self, Complaint},
+    complaint::{self, Complaint, Tested},
     runner::Run,
+    settings,
     single::Outcome,
     sources::Sources,
-    suspects::{self, Scope, Symptoms, Tested},
 };
 use crate::{
     error::{Error, Result},
@@ -31,8 +33,11 @@ pub fn print(project: &Project, tests: &[&Test], run: &Run) -> Result<()> {
     println!();
     let passed = results.iter().filter(|(_, outcome)| outcome.passed).count();
     let (points, possible) = points(&results);
-    let sum =
+    let mut sum =
         format!("project {}: {passed} of {} tests passed, {points} of {possible} points", project.id, tests.len());
+    if let Some(given) = settings::given_layers(project)? {
+        sum += &format!("\nwith GIVEN={given}, these points are not your grade: the grader runs without GIVEN");
+    }
     if passed == tests.len() {
         println!("{sum}");
         return Ok(());
@@ -91,6 +96,13 @@ pub fn efficiency(outcome: &Outcome) -> Vec<String> {
     lines.split_off(lines.len().saturating_sub(FIGURES))
 }
 
+/// A design project has no exercises to suspect.
+#[cfg(not(feature = "guided"))]
+fn name_suspects(_: &Project, _: &[Tested], _: &Sources) -> Result<Vec<String>> {
+    Ok(Vec::new())
+}
+
+#[cfg(feature = "guided")]
 fn name_suspects(project: &Project, tested: &[Tested], sources: &Sources) -> Result<Vec<String>> {
     let mut suspects = Symptoms::of(project, tree::root())?.rank(project, tested, Scope::Local);
     suspects.iter_mut().for_each(|suspect| suspect.locate(|file| sources.read(file)));

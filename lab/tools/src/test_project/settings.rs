@@ -1,11 +1,14 @@
-//! Checks `SEEDS`, `DRIVER` and `ENGINE` before anything is compiled.
+//! Checks `SEEDS`, `DRIVER`, `ENGINE` and `GIVEN` before anything is compiled.
 //!
 //! The cluster tests read these variables themselves (`test-raftstore/src/cluster/setup.rs`). There a typo would fail every
 //! test, and look like a bug in the student's code.
 
 use std::env;
 
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    labs::Project,
+};
 
 /// Fails if one of the variables has a value that no test accepts.
 pub fn check() -> Result<()> {
@@ -16,6 +19,17 @@ pub fn check() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The value of `GIVEN`, if it replaces some of the student's layers in this project.
+pub fn given_layers(project: &Project) -> Result<Option<String>> {
+    let layers: Vec<&str> = project.layers.iter().filter_map(|package| package.rsplit('/').nth(1)).collect();
+    match env::var("GIVEN").ok().filter(|value| !value.is_empty() && !layers.is_empty()) {
+        Some(value) if value.to_lowercase().split([',', ' ']).any(|it| !it.is_empty() && !layers.contains(&it)) => {
+            Err(Error::Usage(format!("GIVEN={value} is not valid; use some or all of {}", layers.join(","))))
+        }
+        given => Ok(given),
+    }
 }
 
 /// Whether cluster tests run in the simulator, from seed 0.

@@ -11,7 +11,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::complaint::Complaint;
+use super::complaint::{Complaint, Tested};
 use crate::{error::Result, labs::Project, markers::regions_in, tree, verdict};
 
 /// The file with the symptoms.
@@ -62,9 +62,6 @@ pub enum Scope {
 /// The symptoms of each exercise, by file.
 #[derive(Default, Deserialize)]
 pub struct Symptoms(BTreeMap<String, BTreeMap<String, Vec<String>>>);
-
-/// A test's name, and its complaint if it failed.
-pub type Tested<'a> = (&'a str, Option<&'a Complaint>);
 
 impl Symptoms {
     /// The symptoms that apply to a project. A design project has no exercises, and its handout has no such file.
