@@ -102,6 +102,11 @@ impl<E> World<E> {
         SeededRng::stream(self.seed, name)
     }
 
+    /// The seed of this run.
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
     /// The current virtual time.
     pub fn now(&self) -> VirtualTime {
         self.clock.now()

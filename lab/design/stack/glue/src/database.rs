@@ -70,6 +70,11 @@ impl Database {
 
     /// Executes a command on raw keys, at most once. A scan may cross regions, and is atomic only within each.
     pub async fn raw(&self, command: Command) -> Result<Reply, Error> {
+        self.raw_until(command, self.shared.deadline()).await
+    }
+
+    /// Like [`Database::raw`], but returns when [`Database::now`] reaches `deadline`, instead of after 15 s.
+    pub async fn raw_until(&self, command: Command, deadline: Duration) -> Result<Reply, Error> {
         let command = match command {
             Command::Get { key } => Command::Get { key: raw_key(&key)? },
             Command::Put { key, value } => Command::Put { key: raw_key(&key)?, value: raw_value(value)? },
@@ -81,11 +86,11 @@ impl Database {
             Command::Scan { start, end, limit } => {
                 // A client continues a scan at its last key with a zero byte appended.
                 check("bytes in a scan's bound", start.len().max(end.len()), RAW_KEY_BYTES + 1)?;
-                let pairs = self.shared.scan(keys::raw(&start), keys::raw_end(&end), limit).await?;
+                let pairs = self.shared.scan(keys::raw(&start), keys::raw_end(&end), limit, deadline).await?;
                 return Ok(Reply::Pairs(pairs.into_iter().map(|(key, value)| (keys::from_raw(&key), value)).collect()));
             }
         };
-        self.shared.execute(command).await
+        self.shared.execute(command, deadline).await
     }
 
     /// Begins a transaction. This and the transaction's reads wait for as long as the stores are unavailable.
@@ -94,7 +99,7 @@ impl Database {
         Txn { start_ts, session, written: BTreeSet::new() }
     }
 
-    /// Removes the versions that no open transaction needs. It takes at least 2 s.
+    /// Removes the versions that no open transaction needs. That takes about 2 s.
     pub async fn collect_garbage(&self) {
         self.transactions.clone().collect_garbage().await;
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use store_interface::{Context, Epoch, Peer, Region, Store};
+use store_interface::{Bootstrap, Context, Epoch, Open, Peer, Region, Store};
 
 use crate::given;
 
@@ -71,21 +71,21 @@ impl Layers {
 
     /// Prepares the empty engines of a new store. The caller syncs them.
     pub fn bootstrap(self, context: &Context) {
-        let regions = Vec::from_iter((context.store_id <= REPLICAS).then(first_region));
-        match (self.is_given(Layer::Store), self.is_given(Layer::Raft)) {
-            (true, _) => {}
-            (false, true) => my_store::bootstrap(context, &regions),
-            (false, false) => my_store_on_my_raft::bootstrap(context, &regions),
-        }
+        self.entry_points().0(context, (context.store_id <= REPLICAS).then(first_region).as_slice());
     }
 
     /// Starts a store from its engines.
     pub fn open(self, context: Context) -> Box<dyn Store> {
+        self.entry_points().1(context)
+    }
+
+    /// The chosen store on the chosen Raft. It must be bootstrapped with [`first_region`].
+    pub fn entry_points(self) -> (Bootstrap, Open) {
         match (self.is_given(Layer::Store), self.is_given(Layer::Raft)) {
-            (true, true) => given::store::open(context, given::raft::start),
-            (true, false) => given::store::open(context, my_raft::start),
-            (false, true) => my_store::open(context),
-            (false, false) => my_store_on_my_raft::open(context),
+            (true, true) => (|_, _| {}, |context| given::store::open(context, given::raft::start)),
+            (true, false) => (|_, _| {}, |context| given::store::open(context, my_raft::start)),
+            (false, true) => (my_store::bootstrap, my_store::open),
+            (false, false) => (my_store_on_my_raft::bootstrap, my_store_on_my_raft::open),
         }
     }
 
@@ -102,7 +102,7 @@ impl fmt::Display for Layers {
 }
 
 /// The region that covers all keys of a new cluster. Each peer has the id of its store.
-pub(crate) fn first_region() -> Region {
+pub fn first_region() -> Region {
     let peers = (1..=REPLICAS).map(|store| Peer { id: store, store }).collect();
     Region { id: 1, epoch: Epoch { conf_ver: 1, version: 1 }, peers, ..Region::default() }
 }

@@ -31,6 +31,6 @@ mod txn;
 pub use database::{Database, Error, Txn};
 pub use gateway::{Event, Gateway, Settings};
 pub use keys::describe_boundary;
-pub use layers::{Layer, Layers};
+pub use layers::{Layer, Layers, first_region};
 pub use regions::{RegionStatus, Status, StoreStatus};
 pub use txn::CORRUPT_JOURNAL;

@@ -31,28 +31,39 @@ impl Drop for Waiter<'_> {
 }
 
 impl Shared {
+    /// The deadline of an operation that starts now.
+    pub fn deadline(&self) -> Duration {
+        self.runtime.now() + OPERATION_TIMEOUT
+    }
+
     /// Executes a command at most once. A scan is atomic only within each region.
-    pub async fn execute(&self, command: Command) -> Result<Reply, Error> {
+    pub async fn execute(&self, command: Command, deadline: Duration) -> Result<Reply, Error> {
         match command {
-            Command::Scan { start, end, limit } => self.scan(start, end, limit).await.map(Reply::Pairs),
-            _ => self.execute_in_region(command).await.map(|(reply, _)| reply),
+            Command::Scan { start, end, limit } => self.scan(start, end, limit, deadline).await.map(Reply::Pairs),
+            _ => self.execute_in_region(command, deadline).await.map(|(reply, _)| reply),
         }
     }
 
     /// Repeats a command until it succeeds. Its earlier attempts may take effect at any later time.
     pub async fn execute_at_least_once(&self, command: Command) -> Reply {
         loop {
-            if let Ok(reply) = self.execute(command.clone()).await {
+            if let Ok(reply) = self.execute(command.clone(), Duration::MAX).await {
                 return reply;
             }
         }
     }
 
-    pub async fn scan(&self, mut start: Bytes, end: Bytes, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
+    pub async fn scan(
+        &self,
+        mut start: Bytes,
+        end: Bytes,
+        limit: usize,
+        deadline: Duration,
+    ) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let mut pairs = Vec::new();
         while pairs.len() < limit && (end.is_empty() || start < end) {
             let scan = Command::Scan { start, end: end.clone(), limit: limit - pairs.len() };
-            let (reply, region) = self.execute_in_region(scan).await?;
+            let (reply, region) = self.execute_in_region(scan, deadline).await?;
             let Reply::Pairs(found) = reply else { panic!("the store responded to a scan with {reply:?}") };
             pairs.extend(found);
             if region.end.is_empty() {
@@ -68,7 +79,7 @@ impl Shared {
     }
 
     /// Executes a command in the region of its first key, and returns that region too.
-    async fn execute_in_region(&self, command: Command) -> Result<(Reply, Region), Error> {
+    async fn execute_in_region(&self, command: Command, deadline: Duration) -> Result<(Reply, Region), Error> {
         let (key, written) = match &command {
             Command::Get { key } | Command::Scan { start: key, .. } => (key, None),
             Command::Delete { key } => (key, Some(0)),
@@ -76,10 +87,12 @@ impl Shared {
                 (key, Some(key.len() + value.len()))
             }
         };
-        let (deadline, mut pause, mut hint) = (self.runtime.now() + OPERATION_TIMEOUT, FIRST_PAUSE, None);
-        while self.runtime.now() < deadline {
+        let (mut pause, mut hint) = (FIRST_PAUSE, None);
+        let time_left = || deadline.saturating_sub(self.runtime.now());
+        while !time_left().is_zero() {
             if let Some(route) = self.route(key) {
-                match self.attempt(&route, hint.take().unwrap_or(route.leader), command.clone()).await {
+                let attempt = self.attempt(&route, hint.take().unwrap_or(route.leader), command.clone());
+                match self.runtime.timeout(RESPONSE_TIMEOUT.min(time_left()), attempt).await.flatten() {
                     Some(Ok(reply)) => {
                         *self.regions.borrow_mut().written.entry(route.region.id).or_default() += written.unwrap_or(0);
                         return Ok((reply, route.region));
@@ -89,13 +102,13 @@ impl Shared {
                     Some(Err(_)) | None => {}
                 }
             }
-            self.runtime.sleep(pause).await;
+            self.runtime.sleep(pause.min(time_left())).await;
             pause = LONGEST_PAUSE.min(2 * pause);
         }
         Err(Error::Unavailable)
     }
 
-    /// Sends one request, and waits until it times out or the region has a new leader.
+    /// Sends one request, and waits for the response until the region has a new leader.
     async fn attempt(&self, route: &Route, store: u64, mut command: Command) -> Option<Result<Reply, Refusal>> {
         let region = &route.region;
         if let Command::Scan { end, .. } = &mut command
@@ -109,8 +122,8 @@ impl Shared {
         let request = Request { id, region_id: region.id, epoch: region.epoch, command };
         self.outbox.borrow_mut().push((store, Input::Request(request)));
 
-        let (deadline, mut is_deposed) = (self.runtime.now() + RESPONSE_TIMEOUT, false);
-        while self.runtime.now() < deadline && !is_deposed {
+        let mut is_deposed = false;
+        while !is_deposed {
             // A deposed leader gets one more period, in which it often learns the outcome.
             is_deposed = self.route(&region.start).is_some_and(|now| now.term > route.term);
             if let Some(response) = self.runtime.timeout(LEADER_CHECK, &mut response).await {

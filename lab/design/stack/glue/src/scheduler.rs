@@ -14,7 +14,6 @@ use store_interface::{Action, Admin, Input, Peer, Region};
 
 use crate::gateway::Shared;
 use crate::layers::REPLICAS;
-use crate::router::OPERATION_TIMEOUT;
 use crate::{Error, Layer, RegionStatus, Status};
 
 /// The time between two rounds of decisions, and between two copies of a request.
@@ -62,7 +61,7 @@ impl Shared {
         if !self.has_regions() {
             return Err(Error::OneRegion);
         }
-        let (deadline, mut planned_for, mut action) = (self.runtime.now() + OPERATION_TIMEOUT, None, None);
+        let (deadline, mut planned_for, mut action) = (self.deadline(), None, None);
         while self.runtime.now() < deadline {
             if let Some(route) = self.route(key) {
                 if is_done(&route.region) {
@@ -103,7 +102,9 @@ async fn split_large_regions(shared: Rc<Shared>) {
             }
             shared.regions.borrow_mut().written.remove(&region.id);
             // After a failure, further writes cause another attempt.
-            let Ok(pairs) = shared.scan(region.start, region.end, usize::MAX).await else { continue };
+            let Ok(pairs) = shared.scan(region.start, region.end, usize::MAX, shared.deadline()).await else {
+                continue;
+            };
             for key in split_keys(&pairs, limit) {
                 if shared.status().regions.len() >= MOST_REGIONS || shared.split(key).await.is_err() {
                     break;
