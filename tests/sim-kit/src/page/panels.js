@@ -29,21 +29,26 @@ const FACTS = [
 /** A Raft group outside of a store has no epoch and no key range. */
 const REGION_FACTS = ['conf_ver', 'version', 'keys'];
 
+/** The tests of the store project see only messages and reports, which show neither of these. */
+const INTERNAL_FACTS = ['truncated', 'applied'];
+const isInferred = hasRanges && [...lives.values()].every(life => life.every(one => !one.applied));
+const hiddenFacts = isInferred ? INTERNAL_FACTS : hasRanges ? [] : REGION_FACTS;
+
 /** The peers of a region side by side. What the last step has changed is marked, and so are leaders of one term. */
 function showPeers(region, id) {
   const peers = stores.map(store => ({ store, key: `${store}/${region}` })).filter(({ key }) => lives.has(key))
     .map(peer => ({ ...peer, ...belief(peer.key, id) }));
   const leaders = peers.filter(({ now }) => now?.role === 'leader').map(({ now }) => now.term);
   const twice = now => now.role === 'leader' && leaders.filter(term => term === now.term).length > 1;
-  const cell = (value, { now, before, changed, isGone }) => {
-    if (!now) return el('td', { className: 'away' }, isGone ? 'removed' : 'down');
+  const cell = (value, { store, now, before, changed, isGone }) => {
+    if (!now) return el('td', { className: 'away' }, isGone ? 'removed' : isDown(store, id) ? 'down' : '–');
     const isNew = changed && before && value(before) !== value(now);
     const classes = [isNew ? 'new' : '', twice(now) && value === FACTS[0][1] ? 'wrong' : ''].join(' ');
     return el('td', { className: classes, title: isNew ? `before: ${value(before)}` : '' }, value(now));
   };
-  const rows = FACTS.filter(([name]) => hasRanges || !REGION_FACTS.includes(name)).map(([name, value]) => el('tr', {}, el('th', {}, name), ...peers.map(peer => cell(value, peer))));
+  const rows = FACTS.filter(([name]) => !hiddenFacts.includes(name)).map(([name, value]) => el('tr', {}, el('th', {}, name), ...peers.map(peer => cell(value, peer))));
   const heads = peers.map(({ store, now }) => el('th', {}, nodeName(store), el('small', {}, now && hasRanges ? ` peer ${now.peer}` : '')));
-  $('peers').replaceChildren(el('h2', {}, isBareGroup ? 'Nodes' : `Region ${region}`), el('table', {}, el('tr', {}, el('th'), ...heads), ...rows));
+  $('peers').replaceChildren(el('h2', {}, isBareGroup ? 'Nodes' : `Region ${region}${isInferred ? ', inferred from messages' : ''}`), el('table', {}, el('tr', {}, el('th'), ...heads), ...rows));
   showLogs(peers, id);
 }
 

@@ -1,38 +1,43 @@
 //! The clients: requests, retries and the history.
 //!
 //! Each request is one operation of the history: a refusal means that it failed, and no response that its outcome is
-//! unknown. The history holds short values such as `c1-17`; requests carry them padded to [`VALUE_BYTES`].
+//! unknown.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
 
 use bytes::Bytes;
 use design_harness::sim_kit::external::External;
-use design_harness::sim_kit::history::{Answer, History, Operation, Outcome, text};
+use design_harness::sim_kit::history::{History, Operation, Outcome, text};
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND};
-use store_interface::{Command, Input, Refusal, Region, Reply, Request};
+use store_interface::{Input, Refusal, Region, Reply, Request};
 
 use crate::cluster::{Cluster, Event, PATIENCE};
+use crate::workload::{Kind, Workload, abbreviate, pick};
 
-/// All keys that clients use.
-pub const KEYS: [&str; 8] = ["b", "e", "h", "k", "n", "q", "t", "w"];
-pub const VALUE_BYTES: usize = 1024;
 /// A client stops waiting for a response after this time.
 const TIMEOUT: u64 = 300 * MILLISECOND;
 /// The client that a scenario directs. The others choose their operations at random.
 const DIRECTED: usize = 0;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Get,
-    Put,
-    Delete,
-    Swap,
-    /// From the key to the end of its region.
-    Scan,
+/// What a client repeats until it succeeds.
+#[derive(Clone)]
+enum Job {
+    /// Each attempt draws new arguments.
+    Drawn(Kind, Bytes),
+    Exact(Operation),
 }
 
-pub const ALL_KINDS: &[Kind] = &[Kind::Get, Kind::Put, Kind::Put, Kind::Delete, Kind::Swap, Kind::Swap, Kind::Scan];
+impl fmt::Display for Job {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&abbreviate(&match self {
+            Self::Drawn(kind, key) => format!("{kind:?} on key \"{}\"", text(key)),
+            Self::Exact(operation) => format!("`{operation}`"),
+        }))
+    }
+}
 
 #[derive(Default)]
 struct Client {
@@ -40,8 +45,7 @@ struct Client {
     regions: Vec<Region>,
     /// The store to try for each region.
     targets: BTreeMap<u64, u64>,
-    /// The operation that the client repeats until it succeeds.
-    job: Option<(Kind, &'static str)>,
+    job: Option<Job>,
     /// The request that it waits for, and its region.
     waiting: Option<(u64, u64)>,
     /// Counts its timers; only the latest one is valid.
@@ -54,7 +58,7 @@ struct Client {
     pause: u64,
 }
 
-/// A request, under its id.
+/// A request, under its number in the history.
 pub struct Attempt {
     pub store: u64,
     pub region_id: u64,
@@ -66,57 +70,97 @@ pub struct Attempt {
 pub struct Clients {
     pub history: History,
     pub attempts: Vec<Attempt>,
+    pub workload: Workload,
+    /// Maps a request's number to its id, and back.
+    pub request_id: fn(u64) -> u64,
     clients: Vec<Client>,
-    /// The latest value that any client wrote to each key, which a compare-and-swap usually expects.
-    written: BTreeMap<Bytes, Bytes>,
+    operations_drawn: u64,
     rng: SeededRng,
 }
 
 impl Clients {
-    pub fn new(rng: SeededRng, regions: &[Region]) -> Self {
-        let clients = vec![Client { regions: regions.to_vec(), ..Client::default() }];
-        Self { history: History::new(), attempts: Vec::new(), clients, written: BTreeMap::new(), rng }
+    pub fn new(mut rng: SeededRng, regions: &[Region]) -> Self {
+        Self {
+            history: History::new(),
+            attempts: Vec::new(),
+            workload: Workload::new(rng.fork("workload")),
+            request_id: |number| number,
+            clients: vec![Client { regions: regions.to_vec(), ..Client::default() }],
+            operations_drawn: 0,
+            rng,
+        }
     }
 
-    fn operation(&mut self, client: usize, kind: Kind, key: &'static str, region: &Region) -> Operation {
-        let (key, value) = (Bytes::from(key), self.history.unique_value(client as u64));
-        match kind {
-            Kind::Get => Operation::Get { key },
-            Kind::Put => Operation::Put { key, value },
-            Kind::Delete => Operation::Delete { key },
-            Kind::Swap => {
-                let expected = self.written.get(&key).cloned().filter(|_| self.rng.chance(700));
-                Operation::CompareAndSwap { key, expected, value }
-            }
-            Kind::Scan => {
-                let limit = if client == DIRECTED { 100 } else { self.rng.within(1..=4) as usize };
-                Operation::Scan { start: key, end: region.end.clone(), limit }
-            }
-        }
+    fn draw(&mut self, client: usize, kind: Kind, key: Bytes, region: &Region) -> Operation {
+        let name = format!("c{client}-{}", self.operations_drawn);
+        self.operations_drawn += 1;
+        self.workload.operation(kind, key, region, &name)
     }
 }
 
 impl Cluster<'_> {
     /// Performs an operation, with retries, and waits for its success.
-    pub fn execute(&mut self, kind: Kind, key: &'static str) -> Checked {
-        self.clients.clients[DIRECTED].job = Some((kind, key));
+    pub fn execute(&mut self, kind: Kind, key: impl AsRef<[u8]>) -> Checked {
+        self.execute_job(Job::Drawn(kind, Bytes::copy_from_slice(key.as_ref())))
+    }
+
+    pub fn execute_all(&mut self, kind: Kind, keys: &[impl AsRef<[u8]>]) -> Checked {
+        keys.iter().try_for_each(|key| self.execute(kind, key))
+    }
+
+    pub fn execute_exactly(&mut self, operation: Operation) -> Checked {
+        self.execute_job(Job::Exact(operation))
+    }
+
+    /// Sends operations to a region's leader in one step, and repeats those that fail one by one.
+    pub fn execute_together(&mut self, region_id: u64, operations: &[Operation]) -> Checked {
+        let store = self.scheduler.leader(region_id).unwrap_or(1);
+        let numbers = self.submit_together(store, &self.region(region_id), operations.to_vec())?;
+        self.run_until(PATIENCE, |cluster| cluster.clients.attempts[numbers.end - 1].response.is_some())?;
+        for (number, operation) in numbers.zip(operations) {
+            self.run_until(TIMEOUT, |cluster| cluster.clients.attempts[number].response.is_some())?;
+            if self.clients.attempts[number].response != Some(Ok(())) {
+                self.execute_exactly(operation.clone())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn execute_job(&mut self, job: Job) -> Checked {
+        self.clients.clients[DIRECTED].job = Some(job.clone());
         self.set_timer(DIRECTED, 0);
         if self.run_until(PATIENCE, |cluster| cluster.clients.clients[DIRECTED].job.is_none())? {
             return Ok(());
         }
-        Err(self.stuck("D-PROGRESS", format!("no attempt of {kind:?} on key {key:?} succeeds")))
+        Err(self.stuck("D-PROGRESS", format!("no attempt of {job} succeeds")))
     }
 
-    pub fn execute_all(&mut self, kind: Kind, keys: &[&'static str]) -> Checked {
-        keys.iter().try_for_each(|key| self.execute(kind, key))
+    /// Draws the arguments of an operation.
+    pub fn draw(&mut self, kind: Kind, key: impl AsRef<[u8]>, region: &Region) -> Operation {
+        self.clients.draw(DIRECTED, kind, Bytes::copy_from_slice(key.as_ref()), region)
     }
 
-    /// Sends one request to a store for the given state of a region, and returns its id without waiting.
-    pub fn submit(&mut self, store: u64, region: &Region, kind: Kind, key: &'static str) -> Checked<usize> {
-        let request = self.prepare(DIRECTED, store, region, kind, key);
-        let id = request.id as usize;
-        self.input(store, [Input::Request(request)])?;
-        Ok(id)
+    /// Sends one request to a store for the given state of a region, and returns its number without waiting.
+    pub fn submit(&mut self, store: u64, region: &Region, kind: Kind, key: impl AsRef<[u8]>) -> Checked<usize> {
+        let operation = self.draw(kind, key, region);
+        Ok(self.submit_together(store, region, vec![operation])?.start)
+    }
+
+    /// The same for several requests, which arrive in one step.
+    pub fn submit_together(
+        &mut self,
+        store: u64,
+        region: &Region,
+        operations: Vec<Operation>,
+    ) -> Checked<Range<usize>> {
+        let numbers = self.clients.attempts.len()..self.clients.attempts.len() + operations.len();
+        let requests = Vec::from_iter(operations.into_iter().map(|operation| self.request(store, region, operation)));
+        self.input(store, requests).map(|()| numbers)
+    }
+
+    /// Records a request that the caller is about to give to `store`.
+    pub fn request(&mut self, store: u64, region: &Region, operation: Operation) -> Input {
+        Input::Request(self.prepare(DIRECTED, store, region, operation))
     }
 
     /// Starts clients that each perform `operations` random operations, with pauses of up to `pause`.
@@ -138,13 +182,13 @@ impl Cluster<'_> {
         if self.run_until(PATIENCE, |cluster| cluster.clients.clients.iter().all(is_idle))? {
             return Ok(());
         }
-        let jobs = self.clients.clients.iter().filter_map(|client| client.job);
-        let jobs = Vec::from_iter(jobs.map(|(kind, key)| format!("{kind:?} on key {key:?}"))).join(", ");
+        let jobs = self.clients.clients.iter().filter_map(|client| client.job.as_ref());
+        let jobs = Vec::from_iter(jobs.map(Job::to_string)).join(", ");
         Err(self.stuck("D-PROGRESS", format!("the clients do not finish; they are waiting for: {jobs}")))
     }
 
     pub fn wake_client(&mut self, number: usize, timer: u64) -> Checked {
-        let Clients { clients, rng, .. } = &mut self.clients;
+        let Clients { clients, rng, workload, .. } = &mut self.clients;
         let client = &mut clients[number];
         if client.timer != timer {
             return Ok(());
@@ -155,17 +199,25 @@ impl Cluster<'_> {
         }
         while client.job.is_none() && client.remaining > 0 {
             (client.remaining, client.started) = (client.remaining - 1, client.started + 1);
-            let job = rng.pick(client.kinds).copied().zip(rng.pick(&KEYS).copied());
+            let job = Job::Drawn(pick(rng, client.kinds), workload.any_key());
             let external = External::Operation { client: number as u64, number: client.started };
-            client.job = job.filter(|_| self.world.admits(external));
+            client.job = self.world.admits(external).then_some(job);
         }
-        let Some((kind, key)) = client.job else { return Ok(()) };
-        let region = client.regions.iter().find(|region| region.contains(key.as_bytes()));
+        let Some(job) = client.job.clone() else { return Ok(()) };
+        let key = match &job {
+            Job::Drawn(_, key) => key,
+            Job::Exact(operation) => first_key(operation),
+        };
+        let region = client.regions.iter().find(|region| region.contains(key));
         let region = region.expect("the cache covers all keys").clone();
         let any_store = rng.pick(&region.peers).expect("a region has peers").store;
         let reported = self.scheduler.leader(region.id).filter(|_| rng.chance(600));
         let store = *client.targets.entry(region.id).or_insert(reported.unwrap_or(any_store));
-        let request = self.prepare(number, store, &region, kind, key);
+        let operation = match job {
+            Job::Drawn(kind, key) => self.clients.draw(number, kind, key, &region),
+            Job::Exact(operation) => operation,
+        };
+        let request = self.prepare(number, store, &region, operation);
         self.clients.clients[number].waiting = Some((request.id, region.id));
         self.set_timer(number, TIMEOUT);
         self.input(store, [Input::Request(request)])
@@ -177,57 +229,44 @@ impl Cluster<'_> {
         self.world.after(delay, Event::ClientWakes(number, client.timer));
     }
 
-    fn prepare(&mut self, client: usize, store: u64, region: &Region, kind: Kind, key: &'static str) -> Request {
-        let operation = self.clients.operation(client, kind, key, region);
-        let what = format!("{operation} (to store {store}, version {})", region.epoch.version);
+    fn prepare(&mut self, client: usize, store: u64, region: &Region, operation: Operation) -> Request {
+        let what = abbreviate(&format!("{operation} (to store {store}, version {})", region.epoch.version));
         let fields = vec![("client", (client as u64).into()), ("what", what.into())];
         self.world.begin("invoke", FIRST_CLIENT + client as u64, region.id, fields);
-        let command = match operation.clone() {
-            Operation::Get { key } => Command::Get { key },
-            Operation::Put { key, value } => Command::Put { key, value: pad(&value) },
-            Operation::Delete { key } => Command::Delete { key },
-            Operation::CompareAndSwap { key, expected, value } => {
-                Command::CompareAndSwap { key, expected: expected.as_deref().map(pad), value: pad(&value) }
-            }
-            Operation::Scan { start, end, limit } => Command::Scan { start, end, limit },
-        };
-        let id = self.clients.history.invoke(client as u64, operation, self.world.now()) as u64;
-        let is_misrouted = self.scheduler.region_of(key).id != region.id;
+        let command = self.clients.workload.command(operation.clone());
+        let is_misrouted = self.scheduler.region_of(first_key(&operation)).id != region.id;
+        let number = self.clients.history.invoke(client as u64, operation, self.world.now());
+        let id = (self.clients.request_id)(number as u64);
         self.clients.attempts.push(Attempt { store, region_id: region.id, response: None, is_misrouted });
         Request { id, region_id: region.id, epoch: region.epoch, command }
     }
 
     pub fn on_response(&mut self, store: u64, id: u64, response: Result<Reply, Refusal>) -> Checked {
-        let Clients { attempts, history, written, .. } = &mut self.clients;
-        let Some(attempt) = attempts.get_mut(id as usize).filter(|it| it.store == store && it.response.is_none())
-        else {
+        let Clients { attempts, history, workload, request_id, .. } = &mut self.clients;
+        let index = request_id(id) as usize;
+        let Some(attempt) = attempts.get_mut(index).filter(|it| it.store == store && it.response.is_none()) else {
             let details = format!("store {store} responds to request {id} a second time, or never received it");
             return Err(Broken::contract("D-RESPONSE", details));
         };
-        let record = history.records()[id as usize].clone();
+        let record = history.records()[index].clone();
         let (number, region_id, refusal) =
             (record.client as usize, attempt.region_id, response.as_ref().err().copied());
         attempt.response = Some(refusal.map_or(Ok(()), Err));
+        let operation = || abbreviate(&record.operation.to_string());
         let outcome = match response {
             Ok(_) if attempt.is_misrouted => {
-                let details = format!("region {region_id} executed `{}` after the key was split off", record.operation);
+                let details = format!("region {region_id} executed `{}` after the key was split off", operation());
                 return Err(Broken::safety("D-RANGE", format!("store {store}: {details}")));
             }
-            Ok(reply) => Outcome::Ok(answer(&record.operation, reply).map_err(|why| {
-                Broken::contract("D-RESPONSE", format!("store {store} responds to `{}` with {why}", record.operation))
+            Ok(reply) => Outcome::Ok(workload.answer(&record.operation, reply).map_err(|why| {
+                Broken::contract("D-RESPONSE", format!("store {store} responds to `{}` with {why}", operation()))
             })?),
             Err(_) => Outcome::Failed,
         };
-        if let (Operation::Put { key, value }, Outcome::Ok(_))
-        | (Operation::CompareAndSwap { key, value, .. }, Outcome::Ok(Answer::Swapped { succeeded: true, .. })) =
-            (&record.operation, &outcome)
-        {
-            written.insert(key.clone(), value.clone());
-        }
-        let words = refusal.map_or_else(|| outcome.to_string(), |refusal| format!("refused: {refusal:?}"));
+        let words = refusal.map_or_else(|| abbreviate(&outcome.to_string()), |refusal| format!("refused: {refusal:?}"));
         let fields = vec![("client", record.client.into()), ("outcome", words.into())];
         self.world.note("complete", FIRST_CLIENT + record.client, region_id, fields);
-        history.complete(id as usize, outcome, self.world.now());
+        history.complete(index, outcome, self.world.now());
         if self.clients.clients[number].waiting == Some((id, region_id)) {
             self.continue_client(number, region_id, refusal);
         }
@@ -260,34 +299,10 @@ impl Cluster<'_> {
     }
 }
 
-/// Appends `|` and incompressible bytes that depend on the value.
-fn pad(value: &[u8]) -> Bytes {
-    let mut rng = SeededRng::stream(0, &text(value));
-    let mut padded = [value, b"|"].concat();
-    while padded.len() < VALUE_BYTES {
-        padded.extend_from_slice(&rng.next_u64().to_le_bytes());
-    }
-    padded.truncate(VALUE_BYTES);
-    padded.into()
-}
-
-fn unpad(padded: Bytes) -> Result<Bytes, String> {
-    let value = padded.iter().position(|&byte| byte == b'|').map(|end| padded.slice(..end));
-    let start = || text(&padded[..padded.len().min(24)]);
-    value.filter(|value| pad(value) == padded).ok_or_else(|| format!("a value that no client wrote: {}...", start()))
-}
-
-fn answer(operation: &Operation, reply: Reply) -> Result<Answer, String> {
-    match (operation, reply) {
-        (Operation::Put { .. } | Operation::Delete { .. }, Reply::Done) => Ok(Answer::Done),
-        (Operation::Get { .. }, Reply::Value(value)) => Ok(Answer::Value(value.map(unpad).transpose()?)),
-        (Operation::CompareAndSwap { expected, .. }, Reply::Value(previous)) => {
-            let previous = previous.map(unpad).transpose()?;
-            Ok(Answer::Swapped { succeeded: previous == *expected, previous })
-        }
-        (Operation::Scan { .. }, Reply::Pairs(pairs)) => {
-            pairs.into_iter().map(|(key, value)| Ok((key, unpad(value)?))).collect::<Result<_, _>>().map(Answer::Pairs)
-        }
-        _ => Err("the reply of another kind of command".to_owned()),
+/// The key by which a client routes an operation.
+fn first_key(operation: &Operation) -> &Bytes {
+    match operation {
+        Operation::Scan { start, .. } => start,
+        _ => operation.key().expect("only a scan has no single key"),
     }
 }

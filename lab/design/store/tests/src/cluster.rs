@@ -11,6 +11,7 @@ use store_interface::{Bootstrap, Envelope, Input, Open, Region};
 
 use crate::clients::Clients;
 use crate::machine::{DATA, ENGINE_NAMES, Effect, LOG, Machine};
+use crate::panel::Panel;
 use crate::scheduler::Scheduler;
 use crate::wire::{self, Wire};
 
@@ -49,6 +50,8 @@ pub struct CrashPoint {
     pub after: u64,
     pub survival: Survival,
     pub of_all_stores: bool,
+    /// Whether the store crashes again, at one of its first writes and syncs after the restart.
+    pub repeats: bool,
 }
 
 type Filter = Box<dyn Fn(&Envelope) -> bool>;
@@ -60,6 +63,7 @@ pub struct Cluster<'a> {
     pub clients: Clients,
     pub scheduler: Scheduler,
     pub wire: Wire,
+    pub panel: Panel,
     /// These stores get no ticks.
     pub frozen: BTreeSet<u64>,
     pub crash_point: Option<CrashPoint>,
@@ -68,28 +72,41 @@ pub struct Cluster<'a> {
     pub syncs: u64,
     filters: Vec<Filter>,
     survivals: BTreeMap<u64, Survival>,
+    /// For each store whose crash repeats, how many of its writes and syncs succeed first.
+    second_crashes: BTreeMap<u64, u64>,
     solution: Solution,
 }
 
 impl<'a> Cluster<'a> {
     /// Bootstraps and starts the stores `1..=stores`.
     pub fn new(world: &'a mut World<Event>, solution: Solution, stores: u64, regions: Vec<Region>) -> Checked<Self> {
+        Self::with_stores(world, solution, &Vec::from_iter(1..=stores), regions)
+    }
+
+    pub fn with_stores(
+        world: &'a mut World<Event>,
+        solution: Solution,
+        stores: &[u64],
+        regions: Vec<Region>,
+    ) -> Checked<Self> {
         let mut cluster = Self {
             rng: world.rng("cluster"),
             machines: BTreeMap::new(),
             clients: Clients::new(world.rng("clients"), &regions),
             scheduler: Scheduler::new(&regions),
             wire: Wire::default(),
+            panel: Panel::default(),
             frozen: BTreeSet::new(),
             crash_point: None,
             sent: Vec::new(),
             syncs: 0,
             filters: Vec::new(),
             survivals: BTreeMap::new(),
+            second_crashes: BTreeMap::new(),
             solution,
             world,
         };
-        for store in 1..=stores {
+        for &store in stores {
             let mut machine = Machine::default();
             let hosted = Vec::from_iter(regions.iter().filter(|region| region.peer_on(store).is_some()).cloned());
             (solution.bootstrap)(&machine.context(store, 0), &hosted);
@@ -102,7 +119,8 @@ impl<'a> Cluster<'a> {
             cluster.machines.insert(store, machine);
             cluster.world.add_node(store);
         }
-        (1..=stores).try_for_each(|store| cluster.open(store))?;
+        regions.iter().for_each(|region| cluster.panel.bootstrap(&mut cluster.world.trace, region));
+        stores.iter().try_for_each(|&store| cluster.open(store))?;
         Ok(cluster)
     }
 
@@ -186,11 +204,18 @@ impl<'a> Cluster<'a> {
         self.run_for(2 * MILLISECOND)
     }
 
+    /// Crashes all stores at once, with random losses, and starts them again.
+    pub fn restart_all(&mut self) -> Checked {
+        self.stores().into_iter().for_each(|store| self.world.crash(store, Some(MILLISECOND)));
+        self.run_for(2 * MILLISECOND)
+    }
+
     /// Ends all faults.
     pub fn heal(&mut self) -> Checked {
         self.unblock();
         self.frozen.clear();
         self.crash_point = None;
+        self.second_crashes.clear();
         self.world.heal();
         self.run_for(0)
     }
@@ -239,6 +264,7 @@ impl<'a> Cluster<'a> {
 
     fn lose_memory(&mut self, store: u64) {
         self.machine(store).stop();
+        self.panel.crash(&mut self.world.trace, store);
         let survival = self.survivals.remove(&store);
         for engine in [LOG, DATA] {
             let unsynced = self.machine(store).disks[engine].unsynced.len();
@@ -289,12 +315,23 @@ impl<'a> Cluster<'a> {
     }
 
     fn reaches_crash_point(&mut self, store: u64) -> bool {
+        match self.second_crashes.remove(&store) {
+            Some(0) => {
+                self.world.crash(store, Some(10 * MILLISECOND));
+                return true;
+            }
+            Some(after) => drop(self.second_crashes.insert(store, after - 1)),
+            None => {}
+        }
         let Some(point) = self.crash_point.take_if(|point| point.after == 0) else {
             self.crash_point.iter_mut().for_each(|point| point.after -= 1);
             return false;
         };
         for victim in if point.of_all_stores { self.stores() } else { vec![store] } {
             self.crash(victim, point.survival, Some(10 * MILLISECOND));
+            if point.repeats {
+                self.second_crashes.insert(victim, self.rng.below(5));
+            }
         }
         true
     }
@@ -314,6 +351,7 @@ impl<'a> Cluster<'a> {
             self.world.send(store, to, region, fields, Event::Message(envelope.clone()));
         }
         self.sent.push(envelope.clone());
+        self.panel.send(&mut self.world.trace, &envelope);
         self.wire.check(&envelope, self.world.now())
     }
 }

@@ -50,6 +50,10 @@ impl Disk {
         self.visible = Rc::new(RefCell::new(self.durable.clone()));
     }
 
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
+        self.visible.borrow().keys().cloned().collect()
+    }
+
     pub fn bytes(&self) -> usize {
         self.visible.borrow().iter().map(|(key, value)| key.len() + value.len()).sum()
     }

@@ -7,19 +7,21 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use design_harness::sim_kit::external::External;
 use design_harness::sim_kit::history::text;
+use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Broken, Checked};
 use store_interface::{Action, Admin, Epoch, Input, Peer, Region};
 
 use crate::cluster::{Cluster, PATIENCE, TICK};
 use crate::wire::name;
+use crate::workload::abbreviate;
 
 /// A change, before the scheduler has allocated ids for it. The numbers are stores.
 #[derive(Clone, Copy, Debug)]
-pub enum Goal {
+pub enum Goal<'a> {
     Transfer(u64),
     Add(u64),
     Remove(u64),
-    Split(&'static str),
+    Split(&'a [u8]),
 }
 
 pub struct Scheduler {
@@ -29,26 +31,35 @@ pub struct Scheduler {
     pub leaders: BTreeMap<u64, (u64, u64)>,
     /// Every request so far.
     pub requests: Vec<Admin>,
+    /// The term in each peer's latest report.
+    pub reported_terms: BTreeMap<u64, u64>,
+    pub last_id: u64,
+    pub id_increment: u64,
+    /// Shuffles the peers of a split, which otherwise have the order of the parent's.
+    pub peer_order: Option<SeededRng>,
     /// Every state that a region has had.
     states: Vec<Region>,
-    next_id: u64,
     wishes: u64,
 }
 
 impl Scheduler {
     pub fn new(regions: &[Region]) -> Self {
+        let regions = Vec::from_iter(regions.iter().cloned().map(sorted));
         Self {
             regions: regions.iter().map(|region| (region.id, region.clone())).collect(),
             leaders: BTreeMap::new(),
             requests: Vec::new(),
-            states: regions.to_vec(),
-            next_id: 100,
+            reported_terms: BTreeMap::new(),
+            last_id: 100,
+            id_increment: 1,
+            peer_order: None,
+            states: regions,
             wishes: 0,
         }
     }
 
-    pub fn region_of(&self, key: &str) -> &Region {
-        self.regions.values().find(|region| region.contains(key.as_bytes())).expect("the regions cover all keys")
+    pub fn region_of(&self, key: impl AsRef<[u8]>) -> &Region {
+        self.regions.values().find(|region| region.contains(key.as_ref())).expect("the regions cover all keys")
     }
 
     pub fn leader(&self, region_id: u64) -> Option<u64> {
@@ -70,19 +81,25 @@ impl Scheduler {
         }
         let member = |store| region.peer_on(store).expect("the scenario names a member");
         let mut allocate = || {
-            self.next_id += 1;
-            self.next_id
+            self.last_id += self.id_increment;
+            while self.regions.contains_key(&self.last_id) {
+                self.last_id += self.id_increment;
+            }
+            self.last_id
         };
-        let action = match goal {
+        let mut action = match goal {
             Goal::Transfer(store) => Action::TransferLeader(member(store)),
             Goal::Add(store) => Action::AddPeer(Peer { id: allocate(), store }),
             Goal::Remove(store) => Action::RemovePeer(member(store)),
             Goal::Split(key) => Action::Split {
-                key: Bytes::from(key),
+                key: Bytes::copy_from_slice(key),
                 new_region_id: allocate(),
                 new_peers: region.peers.iter().map(|peer| Peer { id: allocate(), store: peer.store }).collect(),
             },
         };
+        if let (Action::Split { new_peers, .. }, Some(rng)) = (&mut action, &mut self.peer_order) {
+            rng.shuffle(new_peers);
+        }
         let admin = Admin { region_id, epoch: region.epoch, action };
         self.requests.push(admin.clone());
         admin
@@ -107,10 +124,16 @@ impl Scheduler {
     }
 }
 
+fn sorted(mut region: Region) -> Region {
+    region.peers.sort();
+    region
+}
+
 /// The regions that replace `region` if `admin` takes effect on it.
 fn outcome(region: &Region, admin: &Admin) -> Vec<Region> {
     let Epoch { conf_ver, version } = region.epoch;
-    let with_peers = |peers| vec![Region { peers, epoch: Epoch { conf_ver: conf_ver + 1, version }, ..region.clone() }];
+    let with_peers =
+        |peers| vec![sorted(Region { peers, epoch: Epoch { conf_ver: conf_ver + 1, version }, ..region.clone() })];
     match &admin.action {
         _ if admin.epoch != region.epoch => Vec::new(),
         Action::AddPeer(peer) => with_peers([&region.peers[..], &[*peer]].concat()),
@@ -118,13 +141,17 @@ fn outcome(region: &Region, admin: &Admin) -> Vec<Region> {
         Action::Split { key, new_region_id, new_peers } if region.contains(key) && *key != region.start => {
             let both = Region { epoch: Epoch { conf_ver, version: version + 1 }, ..region.clone() };
             let right = Region { id: *new_region_id, start: key.clone(), peers: new_peers.clone(), ..both.clone() };
-            vec![Region { end: key.clone(), ..both }, right]
+            vec![Region { end: key.clone(), ..both }, sorted(right)]
         }
         Action::Split { .. } | Action::TransferLeader(_) => Vec::new(),
     }
 }
 
 impl Cluster<'_> {
+    pub fn region(&self, region_id: u64) -> Region {
+        self.scheduler.regions[&region_id].clone()
+    }
+
     pub fn on_report(&mut self, store: u64, mut region: Region, term: u64) -> Checked {
         region.peers.sort();
         let is_new = !self.scheduler.states.contains(&region);
@@ -136,9 +163,13 @@ impl Cluster<'_> {
                 vec![("what", format!("reports {}", describe(&region)).into())],
             );
         }
+        let known = self.scheduler.states.len();
         self.scheduler.learn(store, &region)?;
+        self.scheduler.states[known..].iter().for_each(|state| self.panel.change(&mut self.world.trace, state));
         // A leader that has just applied its own removal may report the result.
         let Some(peer) = region.peer_on(store) else { return Ok(()) };
+        self.panel.report(&mut self.world.trace, &region, peer, term);
+        self.scheduler.reported_terms.insert(peer.id, term);
         self.wire.check_leader(region.id, peer, term)?;
         if self.scheduler.leaders.get(&region.id).is_none_or(|&(known, _)| known < term) {
             self.scheduler.leaders.insert(region.id, (term, store));
@@ -196,7 +227,8 @@ impl Cluster<'_> {
     }
 
     /// Splits the region that contains `key`, and returns the new region's id.
-    pub fn split(&mut self, key: &'static str) -> Checked<u64> {
+    pub fn split(&mut self, key: impl AsRef<[u8]>) -> Checked<u64> {
+        let key = key.as_ref();
         self.change(self.scheduler.region_of(key).id, Goal::Split(key))?;
         Ok(self.scheduler.region_of(key).id)
     }
@@ -205,7 +237,11 @@ impl Cluster<'_> {
 pub fn describe(region: &Region) -> String {
     let Region { id, start, end, epoch: Epoch { conf_ver, version }, peers } = region;
     let peers = Vec::from_iter(peers.iter().map(|peer| name(*peer))).join(", ");
-    format!("region {id} [{:?}, {:?}) at conf_ver {conf_ver}, version {version}: {peers}", text(start), text(end))
+    format!("region {id} [{}, {}) at conf_ver {conf_ver}, version {version}: {peers}", quote(start), quote(end))
+}
+
+fn quote(key: &[u8]) -> String {
+    format!("\"{}\"", abbreviate(&text(key)))
 }
 
 fn describe_admin(Admin { region_id, epoch, action }: &Admin) -> String {
@@ -213,7 +249,7 @@ fn describe_admin(Admin { region_id, epoch, action }: &Admin) -> String {
         Action::TransferLeader(peer) => format!("transfer leadership to {}", name(*peer)),
         Action::AddPeer(peer) => format!("add {}", name(*peer)),
         Action::RemovePeer(peer) => format!("remove {}", name(*peer)),
-        Action::Split { key, new_region_id, .. } => format!("split off region {new_region_id} at {:?}", text(key)),
+        Action::Split { key, new_region_id, .. } => format!("split off region {new_region_id} at {}", quote(key)),
     };
     format!("{action} (region {region_id} at conf_ver {}, version {})", epoch.conf_ver, epoch.version)
 }

@@ -5,22 +5,47 @@ use std::fmt::Write as _;
 use design_harness::sim_kit::history::{Answer, Operation, Outcome, text};
 use design_harness::{Broken, Checked, SECOND, check_linearizable};
 
-use crate::clients::{KEYS, Kind, VALUE_BYTES};
 use crate::cluster::{Cluster, ELECTION, PATIENCE, TICK};
 use crate::machine::{DATA, LOG};
 use crate::scheduler::{Goal, describe};
 use crate::wire::name;
+use crate::workload::{Kind, abbreviate, pick};
 
-/// The space that a store may use for each key in its regions, for each of its peers, and for each region of the
-/// cluster.
-const BYTES_PER_KEY: usize = 2 * VALUE_BYTES;
-const BYTES_PER_PEER: usize = 32 * 1024;
+/// The space that a store may use for each key in its regions and for each of its peers, in pairs of the largest size.
+const PAIRS_PER_KEY: usize = 2;
+const PAIRS_PER_PEER: usize = 32;
+/// The space for each region of the cluster: a record, and keys of the largest size for its bounds.
 const BYTES_PER_REGION: usize = 512;
+const KEYS_PER_REGION: usize = 4;
 
 impl Cluster<'_> {
-    /// Ends the faults, and checks everything that `milestone` specifies. It reads every key from every replica, by
-    /// making each the leader in turn.
+    /// Ends the faults, and checks everything that `milestone` specifies.
     pub fn finish(&mut self, milestone: u32) -> Checked {
+        self.check_replicas(milestone)?;
+        if milestone < 3 {
+            let stores = self.stores();
+            let leader = pick(&mut self.rng, &stores);
+            self.elect(leader)?;
+        }
+        for region in self.scheduler.regions.clone().into_values() {
+            if milestone >= 3 {
+                let leader = pick(&mut self.rng, &region.peers).store;
+                self.change(region.id, Goal::Transfer(leader))?;
+            }
+            self.check_progress(region.id, milestone)?;
+        }
+        self.phase("cuts the power of all stores, and reads every key once more");
+        self.restart_all()?;
+        self.scan_regions()?;
+        self.check_history()
+    }
+
+    pub fn scan_regions(&mut self) -> Checked {
+        self.scheduler.regions.clone().into_values().try_for_each(|region| self.execute(Kind::Scan, region.start))
+    }
+
+    /// Checks every store's space, and reads every key from every replica, by making each the leader in turn.
+    fn check_replicas(&mut self, milestone: u32) -> Checked {
         self.phase("ends all faults and checks every replica");
         self.stop_clients();
         self.heal()?;
@@ -31,8 +56,10 @@ impl Cluster<'_> {
         while settled != Vec::from_iter(self.scheduler.regions.values().cloned()) {
             settled = self.scheduler.regions.values().cloned().collect();
             for region in &settled {
-                let Some(key) = KEYS.iter().find(|key| region.contains(key.as_bytes())) else { continue };
-                self.execute(Kind::Swap, key)?;
+                match self.clients.workload.first_key(region) {
+                    Some(key) => self.execute(Kind::Swap, key)?,
+                    None => self.execute(Kind::Scan, "")?,
+                }
             }
             self.run_for(10 * TICK)?;
         }
@@ -45,17 +72,23 @@ impl Cluster<'_> {
                 self.elect(store)?;
             }
             for region in hosted {
-                let Some(key) = KEYS.iter().find(|key| region.contains(key.as_bytes())) else { continue };
                 if milestone >= 3 {
                     self.change(region.id, Goal::Transfer(store))?;
                 }
-                self.execute(Kind::Scan, key)?;
+                self.execute(Kind::Scan, &region.start)?;
             }
         }
         self.check_history()
     }
 
     pub fn check_history(&self) -> Checked {
+        self.check_refused_writes().and_then(|()| check_linearizable(&self.clients.history)).map_err(|broken| Broken {
+            details: Vec::from_iter(broken.details.lines().map(abbreviate)).join("\n"),
+            ..broken
+        })
+    }
+
+    fn check_refused_writes(&self) -> Checked {
         let records = self.clients.history.records();
         let mut observed = std::collections::BTreeMap::new();
         for record in records {
@@ -65,6 +98,12 @@ impl Cluster<'_> {
                 }
                 Outcome::Ok(Answer::Pairs(pairs)) => observed.extend(pairs.iter().map(|(_, value)| (value, record))),
                 _ => {}
+            }
+        }
+        // Several requests may write the same value.
+        for record in records.iter().filter(|record| record.outcome != Outcome::Failed) {
+            if let Operation::Put { value, .. } | Operation::CompareAndSwap { value, .. } = &record.operation {
+                observed.remove(value);
             }
         }
         for refused in records.iter().filter(|record| record.outcome == Outcome::Failed) {
@@ -77,7 +116,7 @@ impl Cluster<'_> {
                 return Err(Broken::safety("S-ONCE", details));
             }
         }
-        check_linearizable(&self.clients.history)
+        Ok(())
     }
 
     /// Makes `store` the leader of all its regions without a leader transfer: once it has caught up, the stores lose
@@ -120,9 +159,12 @@ impl Cluster<'_> {
     /// The bytes that the specification allows a store to use.
     pub fn allowance(&self, store: u64) -> usize {
         let hosted = self.scheduler.regions.values().filter(|region| region.peer_on(store).is_some());
-        let keys = |region: &store_interface::Region| KEYS.iter().filter(|key| region.contains(key.as_bytes())).count();
-        let for_peers: usize = hosted.map(|region| BYTES_PER_PEER + keys(region) * BYTES_PER_KEY).sum();
-        for_peers + self.scheduler.regions.len() * BYTES_PER_REGION
+        let workload = &self.clients.workload;
+        let bounds = self.scheduler.regions.values().map(|region| &region.start);
+        let longest_key = workload.keys.iter().chain(bounds).map(|key| key.len()).max().unwrap_or(0);
+        let pairs: usize = hosted.map(|region| PAIRS_PER_PEER + PAIRS_PER_KEY * workload.keys_in(region).len()).sum();
+        let per_region = BYTES_PER_REGION + KEYS_PER_REGION * longest_key;
+        pairs * (longest_key + workload.longest_value) + self.scheduler.regions.len() * per_region
     }
 
     pub fn fits(&self, store: u64) -> bool {
@@ -158,7 +200,10 @@ impl Cluster<'_> {
             return broken;
         }
         let mut details = format!("{what}\nat {}, after waiting for up to {} s:", self.world.now(), PATIENCE / SECOND);
-        for region in self.scheduler.regions.values() {
+        // Of many regions, the report shows the first few and the one that was asked last.
+        let asked = self.clients.attempts.last().map(|attempt| attempt.region_id);
+        let regions = self.scheduler.regions.values().enumerate();
+        for (_, region) in regions.filter(|(position, region)| *position < 10 || Some(region.id) == asked) {
             let leader = self.scheduler.leaders.get(&region.id);
             let leader = leader.map_or("none".to_owned(), |(term, store)| format!("store {store} in term {term}"));
             let last = self.wire.replicated.get(&region.id).map_or(0, |&(_, index)| index);
@@ -181,7 +226,8 @@ impl Cluster<'_> {
             let response = attempt.response.map_or("no response".to_owned(), |response| {
                 response.map_or_else(|refusal| format!("{refusal:?}"), |()| "ok".to_owned())
             });
-            let (operation, region, store) = (&record.operation, attempt.region_id, attempt.store);
+            let (operation, region, store) =
+                (abbreviate(&record.operation.to_string()), attempt.region_id, attempt.store);
             let _ = write!(details, "\n  {operation}, to region {region} on store {store}: {response}");
         }
         Broken::stuck(id, details)

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use design_harness::{Checked, Test};
-use test_design_store::scenarios::{Setup, efficiency, membership, replication, snapshots, splits};
+use test_design_store::scenarios::{Setup, efficiency, limits, membership, replication, snapshots, splits};
 use test_design_store::{INVARIANTS, Solution};
 
 const SOLUTION: Solution = Solution { bootstrap: my_store::bootstrap, open: my_store::open };
@@ -14,6 +14,12 @@ fn each_seed(name: &'static str, scenario: fn(Setup) -> Checked) -> ExitCode {
 
 fn each_case(name: &'static str, scenario: fn(Setup, u64) -> Checked<bool>) -> ExitCode {
     Test { name, invariants: INVARIANTS }.each_case(|world, case| scenario(Setup { world, solution: SOLUTION }, case))
+}
+
+/// Runs a large scenario with the first seed only.
+fn one_seed(name: &'static str, scenario: fn(Setup) -> Checked) -> ExitCode {
+    let test = Test { name, invariants: INVARIANTS };
+    test.each_case(|world, _| scenario(Setup { world, solution: SOLUTION }).map(|()| false))
 }
 
 #[test]
@@ -52,6 +58,46 @@ fn m1_writes_survive_store() -> ExitCode {
 }
 
 #[test]
+fn m1_keeps_time_store() -> ExitCode {
+    each_seed("m1_keeps_time_store", replication::keeps_time)
+}
+
+#[test]
+fn m1_replaced_proposals_commit_store() -> ExitCode {
+    each_seed("m1_replaced_proposals_commit_store", replication::replaced_proposals_commit)
+}
+
+#[test]
+fn m1_new_leader_reads_store() -> ExitCode {
+    each_seed("m1_new_leader_reads_store", replication::new_leader_reads)
+}
+
+#[test]
+fn m1_recovers_alone_store() -> ExitCode {
+    each_seed("m1_recovers_alone_store", replication::recovers_alone)
+}
+
+#[test]
+fn m1_any_arguments_store() -> ExitCode {
+    each_seed("m1_any_arguments_store", limits::any_arguments)
+}
+
+#[test]
+fn m1_any_bytes_store() -> ExitCode {
+    each_seed("m1_any_bytes_store", |setup| limits::any_bytes(setup, 1))
+}
+
+#[test]
+fn m1_many_keys_store() -> ExitCode {
+    one_seed("m1_many_keys_store", |setup| limits::many_keys(setup, 1))
+}
+
+#[test]
+fn m1_many_regions_store() -> ExitCode {
+    one_seed("m1_many_regions_store", |setup| limits::many_regions(setup, 1))
+}
+
+#[test]
 fn m1_crash_at_every_write_store() -> ExitCode {
     each_case("m1_crash_at_every_write_store", replication::crash_at_every_write)
 }
@@ -84,6 +130,31 @@ fn m2_snapshot_covers_proposals_store() -> ExitCode {
 #[test]
 fn m2_snapshot_replaces_a_longer_log_store() -> ExitCode {
     each_case("m2_snapshot_replaces_a_longer_log_store", snapshots::snapshot_replaces_a_longer_log)
+}
+
+#[test]
+fn m2_bounds_any_log_store() -> ExitCode {
+    each_case("m2_bounds_any_log_store", snapshots::bounds_any_log)
+}
+
+#[test]
+fn m2_snapshot_amid_commands_store() -> ExitCode {
+    each_seed("m2_snapshot_amid_commands_store", snapshots::snapshot_amid_commands)
+}
+
+#[test]
+fn m2_crash_during_log_gc_store() -> ExitCode {
+    each_case("m2_crash_during_log_gc_store", snapshots::crash_during_log_gc)
+}
+
+#[test]
+fn m2_any_bytes_store() -> ExitCode {
+    each_seed("m2_any_bytes_store", |setup| limits::any_bytes(setup, 2))
+}
+
+#[test]
+fn m2_many_keys_store() -> ExitCode {
+    one_seed("m2_many_keys_store", |setup| limits::many_keys(setup, 2))
 }
 
 #[test]
@@ -147,6 +218,51 @@ fn m3_crash_during_destruction_store() -> ExitCode {
 }
 
 #[test]
+fn m3_new_peer_keeps_its_vote_store() -> ExitCode {
+    each_seed("m3_new_peer_keeps_its_vote_store", membership::new_peer_keeps_its_vote)
+}
+
+#[test]
+fn m3_uninitialised_peer_is_harmless_store() -> ExitCode {
+    each_seed("m3_uninitialised_peer_is_harmless_store", membership::uninitialised_peer_is_harmless)
+}
+
+#[test]
+fn m3_added_peer_leads_store() -> ExitCode {
+    each_seed("m3_added_peer_leads_store", membership::added_peer_leads)
+}
+
+#[test]
+fn m3_quorums_follow_conf_changes_store() -> ExitCode {
+    each_seed("m3_quorums_follow_conf_changes_store", membership::quorums_follow_conf_changes)
+}
+
+#[test]
+fn m3_interrupted_changes_store() -> ExitCode {
+    each_seed("m3_interrupted_changes_store", membership::interrupted_changes)
+}
+
+#[test]
+fn m3_commands_race_a_removal_store() -> ExitCode {
+    each_seed("m3_commands_race_a_removal_store", membership::commands_race_a_removal)
+}
+
+#[test]
+fn m3_misses_changes_store() -> ExitCode {
+    each_seed("m3_misses_changes_store", membership::misses_changes)
+}
+
+#[test]
+fn m3_any_bytes_store() -> ExitCode {
+    each_seed("m3_any_bytes_store", |setup| limits::any_bytes(setup, 3))
+}
+
+#[test]
+fn m3_many_keys_store() -> ExitCode {
+    one_seed("m3_many_keys_store", |setup| limits::many_keys(setup, 3))
+}
+
+#[test]
 fn m3_crash_at_every_write_store() -> ExitCode {
     each_case("m3_crash_at_every_write_store", membership::crash_at_every_write)
 }
@@ -204,6 +320,41 @@ fn m4_replaced_before_the_split_store() -> ExitCode {
 #[test]
 fn m4_removed_before_the_split_store() -> ExitCode {
     each_case("m4_removed_before_the_split_store", splits::removed_before_the_split)
+}
+
+#[test]
+fn m4_right_half_is_a_region_store() -> ExitCode {
+    each_seed("m4_right_half_is_a_region_store", splits::right_half_is_a_region)
+}
+
+#[test]
+fn m4_interrupted_split_store() -> ExitCode {
+    each_seed("m4_interrupted_split_store", splits::interrupted_split)
+}
+
+#[test]
+fn m4_misses_changes_store() -> ExitCode {
+    each_seed("m4_misses_changes_store", splits::misses_changes)
+}
+
+#[test]
+fn m4_member_without_the_split_store() -> ExitCode {
+    each_seed("m4_member_without_the_split_store", splits::member_without_the_split)
+}
+
+#[test]
+fn m4_any_bytes_store() -> ExitCode {
+    each_seed("m4_any_bytes_store", |setup| limits::any_bytes(setup, 4))
+}
+
+#[test]
+fn m4_many_keys_store() -> ExitCode {
+    one_seed("m4_many_keys_store", |setup| limits::many_keys(setup, 4))
+}
+
+#[test]
+fn m4_many_regions_store() -> ExitCode {
+    one_seed("m4_many_regions_store", |setup| limits::many_regions(setup, 4))
 }
 
 #[test]

@@ -1,20 +1,44 @@
 //! Milestone 3: leader transfer and conf change.
 
 use design_harness::{Broken, Checked};
-use eraftpb::MessageType::{MsgAppendResponse, MsgRequestPreVote, MsgRequestVote, MsgSnapshot};
-use store_interface::{Admin, Envelope};
+use eraftpb::MessageType::{MsgAppendResponse, MsgRequestPreVote, MsgRequestVote, MsgRequestVoteResponse, MsgSnapshot};
+use store_interface::{Admin, Envelope, Refusal};
 
-use super::Setup;
-use crate::clients::{ALL_KINDS, KEYS, Kind};
+use super::{Setup, is_between, races};
 use crate::cluster::{Cluster, ELECTION, KEEP_ALL, LOSE_ALL, TICK};
 use crate::scheduler::Goal;
 use crate::wire::{holds, is};
+use crate::workload::{ALL_KINDS, KEYS, Kind, WRITES, pick};
 
 impl Cluster<'_> {
     /// Blocks every message that would tell store 1 that the next entry of region 1 is committed.
     fn hide_next_commit_from_store_1(&mut self) {
         let last = self.wire.replicated.get(&1).map_or(0, |&(_, index)| index);
         self.block(move |sent| sent.to.store == 1 && holds(sent, |message| message.commit > last));
+    }
+
+    /// Store 2 leads, and is isolated with a request of the scheduler in progress. Its successor commits or replaces
+    /// the entry, and may compact it. Store 2 then leads again without a restart, and must accept every request.
+    pub(super) fn interrupt(&mut self, goal: Goal, milestone: u32) -> Checked {
+        self.change(1, Goal::Transfer(2))?;
+        self.execute_all(Kind::Put, &["b", "q", "w"])?;
+        let (region, admin) = (self.region(1), self.scheduler.plan(1, goal));
+        let is_replicated = self.rng.chance(400);
+        self.phase("isolates the leader while it executes a request of the scheduler");
+        self.block(move |sent| sent.to.store == 2 || sent.from.store == 2 && !is_replicated);
+        let kind = pick(&mut self.rng, WRITES);
+        self.submit(2, &region, kind, "q")?;
+        self.send_admin(2, &[admin])?;
+        self.submit_every_command(2, &region, ["b", "t", "w"])?;
+        self.run_for(TICK)?;
+        self.isolate(2);
+        let writes = pick(&mut self.rng, &[1, 1, 40]);
+        (0..writes).try_for_each(|_| self.execute(Kind::Put, "e"))?;
+        self.unblock();
+        self.run_for(ELECTION)?;
+        self.change(1, Goal::Transfer(2))?;
+        self.check_progress(1, milestone)?;
+        self.finish(milestone)
     }
 
     /// Ends a scenario in which faults may have kept a removal from completing.
@@ -33,7 +57,13 @@ pub fn transfers_leadership(setup: Setup) -> Checked {
     cluster.isolate(3);
     let transfer = cluster.scheduler.plan(1, Goal::Transfer(3));
     cluster.send_admin(2, &[transfer])?;
-    cluster.execute(Kind::Put, "b")?;
+    cluster.submit_every_command(2, &cluster.region(1), ["b", "e", "h"])?;
+    ALL_KINDS.iter().try_for_each(|&kind| cluster.execute(kind, "k"))?;
+    cluster.unblock();
+    cluster.phase("asks the leader for a transfer to itself");
+    let transfer = cluster.scheduler.plan(1, Goal::Transfer(2));
+    cluster.send_admin(2, &[transfer])?;
+    cluster.check_progress(1, 3)?;
     cluster.finish(3)
 }
 
@@ -69,6 +99,121 @@ pub fn grows_from_one_peer(setup: Setup) -> Checked {
     cluster.finish(3)
 }
 
+/// A new peer votes before it has data. It restarts, perhaps after its first snapshot, and is asked again.
+pub fn new_peer_keeps_its_vote(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(3, 2)?;
+    cluster.isolate(3);
+    cluster.change(1, Goal::Add(3))?;
+    cluster.execute(Kind::Put, "b")?;
+    cluster.run_for(2 * TICK)?;
+    [1, 2].into_iter().try_for_each(|store| cluster.restart(store, KEEP_ALL))?;
+    cluster.unblock();
+    cluster.block(|sent| is_between(sent, 1, 2) || is(sent, MsgRequestVote));
+    cluster.ask_for_two_votes(1, |cluster| {
+        if cluster.rng.chance(500) {
+            cluster.unblock();
+            cluster.isolate(2);
+            cluster.deliver_late(1, &cluster.recorded(|sent| is(sent, MsgRequestVoteResponse)))?;
+            cluster.await_message(4 * TICK, |sent| is(sent, MsgSnapshot))?;
+            cluster.isolate(1);
+            cluster.run_for(TICK)?;
+        }
+        cluster.restart(3, LOSE_ALL)
+    })?;
+    cluster.finish(3)
+}
+
+/// A peer without a range gets every request and is replaced, on a store that holds another region's data.
+pub fn uninitialised_peer_is_harmless(setup: Setup) -> Checked {
+    let mut cluster = setup.two_regions(3, 2)?;
+    cluster.execute_all(Kind::Put, &KEYS)?;
+    let (region_id, neighbour, keys) = pick(&mut cluster.rng, &[(1, 2, ["b", "e", "h"]), (2, 1, ["n", "q", "t"])]);
+    cluster.block(move |sent| sent.region_id == region_id && sent.to.store == 3 && is(sent, MsgSnapshot));
+    cluster.change(region_id, Goal::Add(3))?;
+    cluster.await_snapshot(region_id, 3)?;
+    cluster.change(neighbour, Goal::Add(3))?;
+    cluster.change(neighbour, Goal::Transfer(3))?;
+    if cluster.rng.chance(500) {
+        cluster.restart(3, KEEP_ALL)?;
+    }
+    cluster.submit_every_command(3, &cluster.region(region_id), keys)?;
+    let requests = [Goal::Transfer(1), Goal::Remove(3)].map(|goal| cluster.scheduler.plan(region_id, goal));
+    cluster.send_admin(3, &requests)?;
+    cluster.complete(&requests[1])?;
+    cluster.change(region_id, Goal::Add(3))?;
+    cluster.run_for(4 * TICK)?;
+    cluster.phase("delivers the snapshots for both peers");
+    cluster.deliver_late(3, &cluster.recorded(|sent| is(sent, MsgSnapshot)))?;
+    cluster.finish(3)
+}
+
+/// The rules of milestones 1 and 2, on a leader that a snapshot initialised.
+pub fn added_peer_leads(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(3, 2)?;
+    cluster.change(1, Goal::Add(3))?;
+    races::repeat_earlier_milestones(&mut cluster, 1)?;
+    cluster.finish(3)
+}
+
+/// Store 3 learns of conf changes from its log or from a snapshot, may restart, and then leads.
+pub fn quorums_follow_conf_changes(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(5, 4)?;
+    let needs_snapshot = cluster.rng.chance(400);
+    if needs_snapshot {
+        cluster.isolate(3);
+    }
+    let goal = pick(&mut cluster.rng, &[Goal::Add(5), Goal::Remove(4)]);
+    cluster.change(1, goal)?;
+    if needs_snapshot {
+        cluster.outgrow_log(&KEYS)?;
+        cluster.unblock();
+    }
+    cluster.change(1, Goal::Transfer(3))?;
+    if cluster.rng.chance(500) {
+        cluster.restart_all()?;
+    }
+    cluster.check_quorum(1, 3)?;
+    cluster.change(1, Goal::Remove(2))?;
+    cluster.check_quorum(1, 3)?;
+    cluster.finish(3)
+}
+
+pub fn interrupted_changes(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(5, 4)?;
+    let goal = pick(&mut cluster.rng, &[Goal::Transfer(3), Goal::Add(5), Goal::Remove(4)]);
+    cluster.interrupt(goal, 3)
+}
+
+/// A peer is destroyed amid commands that the others commit: its own proposals, or entries after its removal.
+pub fn commands_race_a_removal(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(3, 3)?;
+    let leader = pick(&mut cluster.rng, &[1, 3, 3]);
+    cluster.change(1, Goal::Transfer(leader))?;
+    cluster.execute_all(Kind::Put, &KEYS[..3])?;
+    let (region, removal) = (cluster.region(1), cluster.scheduler.plan(1, Goal::Remove(3)));
+    if leader == 3 && cluster.rng.chance(500) {
+        cluster.leave_undecided(3)?;
+        cluster.complete(&removal)?;
+        cluster.unblock();
+    } else {
+        cluster.phase("commits a removal and the commands after it at once");
+        cluster.block(|sent| is(sent, MsgAppendResponse));
+        cluster.send_admin(leader, std::slice::from_ref(&removal))?;
+        cluster.submit_every_command(leader, &region, ["b", "e", "h"])?;
+        cluster.run_for(TICK)?;
+        cluster.unblock();
+        cluster.deliver_late(leader, &cluster.recorded(|sent| is(sent, MsgAppendResponse)))?;
+    }
+    cluster.submit_reads(3, &region, "b")?;
+    cluster.finish_removal(&removal)
+}
+
+pub fn misses_changes(setup: Setup) -> Checked {
+    let mut cluster = setup.two_regions(5, 4)?;
+    cluster.miss_random_changes(0)?;
+    cluster.finish(3)
+}
+
 pub fn repeated_conf_changes(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(5, 3)?;
     cluster.execute_all(Kind::Put, &KEYS[..2])?;
@@ -76,12 +221,20 @@ pub fn repeated_conf_changes(setup: Setup) -> Checked {
     cluster.send_admin(1, &[add.clone(), add.clone(), rival.clone(), add.clone()])?;
     cluster.complete(&add)?;
     let added = if cluster.region(1).peer_on(4).is_some() { 4 } else { 5 };
+    // This request is first sent when its peer has left.
+    cluster.scheduler.plan(1, Goal::Transfer(added));
     cluster.change(1, Goal::Remove(added))?;
-    cluster.phase("repeats all earlier requests");
+    let [remove, rival] = [2, 3].map(|store| cluster.scheduler.plan(1, Goal::Remove(store)));
+    cluster.send_admin(1, &[remove.clone(), rival, remove.clone()])?;
+    cluster.complete(&remove)?;
+    cluster.change(1, Goal::Add(added))?;
+    cluster.phase("repeats all earlier requests, to every store");
     for stale in cluster.scheduler.requests.clone() {
-        cluster.wish(stale)?;
+        cluster.stores().into_iter().try_for_each(|store| cluster.send_admin(store, std::slice::from_ref(&stale)))?;
         cluster.execute(Kind::Put, "b")?;
     }
+    cluster.check_quorum(1, 1)?;
+    cluster.check_progress(1, 3)?;
     cluster.finish(3)
 }
 
@@ -91,9 +244,15 @@ pub fn removes_the_leader_of_two(setup: Setup) -> Checked {
     cluster.change(1, Goal::Transfer(2))?;
     cluster.execute_all(Kind::Put, &KEYS[..2])?;
     cluster.run_for(2 * TICK)?;
-    cluster.hide_next_commit_from_store_1();
+    // Otherwise store 1 learns of the commit, but may forget it in a crash.
+    if cluster.rng.chance(700) {
+        cluster.hide_next_commit_from_store_1();
+    }
     let removal = cluster.scheduler.plan(1, Goal::Remove(2));
     cluster.pursue(&removal, 2 * ELECTION)?;
+    if cluster.rng.chance(500) {
+        cluster.restart_all()?;
+    }
     cluster.finish_removal(&removal)
 }
 
@@ -118,7 +277,11 @@ pub fn removed_while_away(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(4, 3)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     cluster.run_for(2 * TICK)?;
-    cluster.crash(3, KEEP_ALL, None);
+    if cluster.rng.chance(500) {
+        cluster.crash(3, KEEP_ALL, None);
+    } else {
+        cluster.isolate(3);
+    }
     cluster.change(1, Goal::Remove(3))?;
     cluster.change(1, Goal::Add(4))?;
     cluster.execute(Kind::Put, "b")?;
@@ -150,7 +313,7 @@ pub fn removed_and_added_again(setup: Setup) -> Checked {
     cluster.finish(3)
 }
 
-/// After a peer's removal and a restart, its store receives all messages for it again, including its first snapshot.
+/// After a peer's removal, its store may restart, and receives all messages for it again, even its first snapshot.
 pub fn removed_peer_stays_removed(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 2)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
@@ -165,7 +328,10 @@ pub fn removed_peer_stays_removed(setup: Setup) -> Checked {
     cluster.await_space(3)?;
     cluster.run_for(2 * TICK)?;
     cluster.isolate(3);
-    cluster.restart(3, KEEP_ALL)?;
+    if cluster.rng.chance(500) {
+        cluster.restart(3, KEEP_ALL)?;
+    }
+    cluster.check_refusal(3, 1, ALL_KINDS, Refusal::RegionNotFound)?;
     for late in old {
         cluster.deliver_late(3, &[late])?;
     }
@@ -200,7 +366,7 @@ pub fn crash_during_destruction(setup: Setup, case: u64) -> Checked<bool> {
     cluster.unblock();
     cluster.isolate(2);
     cluster.run_for(3 * ELECTION)?;
-    cluster.submit(1, &cluster.region(1), Kind::Get, "b")?;
+    cluster.submit_reads(1, &cluster.region(1), "b")?;
     cluster.run_for(TICK)?;
     cluster.finish_removal(&removal).map(|()| has_crashed)
 }
@@ -209,9 +375,9 @@ pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
     let mut cluster = setup.one_region(3, 2)?;
     cluster.execute_all(Kind::Put, &KEYS[..4])?;
     let has_crashed = cluster.crash_during(case, |cluster| {
-        for goal in [Goal::Add(3), Goal::Remove(2), Goal::Remove(3)] {
+        for (goal, &kind) in [Goal::Add(3), Goal::Remove(2), Goal::Remove(3)].into_iter().zip(WRITES) {
             cluster.change(1, goal)?;
-            cluster.execute(Kind::Put, "e")?;
+            cluster.execute(kind, "e")?;
         }
         cluster.await_space(3)
     })?;

@@ -1,10 +1,13 @@
 //! One function for each graded test, by milestone, and the steps that several of them share.
 //!
 //! Region 1 starts with peer `10 + s` on store `s`, and a second region with peer `20 + s`. The scheduler allocates ids
-//! from 101. No scenario removes a peer from store 1.
+//! from 101. Only [`limits`] has other ids. No scenario removes a peer from store 1.
 
 pub mod efficiency;
+pub mod limits;
 pub mod membership;
+mod races;
+mod random;
 pub mod replication;
 pub mod snapshots;
 pub mod splits;
@@ -12,15 +15,14 @@ pub mod splits;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use design_harness::sim_kit::faults::FaultMix;
-use design_harness::{Checked, MILLISECOND, SECOND, World};
-use eraftpb::MessageType::{MsgRequestVote, MsgRequestVoteResponse};
+use design_harness::sim_kit::history::Operation;
+use design_harness::{Checked, World};
+use eraftpb::MessageType::{MsgAppendResponse, MsgRequestVote, MsgRequestVoteResponse};
 use store_interface::{Envelope, Epoch, Peer, Region};
 
-use crate::clients::{ALL_KINDS, KEYS, Kind, VALUE_BYTES};
 use crate::cluster::{Cluster, CrashPoint, ELECTION, Event, LOSE_ALL, Solution, TICK};
-use crate::scheduler::Goal;
 use crate::wire::{holds, is};
+use crate::workload::{Kind, READS, VALUE_BYTES, WRITES, pick};
 
 /// The world and the solution of one run.
 pub struct Setup<'a> {
@@ -56,8 +58,43 @@ fn is_between(sent: &Envelope, one: u64, other: u64) -> bool {
 }
 
 impl Cluster<'_> {
-    fn region(&self, region_id: u64) -> Region {
-        self.scheduler.regions[&region_id].clone()
+    /// Performs a random kind of write on each key.
+    fn write_each(&mut self, keys: &[impl AsRef<[u8]>]) -> Checked {
+        keys.iter().try_for_each(|key| {
+            let kind = pick(&mut self.rng, WRITES);
+            self.execute(kind, key)
+        })
+    }
+
+    fn submit_reads(&mut self, store: u64, region: &Region, key: &str) -> Checked {
+        READS.iter().try_for_each(|&kind| self.submit(store, region, kind, key).map(drop))
+    }
+
+    /// Submits each kind of write, on one of the keys each and in random order, and then each kind of read.
+    fn submit_every_command(&mut self, store: u64, region: &Region, keys: [&str; 3]) -> Checked {
+        let mut kinds = WRITES.to_vec();
+        self.rng.shuffle(&mut kinds);
+        kinds.into_iter().zip(keys).try_for_each(|(kind, key)| self.submit(store, region, kind, key).map(drop))?;
+        self.submit_reads(store, region, keys[0])
+    }
+
+    /// Lets a leader replicate every command, and isolates it before it learns that they are committed.
+    fn leave_undecided(&mut self, leader: u64) -> Checked {
+        self.phase("blocks the acknowledgements of some commands, and then isolates the leader");
+        self.block(move |sent| sent.to.store == leader && is(sent, MsgAppendResponse));
+        self.submit_every_command(leader, &self.scheduler.region_of("b").clone(), ["b", "e", "h"])?;
+        self.run_for(2 * TICK)?;
+        self.isolate(leader);
+        Ok(())
+    }
+
+    /// Performs two compare-and-swaps on an unused key. The first fails, but succeeds if both are applied again.
+    fn write_unrepeatably(&mut self, key: &'static str) -> Checked {
+        let [once, twice] =
+            ["once", "twice"].map(|how| self.clients.workload.new_value(&format!("{key}-applied-{how}")));
+        let swap = |expected, value| Operation::CompareAndSwap { key: key.into(), expected, value };
+        self.execute_exactly(swap(Some(once.clone()), twice))?;
+        self.execute_exactly(swap(None, once))
     }
 
     /// Writes more than stores 1 and 2 may keep, and waits for their log GC. A peer that misses this needs a snapshot.
@@ -76,7 +113,8 @@ impl Cluster<'_> {
     fn crash_during(&mut self, case: u64, part: impl FnOnce(&mut Self) -> Checked) -> Checked<bool> {
         let kinds = [(LOSE_ALL, true), (LOSE_ALL, false), ([true, false], false), ([false, true], false)];
         let (survival, of_all_stores) = kinds[case as usize % kinds.len()];
-        self.crash_point = Some(CrashPoint { after: case / kinds.len() as u64, survival, of_all_stores });
+        self.crash_point =
+            Some(CrashPoint { after: case / kinds.len() as u64, survival, of_all_stores, repeats: false });
         part(self)?;
         self.run_for(2 * TICK)?;
         Ok(self.crash_point.take().is_none())
@@ -106,40 +144,5 @@ impl Cluster<'_> {
         }
         // Store 3 ignores pre-votes for a region that it does not know, which is safe.
         Ok(())
-    }
-
-    /// Runs random clients, faults and, from milestone 3 on, requests of the scheduler.
-    fn chaos(&mut self, milestone: u32) -> Checked {
-        const DURATION: u64 = 15 * SECOND;
-        self.execute_all(Kind::Put, &KEYS)?;
-        let mix = FaultMix { failing_disks: false, ..FaultMix::draw(&mut self.rng) };
-        self.world.plan_faults(FaultMix { crashes: true, ..mix }, DURATION);
-        self.start_clients(4, 120, ALL_KINDS, 200 * MILLISECOND);
-        for _ in 0..DURATION / (4 * TICK) {
-            if milestone >= 3 {
-                self.request_random_change(milestone >= 4)?;
-            }
-            self.run_for(4 * TICK)?;
-        }
-        self.finish(milestone)
-    }
-
-    fn request_random_change(&mut self, may_split: bool) -> Checked {
-        if let Some(old) = self.rng.pick(&self.scheduler.requests).cloned() {
-            self.wish(old)?;
-        }
-        let key = KEYS[self.rng.below(KEYS.len() as u64) as usize];
-        let region = self.scheduler.region_of(key).clone();
-        let store = self.rng.within(1..=self.machines.len() as u64);
-        let goal = match region.peer_on(store) {
-            _ if may_split && key != KEYS[0] && self.scheduler.regions.len() < 5 && self.rng.chance(150) => {
-                Goal::Split(key)
-            }
-            None => Goal::Add(store),
-            Some(_) if store == 1 || self.rng.chance(400) => Goal::Transfer(store),
-            Some(_) => Goal::Remove(store),
-        };
-        let admin = self.scheduler.plan(region.id, goal);
-        self.wish(admin)
     }
 }

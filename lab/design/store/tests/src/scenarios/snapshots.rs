@@ -3,13 +3,13 @@
 use std::rc::Rc;
 
 use design_harness::{Checked, MILLISECOND};
-use eraftpb::MessageType::{MsgAppendResponse, MsgSnapshot};
+use eraftpb::MessageType::{MsgAppend, MsgSnapshot};
 use store_interface::Envelope;
 
 use super::Setup;
-use crate::clients::{KEYS, Kind};
 use crate::cluster::{Cluster, LOSE_ALL, PATIENCE, TICK};
 use crate::wire::is;
+use crate::workload::{KEYS, Kind};
 
 impl Cluster<'_> {
     /// Waits until a snapshot of the region is sent to a store that needs one.
@@ -30,6 +30,24 @@ pub fn bounds_the_log(setup: Setup) -> Checked {
     cluster.finish(2)
 }
 
+/// The log also stays bounded without puts, and if no store runs for long.
+pub fn bounds_any_log(setup: Setup, case: u64) -> Checked<bool> {
+    let workloads =
+        [(Kind::Put, 60), (Kind::Swap, 60), (Kind::FailingSwap, 60), (Kind::Delete, 2000), (Kind::Get, 2000)];
+    let Some(&(kind, count)) = workloads.get(case as usize) else { return Ok(false) };
+    let mut cluster = setup.one_region(2, 2)?;
+    cluster.execute_all(Kind::Put, &KEYS)?;
+    for number in 0..count {
+        if kind == Kind::Put && number % 3 == 0 {
+            cluster.restart_all()?;
+        }
+        cluster.execute(kind, "w")?;
+    }
+    cluster.await_space(1)?;
+    cluster.await_space(2)?;
+    cluster.finish(2).map(|()| true)
+}
+
 /// The snapshot must remove a deleted key, and leave the neighbouring region alone.
 pub fn catches_up(setup: Setup) -> Checked {
     let mut cluster = setup.two_regions(3, 3)?;
@@ -39,6 +57,10 @@ pub fn catches_up(setup: Setup) -> Checked {
     cluster.block(move |sent| sent.region_id == region_id && (sent.to.store == 3 || sent.from.store == 3));
     cluster.execute(Kind::Delete, keys[1])?;
     cluster.outgrow_log(&keys[2..])?;
+    if cluster.rng.chance(300) {
+        cluster.phase("deletes all keys of the region, so that its snapshot is empty");
+        cluster.execute_all(Kind::Delete, keys)?;
+    }
     cluster.unblock();
     cluster.block(|sent| is(sent, MsgSnapshot));
     let snapshot = cluster.await_snapshot(region_id, 3)?;
@@ -69,16 +91,49 @@ pub fn lost_and_late_snapshots(setup: Setup) -> Checked {
     cluster.finish(2)
 }
 
-/// A snapshot replaces a deposed leader's log. One of its proposals was committed, and the others were not.
+/// A leader makes a snapshot while it has commands that are not applied. The follower gets the snapshot and the
+/// messages after it in one step, between reads, and may crash twice.
+pub fn snapshot_amid_commands(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(3, 3)?;
+    let region = cluster.region(1);
+    cluster.execute_all(Kind::Put, &KEYS[..3])?;
+    cluster.isolate(3);
+    cluster.frozen.insert(3);
+    cluster.outgrow_log(&["b", "w"])?;
+    (0..cluster.rng.below(12)).try_for_each(|_| cluster.execute(Kind::Put, "w"))?;
+    cluster.write_unrepeatably("k")?;
+    cluster.unblock();
+    cluster.block(|sent| sent.to.store == 1 || is(sent, MsgSnapshot));
+    let before = cluster.sent.len();
+    cluster.submit_every_command(1, &region, ["b", "e", "h"])?;
+    cluster.run_for(2 * TICK)?;
+    cluster.phase("gives the leader the responses of both followers in one step");
+    let mut responses = cluster.sent[before..].to_vec();
+    cluster.rng.shuffle(&mut responses);
+    cluster.deliver_late(1, &responses)?;
+    cluster.unblock();
+    cluster.block(|sent| sent.to.store == 3 && (is(sent, MsgSnapshot) || is(sent, MsgAppend)));
+    cluster.write_each(&["w"])?;
+    cluster.run_for(2 * TICK)?;
+    if cluster.rng.chance(500) {
+        cluster.plan_repeated_crash(8);
+    }
+    let missed = cluster.sent[before..].to_vec();
+    cluster.submit_reads(3, &region, "b")?;
+    cluster.deliver_late(3, &missed)?;
+    cluster.submit_reads(3, &region, "b")?;
+    cluster.unblock();
+    cluster.run_for(4 * TICK)?;
+    cluster.finish(2)
+}
+
+/// A snapshot replaces a deposed leader's log. Some of its proposals were committed, and the others were not.
 pub fn snapshot_covers_proposals(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 3)?;
     cluster.elect(3)?;
-    cluster.execute(Kind::Put, "w")?;
-    cluster.block(|sent| sent.to.store == 3 && is(sent, MsgAppendResponse));
-    cluster.submit(3, &cluster.region(1), Kind::Put, "e")?;
-    cluster.run_for(2 * TICK)?;
-    cluster.isolate(3);
-    cluster.submit(3, &cluster.region(1), Kind::Put, "h")?;
+    cluster.execute_all(Kind::Put, &KEYS)?;
+    cluster.leave_undecided(3)?;
+    cluster.submit_every_command(3, &cluster.region(1), ["k", "n", "q"])?;
     cluster.outgrow_log(&["w"])?;
     cluster.unblock();
     cluster.await_snapshot(1, 3)?;
@@ -121,7 +176,19 @@ pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
         cluster.unblock();
         cluster.await_snapshot(1, 3)?;
         cluster.run_for(2 * TICK)?;
-        cluster.execute_all(Kind::Put, &KEYS[2..])
+        cluster.execute(Kind::Swap, "h")?;
+        cluster.execute(Kind::Delete, "k")?;
+        cluster.execute_all(Kind::Put, &KEYS[4..])
+    })?;
+    cluster.finish(2).map(|()| has_crashed)
+}
+
+/// A region of one peer crashes at each write of a whole cycle of log GC.
+pub fn crash_during_log_gc(setup: Setup, case: u64) -> Checked<bool> {
+    let mut cluster = setup.one_region(1, 1)?;
+    let has_crashed = cluster.crash_during(case, |cluster| {
+        // A compare-and-swap returns the previous value, so no lost write is overwritten unseen.
+        KEYS.iter().cycle().take(28).try_for_each(|key| cluster.execute(Kind::Swap, key))
     })?;
     cluster.finish(2).map(|()| has_crashed)
 }

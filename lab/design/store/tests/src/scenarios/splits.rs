@@ -1,14 +1,14 @@
 //! Milestone 4: split.
 
-use design_harness::Checked;
+use design_harness::{Broken, Checked};
 use eraftpb::MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeatResponse, MsgRequestVote, MsgSnapshot};
 use store_interface::Envelope;
 
-use super::{Setup, is_between};
-use crate::clients::{ALL_KINDS, KEYS, Kind};
+use super::{Setup, is_between, races};
 use crate::cluster::{Cluster, ELECTION, KEEP_ALL, LOSE_ALL, TICK};
 use crate::scheduler::Goal;
 use crate::wire::{holds, is, last_index};
+use crate::workload::{ALL_KINDS, KEYS, Kind, pick};
 
 fn is_for_parent_on_store_3(sent: &Envelope) -> bool {
     (sent.region_id, sent.to.store) == (1, 3)
@@ -32,17 +32,79 @@ pub fn splits_regions(setup: Setup) -> Checked {
     cluster.start_clients(2, 8, ALL_KINDS, TICK);
     let right = cluster.split("n")?;
     cluster.execute(Kind::Put, "w")?;
+    if cluster.rng.chance(300) {
+        cluster.restart_all()?;
+        cluster.run_for(2 * ELECTION)?;
+        cluster.change(1, Goal::Transfer(1))?;
+        cluster.execute(Kind::Put, "b")?;
+    }
     cluster.phase("sends requests with the epoch from before the split");
-    for (kind, key) in [(Kind::Get, "w"), (Kind::Put, "w"), (Kind::Swap, "n"), (Kind::Scan, "n")] {
-        cluster.submit(1, &whole, kind, key)?;
+    for &kind in ALL_KINDS {
+        cluster.submit(1, &whole, kind, "n")?;
+        cluster.submit(1, &whole, kind, "w")?;
+    }
+    let scan = cluster.submit(1, &whole, Kind::Scan, "b")?;
+    cluster.run_for(TICK)?;
+    if cluster.clients.attempts[scan].response == Some(Ok(())) {
+        return Err(Broken::safety("D-RANGE", "store 1: region 1 executed a scan of both halves after the split"));
     }
     cluster.phase("asks for splits at keys that are not strictly inside their regions");
-    for (region_id, key) in [(right, "n"), (1, "n"), (1, "t")] {
-        let invalid = cluster.scheduler.plan(region_id, Goal::Split(key));
+    for (region_id, key) in [(right, "n"), (right, "e"), (right, ""), (1, ""), (1, "n"), (1, "t")] {
+        let invalid = cluster.scheduler.plan(region_id, Goal::Split(key.as_bytes()));
         cluster.wish(invalid)?;
     }
     cluster.split("t")?;
+    cluster.check_progress(1, 4)?;
     cluster.stores().into_iter().try_for_each(|store| cluster.restart(store, LOSE_ALL))?;
+    cluster.finish(4)
+}
+
+/// The right half starts on every store without a snapshot, and follows the rules of milestones 1 and 2.
+pub fn right_half_is_a_region(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(3, 3)?;
+    cluster.write_unrepeatably("q")?;
+    cluster.phase("loses all snapshots of the new region");
+    cluster.block(|sent| sent.region_id != 1 && is(sent, MsgSnapshot));
+    let right = cluster.split("b")?;
+    for store in [2, 3] {
+        cluster.change(right, Goal::Transfer(store))?;
+    }
+    cluster.unblock();
+    races::repeat_earlier_milestones(&mut cluster, right)?;
+    cluster.finish(4)
+}
+
+pub fn interrupted_split(setup: Setup) -> Checked {
+    setup.one_region(4, 3)?.interrupt(Goal::Split(b"n"), 4)
+}
+
+pub fn misses_changes(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(4, 4)?;
+    cluster.miss_random_changes(500)?;
+    cluster.finish(4)
+}
+
+/// Store 3 is a member of the right half, but its parent is removed or gets a snapshot instead of the split. The right
+/// half then needs its vote.
+pub fn member_without_the_split(setup: Setup) -> Checked {
+    let mut cluster = setup.one_region(3, 3)?;
+    cluster.execute_all(Kind::Put, &KEYS)?;
+    cluster.run_for(2 * TICK)?;
+    cluster.isolate(3);
+    let key = pick(&mut cluster.rng, &["e", "n"]);
+    let right = cluster.split(key)?;
+    cluster.write_each(&KEYS[4..])?;
+    if cluster.rng.chance(500) {
+        cluster.change(1, Goal::Remove(3))?;
+    } else {
+        cluster.outgrow_log(&["b"])?;
+    }
+    cluster.phase("restarts all stores, and isolates the right half's peer on store 2");
+    cluster.run_for(2 * TICK)?;
+    cluster.restart_all()?;
+    cluster.unblock();
+    cluster.block(move |sent| sent.region_id == right && (sent.from.store == 2 || sent.to.store == 2));
+    cluster.execute(Kind::Swap, "w")?;
     cluster.finish(4)
 }
 
@@ -53,7 +115,7 @@ pub fn write_follows_a_split(setup: Setup) -> Checked {
     cluster.run_for(2 * TICK)?;
     cluster.phase("delays the commit of a split, and sends writes for its right half");
     cluster.block(|sent| is(sent, MsgAppendResponse));
-    let (whole, split) = (cluster.region(1), cluster.scheduler.plan(1, Goal::Split("n")));
+    let (whole, split) = (cluster.region(1), cluster.scheduler.plan(1, Goal::Split(b"n")));
     cluster.send_admin(1, std::slice::from_ref(&split))?;
     cluster.run_for(2 * TICK)?;
     let (_, split_index) = cluster.wire.replicated[&1];
@@ -61,8 +123,7 @@ pub fn write_follows_a_split(setup: Setup) -> Checked {
         (sent.region_id, sent.to.store) == (1, 3) && holds(sent, |message| last_index(message) > split_index)
     };
     cluster.block(hides_writes);
-    cluster.submit(1, &whole, Kind::Put, "w")?;
-    cluster.submit(1, &whole, Kind::Swap, "t")?;
+    cluster.submit_every_command(1, &whole, ["n", "t", "w"])?;
     cluster.run_for(TICK)?;
     cluster.unblock();
     cluster.block(hides_writes);
@@ -72,8 +133,8 @@ pub fn write_follows_a_split(setup: Setup) -> Checked {
         cluster.unblock();
         cluster.complete(&split)?;
     }
-    cluster.execute(Kind::Get, "w")?;
-    cluster.execute_all(Kind::Put, &["w", "t"])?;
+    cluster.execute(Kind::Scan, "n")?;
+    cluster.write_each(&["n", "t", "w"])?;
     cluster.run_for(6 * TICK)?;
     cluster.finish(4)
 }
@@ -83,13 +144,13 @@ pub fn read_spans_a_split(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 3)?;
     cluster.change(1, Goal::Transfer(2))?;
     cluster.execute_all(Kind::Put, &["b", "w"])?;
-    cluster.phase("stops the leader's timer, delays the confirmation of two reads, and splits their region");
+    cluster.phase("stops the leader's timer, delays the confirmation of reads, and splits their region");
     cluster.frozen.insert(2);
     let is_confirmation = |sent: &Envelope| (sent.region_id, sent.to.store) == (1, 2) && is(sent, MsgHeartbeatResponse);
     cluster.block(is_confirmation);
-    cluster.submit(2, &cluster.region(1), Kind::Get, "w")?;
+    cluster.submit_reads(2, &cluster.region(1), "w")?;
     cluster.submit(2, &cluster.region(1), Kind::Scan, "b")?;
-    let split = cluster.scheduler.plan(1, Goal::Split("n"));
+    let split = cluster.scheduler.plan(1, Goal::Split(b"n"));
     cluster.send_admin(2, std::slice::from_ref(&split))?;
     cluster.run_for(TICK)?;
     cluster.block(|sent| sent.to.store == 2 && (sent.region_id == 1 || is(sent, MsgSnapshot)));
@@ -111,12 +172,15 @@ pub fn split_races_conf_change(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(4, 3)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     let conf_change = if cluster.rng.chance(500) { Goal::Add(4) } else { Goal::Remove(3) };
-    let goals = [conf_change, Goal::Split("n"), Goal::Split("h")];
+    let goals = [conf_change, Goal::Split(b"n"), Goal::Split(b"h")];
     let mut rivals = goals.map(|goal| cluster.scheduler.plan(1, goal));
     cluster.rng.shuffle(&mut rivals);
     cluster.send_admin(1, &rivals)?;
     cluster.send_admin(1, &rivals)?;
     cluster.complete(&rivals[0])?;
+    cluster.send_admin(1, &rivals)?;
+    cluster.check_quorum(1, 1)?;
+    cluster.check_progress(1, 4)?;
     cluster.execute_all(Kind::Put, &["b", "w"])?;
     cluster.finish(4)
 }
@@ -142,9 +206,12 @@ pub fn snapshot_overlaps_the_parent(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 3)?;
     cluster.execute_all(Kind::Put, &["b", "w"])?;
     cluster.block(|sent| (sent.region_id, sent.to.store) == (1, 3) && is(sent, MsgAppend));
-    cluster.execute_all(Kind::Put, &["w", "t"])?;
+    cluster.write_each(&["w", "t"])?;
     let right = cluster.split("n")?;
-    cluster.execute_all(Kind::Put, &["w", "t"])?;
+    cluster.write_each(&["w", "t"])?;
+    if cluster.rng.chance(500) {
+        cluster.restart(3, KEEP_ALL)?;
+    }
     cluster.phase("lets the new region offer store 3 a snapshot");
     cluster.await_message(ELECTION, |sent| sent.region_id == right && is(sent, MsgSnapshot))?;
     cluster.execute(Kind::Put, "w")?;
@@ -167,6 +234,11 @@ pub fn snapshots_overlap_each_other(setup: Setup) -> Checked {
     let child = cluster.await_message(2 * ELECTION, is_for_child)?;
     let mut snapshots = Vec::from_iter(child.into_iter().chain([parent]));
     cluster.rng.shuffle(&mut snapshots);
+    if cluster.rng.chance(300) {
+        cluster.deliver_late(4, &snapshots[..1])?;
+        cluster.run_for(TICK)?;
+        cluster.restart(4, LOSE_ALL)?;
+    }
     cluster.deliver_late(4, &snapshots)?;
     cluster.finish(4)
 }
@@ -254,7 +326,8 @@ pub fn crash_at_every_write(setup: Setup, case: u64) -> Checked<bool> {
     cluster.execute_all(Kind::Put, &["b", "t", "w"])?;
     let has_crashed = cluster.crash_during(case, |cluster| {
         cluster.split("n")?;
-        cluster.execute_all(Kind::Put, &["w", "b"])?;
+        cluster.execute(Kind::Swap, "w")?;
+        cluster.execute(Kind::Put, "b")?;
         cluster.execute(Kind::Delete, "t")
     })?;
     cluster.finish(4).map(|()| has_crashed)
