@@ -6,6 +6,7 @@
 //! A student waits for this after every edit. So only the stages with a chosen test are compiled, the cheaper one first, and the first
 //! failure of a long run is printed at once.
 
+#[cfg(feature = "guided")]
 mod assertion;
 pub(crate) mod complaint;
 mod programs;
@@ -17,6 +18,7 @@ mod single;
 pub(crate) mod sources;
 #[cfg(feature = "guided")]
 pub(crate) mod suspects;
+#[cfg(feature = "guided")]
 mod syntax;
 
 use std::{collections::BTreeSet, env, time::Duration};
