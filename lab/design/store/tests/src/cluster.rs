@@ -12,6 +12,7 @@ use store_interface::{Bootstrap, Envelope, Input, Open, Region};
 use crate::clients::Clients;
 use crate::machine::{DATA, ENGINE_NAMES, Effect, LOG, Machine};
 use crate::panel::Panel;
+use crate::relay::Output;
 use crate::scheduler::Scheduler;
 use crate::wire::{self, Wire};
 
@@ -70,6 +71,8 @@ pub struct Cluster<'a> {
     /// Every message so far, blocked or not.
     pub sent: Vec<Rc<Envelope>>,
     pub syncs: u64,
+    /// In the capstone, responses and reports collect here.
+    pub relayed: Option<Output>,
     filters: Vec<Filter>,
     survivals: BTreeMap<u64, Survival>,
     /// For each store whose crash repeats, how many of its writes and syncs succeed first.
@@ -100,6 +103,7 @@ impl<'a> Cluster<'a> {
             crash_point: None,
             sent: Vec::new(),
             syncs: 0,
+            relayed: None,
             filters: Vec::new(),
             survivals: BTreeMap::new(),
             second_crashes: BTreeMap::new(),
@@ -307,6 +311,8 @@ impl<'a> Cluster<'a> {
                 self.world.after_on(store, self.world.sync_time(store), Event::Synced(store, engine));
             }
             Effect::Send(envelope) => self.send(store, Rc::new(envelope))?,
+            Effect::Respond(id, response) if self.relayed.is_some() => self.relay_response(store, id, response),
+            Effect::Report(region, term) if self.relayed.is_some() => self.relay_report(store, region, term)?,
             Effect::Respond(request_id, response) => self.on_response(store, request_id, response)?,
             Effect::Report(region, term) => self.on_report(store, region, term)?,
             Effect::Note(region, text) => drop(self.world.note("note", store, region, vec![("what", text.into())])),

@@ -12,6 +12,7 @@
 //! | `panel` | The state panel of the trace viewer |
 //! | `probes` | The checks of a healthy region: progress, refusals, quorums and timers |
 //! | `verify` | The checks of space and data that end a test |
+//! | [`relay`] | The stores alone, for the capstone |
 //!
 //! The crate does not depend on a solution, so editing a solution does not recompile it.
 
@@ -20,6 +21,7 @@ mod cluster;
 mod machine;
 mod panel;
 mod probes;
+pub mod relay;
 pub mod scenarios;
 mod scheduler;
 mod verify;

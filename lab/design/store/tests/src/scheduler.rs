@@ -38,7 +38,7 @@ pub struct Scheduler {
     /// Shuffles the peers of a split, which otherwise have the order of the parent's.
     pub peer_order: Option<SeededRng>,
     /// Every state that a region has had.
-    states: Vec<Region>,
+    pub states: Vec<Region>,
     wishes: u64,
 }
 

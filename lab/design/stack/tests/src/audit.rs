@@ -1,0 +1,135 @@
+//! The end of every run: requires progress, restarts everything, reads all data, and checks the histories.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use design_harness::sim_kit::faults::Fault;
+use design_harness::sim_kit::history::Operation;
+use design_harness::sim_kit::snapshot_isolation::{self, Fate};
+use design_harness::{Broken, Checked, MILLISECOND, SECOND, check_linearizable};
+use design_stack::{Layer, RegionStatus, describe_boundary};
+use txn_interface::KeyRange;
+
+use crate::clients::{Client, KEYS, WITNESS};
+use crate::cluster::Cluster;
+
+/// How long anything may take without faults.
+pub const PROGRESS_LIMIT: u64 = 60 * SECOND;
+
+impl Cluster<'_> {
+    pub fn audit(&mut self) -> Checked {
+        self.world().heal();
+        self.late_permille = 0;
+        self.await_clients()?;
+        self.require(every_request)?;
+        if !self.settings.layers.is_given(Layer::Store) {
+            self.require(every_change)?;
+            self.await_moves()?;
+        }
+        // Only a new gateway reads the transactions' data from the stores.
+        self.world().inject(&Fault::CrashAll { down: MILLISECOND });
+        self.crash_gateway()?;
+        self.require(async |client| {
+            client.insist(Operation::Scan { start: Bytes::new(), end: Bytes::new(), limit: usize::MAX }).await;
+            client.scan(&mut client.begin().await, KeyRange::default()).await;
+        })?;
+        self.check_histories()
+    }
+
+    /// Runs a task of client 0 to its end.
+    pub fn require(&mut self, task: impl AsyncFnOnce(&mut Client) + 'static) -> Checked {
+        self.clients.start(&self.gateway, 0, self.rng.fork("client 0"), task);
+        self.await_clients()
+    }
+
+    pub fn await_clients(&mut self) -> Checked {
+        if self.run_until(PROGRESS_LIMIT, |cluster| cluster.clients.busy().next().is_none())? {
+            return Ok(());
+        }
+        let latest = &self.clients.record.borrow().latest;
+        let waiting =
+            self.clients.busy().filter_map(|id| Some(format!("client {id} is stuck at: {}", latest.get(&id)?)));
+        Err(self.stuck("K-PROGRESS", &Vec::from_iter(waiting).join("\n")))
+    }
+
+    pub fn await_moves(&mut self) -> Checked {
+        let is_done = |cluster: &Self| cluster.regions().iter().all(|it| it.region.peers.len() == 3);
+        let is_done = self.run_until(PROGRESS_LIMIT, is_done)?;
+        if is_done { Ok(()) } else { Err(self.stuck("K-PROGRESS", "a move does not end: its region keeps four peers")) }
+    }
+
+    pub fn regions(&self) -> Vec<RegionStatus> {
+        self.gateway.database().status().regions
+    }
+
+    pub fn stuck(&self, id: &'static str, what: &str) -> Broken {
+        let regions = self.regions().into_iter().map(|RegionStatus { region, leader, term, .. }| {
+            let [start, end] = [&region.start, &region.end].map(|key| describe_boundary(&key[..key.len().min(16)]));
+            let stores = Vec::from_iter(region.peers.iter().map(|peer| peer.store));
+            let leader = leader.map_or("no leader reports".to_owned(), |store| format!("store {store} leads"));
+            format!("\nregion {} [{start}, {end}) on stores {stores:?}: {leader}, term {term}", region.id)
+        });
+        Broken::stuck(id, what.to_owned() + &String::from_iter(regions))
+    }
+
+    fn check_histories(&self) -> Checked {
+        let record = &mut *self.clients.record.borrow_mut();
+        check_linearizable(&record.raw)?;
+        let history = &mut record.transactions;
+        let last_scan = &history.transactions().next_back().expect("the audit has run a transaction").reads;
+        let missing = last_scan.iter().filter(|read| read.key.starts_with(WITNESS.as_bytes()) && read.value.is_none());
+        let missing = BTreeSet::from_iter(missing.map(|read| &read.key));
+        let unknown = history.transactions().filter(|txn| txn.told.is_empty());
+        let aborted = unknown.filter(|txn| txn.writes.keys().any(|key| missing.contains(key)));
+        for start_ts in Vec::from_iter(aborted.map(|txn| txn.start_ts)) {
+            history.tell(start_ts, Fate::RolledBack);
+        }
+        // The last scan has read every witness, which makes its line of the drawing very long.
+        snapshot_isolation::check(history).map_err(|violation| {
+            let lines = violation.to_string().replace(".0", "");
+            let lines = Vec::from_iter(lines.lines().map(|line| String::from_iter(line.chars().take(200))));
+            Broken::safety(violation.rule, lines.join("\n"))
+        })
+    }
+}
+
+impl Client {
+    /// Repeats a raw request until it succeeds.
+    pub async fn insist(&mut self, operation: Operation) {
+        while self.request(operation.clone()).await.is_none() {
+            self.pause(100).await;
+        }
+    }
+
+    /// Writes the keys in new transactions until one commits. Values are padded to `size` bytes.
+    pub async fn insist_on_commit(&mut self, keys: &[Bytes], size: usize) {
+        loop {
+            let txn = self.begin().await;
+            let value = Bytes::from(format!("{:.<size$}", format!("v{}", txn.start_ts())));
+            if self.commit(txn, keys.iter().map(|key| (key.clone(), Some(value.clone()))).collect()).await {
+                return;
+            }
+            self.pause(1000).await;
+        }
+    }
+}
+
+/// Reads every key before it overwrites any, so that it hides no lost write.
+async fn every_request(client: &mut Client) {
+    let (keys, mut txn) = (KEYS.map(Bytes::from), client.begin().await);
+    for key in &keys {
+        client.get(&mut txn, key.clone()).await;
+        client.insist(Operation::Get { key: key.clone() }).await;
+    }
+    client.insist_on_commit(&keys, 0).await;
+    let [first, second, third, ..] = keys;
+    client.insist(Operation::Put { key: first, value: "last put".into() }).await;
+    client.insist(Operation::Delete { key: second }).await;
+    client.insist(Operation::CompareAndSwap { key: third, expected: None, value: "last swap".into() }).await;
+}
+
+async fn every_change(client: &mut Client) {
+    while client.split("m".into()).await.is_err() || client.move_region(None).await.is_err() {
+        client.pause(200).await;
+    }
+}

@@ -1,0 +1,116 @@
+//! Connects a gateway to the simulated stores of the store project's tests.
+//!
+//! Invariant: a request reaches its store at most once, but possibly after the gateway that sent it has crashed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use design_harness::sim_kit::clock::VirtualTime;
+use design_harness::sim_kit::rng::SeededRng;
+use design_harness::{Checked, MILLISECOND, SECOND, World};
+use design_stack::{Event, Gateway, Layers, Settings, first_region};
+use store_interface::Input;
+use test_design_store::relay::{CrashableEngine, Relay};
+use test_design_store::{Event as StoreEvent, Solution};
+
+use crate::clients::Clients;
+
+pub const STORES: u64 = 4;
+
+pub struct Cluster<'a> {
+    pub stores: Relay<'a>,
+    pub gateway: Gateway,
+    pub clients: Clients,
+    pub settings: Settings,
+    pub rng: SeededRng,
+    /// Of 1,000 requests, how many are late by seconds.
+    pub late_permille: u32,
+    disk: CrashableEngine,
+    /// The gateway's requests by their time of arrival.
+    in_flight: BTreeMap<VirtualTime, Vec<(u64, Input)>>,
+}
+
+impl<'a> Cluster<'a> {
+    /// A cluster with sizes so small that a short run has splits, checkpoints, and batches of several records.
+    pub fn small(world: &'a mut World<StoreEvent>, layers: Layers) -> Checked<Self> {
+        let mut settings = Settings::new(layers, 0);
+        (settings.region_bytes, settings.record_bytes) = (6 << 10, 256);
+        Self::new(world, settings)
+    }
+
+    pub fn new(world: &'a mut World<StoreEvent>, mut settings: Settings) -> Checked<Self> {
+        let (mut rng, disk) = (world.rng("gateway"), CrashableEngine::default());
+        (settings.seed, settings.message_delay) = (rng.next_u64(), Duration::from_millis(1));
+        let (bootstrap, open) = settings.layers.entry_points();
+        Ok(Self {
+            stores: Relay::new(world, Solution { bootstrap, open }, STORES, first_region())?,
+            gateway: Gateway::start(settings.clone(), disk.open(), Duration::ZERO),
+            clients: Clients::default(),
+            late_permille: 0,
+            in_flight: BTreeMap::new(),
+            settings,
+            rng,
+            disk,
+        })
+    }
+
+    pub fn world(&mut self) -> &mut World<StoreEvent> {
+        self.stores.world()
+    }
+
+    /// Runs until `is_done`, for at most `limit`. Returns whether it is done.
+    pub fn run_until(&mut self, limit: u64, mut is_done: impl FnMut(&Self) -> bool) -> Checked<bool> {
+        let deadline = self.world().now() + limit;
+        loop {
+            self.step_gateway();
+            let (now, is_done) = (self.world().now(), is_done(self));
+            if is_done || now >= deadline {
+                return Ok(is_done);
+            }
+            // Time passes even for a task that never sleeps longer than zero.
+            let wakeup = VirtualTime::from_micros(self.gateway.next_wakeup().as_micros() as u64).max(now + 50);
+            let arrival = self.in_flight.keys().next().copied().unwrap_or(deadline);
+            self.stores.run_until_output(deadline.min(wakeup).min(arrival))?;
+            for (store, input) in self.in_flight.remove(&self.stores.world().now()).unwrap_or_default() {
+                self.stores.input(store, input)?;
+            }
+        }
+    }
+
+    /// Crashes and restarts the gateway, if possible while it has requests in flight. Those arrive late.
+    pub fn crash_gateway(&mut self) -> Checked {
+        let mut steps = self.rng.below(8);
+        self.run_until(100 * MILLISECOND, |cluster| {
+            steps = steps.saturating_sub(u64::from(!cluster.in_flight.is_empty()));
+            steps == 0 && !cluster.in_flight.is_empty()
+        })?;
+        let fields = vec![("what", "crash".into()), ("how", "the gateway crashes and restarts".into())];
+        self.world().begin("fault", 0, 0, fields);
+        for (arrival, inputs) in std::mem::take(&mut self.in_flight) {
+            self.in_flight.entry(arrival + self.rng.below(SECOND)).or_default().extend(inputs);
+        }
+        self.disk.crash();
+        self.settings.seed = self.rng.next_u64();
+        self.gateway = Gateway::start(self.settings.clone(), self.disk.open(), self.age());
+        Ok(())
+    }
+
+    fn age(&mut self) -> Duration {
+        Duration::from_micros(self.world().now().as_micros())
+    }
+
+    fn step_gateway(&mut self) {
+        let (age, now, output) = (self.age(), self.world().now(), self.stores.take_output());
+        let running = (1..=STORES).filter(|&store| self.world().is_up(store));
+        let mut events = Vec::from_iter(running.map(|store| Event::Heartbeat { store }));
+        events.extend(output.reports.into_iter().map(|(store, region, term)| Event::Report { store, region, term }));
+        events.extend(
+            output.responses.into_iter().map(|(request_id, response)| Event::Response { request_id, response }),
+        );
+        for input in self.gateway.step(age, events) {
+            let longest = if self.rng.chance(self.late_permille) { 5 * SECOND } else { MILLISECOND / 2 };
+            self.in_flight.entry(now + self.rng.within(50..=longest)).or_default().push(input);
+        }
+        self.clients.write_trace(self.stores.world());
+    }
+}

@@ -1,0 +1,52 @@
+//! The tests of the capstone. `docs/lab/design/stack-tests.md` describes them.
+//!
+//! | Module | Responsibility |
+//! |---|---|
+//! | [`scenarios`] | What the graded tests do; start here |
+//! | `cluster` | Connects a gateway to the simulated stores of the store project's tests |
+//! | `clients` | Transactions, raw requests and an administrator, and the record of what they saw |
+//! | `audit` | The checks that end every run |
+//! | `diagnosis` | Finds the stand-in that cures a failure |
+
+mod audit;
+mod clients;
+mod cluster;
+mod diagnosis;
+pub mod scenarios;
+
+use std::cell::OnceCell;
+use std::process::ExitCode;
+
+use design_harness::{Broken, Checked, Test, World};
+use design_stack::{Layer, Layers};
+pub use diagnosis::diagnose;
+use test_design_store::Event;
+
+/// The pages that define the invariants. The stack also has those of its layers.
+const INVARIANTS: &str = concat!(
+    include_str!("../../../../../docs/lab/design/stack-tests.md"),
+    include_str!("../../../../../docs/lab/design/store-tests.md"),
+    include_str!("../../../../../docs/lab/design/txn-tests.md"),
+);
+
+/// One run of a test.
+pub type Scenario = fn(&mut World<Event>, Layers) -> Checked;
+
+/// Runs a graded test. Stand-ins replace the layers in `given`, and those in the variable `GIVEN`.
+pub fn run(name: &'static str, given: &[Layer], scenario: Scenario) -> ExitCode {
+    let layers = match Layers::from_given(&std::env::var("GIVEN").unwrap_or_default()) {
+        Ok(layers) => given.iter().copied().fold(layers, Layers::with_given),
+        Err(error) => {
+            println!("{error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    // The runner repeats a failed run to trace and shrink it.
+    let advice = OnceCell::new();
+    Test { name, invariants: INVARIANTS }.each_seed(|world| {
+        diagnosis::perform(scenario, world, layers).map_err(|broken| {
+            let advice = advice.get_or_init(|| diagnose(scenario, layers, world.seed()));
+            Broken { details: format!("{advice}\n{}", broken.details), ..broken }
+        })
+    })
+}
