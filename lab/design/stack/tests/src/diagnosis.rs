@@ -3,8 +3,6 @@
 //! A swap changes the timing of a run, so the failed seed may pass by chance. A swap therefore counts as a cure only if
 //! it passes all the seeds in which the test fails several times.
 
-use std::ops::Range;
-
 use design_harness::sim_kit::panics::capture;
 use design_harness::{Broken, Checked, World};
 use design_stack::{CORRUPT_JOURNAL, Layer, Layers};
@@ -16,7 +14,7 @@ use crate::Scenario;
 const FAILURES: usize = 5;
 const SEEDS: u64 = 25;
 
-pub(crate) fn perform(scenario: Scenario, world: &mut World<Event>, layers: Layers) -> Checked {
+pub fn perform(scenario: Scenario, world: &mut World<Event>, layers: Layers) -> Checked {
     capture(|| scenario(world, layers)).unwrap_or_else(|message| match message.starts_with(CORRUPT_JOURNAL) {
         true => Err(Broken::safety("K-JOURNAL", message)),
         false => Err(Broken::contract("PANIC", message)),
@@ -28,7 +26,7 @@ pub fn diagnose(scenario: Scenario, layers: Layers, seed: u64) -> String {
     let fails =
         |layers, offset| perform(scenario, &mut World::new(seed.wrapping_add(offset), 0, None), layers).is_err();
     let failed = Vec::from_iter((0..SEEDS).filter(|&offset| offset == 0 || fails(layers, offset)).take(FAILURES));
-    let tried: Range<u64> = 0..failed.get(FAILURES - 1).map_or(SEEDS, |last| last + 1);
+    let tried = 0..failed.get(FAILURES - 1).map_or(SEEDS, |last| last + 1);
     let evidence = format!("{layers}: {} of {} seeds fail", failed.len(), tried.end);
 
     // Lower layers come first, because a stand-in also asks less of the layers below it.

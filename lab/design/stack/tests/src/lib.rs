@@ -13,13 +13,14 @@ mod clients;
 mod cluster;
 mod diagnosis;
 pub mod scenarios;
+#[cfg(test)]
+mod tests;
 
 use std::cell::OnceCell;
 use std::process::ExitCode;
 
 use design_harness::{Broken, Checked, Test, World};
 use design_stack::{Layer, Layers};
-pub use diagnosis::diagnose;
 use test_design_store::Event;
 
 /// The pages that define the invariants. The stack also has those of its layers.
@@ -45,7 +46,7 @@ pub fn run(name: &'static str, given: &[Layer], scenario: Scenario) -> ExitCode 
     let advice = OnceCell::new();
     Test { name, invariants: INVARIANTS }.each_seed(|world| {
         diagnosis::perform(scenario, world, layers).map_err(|broken| {
-            let advice = advice.get_or_init(|| diagnose(scenario, layers, world.seed()));
+            let advice = advice.get_or_init(|| diagnosis::diagnose(scenario, layers, world.seed()));
             Broken { details: format!("{advice}\n{}", broken.details), ..broken }
         })
     })
