@@ -1,7 +1,7 @@
 //! The finale of the Raft design project: groups that mix a solution with raft-core and TiKV's `raft` crate.
 //!
 //! [`raft_core_node`] and [`raft_crate_node`] put the two libraries behind the project's interface. Both run with
-//! check-quorum and without pre-vote. [`scenarios`] has the graded tests.
+//! check-quorum. In the finale they respond to pre-votes, but ask for none. [`scenarios`] has the graded tests.
 
 mod adapter;
 pub mod raft_core_node;

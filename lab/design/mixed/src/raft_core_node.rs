@@ -9,12 +9,18 @@ use crate::adapter::{Pending, Pipeline, Store, send};
 
 /// Starts a node of raft-core.
 pub fn start(id: u64, stored: Stored, host: &mut dyn Host) -> Box<dyn Node> {
+    start_with(false, id, stored, host)
+}
+
+/// Starts a node that uses pre-vote or not. Either kind responds to pre-vote requests.
+pub fn start_with(pre_vote: bool, id: u64, stored: Stored, host: &mut dyn Host) -> Box<dyn Node> {
     let config = Config {
         id,
         election_tick: ELECTION_TICKS as usize,
         heartbeat_tick: HEARTBEAT_TICKS as usize,
         applied: position(&stored.snapshot).0,
         check_quorum: true,
+        pre_vote,
         seed: host.random(u64::MAX),
         ..Config::default()
     };

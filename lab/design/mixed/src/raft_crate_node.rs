@@ -23,6 +23,11 @@ use crate::adapter::{Pending, Pipeline, Store, send};
 
 /// Starts a node of the `raft` crate.
 pub fn start(id: u64, stored: Stored, host: &mut dyn Host) -> Box<dyn Node> {
+    start_with(false, id, stored, host)
+}
+
+/// Starts a node that uses pre-vote or not. Either kind responds to pre-vote requests.
+pub fn start_with(pre_vote: bool, id: u64, stored: Stored, host: &mut dyn Host) -> Box<dyn Node> {
     let config = Config {
         id,
         election_tick: ELECTION_TICKS as usize,
@@ -30,6 +35,7 @@ pub fn start(id: u64, stored: Stored, host: &mut dyn Host) -> Box<dyn Node> {
         applied: position(&stored.snapshot).0,
         max_size_per_msg: 1 << 20,
         check_quorum: true,
+        pre_vote,
         ..Config::default()
     };
     let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -139,7 +145,9 @@ impl Node for Adapter {
     fn receive(&mut self, host: &mut dyn Host, message: Message) {
         let is_dropped = match message.msg_type() {
             MessageType::MsgTimeoutNow => self.pipeline.has_snapshot(),
-            MessageType::MsgReadIndex => !self.leads() || !self.forwarded_reads.insert(message.entries[0].data.clone()),
+            MessageType::MsgReadIndex if message.term <= self.raw.raft.term => {
+                !self.leads() || !self.forwarded_reads.insert(message.entries[0].data.clone())
+            }
             _ => false,
         };
         if is_dropped {

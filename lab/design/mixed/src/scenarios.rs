@@ -11,7 +11,7 @@ use test_design_raft::workload::{ALL_FAULTS, EVERYTHING, Request};
 
 use crate::{raft_core_node, raft_crate_node};
 
-/// Nodes 1, 4, 7 and 10 run the solution; 2, 5 and 8 raft-core; 3, 6 and 9 the `raft` crate.
+/// Nodes 1, 4 and 7 run the solution; 2, 5 and 8 raft-core; 3, 6 and 9 the `raft` crate; and so on.
 pub fn start(solution: Start, id: u64, stored: Stored, host: &mut dyn Host) -> Box<dyn Node> {
     [raft_crate_node::start, solution, raft_core_node::start][id as usize % 3](id, stored, host)
 }

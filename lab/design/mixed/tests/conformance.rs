@@ -3,8 +3,9 @@
 
 use std::process::ExitCode;
 
+use design_harness::Test;
 use raft_interface::Start;
-use test_design_mixed::{raft_core_node, raft_crate_node};
+use test_design_mixed::{raft_core_node, raft_crate_node, scenarios};
 
 fn passes_every_test(start: Start) {
     let failed = test_design_raft::names().filter(|name| test_design_raft::run(name, start) != ExitCode::SUCCESS);
@@ -20,4 +21,31 @@ fn raft_core_passes_every_graded_test() {
 #[test]
 fn the_raft_crate_passes_every_graded_test() {
     passes_every_test(raft_crate_node::start);
+}
+
+#[test]
+fn raft_core_passes_with_pre_vote() {
+    passes_every_test(|id, stored, host| raft_core_node::start_with(true, id, stored, host));
+}
+
+#[test]
+fn the_raft_crate_passes_with_pre_vote() {
+    passes_every_test(|id, stored, host| raft_crate_node::start_with(true, id, stored, host));
+}
+
+#[test]
+fn the_finale_accepts_a_solution_with_pre_vote() {
+    const SOLUTION: Start = |id, stored, host| raft_core_node::start_with(true, id, stored, host);
+    let start: Start = |id, stored, host| scenarios::start(SOLUTION, id, stored, host);
+    let test = Test { name: "the_finale_accepts_a_solution_with_pre_vote", invariants: test_design_raft::INVARIANTS };
+    for scenario in [
+        scenarios::each_wins_an_election,
+        scenarios::transfers_and_reads,
+        scenarios::snapshots_cross,
+        scenarios::conf_changes_cross,
+        scenarios::replicates_under_faults,
+        scenarios::everything_under_faults,
+    ] {
+        assert_eq!(test.each_seed(|world| scenario(world, start)), ExitCode::SUCCESS);
+    }
 }

@@ -6,12 +6,12 @@ use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::sim_kit::external::External;
 use design_harness::sim_kit::faults::{Fault, Victim};
 use design_harness::sim_kit::rng::SeededRng;
-use design_harness::{Broken, Checked, MILLISECOND, Step, World};
-use raft_interface::eraftpb::{ConfChange, ConfChangeType, EntryType, Message, MessageType};
+use design_harness::sim_kit::trace::EventId;
+use design_harness::{Checked, MILLISECOND, Step, World};
+use raft_interface::eraftpb::{Message, MessageType};
 use raft_interface::{Bytes, Host, Node, Start};
 
 use crate::host::{Output, Recorder};
-use crate::machine::conf_change;
 use crate::observer::{Observed, Observer};
 use crate::{GROUP, words};
 
@@ -61,22 +61,33 @@ pub struct Cluster<'a> {
     pub read_indexes: BTreeMap<Bytes, u64>,
     /// The messages that have arrived at scripted peers.
     pub(crate) captured: Vec<Message>,
+    /// During a search, the messages and syncs that wait for it instead of the world, with their causes in the trace.
+    pub(crate) held: Option<Vec<(EventId, Event)>>,
     start: Start,
     running: BTreeMap<u64, Box<dyn Node>>,
     shut_down: BTreeSet<u64>,
     last_sync_ends: BTreeMap<u64, VirtualTime>,
     last_sent: BTreeMap<u64, (VirtualTime, Message)>,
-    node_rng: SeededRng,
+    pub(crate) node_rng: SeededRng,
     fault_rng: SeededRng,
-    requests: u64,
+    pub(crate) requests: u64,
 }
 
 impl<'a> Cluster<'a> {
     /// Starts a group with the voters `1..=size`.
     pub fn new(world: &'a mut World<Event>, start: Start, size: u64) -> Checked<Self> {
-        let voters = Vec::from_iter(1..=size);
-        let mut cluster = Self::without_nodes(world, start, &voters);
-        voters.into_iter().try_for_each(|id| cluster.add_node(id))?;
+        Self::of_voters(world, start, &Vec::from_iter(1..=size))
+    }
+
+    /// Starts a group of `least` to five voters, as the seed decides.
+    pub(crate) fn of_at_least(world: &'a mut World<Event>, start: Start, least: u64) -> Checked<Self> {
+        let size = [1, 2, 3, 3, 3, 3, 4, 5, 5, 5][world.rng("size").below(10) as usize];
+        Self::new(world, start, least.max(size))
+    }
+
+    pub(crate) fn of_voters(world: &'a mut World<Event>, start: Start, voters: &[u64]) -> Checked<Self> {
+        let mut cluster = Self::without_nodes(world, start, voters);
+        voters.iter().try_for_each(|&id| cluster.add_node(id))?;
         Ok(cluster)
     }
 
@@ -95,6 +106,7 @@ impl<'a> Cluster<'a> {
             snapshots_to_lose: 0,
             read_indexes: BTreeMap::new(),
             captured: Vec::new(),
+            held: None,
             start,
             running: BTreeMap::new(),
             shut_down: BTreeSet::new(),
@@ -162,49 +174,6 @@ impl<'a> Cluster<'a> {
         Ok(true)
     }
 
-    /// Proposes a new command at a running node. Returns its index if the node accepts it.
-    pub fn propose(&mut self, id: u64) -> Checked<Option<u64>> {
-        let data = Bytes::from(self.request(id, |number| format!("write-{number}")));
-        let index = self.call(id, |node, host| node.propose(host, data.clone()))?;
-        self.check_proposal(id, index, EntryType::EntryNormal, |entry| entry.data == data)
-    }
-
-    /// Proposes a conf change at a running node. Returns its index if the node accepts it.
-    pub fn propose_conf_change(&mut self, id: u64, kind: ConfChangeType, node_id: u64) -> Checked<Option<u64>> {
-        self.request(id, |_| format!("{} {node_id}", kind.as_str_name()));
-        let change = ConfChange { id: self.requests, change_type: kind.into(), node_id, context: Bytes::new() };
-        let index = self.call(id, |node, host| node.propose_conf_change(host, change.clone()))?;
-        self.check_proposal(id, index, EntryType::EntryConfChange, |entry| conf_change(entry) == Some(change))
-    }
-
-    /// Asks a running node to compact its log.
-    pub fn compact(&mut self, id: u64) -> Checked {
-        self.request(id, |_| "compact the log".to_owned());
-        let applied = self.node(id).machine.index;
-        self.call(id, |node, host| node.compact(host))?;
-        let index = self.node(id).disk.written.snapshot_index();
-        if index < applied {
-            let details =
-                format!("node {id} has applied index {applied}, but after `compact` its snapshot has index {index}");
-            return Err(Broken::contract("D-SNAPSHOT", details));
-        }
-        Ok(())
-    }
-
-    /// Asks a running node to transfer its leadership.
-    pub fn transfer_leader(&mut self, id: u64, target: u64) -> Checked {
-        self.request(id, |_| format!("transfer the leadership to node {target}"));
-        self.call(id, |node, host| node.transfer_leader(host, target))
-    }
-
-    /// Asks a running node for a read. Returns its context.
-    pub fn read(&mut self, id: u64) -> Checked<Bytes> {
-        let context = Bytes::from(self.request(id, |number| format!("read-{number}")));
-        self.observer.read_requested(id, &context);
-        self.call(id, |node, host| node.read(host, context.clone()))?;
-        Ok(context)
-    }
-
     /// The state of every node, one after the other.
     pub fn describe(&self) -> String {
         let describe = |(&id, node): (&u64, &Observed)| {
@@ -225,45 +194,16 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn send(&mut self, message: Message) {
-        let fields = words::message_fields(&message);
+        let mut fields = words::message_fields(&message);
+        if let Some(held) = &mut self.held {
+            fields.push(("to", message.to.into()));
+            return held
+                .push((self.world.note("send", message.from, GROUP, fields), Event::Deliver(Box::new(message))));
+        }
         self.world.send(message.from, message.to, GROUP, fields, Event::Deliver(Box::new(message)));
     }
 
-    fn request(&mut self, id: u64, name: impl FnOnce(u64) -> String) -> String {
-        self.requests += 1;
-        let name = name(self.requests);
-        self.world.begin("request", id, GROUP, vec![("what", format!("receives the request: {name}").into())]);
-        name
-    }
-
-    fn check_proposal(
-        &mut self,
-        id: u64,
-        index: Option<u64>,
-        kind: EntryType,
-        has_content: impl FnOnce(&raft_interface::eraftpb::Entry) -> bool,
-    ) -> Checked<Option<u64>> {
-        let Some(index) = index else { return Ok(None) };
-        let node = &self.observer.nodes[&id];
-        match node.disk.written.entry(index) {
-            Some(entry)
-                if node.leads() && entry.term == node.view.term && entry.entry_type() == kind && has_content(entry) =>
-            {
-                self.observer.ledger.proposed.insert(entry.data.clone());
-                Ok(Some(index))
-            }
-            entry => {
-                let details = format!(
-                    "node {id} accepted a proposal at index {index}, but has not written it there as the leader\n\
-                     the entry at that index: {entry:?}\nnode {id} {}",
-                    words::node(node)
-                );
-                Err(Broken::contract("D-PROPOSAL", details))
-            }
-        }
-    }
-
-    fn take(&mut self, step: Step<Event>) -> Checked {
+    pub(crate) fn take(&mut self, step: Step<Event>) -> Checked {
         match step {
             Step::Event(Event::Tick(id)) => {
                 self.world.begin("tick", id, GROUP, Vec::new());
@@ -285,7 +225,7 @@ impl<'a> Cluster<'a> {
             }
             Step::Crash(id) => {
                 let unsynced = self.node(id).disk.unsynced_writes() as u64;
-                let kept = self.fault_rng.within(0..=unsynced);
+                let kept = if self.held.is_some() { 0 } else { self.fault_rng.within(0..=unsynced) };
                 let what = format!("keeps {kept} of {unsynced} unsynced writes");
                 self.world.note("disk", id, GROUP, vec![("what", what.into())]);
                 self.observer.crashed(id, kept as usize);
@@ -310,7 +250,7 @@ impl<'a> Cluster<'a> {
         self.carry_out(id, outputs)
     }
 
-    fn call<T>(&mut self, id: u64, input: impl FnOnce(&mut dyn Node, &mut dyn Host) -> T) -> Checked<T> {
+    pub(crate) fn call<T>(&mut self, id: u64, input: impl FnOnce(&mut dyn Node, &mut dyn Host) -> T) -> Checked<T> {
         let node = self.running.get_mut(&id).expect("the test calls only running nodes");
         let machine = self.observer.nodes[&id].machine.clone();
         let mut host = Recorder { machine, rng: &mut self.node_rng, outputs: Vec::new() };
@@ -382,6 +322,9 @@ impl<'a> Cluster<'a> {
     fn start_sync(&mut self, id: u64, token: u64) {
         self.counts.syncs += 1;
         self.observer.node(id).disk.start_sync(token);
+        if let Some(held) = &mut self.held {
+            return held.push((0, Event::Synced(id)));
+        }
         let now = self.world.now();
         let end = self.last_sync_ends.entry(id).or_default();
         *end = (now + self.world.sync_time(id)).max(*end);

@@ -1,6 +1,7 @@
 //! Waits for the progress that a group must make, and reports who waits for whom if it makes none.
 
 use design_harness::{Broken, Checked, MILLISECOND, SECOND};
+use raft_interface::eraftpb::ConfChangeType::{self, AddNode, RemoveNode};
 use raft_interface::{Bytes, ELECTION_TICKS};
 
 use crate::cluster::{Cluster, TICK};
@@ -72,6 +73,21 @@ impl Cluster<'_> {
             .ok_or_else(|| self.stuck("L-COMMIT", format!("the leader, node {leader}, rejected a proposal")))
     }
 
+    /// Proposes a conf change at a leader that has no reason to reject it.
+    pub(crate) fn must_change(&mut self, leader: u64, kind: ConfChangeType, node: u64) -> Checked<u64> {
+        self.propose_conf_change(leader, kind, node)?.ok_or_else(|| {
+            self.stuck("L-CONF", format!("node {leader} has applied its log, but rejected a conf change"))
+        })
+    }
+
+    /// Transfers the leadership in a group without faults.
+    pub(crate) fn must_transfer(&mut self, leader: u64, target: u64) -> Checked {
+        let (voters, term) = (self.voters(), self.node(leader).view.term + 1);
+        self.transfer_leader(leader, target)?;
+        let what = format!("node {target} to take over from node {leader} and lead term {term}");
+        self.wait("L-CONF", &what, LONGEST_TIMEOUT, |cluster| cluster.leader_of(&voters) == Some((target, term)))
+    }
+
     /// Has `nodes` apply `count` new commands, and returns their leader. It proposes again only after a rejection or
     /// an election, so a leader must resend lost entries by itself.
     pub fn replicate(&mut self, nodes: &[u64], count: u64) -> Checked<u64> {
@@ -108,6 +124,44 @@ impl Cluster<'_> {
         let leader = self.await_stable_leader()?;
         self.await_applied(&self.voters(), self.node(leader).view.last)?;
         self.replicate(&self.voters(), 1)
+    }
+
+    /// Ends all faults. Every kind of request up to `milestone` must then succeed. From milestone 5 each voter leads
+    /// in turn, because an interrupted request may have left state on any of them.
+    pub(crate) fn recover_and_serve(&mut self, milestone: u64) -> Checked {
+        let mut leader = self.recover()?;
+        let mut successors = if milestone >= 5 { self.voters_except(leader) } else { Vec::new() };
+        loop {
+            if milestone >= 7 {
+                self.read_everywhere()?;
+            }
+            if milestone >= 4 {
+                self.voters().into_iter().try_for_each(|id| self.compact(id))?;
+            }
+            if milestone >= 6 {
+                self.add_and_remove(leader)?;
+            }
+            leader = self.replicate(&self.voters(), 1)?;
+            successors.retain(|id| self.voters_except(leader).contains(id));
+            let Some(successor) = successors.pop() else { return Ok(()) };
+            self.must_transfer(leader, successor)?;
+            leader = self.replicate(&self.voters(), 1)?;
+        }
+    }
+
+    /// Adds a voter and removes it again. A full group first loses a follower.
+    fn add_and_remove(&mut self, leader: u64) -> Checked {
+        let mut ids = (leader..=u64::MAX).chain((1..leader).rev());
+        let new = ids.find(|id| !self.observer.nodes.contains_key(id)).expect("an id is unused");
+        let room = self.voters_except(leader).get(3).map(|&follower| (RemoveNode, follower));
+        self.add_node(new)?;
+        for (kind, id) in room.into_iter().chain([(AddNode, new), (RemoveNode, new)]) {
+            let index = self.must_change(leader, kind, id)?;
+            self.await_applied(&[leader], index)?;
+            self.shut_down_removed()?;
+            self.await_applied(&self.voters(), index)?;
+        }
+        Ok(())
     }
 
     /// The voters after the last committed conf change.

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use design_harness::{Broken, Checked, MILLISECOND, World};
 use prost::Message as _;
 use raft_interface::eraftpb::MessageType::{self, *};
-use raft_interface::eraftpb::{ConfChange, Entry, EntryType, Message};
+use raft_interface::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message};
 use raft_interface::{CAMPAIGN_TRANSFER, ELECTION_TICKS, HEARTBEAT_TICKS, Start};
 
 use crate::cluster::{Cluster, Event, TICK};
 use crate::disk::position;
+use crate::observer::Observed;
 use crate::words;
 
 /// The node under test.
@@ -31,11 +32,24 @@ pub fn vote_request(from: u64, term: u64, index: u64, log_term: u64) -> Message 
     Message { index, log_term, context: CAMPAIGN_TRANSFER.into(), ..message(MsgRequestVote, from, term) }
 }
 
+pub fn read_request(from: u64, term: u64, context: &str) -> Message {
+    let entries = vec![Entry { data: context.to_owned().into(), ..Entry::default() }];
+    Message { entries, ..message(MsgReadIndex, from, term) }
+}
+
+pub fn is_from_leader(sent: &Message) -> bool {
+    matches!(sent.msg_type(), MsgHeartbeat | MsgAppend)
+}
+
+pub fn is_campaign(sent: &Message) -> bool {
+    matches!(sent.msg_type(), MsgRequestVote | MsgRequestPreVote)
+}
+
 /// A leader that the test plays.
 pub struct Peer {
     pub id: u64,
     pub term: u64,
-    log: Vec<Entry>,
+    pub log: Vec<Entry>,
 }
 
 impl Peer {
@@ -45,11 +59,11 @@ impl Peer {
         Self { id, term, log: (1..).zip(terms).map(entry).collect() }
     }
 
-    /// Makes the entry at `index` a conf change that adds a voter.
-    pub fn adding(mut self, index: u64, node_id: u64) -> Self {
+    /// Makes the entry at `index` a conf change.
+    pub fn changing(mut self, index: u64, kind: ConfChangeType, node_id: u64) -> Self {
         let entry = &mut self.log[index as usize - 1];
         entry.set_entry_type(EntryType::EntryConfChange);
-        entry.data = ConfChange { node_id, ..ConfChange::default() }.encode_to_vec().into();
+        entry.data = ConfChange { change_type: kind.into(), node_id, ..ConfChange::default() }.encode_to_vec().into();
         self
     }
 
@@ -73,6 +87,14 @@ pub struct Script<'a> {
     received: BTreeMap<(u64, u64), u64>,
     /// The term in which the script has elected the node.
     pub term: u64,
+    /// The last term in which the script has started a transfer.
+    pub transfer_term: u64,
+    /// The last milestone whose features the checks of `phases` use.
+    pub milestone: u64,
+    /// Whether the peers send only what the script says.
+    pub is_quiet: bool,
+    /// Whether the node has sent a pre-vote request. Only then does it get any.
+    pub uses_pre_vote: bool,
     last_sent: Option<Message>,
     milliseconds: u64,
 }
@@ -81,11 +103,31 @@ impl<'a> Script<'a> {
     pub fn new(world: &'a mut World<Event>, start: Start, voters: &[u64]) -> Checked<Self> {
         let mut cluster = Cluster::without_nodes(world, start, voters);
         cluster.add_node(NODE)?;
-        Ok(Self { cluster, inbox: Vec::new(), received: BTreeMap::new(), term: 0, last_sent: None, milliseconds: 0 })
+        Ok(Self {
+            cluster,
+            inbox: Vec::new(),
+            received: BTreeMap::new(),
+            term: 0,
+            transfer_term: 0,
+            milestone: 1,
+            is_quiet: false,
+            uses_pre_vote: false,
+            last_sent: None,
+            milliseconds: 0,
+        })
+    }
+
+    pub fn node(&self) -> &Observed {
+        self.cluster.node(NODE)
+    }
+
+    /// The other voters of the node's configuration.
+    pub fn peers(&self) -> Vec<u64> {
+        self.node().machine.voters.iter().copied().filter(|&voter| voter != NODE).collect()
     }
 
     pub fn send(&mut self, message: Message) {
-        self.cluster.observer.ledger.proposed.extend(message.entries.iter().map(|entry| entry.data.clone()));
+        self.cluster.observer.ledger.proposed.extend(message.entries.iter().map(|entry| (entry.index, entry.term)));
         self.last_sent = Some(message.clone());
         self.cluster.send(message);
     }
@@ -108,12 +150,14 @@ impl<'a> Script<'a> {
     }
 
     /// Lets a millisecond pass. While the node leads, its peers show that they are alive, with heartbeat responses
-    /// that have no context.
-    fn step(&mut self) -> Checked {
+    /// that have no context. They also grant every pre-vote.
+    pub fn step(&mut self) -> Checked {
         self.milliseconds += 1;
-        let node = self.cluster.node(NODE);
-        if node.leads() && self.milliseconds.is_multiple_of(HEARTBEAT_TICKS * TICK / MILLISECOND) {
-            for peer in node.machine.voters.clone().into_iter().filter(|&peer| peer != NODE) {
+        if self.node().leads()
+            && !self.is_quiet
+            && self.milliseconds.is_multiple_of(HEARTBEAT_TICKS * TICK / MILLISECOND)
+        {
+            for peer in self.peers() {
                 self.cluster.send(message(MsgHeartbeatResponse, peer, self.term));
             }
         }
@@ -123,6 +167,10 @@ impl<'a> Script<'a> {
                 let start = message.snapshot.as_ref().map_or(message.index, |snapshot| position(snapshot).0);
                 let received = self.received.entry((message.term, message.to)).or_default();
                 *received = (start + message.entries.len() as u64).max(*received);
+            }
+            self.uses_pre_vote |= message.msg_type() == MsgRequestPreVote;
+            if message.msg_type() == MsgRequestPreVote && !self.is_quiet {
+                self.cluster.send(self::message(MsgRequestPreVoteResponse, message.to, message.term));
             }
             self.inbox.push(message);
         }
@@ -211,6 +259,19 @@ impl<'a> Script<'a> {
         })
     }
 
+    pub fn expect_rejection(&mut self, append: Message, hint: u64, hint_term: u64) -> Checked {
+        let expected = (true, append.index, hint, hint_term);
+        let must = format!("reject index {} with reject_hint {hint} and log_term {hint_term}", append.index);
+        self.ask(append, MsgAppendResponse, &must, |sent| {
+            (sent.reject, sent.index, sent.reject_hint, sent.log_term) == expected
+        })
+    }
+
+    pub fn transfer(&mut self, target: u64) -> Checked {
+        self.transfer_term = self.term;
+        self.cluster.transfer_leader(NODE, target)
+    }
+
     pub fn beat(&mut self, heartbeat: Message) -> Checked {
         let (term, context) = (heartbeat.term, heartbeat.context.clone());
         let must = "respond to a heartbeat in its term and with its context";
@@ -235,7 +296,6 @@ impl<'a> Script<'a> {
     /// Grants the node these votes in its current election. It must then lead.
     pub fn grant(&mut self, voters: &[u64]) -> Checked {
         voters.iter().for_each(|&voter| self.send(message(MsgRequestVoteResponse, voter, self.term)));
-        let is_from_leader = |sent: &Message| matches!(sent.msg_type(), MsgAppend | MsgHeartbeat);
         let has_led = |script: &mut Self| script.inbox.iter().any(is_from_leader).then_some(());
         let has_led = self.poll(SOON + HEARTBEAT_TICKS, has_led)?.is_some();
         self.require("lead once a majority has voted for it, and send MsgHeartbeat or MsgAppend", has_led)
@@ -245,6 +305,26 @@ impl<'a> Script<'a> {
     pub fn elect(&mut self, voters: &[u64]) -> Checked {
         self.await_campaign(voters[0])?;
         self.grant(voters)
+    }
+
+    /// Has `peers` respond to all of their heartbeats for `ticks`, and returns the responses.
+    pub fn echo(&mut self, peers: &[u64], ticks: u64) -> Checked<Vec<Message>> {
+        let mut responses = Vec::new();
+        self.poll(ticks, |script| {
+            while let Some(sent) = script.take(|sent| sent.msg_type() == MsgHeartbeat && peers.contains(&sent.to)) {
+                let response = Message { context: sent.context, ..message(MsgHeartbeatResponse, sent.to, sent.term) };
+                responses.push(response.clone());
+                script.send(response);
+            }
+            None::<()>
+        })?;
+        Ok(responses)
+    }
+
+    /// Has `peers`, which are a majority with the node, acknowledge `index`. The node must apply it.
+    pub fn commit_with(&mut self, peers: &[u64], index: u64) -> Checked {
+        peers.iter().try_for_each(|&peer| self.acknowledge(peer, index))?;
+        self.expect_applied(index, "when a majority has acknowledged it")
     }
 
     /// Plays a follower that accepts whatever the node sends, but acknowledges no more than `index`.

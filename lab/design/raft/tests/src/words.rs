@@ -1,6 +1,6 @@
 //! Messages, writes and the state of a group in words, for failure reports and the trace.
 
-use design_harness::Fields;
+use design_harness::{Broken, Fields};
 use raft_interface::Write;
 use raft_interface::eraftpb::{Message, MessageType::*};
 
@@ -16,8 +16,8 @@ pub fn message(message: &Message) -> String {
     let Message { to, term, log_term, commit, reject, reject_hint, context, .. } = message;
     let index = index(message);
     let mut fields = match message.msg_type() {
-        MsgRequestVote => format!(", index {index}, log_term {log_term}"),
-        MsgRequestVoteResponse => format!(", reject {reject}"),
+        MsgRequestVote | MsgRequestPreVote => format!(", index {index}, log_term {log_term}"),
+        MsgRequestVoteResponse | MsgRequestPreVoteResponse => format!(", reject {reject}"),
         MsgAppend => {
             format!(", index {index}, log_term {log_term}, {} entries, commit {commit}", message.entries.len())
         }
@@ -81,4 +81,10 @@ pub fn node(node: &Observed) -> String {
         }
     }
     text
+}
+
+/// Adds what the test was doing to a report, and cuts off lines that quote a large entry.
+pub fn explain(broken: Broken, situation: &str) -> Broken {
+    let lines = Vec::from_iter(broken.details.lines().map(|line| format!("{line:.600}")));
+    Broken { details: format!("{situation}\n{}", lines.join("\n")), ..broken }
 }

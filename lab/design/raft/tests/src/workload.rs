@@ -28,7 +28,7 @@ pub enum Request {
     Compact,
     /// A leader transfer.
     Transfer,
-    /// A conf change that keeps the group at three to five voters.
+    /// A conf change that takes the group to three to five voters.
     ConfChange,
     /// A read.
     Read,
@@ -62,11 +62,14 @@ impl Cluster<'_> {
             }
             self.run_for(schedule.within(MILLISECOND..=60 * MILLISECOND))?;
         }
-        self.recover()?;
-        if requests.contains(&Request::Read) {
-            self.read_everywhere()?;
-        }
-        Ok(())
+        let milestones = requests.iter().map(|request| match request {
+            Request::Propose => 2,
+            Request::Compact => 4,
+            Request::Transfer => 5,
+            Request::ConfChange => 6,
+            Request::Read => 7,
+        });
+        self.recover_and_serve(milestones.fold(2, u64::max))
     }
 
     /// Every voter must serve a read. The group has a leader that has committed an entry of its term.
@@ -100,6 +103,10 @@ impl Cluster<'_> {
                 Ok(())
             }
             Request::Compact => self.compact(id),
+            Request::Transfer if self.rng.chance(200) => {
+                let anyone = self.rng.within(0..=MOST_NODES);
+                self.transfer_leader(id, anyone)
+            }
             Request::Transfer => self.transfer_leader(id, voter),
             Request::Read => self.read(id).map(drop),
             Request::ConfChange => self.change_voters(id, voters.len() as u64, voter),

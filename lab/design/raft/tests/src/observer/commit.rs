@@ -17,8 +17,8 @@ pub struct Ledger {
     entries: Vec<Entry>,
     /// By index, from 0.
     states: Vec<Machine>,
-    /// The data of the accepted proposals that are not committed.
-    pub(crate) proposed: BTreeSet<Bytes>,
+    /// The index and term of each accepted proposal.
+    pub(crate) proposed: BTreeSet<(u64, u64)>,
     /// The nodes that committed conf changes have removed.
     pub(crate) removed: Vec<u64>,
 }
@@ -95,7 +95,7 @@ impl Observer {
             return Err(Broken::safety("R-COMPLETE", details));
         }
         for entry in (committed + 1..=last).filter_map(|index| log.entry(index)) {
-            if !entry.data.is_empty() && !self.ledger.proposed.remove(&entry.data) {
+            if !entry.data.is_empty() && !self.ledger.proposed.contains(&(entry.index, entry.term)) {
                 let details = format!("no leader accepted this committed entry, or it is committed twice: {entry:?}");
                 return Err(Broken::safety("D-PROPOSAL", details));
             }

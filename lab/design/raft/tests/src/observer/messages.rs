@@ -39,6 +39,10 @@ impl Observer {
 
     pub(crate) fn sent(&mut self, id: u64, message: &Message) -> Checked {
         self.check_envelope(id, message)?;
+        if matches!(message.msg_type(), MsgRequestPreVote | MsgRequestPreVoteResponse) {
+            // A pre-vote promises nothing, so only scripted tests judge it.
+            return Ok(());
+        }
         self.check_durable(id, message)?;
         self.rules.hear(id, message)?;
         if message.commit_term > 0 || matches!(message.msg_type(), MsgAppend | MsgHeartbeat) {
@@ -83,6 +87,8 @@ impl Observer {
             _ if message.term == 0 => "`term` must be the sender's term, which is at least 1".to_owned(),
             MsgRequestVote
             | MsgRequestVoteResponse
+            | MsgRequestPreVote
+            | MsgRequestPreVoteResponse
             | MsgAppend
             | MsgAppendResponse
             | MsgHeartbeat

@@ -16,7 +16,7 @@ use raft_interface::eraftpb::{Entry, Snapshot};
 use raft_interface::{Stored, Write};
 
 use crate::disk::{Disk, position};
-use crate::machine::Machine;
+use crate::machine::{Machine, conf_change};
 pub use commit::Ledger;
 
 /// What is known of one node.
@@ -62,6 +62,23 @@ impl Observed {
     /// Whether the node has led its current term since it started. A leader that steps down shows no sign of it.
     pub fn leads(&self) -> bool {
         self.view.role == PeerRole::Leader
+    }
+
+    /// The indexes of the conf changes in its log that it has not applied.
+    pub(crate) fn pending_conf_changes(&self) -> Vec<u64> {
+        let is_change = |&index: &u64| self.disk.written.entry(index).and_then(conf_change).is_some();
+        (self.machine.index + 1..=self.view.last).filter(is_change).collect()
+    }
+
+    fn check_campaign(&self) -> Checked {
+        let (id, voters) = (self.view.peer, &self.machine.voters);
+        let reason = match self.pending_conf_changes()[..] {
+            _ if !self.electorate.contains(&id) && !voters.contains(&id) => format!("its voters are {voters:?}"),
+            [index] if index <= self.view.commit => format!("has not applied the committed conf change {index}"),
+            [first, second, ..] => format!("has applied neither of the conf changes at {first} and {second}"),
+            _ => return Ok(()),
+        };
+        Err(Broken::safety("R-CONF-CAMPAIGN", format!("node {id} started an election, but {reason}")))
     }
 }
 
@@ -176,10 +193,8 @@ impl Observer {
     pub(crate) fn returned(&mut self, id: u64) -> Checked {
         self.claims_commit(id, self.nodes[&id].disk.written.0.hard_state.commit, "wrote the commit")?;
         let node = self.node(id);
-        let is_voter = node.electorate.contains(&id) || node.machine.voters.contains(&id);
-        if std::mem::take(&mut node.has_campaigned) && !is_voter {
-            let details = format!("node {id} started an election, but its voters are {:?}", node.machine.voters);
-            return Err(Broken::safety("R-CONF-CAMPAIGN", details));
+        if std::mem::take(&mut node.has_campaigned) {
+            node.check_campaign()?;
         }
         node.view.applied = node.machine.index;
         self.rules.check(id, &self.nodes)

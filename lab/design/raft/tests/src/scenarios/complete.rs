@@ -16,7 +16,7 @@ const BURST: u64 = 4;
 const PERIOD: u64 = 23 * MILLISECOND;
 
 pub fn everything_under_faults(world: &mut World<Event>, start: Start) -> Checked {
-    Cluster::of_three_or_five(world, start)?.run_under_faults(ALL_FAULTS, EVERYTHING)
+    Cluster::of_at_least(world, start, 1)?.run_under_faults(ALL_FAULTS, EVERYTHING)
 }
 
 /// The messages, syncs and milliseconds that one round takes on average. The time ends when `round` returns.

@@ -5,15 +5,12 @@ use raft_interface::eraftpb::{Message, MessageType::*};
 use raft_interface::{Bytes, ELECTION_TICKS, HEARTBEAT_TICKS, Start};
 
 use crate::cluster::{Cluster, Event, TICK};
-use crate::script::{NODE, Peer, SOON, Script, TIMEOUT, message, vote_request};
+use crate::script::{NODE, Peer, SOON, Script, TIMEOUT, is_campaign, is_from_leader, message, vote_request};
 use crate::workload::{FAULT_PHASE, NO_CRASHES};
-
-fn is_from_leader(sent: &Message) -> bool {
-    matches!(sent.msg_type(), MsgHeartbeat | MsgAppend)
-}
 
 pub fn times_out_at_random(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
+    script.forbid("not campaign within ten ticks of its start", ELECTION_TICKS - 2, is_campaign)?;
     script.await_campaign(2)?;
     let mut timeouts = Vec::new();
     for _ in 0..12 {
@@ -43,7 +40,6 @@ pub fn votes_once_per_term(world: &mut World<Event>, start: Start) -> Checked {
 /// The vote is granted in a term that the node has already, so only the vote itself can restart the timer.
 pub fn a_vote_restarts_the_timer(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
-    let is_campaign = |sent: &Message| sent.msg_type() == MsgRequestVote;
     for term in [10, 20, 30] {
         script.ask_vote(vote_request(2, term, 0, 0), true, "to the first candidate of a term")?;
         for _ in 0..3 {
@@ -81,7 +77,7 @@ pub fn follows_the_highest_term(world: &mut World<Event>, start: Start) -> Check
     let (leader, deposed) = (Peer::new(2, 10, &[]), Peer::new(3, 5, &[]));
     for round in 0..6 {
         script.beat(Message { context: Bytes::from(vec![b'x'; round]), ..leader.heartbeat(0) })?;
-        script.forbid("not campaign while it has a leader", 5, |sent| sent.msg_type() == MsgRequestVote)?;
+        script.forbid("not campaign while it has a leader", 5, is_campaign)?;
     }
     let must = "tell a deposed leader its term, with index 0 and without `reject`";
     script.ask(deposed.heartbeat(0), MsgAppendResponse, must, |sent| {
@@ -100,7 +96,7 @@ pub fn follows_the_highest_term(world: &mut World<Event>, start: Start) -> Check
 }
 
 pub fn elects_a_leader(world: &mut World<Event>, start: Start) -> Checked {
-    let mut cluster = Cluster::of_three_or_five(world, start)?;
+    let mut cluster = Cluster::of_at_least(world, start, 2)?;
     let voters = cluster.voters();
     cluster.await_leader(&voters)?;
     let elected = cluster.leader_of(&voters);
@@ -122,7 +118,7 @@ pub fn replaces_an_isolated_leader(world: &mut World<Event>, start: Start) -> Ch
 }
 
 pub fn elects_under_faults(world: &mut World<Event>, start: Start) -> Checked {
-    let mut cluster = Cluster::of_three_or_five(world, start)?;
+    let mut cluster = Cluster::of_at_least(world, start, 2)?;
     cluster.world.plan_faults(NO_CRASHES, FAULT_PHASE);
     cluster.run_for(FAULT_PHASE)?;
     cluster.world.heal();

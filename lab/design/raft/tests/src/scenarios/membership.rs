@@ -2,27 +2,19 @@
 
 use design_harness::{Checked, World};
 use raft_interface::Start;
-use raft_interface::eraftpb::ConfChangeType::{self, AddNode, RemoveNode};
+use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
 use raft_interface::eraftpb::{Message, MessageType::*};
 
 use crate::cluster::{Cluster, Event};
-use crate::script::{NODE, Peer, SOON, Script, TIMEOUT, message, vote_request};
+use crate::script::{NODE, Peer, SOON, Script, TIMEOUT, is_campaign, message, vote_request};
 use crate::workload::{ALL_FAULTS, Request};
-
-fn must_change(cluster: &mut Cluster, leader: u64, kind: ConfChangeType, node: u64) -> Checked<u64> {
-    let index = cluster.propose_conf_change(leader, kind, node)?;
-    index.ok_or_else(|| {
-        cluster.stuck("L-CONF", format!("node {leader} has applied its log, but rejected a conf change"))
-    })
-}
 
 /// The commit invariants check that the leader waits for the majority that is in force.
 pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
     script.elect(&[2])?;
-    script.acknowledge(2, 1)?;
-    script.expect_applied(1, "when a majority has it")?;
-    let addition = must_change(&mut script.cluster, NODE, AddNode, 4)?;
+    script.commit_with(&[2], 1)?;
+    let addition = script.cluster.must_change(NODE, AddNode, 4)?;
     let second = script.cluster.propose_conf_change(NODE, AddNode, 5)?;
     script.require("reject a conf change until it has applied the previous one", second.is_none())?;
     script.acknowledge(2, addition)?;
@@ -34,15 +26,17 @@ pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Ch
     script.acknowledge(4, index)?;
     script.expect_applied(index, "when three of four voters have it")?;
 
-    let removal = must_change(&mut script.cluster, NODE, RemoveNode, 3)?;
+    let removal = script.cluster.must_change(NODE, RemoveNode, 3)?;
     let index = script.cluster.must_propose(NODE)?;
     script.acknowledge(2, index)?;
     script.acknowledge(4, removal)?;
     script.expect_applied(index, "because after the removal of node 3, nodes 1 and 2 are a majority")?;
 
-    let removal = must_change(&mut script.cluster, NODE, RemoveNode, NODE)?;
-    script.acknowledge(2, removal)?;
-    script.expect_applied(removal, "when a majority has it")?;
+    let removal = script.cluster.must_change(NODE, RemoveNode, NODE)?;
+    // The removed node's acknowledgement no longer counts.
+    script.send(Message { index: removal, ..message(MsgAppendResponse, 3, script.term) });
+    script.idle(SOON)?;
+    script.commit_with(&[2], removal)?;
     script.idle(SOON)?;
     script.clear();
     let is_active = |sent: &Message| matches!(sent.msg_type(), MsgAppend | MsgHeartbeat | MsgRequestVote);
@@ -51,13 +45,12 @@ pub fn leader_changes_its_majority(world: &mut World<Event>, start: Start) -> Ch
 
 pub fn joins_a_group(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[2, 3, 4])?;
-    let is_request = |sent: &Message| sent.msg_type() == MsgRequestVote;
-    script.forbid("not campaign, because it is not a voter", TIMEOUT, is_request)?;
+    script.forbid("not campaign, because it is not a voter", TIMEOUT, is_campaign)?;
     script.ask_vote(vote_request(5, 10, 3, 3), true, "even if it knows neither itself nor the candidate as a voter")?;
-    let leader = Peer::new(5, 10, &[3, 3, 3, 10]).adding(2, 5).adding(3, NODE);
+    let leader = Peer::new(5, 10, &[3, 3, 3, 10]).changing(2, AddNode, 5).changing(3, AddNode, NODE);
     script.commit(&leader, 2);
     script.replicate(leader.append(0, 4, 2), &[4], "even for a leader that it does not know as a voter")?;
-    script.forbid("not campaign before it has applied the conf change that adds it", TIMEOUT, is_request)?;
+    script.forbid("not campaign before it has applied the conf change that adds it", TIMEOUT, is_campaign)?;
     script.commit(&leader, 3);
     script.beat(leader.heartbeat(3))?;
     script.await_campaign(5).map(drop)
@@ -65,7 +58,7 @@ pub fn joins_a_group(world: &mut World<Event>, start: Start) -> Checked {
 
 pub fn restarts_with_the_right_voters(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
-    let leader = Peer::new(2, 10, &[10, 10, 10]).adding(2, 4).adding(3, 5);
+    let leader = Peer::new(2, 10, &[10, 10, 10]).changing(2, AddNode, 4).changing(3, AddNode, 5);
     script.commit(&leader, 2);
     script.replicate(leader.append(0, 3, 2), &[3], "for new entries")?;
     script.restart()?;
@@ -91,14 +84,14 @@ pub fn grows_and_shrinks(world: &mut World<Event>, start: Start) -> Checked {
         if id > 2 {
             cluster.compact(leader)?;
         }
-        let index = must_change(&mut cluster, leader, AddNode, id)?;
+        let index = cluster.must_change(leader, AddNode, id)?;
         cluster.add_node(id)?;
         cluster.await_applied(&Vec::from_iter(1..=id), index)?;
     }
     for size in (2..=5).rev() {
         let leader = cluster.replicate(&cluster.voters(), 2)?;
         let removed = if size > 2 { leader } else { cluster.voters_except(leader)[0] };
-        let index = must_change(&mut cluster, leader, RemoveNode, removed)?;
+        let index = cluster.must_change(leader, RemoveNode, removed)?;
         cluster.await_applied(&[leader], index)?;
         if removed == leader {
             // A removed leader keeps running until it has a successor.
@@ -111,5 +104,5 @@ pub fn grows_and_shrinks(world: &mut World<Event>, start: Start) -> Checked {
 
 pub fn changes_voters_under_faults(world: &mut World<Event>, start: Start) -> Checked {
     let requests = [(Request::Propose, 8), (Request::Compact, 2), (Request::ConfChange, 2)];
-    Cluster::of_three_or_five(world, start)?.run_under_faults(ALL_FAULTS, &requests)
+    Cluster::of_at_least(world, start, 1)?.run_under_faults(ALL_FAULTS, &requests)
 }

@@ -1,26 +1,12 @@
 //! Milestone 7: linearizable reads with ReadIndex.
 
 use design_harness::{Checked, World};
-use raft_interface::eraftpb::{Entry, Message, MessageType::*};
+use raft_interface::eraftpb::{Message, MessageType::*};
 use raft_interface::{Bytes, Start};
 
 use crate::cluster::{Cluster, Event};
-use crate::script::{NODE, Peer, SOON, Script, message};
+use crate::script::{NODE, Peer, SOON, Script, message, read_request};
 use crate::workload::{ALL_FAULTS, Request};
-
-/// Has `peers` respond to all of their heartbeats for a while, and returns the responses.
-fn echo(script: &mut Script, peers: &[u64]) -> Checked<Vec<Message>> {
-    let mut responses = Vec::new();
-    script.poll(2 * SOON, |script| {
-        while let Some(sent) = script.take(|sent| sent.msg_type() == MsgHeartbeat && peers.contains(&sent.to)) {
-            let response = Message { context: sent.context, ..message(MsgHeartbeatResponse, sent.to, sent.term) };
-            responses.push(response.clone());
-            script.send(response);
-        }
-        None::<()>
-    })?;
-    Ok(responses)
-}
 
 fn is_ready(script: &Script, context: &Bytes) -> bool {
     script.cluster.read_indexes.contains_key(context)
@@ -33,24 +19,36 @@ pub fn leader_confirms_reads(world: &mut World<Event>, start: Start) -> Checked 
     script.commit(&earlier, 2);
     script.elect(&[2, 3])?;
     let early = script.cluster.read(NODE)?;
-    echo(&mut script, &[2, 3])?;
+    script.send(read_request(2, script.term, "early"));
+    script.echo(&[2, 3], 2 * SOON)?;
     script.require("serve no read before it has committed an entry of its term", !is_ready(&script, &early))?;
+    script.forbid("serve no forwarded read before that either", 0, |sent| sent.msg_type() == MsgReadIndexResp)?;
     [2, 3].into_iter().try_for_each(|peer| script.acknowledge(peer, 3))?;
     script.expect_applied(3, "when a majority has it")?;
 
     let first = script.cluster.read(NODE)?;
-    let responses = echo(&mut script, &[2, 3])?;
+    let responses = script.echo(&[2, 3], 2 * SOON)?;
     script.require("serve a read when a majority has responded to its heartbeats", is_ready(&script, &first))?;
 
     let second = script.cluster.read(NODE)?;
     responses.into_iter().for_each(|response| script.send(response));
     script.idle(SOON)?;
     script.require("not confirm a read with responses to earlier heartbeats", !is_ready(&script, &second))?;
-    echo(&mut script, &[2])?.into_iter().for_each(|response| script.send(response));
+    script.echo(&[2], 2 * SOON)?.into_iter().for_each(|response| script.send(response));
     script.idle(SOON)?;
     script.require("not confirm a read with two of five voters", !is_ready(&script, &second))?;
-    echo(&mut script, &[2, 4])?;
+    script.echo(&[2, 4], 2 * SOON)?;
     script.require("serve a read when a majority has responded to its heartbeats", is_ready(&script, &second))?;
+
+    script.send(read_request(2, script.term, "duplicated"));
+    let responses = script.echo(&[2, 3], 2 * SOON)?;
+    let third = script.cluster.read(NODE)?;
+    script.send(read_request(2, script.term, "duplicated"));
+    script.idle(SOON)?;
+    responses.into_iter().for_each(|response| script.send(response));
+    script.idle(SOON)?;
+    let must = "not confirm a read with the responses for the first copy of a duplicated MsgReadIndex";
+    script.require(must, !is_ready(&script, &third))?;
     script.require("append no entry for a read", script.cluster.node(NODE).view.last == 3)
 }
 
@@ -69,16 +67,14 @@ pub fn forwards_reads(world: &mut World<Event>, start: Start) -> Checked {
     script.require("report the index of MsgReadIndexResp", script.cluster.read_indexes.get(&context) == Some(&2))?;
 
     script.elect(&[3])?;
-    script.acknowledge(3, 3)?;
-    script.expect_applied(3, "when a majority has it")?;
+    script.commit_with(&[3], 3)?;
     for term in [script.term, 0] {
-        let data = Bytes::from(format!("forwarded in term {term}"));
-        let entries = vec![Entry { data: data.clone(), ..Entry::default() }];
-        echo(&mut script, &[3])?;
-        script.send(Message { entries, ..message(MsgReadIndex, 3, term) });
+        let data = format!("forwarded in term {term}");
+        script.echo(&[3], 2 * SOON)?;
+        script.send(read_request(3, term, &data));
         let is_response = |sent: &Message| sent.msg_type() == MsgReadIndexResp && sent.entries[0].data == data;
         script.forbid("confirm a forwarded read before it responds", SOON, is_response)?;
-        echo(&mut script, &[2, 3])?;
+        script.echo(&[2, 3], 2 * SOON)?;
         let must =
             format!("respond to a MsgReadIndex of term {term} with a MsgReadIndexResp with its entry and index 3");
         script.expect(&must, SOON, |sent| is_response(sent) && (sent.to, sent.index) == (3, 3))?;
@@ -103,5 +99,5 @@ pub fn reads_are_fresh(world: &mut World<Event>, start: Start) -> Checked {
 
 pub fn reads_under_faults(world: &mut World<Event>, start: Start) -> Checked {
     let requests = [(Request::Propose, 8), (Request::Read, 12), (Request::Transfer, 1)];
-    Cluster::of_three_or_five(world, start)?.run_under_faults(ALL_FAULTS, &requests)
+    Cluster::of_at_least(world, start, 1)?.run_under_faults(ALL_FAULTS, &requests)
 }

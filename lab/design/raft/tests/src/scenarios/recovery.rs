@@ -52,5 +52,5 @@ pub fn survives_power_failures(world: &mut World<Event>, start: Start) -> Checke
 }
 
 pub fn recovers_under_faults(world: &mut World<Event>, start: Start) -> Checked {
-    Cluster::of_three_or_five(world, start)?.run_under_faults(ALL_FAULTS, &[(Request::Propose, 1)])
+    Cluster::of_at_least(world, start, 1)?.run_under_faults(ALL_FAULTS, &[(Request::Propose, 1)])
 }

@@ -9,27 +9,19 @@ use crate::cluster::{Cluster, Event, TICK};
 use crate::script::{NODE, Peer, SOON, Script, message, vote_request};
 use crate::workload::{NO_CRASHES, Request};
 
-fn expect_rejection(script: &mut Script, append: Message, hint: u64, hint_term: u64) -> Checked {
-    let expected = (true, append.index, hint, hint_term);
-    let must = format!("reject index {} with reject_hint {hint} and log_term {hint_term}", append.index);
-    script.ask(append, MsgAppendResponse, &must, |sent| {
-        (sent.reject, sent.index, sent.reject_hint, sent.log_term) == expected
-    })
-}
-
 pub fn follower_matches_the_leader(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3, 4, 5])?;
     let first = Peer::new(2, 10, &[3, 3, 10, 10, 10, 10]);
-    expect_rejection(&mut script, first.append(2, 4, 0), 0, 0)?;
+    script.expect_rejection(first.append(2, 4, 0), 0, 0)?;
     script.replicate(first.append(0, 5, 0), &[5], "for new entries")?;
     script.replicate(first.append(0, 3, 0), &[3], "for a delayed message, and keep the later entries")?;
-    expect_rejection(&mut script, first.append(6, 6, 0), 5, 10)?;
+    script.expect_rejection(first.append(6, 6, 0), 5, 10)?;
     let accepted = script.cluster.propose(NODE)?;
     script.require("reject proposals as a follower", accepted.is_none())?;
 
     let second = Peer::new(3, 20, &[3, 3, 7, 7, 20, 20]);
     script.commit(&second, 5);
-    expect_rejection(&mut script, second.append(4, 6, 5), 2, 3)?;
+    script.expect_rejection(second.append(4, 6, 5), 2, 3)?;
     script.replicate(second.append(1, 2, 5), &[2], "because its later entries may not be the leader's")?;
     script.expect_applied(2, "as the last entry that it knows to match")?;
     script.replicate(second.append(2, 4, 5), &[4], "after it replaced the conflicting entries")?;
@@ -64,8 +56,7 @@ pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked 
     script.acknowledge(2, 2)?;
     script.send(Message { index: 3, ..message(MsgAppendResponse, 3, 10) });
     script.idle(SOON)?;
-    script.acknowledge(2, 3)?;
-    script.expect_applied(3, "when a majority has it")?;
+    script.commit_with(&[2], 3)?;
     // One follower has the entry before the leader's own disk does.
     script.cluster.world.inject(&Fault::SetDisk { store: NODE, sync_micros: SOON * TICK });
     let index = script.cluster.must_propose(NODE)?;
@@ -76,14 +67,13 @@ pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked 
 
 pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
-    script.replicate(Peer::new(2, 10, &[10; 50]).append(0, 50, 0), &[50], "for new entries")?;
+    script.replicate(Peer::new(2, 10, &[10; 99]).append(0, 99, 0), &[99], "for new entries")?;
     script.elect(&[3])?;
     let is_append = |sent: &Message| sent.msg_type() == MsgAppend && sent.to == 3;
     for _ in 0..10 {
         let append = script.expect("send node 3 the entries that it lacks", ELECTION_TICKS, is_append)?;
         if append.index <= 5 {
-            script.acknowledge(3, 51)?;
-            return script.expect_applied(51, "when a majority has it");
+            return script.commit_with(&[3], 100);
         }
         let response = message(MsgAppendResponse, 3, script.term);
         script.send(Message { reject: true, index: append.index, reject_hint: 5, log_term: 10, ..response });
@@ -123,5 +113,5 @@ pub fn repairs_divergent_logs(world: &mut World<Event>, start: Start) -> Checked
 }
 
 pub fn replicates_under_faults(world: &mut World<Event>, start: Start) -> Checked {
-    Cluster::of_three_or_five(world, start)?.run_under_faults(NO_CRASHES, &[(Request::Propose, 1)])
+    Cluster::of_at_least(world, start, 1)?.run_under_faults(NO_CRASHES, &[(Request::Propose, 1)])
 }

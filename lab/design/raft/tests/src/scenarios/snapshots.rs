@@ -58,5 +58,5 @@ pub fn catches_up_by_snapshot(world: &mut World<Event>, start: Start) -> Checked
 
 pub fn compacts_under_faults(world: &mut World<Event>, start: Start) -> Checked {
     let requests = [(Request::Propose, 2), (Request::Compact, 1)];
-    Cluster::of_three_or_five(world, start)?.run_under_faults(ALL_FAULTS, &requests)
+    Cluster::of_at_least(world, start, 1)?.run_under_faults(ALL_FAULTS, &requests)
 }

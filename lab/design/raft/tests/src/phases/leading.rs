@@ -1,0 +1,149 @@
+//! The checks of requests.
+
+use design_harness::Checked;
+use raft_interface::ELECTION_TICKS;
+use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
+use raft_interface::eraftpb::{Message, MessageType::*};
+
+use super::{is_voter, leads, propose_slowly};
+use crate::script::{NODE, SOON, Script, TIMEOUT, message, read_request};
+
+fn transfers(script: &Script) -> bool {
+    leads(script) && script.transfer_term == script.term
+}
+
+pub fn takes_requests(script: &mut Script) -> Checked {
+    let (accepts, milestone) = (leads(script) && !transfers(script), script.milestone);
+    if milestone >= 4 {
+        (0..2).try_for_each(|_| script.cluster.compact(NODE))?;
+    }
+    if milestone >= 5 && !transfers(script) {
+        for target in [NODE, 0, u64::MAX].into_iter().chain((!accepts).then_some(3)) {
+            script.cluster.transfer_leader(NODE, target)?;
+            let accepted = script.cluster.propose(NODE)?;
+            script.require(&format!("start no transfer to node {target}"), accepted.is_some() == accepts)?;
+        }
+    }
+    let accepted = script.cluster.propose(NODE)?;
+    script.require("accept a proposal exactly if it leads and makes no transfer", accepted.is_some() == accepts)?;
+    if milestone >= 6 && !(accepts && script.node().pending_conf_changes().is_empty()) {
+        for (kind, id) in [(AddNode, 9), (RemoveNode, 3)] {
+            let accepted = script.cluster.propose_conf_change(NODE, kind, id)?;
+            script.require("reject a conf change if it rejects proposals, or has one pending", accepted.is_none())?;
+        }
+    }
+    if milestone >= 7
+        && leads(script)
+        && script.node().disk.written.term_at(script.node().view.commit) == Some(script.term)
+    {
+        reads(script, &[2, 3])?;
+    } else if milestone >= 7 && !leads(script) {
+        [0, script.node().view.term].into_iter().for_each(|term| script.send(read_request(3, term, "misdirected")));
+        let is_reaction = |sent: &Message| sent.entries.first().is_some_and(|entry| entry.data == "misdirected");
+        script.forbid("ignore MsgReadIndex unless it leads", SOON, is_reaction)?;
+    }
+    Ok(())
+}
+
+/// Random peers that are a bare majority with the node.
+fn quorum(script: &mut Script) -> Vec<u64> {
+    let mut peers = script.peers();
+    script.cluster.rng.shuffle(&mut peers);
+    peers[..peers.len().div_ceil(2)].to_vec()
+}
+
+pub fn serves(script: &mut Script) -> Checked {
+    if !is_voter(script) {
+        let accepted = script.cluster.propose(NODE)?;
+        return script.require("reject proposals after its removal", accepted.is_none());
+    } else if transfers(script) {
+        script.idle(TIMEOUT)?;
+    } else if !leads(script) {
+        wins(script)?;
+    }
+    if script.milestone >= 2 {
+        commits(script)?;
+    }
+    if script.milestone >= 4 {
+        script.cluster.compact(NODE)?;
+    }
+    if script.milestone >= 6 {
+        let last = script.peers().into_iter().fold(0, u64::max);
+        for (kind, id) in [(RemoveNode, last), (AddNode, last + 10)] {
+            let index = script.cluster.must_change(NODE, kind, id)?;
+            script.commit_with(&script.peers().into_iter().filter(|&peer| peer != id).collect::<Vec<_>>(), index)?;
+        }
+    }
+    if script.milestone >= 7 {
+        let quorum = quorum(script);
+        reads(script, &quorum)?;
+    }
+    if script.milestone >= 5 { aborts_a_transfer(script) } else { Ok(()) }
+}
+
+/// R-VOTE-QUORUM fails if the node leads before the last vote.
+fn wins(script: &mut Script) -> Checked {
+    let (term, peers, quorum) = (script.await_campaign(2)?, script.peers(), quorum(script));
+    for &peer in &peers[1..] {
+        let is_request = |sent: &Message| (sent.msg_type(), sent.to, sent.term) == (MsgRequestVote, peer, term);
+        let request = script.expect(&format!("ask node {peer} for its vote too"), SOON, is_request)?;
+        script.require("leave the context empty in an election after a timeout", request.context.is_empty())?;
+    }
+    let outsiders = Vec::from_iter([4, 5].into_iter().filter(|id| script.milestone >= 6 && !peers.contains(id)));
+    quorum[1..].iter().chain(&outsiders).for_each(|&id| script.send(message(MsgRequestVoteResponse, id, term)));
+    script.idle(1)?;
+    script.grant(&quorum[..1])
+}
+
+/// R-COMMIT-QUORUM fails if the node commits before the last acknowledgement, or before its own sync.
+fn commits(script: &mut Script) -> Checked {
+    // A pending conf change may remove any other peer.
+    let quorum = if script.node().pending_conf_changes().is_empty() { quorum(script) } else { vec![2, 3] };
+    let index = propose_slowly(script)?;
+    script.acknowledge(quorum[0], index)?;
+    // Delayed responses take nothing back.
+    let response = message(MsgAppendResponse, quorum[0], script.term);
+    script.send(Message { index: index - 1, reject: true, reject_hint: 2, log_term: 3, ..response.clone() });
+    [index - 1, 0].into_iter().for_each(|index| script.send(Message { index, ..response.clone() }));
+    script.step()?;
+    script.commit_with(&quorum[1..], index)
+}
+
+fn reads(script: &mut Script, quorum: &[u64]) -> Checked {
+    let context = script.cluster.read(NODE)?;
+    let is_ready = |script: &Script| script.cluster.read_indexes.contains_key(&context);
+    for response in script.echo(&quorum[1..], 2)? {
+        script.send(Message { from: quorum[0], term: script.term - 1, ..response.clone() });
+        script.send(Message { from: 9, ..response });
+    }
+    script.idle(1)?;
+    script.require(
+        "not confirm a read with a minority, an earlier term or a node outside the group",
+        !is_ready(script),
+    )?;
+    for _ in 0..50 {
+        if !is_ready(script) {
+            script.echo(quorum, 1)?;
+        }
+    }
+    script.require("serve a read when a majority responds to its heartbeats", is_ready(script))
+}
+
+fn aborts_a_transfer(script: &mut Script) -> Checked {
+    script.acknowledge(2, script.node().view.last)?;
+    script.clear();
+    script.is_quiet = true;
+    script.transfer(2)?;
+    let must = "send MsgTimeoutNow at once to a target that has its whole log";
+    script.expect(must, 2, |sent| sent.msg_type() == MsgTimeoutNow && sent.to == 2)?;
+    script.is_quiet = false;
+    for (ticks, accepts) in [(ELECTION_TICKS - SOON, false), (TIMEOUT - ELECTION_TICKS + SOON, true)] {
+        script.idle(ticks)?;
+        let accepted = script.cluster.propose(NODE)?;
+        script.require(
+            "reject proposals for 10 to 20 ticks, and then abort the transfer",
+            accepted.is_some() == accepts,
+        )?;
+    }
+    Ok(())
+}

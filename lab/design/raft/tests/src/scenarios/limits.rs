@@ -1,0 +1,47 @@
+//! The largest inputs that the specification allows, in groups of each size.
+
+use design_harness::{Checked, World};
+use raft_interface::Start;
+
+use crate::cluster::{Cluster, Event};
+use crate::{catching, words};
+
+/// Some are equal in their lower 32 bits.
+const IDS: [u64; 5] = [7, (1 << 32) + 7, 1 << 40, 1 << 63, u64::MAX];
+const LARGEST_COMMAND: usize = 2 << 20;
+const BURST: u64 = 300;
+const BURSTS: u64 = 4;
+
+pub fn run(world: &mut World<Event>, start: Start, milestone: u64, case: usize) -> Checked<bool> {
+    let Some(first) = IDS.len().checked_sub(case + 1) else { return Ok(false) };
+    let situation = format!("the voters {:?} get bursts of {BURST} requests, and a command of 2 MiB", &IDS[first..]);
+    let outcome = catching(|| load(Cluster::of_voters(world, start, &IDS[first..])?, milestone));
+    outcome.map(|()| true).map_err(|broken| words::explain(broken, &situation))
+}
+
+fn load(mut cluster: Cluster, milestone: u64) -> Checked {
+    let mut connected = cluster.voters();
+    let mut leader = cluster.replicate(&connected, 1)?;
+    // Leaders are cut off with long, uncommitted logs until a bare majority is left.
+    for _ in 0..(connected.len() - 1) / 2 {
+        connected.retain(|&id| id != leader);
+        cluster.world.network.partition(&connected.iter().copied().collect(), &IDS);
+        (0..BURST).try_for_each(|_| cluster.must_propose(leader).map(drop))?;
+        leader = cluster.replicate(&connected, 1)?;
+    }
+    if cluster.propose_data(leader, (0..=u8::MAX).cycle().take(LARGEST_COMMAND).collect())?.is_none() {
+        return Err(cluster.stuck("L-COMMIT", format!("the leader, node {leader}, rejected the large command")));
+    }
+    for _ in 0..BURSTS {
+        let index = (0..BURST).try_fold(0, |_, _| cluster.must_propose(leader))?;
+        cluster.await_applied(&connected, index)?;
+    }
+    if milestone >= 7 {
+        for &id in &connected {
+            let contexts = (0..BURST).map(|_| cluster.read(id)).collect::<Checked<Vec<_>>>()?;
+            contexts.iter().try_for_each(|context| cluster.await_read(id, context))?;
+        }
+        connected.iter().try_for_each(|&id| cluster.crash(id))?;
+    }
+    cluster.recover_and_serve(milestone)
+}
