@@ -84,7 +84,7 @@ pub struct Script<'a> {
     /// The node's messages that the script has not consumed.
     inbox: Vec<Message>,
     /// By term and peer, the highest index that the node has sent.
-    received: BTreeMap<(u64, u64), u64>,
+    pub received: BTreeMap<(u64, u64), u64>,
     /// The term in which the script has elected the node.
     pub term: u64,
     /// The last term in which the script has started a transfer.
@@ -296,7 +296,9 @@ impl<'a> Script<'a> {
     /// Grants the node these votes in its current election. It must then lead.
     pub fn grant(&mut self, voters: &[u64]) -> Checked {
         voters.iter().for_each(|&voter| self.send(message(MsgRequestVoteResponse, voter, self.term)));
-        let has_led = |script: &mut Self| script.inbox.iter().any(is_from_leader).then_some(());
+        let has_led = |script: &mut Self| {
+            script.inbox.iter().any(|sent| is_from_leader(sent) && sent.term == script.term).then_some(())
+        };
         let has_led = self.poll(SOON + HEARTBEAT_TICKS, has_led)?.is_some();
         self.require("lead once a majority has voted for it, and send MsgHeartbeat or MsgAppend", has_led)
     }

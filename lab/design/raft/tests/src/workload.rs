@@ -74,10 +74,8 @@ impl Cluster<'_> {
 
     /// Every voter must serve a read. The group has a leader that has committed an entry of its term.
     pub fn read_everywhere(&mut self) -> Checked {
-        self.voters().into_iter().try_for_each(|id| {
-            let context = self.read(id)?;
-            self.await_read(id, &context)
-        })
+        let reads = self.voters().into_iter().map(|id| Ok((id, self.read(id)?))).collect::<Checked<Vec<_>>>()?;
+        reads.iter().try_for_each(|(id, context)| self.await_read(*id, context))
     }
 
     fn make(&mut self, request: Request) -> Checked {

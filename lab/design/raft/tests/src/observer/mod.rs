@@ -136,6 +136,10 @@ impl Observer {
         if now.term != before.term {
             (node.view.role, node.view.leader) = (PeerRole::Follower, 0);
             node.acknowledged.clear();
+        } else if before.vote != 0 && now.vote != before.vote {
+            let details =
+                format!("node {id} changed its vote in term {} from {} to {}", now.term, before.vote, now.vote);
+            return Err(Broken::safety("R-VOTE", details));
         }
         if now.vote == id && (before.term, before.vote) != (now.term, id) {
             (node.view.role, node.has_campaigned) = (PeerRole::Candidate, true);

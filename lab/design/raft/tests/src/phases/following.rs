@@ -78,6 +78,8 @@ pub fn matches(script: &mut Script, shared: u64) -> Checked {
             let allowed = Vec::from_iter(applied.max(index)..=known);
             script.replicate(script.snapshot(&leader, index), &allowed, "(its commit index) for a snapshot")?;
             script.expect_applied(index, "as the index of a snapshot")?;
+        } else if choice == 4 {
+            script.beat(leader.heartbeat(0))?;
         } else if log.holds(index, append.log_term) {
             let allowed = Vec::from_iter([last].into_iter().chain(applied.max(index + 1)..=known));
             script.replicate(append, &allowed, "for entries that match its log")?;
@@ -95,6 +97,17 @@ pub fn matches(script: &mut Script, shared: u64) -> Checked {
     script.replicate(leader.append(index.unwrap_or(0), end, known), &[end], "for the rest of the log")?;
     script.beat(leader.heartbeat(end))?;
     script.expect_applied(end, "as a heartbeat's commit index")
+}
+
+/// One message replaces or commits all that the node has pending.
+pub fn is_overtaken(script: &mut Script, shared: u64, kind: MessageType) -> Checked {
+    let leader = successor(script, shared, 1);
+    let end = leader.log.len() as u64;
+    script.commit(&leader, end);
+    let is_snapshot = kind == MsgSnapshot && is_voter(script);
+    let request = if is_snapshot { script.snapshot(&leader, end) } else { leader.append(end - 1, end, end) };
+    script.replicate(request, &[end], "for its new leader")?;
+    script.expect_applied(end, "as the leader's commit index")
 }
 
 /// The node may keep the read until it leads again, but not the index that it had when the read arrived.

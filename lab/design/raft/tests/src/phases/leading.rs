@@ -3,9 +3,9 @@
 use design_harness::Checked;
 use raft_interface::ELECTION_TICKS;
 use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
-use raft_interface::eraftpb::{Message, MessageType::*};
+use raft_interface::eraftpb::{Entry, Message, MessageType::*};
 
-use super::{is_voter, leads, propose_slowly};
+use super::{leads, propose_slowly};
 use crate::script::{NODE, SOON, Script, TIMEOUT, message, read_request};
 
 fn transfers(script: &Script) -> bool {
@@ -52,8 +52,13 @@ fn quorum(script: &mut Script) -> Vec<u64> {
     peers[..peers.len().div_ceil(2)].to_vec()
 }
 
+/// Nodes that were removed, or are not added yet.
+fn outsiders(script: &Script) -> Vec<u64> {
+    (3..=5).filter(|id| script.milestone >= 6 && !script.peers().contains(id)).collect()
+}
+
 pub fn serves(script: &mut Script) -> Checked {
-    if !is_voter(script) {
+    if !script.cluster.voters().contains(&NODE) {
         let accepted = script.cluster.propose(NODE)?;
         return script.require("reject proposals after its removal", accepted.is_none());
     } else if transfers(script) {
@@ -89,10 +94,13 @@ fn wins(script: &mut Script) -> Checked {
         let request = script.expect(&format!("ask node {peer} for its vote too"), SOON, is_request)?;
         script.require("leave the context empty in an election after a timeout", request.context.is_empty())?;
     }
-    let outsiders = Vec::from_iter([4, 5].into_iter().filter(|id| script.milestone >= 6 && !peers.contains(id)));
-    quorum[1..].iter().chain(&outsiders).for_each(|&id| script.send(message(MsgRequestVoteResponse, id, term)));
+    quorum[1..].iter().chain(&outsiders(script)).for_each(|&id| script.send(message(MsgRequestVoteResponse, id, term)));
     script.idle(1)?;
-    script.grant(&quorum[..1])
+    let empty = Entry { index: script.node().view.last + 1, term, ..Entry::default() };
+    script.grant(&quorum[..1])?;
+    let has_empty =
+        script.poll(1, |script| (script.node().disk.written.entry(empty.index) == Some(&empty)).then_some(()))?;
+    script.require("append an empty entry when it becomes the leader", has_empty.is_some() || script.milestone < 2)
 }
 
 /// R-COMMIT-QUORUM fails if the node commits before the last acknowledgement, or before its own sync.
@@ -114,7 +122,7 @@ fn reads(script: &mut Script, quorum: &[u64]) -> Checked {
     let is_ready = |script: &Script| script.cluster.read_indexes.contains_key(&context);
     for response in script.echo(&quorum[1..], 2)? {
         script.send(Message { from: quorum[0], term: script.term - 1, ..response.clone() });
-        script.send(Message { from: 9, ..response });
+        outsiders(script).into_iter().for_each(|from| script.send(Message { from, ..response.clone() }));
     }
     script.idle(1)?;
     script.require(

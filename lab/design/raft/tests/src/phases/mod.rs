@@ -46,7 +46,9 @@ const PHASES: &[Row] = &[
         script.ask(message(MsgTimeoutNow, 2, 10), MsgRequestVote, "campaign at once", |_| true)
     }),
     (6, "a leader that adds a voter", |script| {
-        lead(script).and_then(|()| script.cluster.must_change(NODE, AddNode, 5).map(drop))
+        lead(script)?;
+        (0..5).try_for_each(|_| script.cluster.must_propose(NODE).map(drop))?;
+        script.cluster.must_change(NODE, AddNode, 5).map(drop)
     }),
     (6, "a follower with an uncommitted conf change", |script| {
         script.replicate(first_leader().changing(7, RemoveNode, 4).append(6, 8, 2), &[8], "for new entries")
@@ -79,6 +81,9 @@ const CHECKS: &[Row] = &[
     (2, "follows a leader that has its entries", |script| following::matches(script, script.node().view.last)),
     (2, "follows a leader that lacks its last entry", |script| following::matches(script, script.node().view.last - 1)),
     (2, "follows a leader that lacks its uncommitted entries", |script| following::matches(script, 0)),
+    (2, "loses its uncommitted entries", |script| following::is_overtaken(script, 0, MsgAppend)),
+    (4, "loses its log to a snapshot", |script| following::is_overtaken(script, 0, MsgSnapshot)),
+    (4, "gets a snapshot of its log", |script| following::is_overtaken(script, script.node().view.last, MsgSnapshot)),
     (2, "gets every kind of request", leading::takes_requests),
     (3, "restarts", |script| script.restart().and_then(|()| terms::votes(script))),
     (5, "gets MsgTimeoutNow", terms::times_out_now),

@@ -87,6 +87,7 @@ pub fn keeps_its_timer(script: &mut Script) -> Checked {
     noise.extend((script.node().view.vote != 0 || script.milestone >= 2).then(|| vote_request(3, term, 0, 0)));
     for _ in 0..TIMEOUT.div_ceil(4) {
         noise.iter().for_each(|message| script.send(message.clone()));
+        makes_requests(script)?;
         script.idle(4)?;
     }
     let must =
@@ -94,9 +95,21 @@ pub fn keeps_its_timer(script: &mut Script) -> Checked {
     script.require(must, (script.node().view.term > term) == is_voter(script))
 }
 
+fn makes_requests(script: &mut Script) -> Checked {
+    if script.milestone >= 2 {
+        script.cluster.propose(NODE)?;
+    }
+    if script.milestone >= 7 { script.cluster.read(NODE).map(drop) } else { Ok(()) }
+}
+
 fn sends_heartbeats(script: &mut Script) -> Checked {
     let mut contacts = BTreeMap::from_iter(script.peers().into_iter().map(|peer| (peer, 0)));
     for now in (0..TIMEOUT * TICK).step_by(MILLISECOND as usize) {
+        // For a while the node gets requests, and no responses.
+        script.is_quiet = (4..8).contains(&(now / TICK));
+        if script.is_quiet && now.is_multiple_of(TICK) {
+            makes_requests(script)?;
+        }
         script.step()?;
         while let Some(sent) = script.take(is_from_leader) {
             contacts.insert(sent.to, now);

@@ -98,9 +98,13 @@ pub fn follows_the_highest_term(world: &mut World<Event>, start: Start) -> Check
 pub fn elects_a_leader(world: &mut World<Event>, start: Start) -> Checked {
     let mut cluster = Cluster::of_at_least(world, start, 2)?;
     let voters = cluster.voters();
-    cluster.await_leader(&voters)?;
-    let elected = cluster.leader_of(&voters);
-    if cluster.run_until(SECOND, |cluster| cluster.leader_of(&voters) != elected)? {
+    keeps_a_leader(&mut cluster, &voters)
+}
+
+fn keeps_a_leader(cluster: &mut Cluster, voters: &[u64]) -> Checked {
+    cluster.await_leader(voters)?;
+    let elected = cluster.leader_of(voters);
+    if cluster.run_until(SECOND, |cluster| cluster.leader_of(voters) != elected)? {
         return Err(cluster.stuck("D-STABLE", "a node started an election although no fault occurred"));
     }
     Ok(())
@@ -111,7 +115,8 @@ pub fn replaces_an_isolated_leader(world: &mut World<Event>, start: Start) -> Ch
     for _ in 0..2 {
         let leader = cluster.await_stable_leader()?;
         cluster.isolate(leader);
-        cluster.await_leader(&cluster.voters_except(leader))?;
+        let others = cluster.voters_except(leader);
+        keeps_a_leader(&mut cluster, &others)?;
         cluster.world.heal();
     }
     cluster.await_stable_leader().map(drop)

@@ -56,6 +56,7 @@ pub fn forwards_reads(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
     let leader = Peer::new(2, 10, &[10, 10]);
     script.commit(&leader, 2);
+    script.ask_vote(message(MsgRequestVote, 3, 10), true, "to the first candidate of a term")?;
     script.replicate(leader.append(0, 2, 1), &[2], "for new entries")?;
     let context = script.cluster.read(NODE)?;
     let is_request =
@@ -91,6 +92,12 @@ pub fn reads_are_fresh(world: &mut World<Event>, start: Start) -> Checked {
         cluster.isolate(deposed);
         cluster.replicate(&cluster.voters_except(deposed), 3)?;
         // R-READ fails if the deposed leader serves this read from its own commit index.
+        cluster.read(deposed)?;
+    }
+    if size == 1 {
+        // The only voter leads again before it knows what it has committed.
+        cluster.crash(deposed).and_then(|()| cluster.restart(deposed))?;
+        cluster.await_leader(&[deposed])?;
         cluster.read(deposed)?;
     }
     cluster.recover()?;

@@ -73,6 +73,8 @@ pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
     for _ in 0..10 {
         let append = script.expect("send node 3 the entries that it lacks", ELECTION_TICKS, is_append)?;
         if append.index <= 5 {
+            // The rejected messages gave node 3 nothing.
+            script.received.insert((script.term, 3), append.index + append.entries.len() as u64);
             return script.commit_with(&[3], 100);
         }
         let response = message(MsgAppendResponse, 3, script.term);
