@@ -1,11 +1,16 @@
 //! The end of every run: finds the outcomes that no client learned, reads all data, and checks snapshot isolation.
+//! After faults, every command must also succeed on every key.
 
-use design_harness::sim_kit::snapshot_isolation::{self, Fate, History, Read, Transaction};
+use std::collections::BTreeSet;
+
+use design_harness::sim_kit::snapshot_isolation::{self, Fate, History, Read, Transaction, Violation, time};
 use design_harness::{Broken, Checked};
-use txn_interface::{Outcome, Timestamp};
+use txn_interface::{Bytes, Outcome, Timestamp};
 
 use crate::client::Record;
-use crate::sim::{ClientId, Sim};
+use crate::inputs::MAX_WRITES;
+use crate::report::Subject;
+use crate::sim::{ClientId, Sim, State};
 
 /// The client that runs the audit's transactions.
 const AUDITOR: ClientId = 9;
@@ -13,14 +18,29 @@ const AUDITOR: ClientId = 9;
 impl Sim {
     pub(crate) async fn audit(&self) -> Checked {
         self.heal();
+        self.check_all_data().await?;
+        let fresh_size = self.state().fresh_size;
+        if !self.state().faults.occurred && fresh_size.is_none() {
+            return Ok(());
+        }
+        let keys = Vec::from_iter(self.state().keys.clone());
+        for keys in keys.chunks(MAX_WRITES - 1) {
+            self.read(AUDITOR, keys).await;
+            self.overwrite(AUDITOR, keys).await?;
+            self.remove(AUDITOR, keys).await?;
+        }
+        if let Some(fresh) = fresh_size {
+            self.collect_up_to_now().await;
+            self.check_space(fresh)?;
+        }
+        self.check_all_data().await
+    }
+
+    async fn check_all_data(&self) -> Checked {
         self.find_outcomes(Timestamp::MAX, true).await;
         self.begin(AUDITOR).await.scan_all().await;
-        let mut history = History::default();
-        self.state().records.iter().for_each(|(start_ts, record)| history.begin(transaction(*start_ts, record)));
-        snapshot_isolation::check(&history).map_err(|violation| {
-            let broken = Broken::from(violation);
-            Broken { details: broken.details.replace(".0", ""), ..broken }
-        })
+        let mut state = self.state();
+        state.check_history(&|_| true).map_err(|violation| state.narrow(violation))
     }
 
     /// Finds out whether and when the transactions up to `last` committed, if they died or returned `Undetermined`.
@@ -54,17 +74,51 @@ impl Sim {
     }
 }
 
-/// The checker prints a timestamp as its high bits, a dot and its low 18 bits. Ours go into the high bits, and
-/// [`Sim::audit`] removes the `.0`.
-fn widened(timestamp: Timestamp) -> u64 {
-    timestamp << 18
+impl State {
+    fn check_history(&self, includes: &dyn Fn(&Bytes) -> bool) -> Result<(), Violation> {
+        let mut history = History::default();
+        self.records.iter().for_each(|(start_ts, record)| history.begin(transaction(*start_ts, record, includes)));
+        snapshot_isolation::check(&history)
+    }
+
+    /// Finds the one or two keys that suffice for the violation, and makes them the subject of the report.
+    fn narrow(&mut self, mut violation: Violation) -> Broken {
+        let read = self.records.values().flat_map(|record| &record.reads).map(|(key, _)| key);
+        let mut keys: BTreeSet<_> = read.chain(&self.keys).cloned().collect();
+        let mut size = keys.len();
+        while size > 1 {
+            size = size.div_ceil(2);
+            for omitted in Vec::from_iter(keys.clone()).rchunks(size) {
+                let verdict = self.check_history(&|key| keys.contains(key) && !omitted.contains(key));
+                if let Some(narrower) = verdict.err().filter(|narrower| narrower.message == violation.message) {
+                    violation = narrower;
+                    keys.retain(|key| !omitted.contains(key));
+                }
+            }
+        }
+        // The checker prints a timestamp as TiKV's, in two parts.
+        let mut broken = Broken::from(violation);
+        let mut words = Vec::from_iter(broken.details.split_inclusive([' ', '\n']).map(str::to_owned));
+        self.subject = Subject { transactions: Vec::new(), keys };
+        for (&start_ts, record) in &self.records {
+            if words.iter().any(|word| word.trim_end() == time(start_ts)) {
+                self.subject.transactions.push(start_ts);
+            }
+            for &ts in record.timestamps.iter().chain([&start_ts]) {
+                let printed = words.iter_mut().filter(|word| word.trim_end() == time(ts));
+                printed.for_each(|word| *word = word.replace(&time(ts), &ts.to_string()));
+            }
+        }
+        broken.details = words.concat();
+        broken
+    }
 }
 
-fn transaction(start_ts: Timestamp, record: &Record) -> Transaction {
-    let ts = widened(start_ts);
+fn transaction(ts: Timestamp, record: &Record, includes: &dyn Fn(&Bytes) -> bool) -> Transaction {
+    let reads = record.reads.iter().filter(|(key, _)| includes(key));
     let fate = match record.outcome {
         _ if record.writes.is_empty() => None,
-        Some(Outcome::Committed(commit_ts)) => Some(Fate::Committed(widened(commit_ts))),
+        Some(Outcome::Committed(commit_ts)) => Some(Fate::Committed(commit_ts)),
         _ => Some(Fate::RolledBack),
     };
     Transaction {
@@ -73,8 +127,8 @@ fn transaction(start_ts: Timestamp, record: &Record) -> Transaction {
         began: record.began,
         // X-COMMIT-TS already implies that a later transaction starts above an acknowledged commit.
         acknowledged: None,
-        reads: record.reads.iter().cloned().map(|(key, value)| Read { key, value, ts }).collect(),
-        writes: record.writes.clone(),
+        reads: reads.cloned().map(|(key, value)| Read { key, value, ts }).collect(),
+        writes: record.writes.clone().into_iter().filter(|(key, _)| includes(key)).collect(),
         holds: record.writes.keys().map(|key| (key.clone(), ts)).collect(),
         primary: None,
         told: fate.into_iter().collect(),

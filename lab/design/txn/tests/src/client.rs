@@ -10,8 +10,10 @@ use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::{Broken, Checked, FIRST_CLIENT};
 use txn_interface::{Bytes, KeyRange, Outcome, Timestamp};
 
-use crate::link::{Call, ClientLink};
+use crate::inputs::draw_value;
+use crate::link::{Call, ClientLink, traced};
 use crate::mishap::Faults;
+use crate::report::Subject;
 use crate::sim::{ClientId, Sim, State};
 use crate::solution::AnyTransaction;
 
@@ -34,6 +36,8 @@ pub struct Record {
     pub timestamps: Vec<Timestamp>,
     /// Whether one of its calls timed out, or its client stalled.
     pub may_be_undetermined: bool,
+    /// The keys of its latest operation.
+    pub scope: Rc<[KeyRange]>,
     /// Its latest calls.
     pub calls: Vec<Rc<Call>>,
 }
@@ -66,7 +70,7 @@ impl State {
     }
 
     /// Checks that the transaction had a reason for its outcome.
-    fn check_outcome(&self, start_ts: Timestamp, outcome: Outcome) -> Checked {
+    fn check_outcome(&mut self, start_ts: Timestamp, outcome: Outcome) -> Checked {
         let record = &self.records[&start_ts];
         let is_rival = |(other_ts, other): (&Timestamp, &Record)| {
             let is_concurrent = other.called_commit && other.ended.is_none_or(|ended| ended > record.began);
@@ -89,11 +93,16 @@ impl State {
         Err(self.blame(id, start_ts, format!("transaction {start_ts} returned {outcome:?}, but {fault}")))
     }
 
-    /// A failure that lists the latest calls of the transaction.
-    pub fn blame(&self, id: &'static str, start_ts: Timestamp, what: String) -> Broken {
-        let calls = self.records[&start_ts].calls.iter().map(|call| format!("\n  {}", call.describe()));
-        Broken::safety(id, format!("{what}\nits latest calls:{}", String::from_iter(calls)))
+    /// A failure whose report shows the calls that concern the transaction.
+    pub fn blame(&mut self, id: &'static str, start_ts: Timestamp, what: String) -> Broken {
+        let keys = self.records[&start_ts].writes.keys().cloned().collect();
+        self.subject = Subject { transactions: vec![start_ts], keys };
+        Broken::safety(id, what)
     }
+}
+
+fn only(key: &Bytes) -> KeyRange {
+    KeyRange { start: key.clone(), end: Some([key, &[0][..]].concat().into()) }
 }
 
 /// Marks its record as ended when it is dropped, as it is when the client dies.
@@ -106,19 +115,20 @@ impl Session {
     }
 
     /// Runs an operation under the watchdog, and shows it in the trace.
-    async fn perform<T: Debug>(&self, what: String, operation: impl Future<Output = T>) -> T {
+    async fn perform<T: Debug>(&self, what: String, scope: Vec<KeyRange>, operation: impl Future<Output = T>) -> T {
         let ClientLink { ref sim, client, start_ts } = *self.0;
         {
             let mut state = sim.state();
             let fields = vec![("client", client.into()), ("what", what.clone().into())];
             state.world.begin("invoke", FIRST_CLIENT + client, 0, fields);
+            state.record(start_ts).scope = scope.into();
             let (since, is_commit) = (state.world.now(), state.record(start_ts).called_commit);
             state.operations.insert(start_ts, Operation { client, what, since, is_commit });
         }
         let result = operation.await;
         let mut state = sim.state();
         state.operations.remove(&start_ts);
-        let fields = vec![("client", client.into()), ("outcome", format!("{result:?}").into())];
+        let fields = vec![("client", client.into()), ("outcome", traced(format_args!("{result:?}")).into())];
         state.world.begin("complete", FIRST_CLIENT + client, 0, fields);
         result
     }
@@ -151,50 +161,69 @@ impl Sim {
         Txn { start_ts, sim: self.clone(), inner: (self.solution.begin)(session.0.clone(), start_ts), session }
     }
 
+    /// Begins a transaction that puts the keys. With random inputs, it deletes some instead, but never all.
+    pub(crate) async fn begin_writer(&self, client: ClientId, keys: &[impl AsRef<[u8]>]) -> Txn {
+        let (mut txn, mut keys) = (self.begin(client).await, Vec::from_iter(keys.iter().map(AsRef::as_ref)));
+        if self.inputs.is_random {
+            self.state().rng.shuffle(&mut keys);
+        }
+        for (index, key) in keys.iter().enumerate() {
+            if index + 1 < keys.len() && self.varies(400) { txn.delete(key) } else { txn.put(key) }
+        }
+        txn
+    }
+
     /// Gives the keys new values in one transaction, which must commit.
-    pub(crate) async fn load(&self, client: ClientId, keys: &[Key]) -> Checked {
+    pub(crate) async fn load(&self, client: ClientId, keys: &[impl AsRef<[u8]>]) -> Checked {
         let mut txn = self.begin(client).await;
-        keys.iter().for_each(|key| txn.put(key));
+        keys.iter().for_each(|key| txn.put(key.as_ref()));
         txn.must_commit("nothing interfered with it").await
     }
 
     /// Reads the keys in a new transaction. The audit checks the values.
-    pub(crate) async fn read(&self, client: ClientId, keys: &[Key]) {
+    pub(crate) async fn read(&self, client: ClientId, keys: &[impl AsRef<[u8]>]) {
         self.begin(client).await.get_all(keys).await;
     }
 
     pub(crate) async fn collect_garbage(&self, client: ClientId, safe_point: Timestamp) {
         let session = Session::open(self, client, safe_point, 0);
         let collection = (self.solution.collect_garbage)(session.0.clone(), safe_point);
-        session.perform(format!("collect_garbage({safe_point})"), collection).await;
+        session.perform(format!("collect_garbage({safe_point})"), vec![KeyRange::default()], collection).await;
     }
 }
 
 impl Txn {
     /// Writes a value that no other transaction writes.
     pub fn put(&mut self, key: &[u8]) {
-        self.put_padded(key, 0);
+        if self.sim.varies(500) { self.put_unusual(key) } else { self.put_padded(key, 0) }
     }
 
-    /// Like [`Txn::put`], with a value of at least `length` bytes.
+    /// Like [`Txn::put`], with a plain value of at least `length` bytes.
     pub fn put_padded(&mut self, key: &[u8], length: usize) {
         let value = format!("{:.<length$}", format!("v{}", self.sim.state().serial()));
         self.write(key, Some(value.into()));
     }
 
-    /// Writes the empty value if the key has never had it, and otherwise a value with the bytes `00` and `ff`.
+    /// Writes a value of any length and any bytes that the key has never had.
     pub fn put_unusual(&mut self, key: &[u8]) {
-        let is_first = self.sim.state().emptied.insert(Bytes::copy_from_slice(key));
-        let binary = [b"\0\xff", format!("v{}", self.sim.state().serial()).as_bytes(), b"\0"].concat();
-        self.write(key, Some(if is_first { Bytes::new() } else { binary.into() }));
+        let value = loop {
+            let mut state = self.sim.state();
+            let label = format!("v{}", state.serial());
+            let value = draw_value(&mut state.rng, &label);
+            let looks_plain = value.starts_with(b"v") && value.get(1).is_some_and(u8::is_ascii_digit);
+            if !looks_plain && state.values.insert((self.sim.inputs.key(key), value.clone())) {
+                break value;
+            }
+        };
+        self.write(key, Some(value));
     }
 
     pub fn delete(&mut self, key: &[u8]) {
         self.write(key, None);
     }
 
-    fn write(&mut self, key: &[u8], value: Option<Bytes>) {
-        let key = Bytes::copy_from_slice(key);
+    pub fn write(&mut self, key: &[u8], value: Option<Bytes>) {
+        let key = self.sim.inputs.key(key);
         self.inner.write(key.clone(), value.clone());
         let mut state = self.sim.state();
         state.keys.insert(key.clone());
@@ -202,16 +231,16 @@ impl Txn {
     }
 
     pub async fn get(&mut self, key: &[u8]) -> Option<Bytes> {
-        let key = Bytes::copy_from_slice(key);
+        let key = self.sim.inputs.key(key);
         let what = format!("get({key:?}) of transaction {}", self.start_ts);
-        let value = self.session.perform(what.clone(), self.inner.get(key.clone())).await;
+        let value = self.session.perform(what.clone(), vec![only(&key)], self.inner.get(key.clone())).await;
         self.observe(&what, key, value.clone());
         value
     }
 
-    pub async fn get_all(&mut self, keys: &[Key]) {
+    pub async fn get_all(&mut self, keys: &[impl AsRef<[u8]>]) {
         for key in keys {
-            self.get(key).await;
+            self.get(key.as_ref()).await;
         }
     }
 
@@ -220,10 +249,11 @@ impl Txn {
     }
 
     /// Scans, and records the result as a read of every key that the scan covered.
-    pub async fn scan(&mut self, start: Key, end: Option<Key>, limit: usize) {
-        let range = KeyRange { start: start.into(), end: end.map(Bytes::from) };
+    pub async fn scan(&mut self, start: &[u8], end: Option<&[u8]>, limit: usize) {
+        let range = KeyRange { start: self.sim.inputs.key(start), end: end.map(|end| self.sim.inputs.key(end)) };
         let what = format!("scan({:?}..{:?}, limit {limit}) of transaction {}", range.start, range.end, self.start_ts);
-        let pairs = self.session.perform(what.clone(), self.inner.scan(range.clone(), limit)).await;
+        let pairs =
+            self.session.perform(what.clone(), vec![range.clone()], self.inner.scan(range.clone(), limit)).await;
         let faults = [
             (pairs.len() > limit, "more pairs than the limit"),
             (!pairs.is_sorted_by(|left, right| left.0 < right.0), "keys that are not in strictly ascending order"),
@@ -255,8 +285,10 @@ impl Txn {
     pub async fn commit(self) -> Outcome {
         let Self { start_ts, sim, inner, session } = self;
         sim.state().record(start_ts).called_commit = true;
-        let what = format!("commit({:?}) of transaction {start_ts}", sim.state().record(start_ts).writes);
-        let outcome = session.perform(what, inner.commit()).await;
+        let writes = traced(format_args!("{:?}", sim.state().record(start_ts).writes));
+        let scope = sim.state().record(start_ts).writes.keys().map(only).collect();
+        let what = format!("commit({writes}) of transaction {start_ts}");
+        let outcome = session.perform(what, scope, inner.commit()).await;
         let mut state = sim.state();
         state.record(start_ts).outcome = Some(outcome);
         if let Err(broken) = state.check_outcome(start_ts, outcome) {

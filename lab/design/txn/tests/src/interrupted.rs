@@ -5,13 +5,13 @@ use txn_interface::join_all;
 
 use crate::client::{Key, Txn};
 use crate::executor::Slot;
-use crate::mishap::Mishap;
+use crate::mishap::{Mishap, Trouble};
 use crate::sim::{ClientId, Sim};
 
 pub const VICTIM: ClientId = 1;
 pub const OTHER: ClientId = 2;
 
-/// The victim's keys. It deletes `i`, creates `q`, and updates the others.
+/// The victim's keys. With plain inputs, it deletes `i`, creates `q`, and updates the others.
 pub const KEYS: &[Key] = &[b"a", b"b", b"h", b"i", b"q"];
 
 /// How another client meets whatever the victim has left.
@@ -22,13 +22,15 @@ pub enum Visit {
     Scan,
     /// Overwrites the key at this index without reading it, and then gets all keys.
     Overwrite(usize),
+    /// Deletes it instead.
+    Delete(usize),
 }
 
-/// The tests do not know which key decides the outcome, so each key is overwritten first in one variant.
-pub const VISITS: [Visit; 9] = {
-    use Visit::{Get, Overwrite, Scan};
-    [Get(0), Get(2), Get(4), Scan, Overwrite(0), Overwrite(1), Overwrite(2), Overwrite(3), Overwrite(4)]
-};
+/// The tests do not know which key decides the outcome, so each key is written first in one variant.
+pub fn visits() -> Vec<Visit> {
+    let writes = (0..KEYS.len()).flat_map(|index| [Visit::Overwrite(index), Visit::Delete(index)]);
+    [Visit::Get(0), Visit::Get(2), Visit::Get(4), Visit::Scan].into_iter().chain(writes).collect()
+}
 
 /// Every pair of an element of `left` and one of `right`.
 pub fn pairs<L: Copy, R: Copy>(left: &[L], right: &[R]) -> Vec<(L, R)> {
@@ -38,11 +40,12 @@ pub fn pairs<L: Copy, R: Copy>(left: &[L], right: &[R]) -> Vec<(L, R)> {
 impl Sim {
     /// Loads the keys, and begins the victim's transaction.
     pub(crate) async fn prepare_victim(&self) -> Checked<Txn> {
-        self.load(OTHER, &KEYS[..4]).await?;
+        self.load(OTHER, if self.varies(500) { &KEYS[1..] } else { &KEYS[..4] }).await?;
         self.sleep(100 * MILLISECOND).await;
-        let mut txn = self.begin(VICTIM).await;
-        KEYS.iter().for_each(|key| txn.put(key));
-        txn.delete(b"i");
+        let mut txn = self.begin_writer(VICTIM, KEYS).await;
+        if !self.inputs.is_random {
+            txn.delete(b"i");
+        }
         Ok(txn)
     }
 
@@ -54,20 +57,36 @@ impl Sim {
         mishap: Mishap,
         commit: impl Future<Output = T> + 'static,
     ) -> (bool, Slot<Option<T>>) {
-        self.aim(VICTIM, n, mishap);
-        let result = self.on_client(VICTIM, async move |_| commit.await);
-        while self.is_aimed_at(VICTIM) && !result.is_filled() {
+        self.interrupt_client(VICTIM, n, Trouble::Message(mishap), commit).await
+    }
+
+    /// Like [`Sim::interrupt`], for any client, trouble and work.
+    pub(crate) async fn interrupt_client<T: 'static>(
+        &self,
+        client: ClientId,
+        n: u64,
+        trouble: Trouble,
+        work: impl Future<Output = T> + 'static,
+    ) -> (bool, Slot<Option<T>>) {
+        self.aim(client, n, trouble);
+        let result = self.on_client(client, async move |_| work.await);
+        while self.is_aimed_at(client) && !result.is_filled() {
             self.sleep(MILLISECOND).await;
         }
         // The messages in flight arrive, and the commit's background tasks get their turn.
-        self.sleep(50 * MILLISECOND).await;
-        (self.disarm(VICTIM), result)
+        let is_writing = matches!(trouble, Trouble::SlowWrite(_)) && !self.is_aimed_at(client);
+        self.sleep(if is_writing { 5 } else { 50 } * MILLISECOND).await;
+        (self.disarm(client), result)
     }
 
     pub(crate) async fn visit(&self, visit: Visit) -> Checked {
         match visit {
             Visit::Get(first) => self.read(OTHER, &[&KEYS[first..], &KEYS[..first]].concat()).await,
             Visit::Scan => self.begin(OTHER).await.scan_all().await,
+            Visit::Delete(index) => {
+                self.remove(OTHER, &KEYS[index..=index]).await?;
+                self.read(OTHER, KEYS).await;
+            }
             Visit::Overwrite(index) => {
                 self.overwrite(OTHER, &KEYS[index..=index]).await?;
                 self.read(OTHER, KEYS).await;
@@ -79,8 +98,9 @@ impl Sim {
     /// Reads each of the victim's keys with `get` and with `scan`, all at once and each in its own transaction, so that
     /// no reader is held back by the lock that another has met.
     pub(crate) async fn read_each_key(&self) {
-        let scans = join_all(KEYS.iter().enumerate().map(async |(index, key)| {
-            self.begin(OTHER + 1).await.scan(key, KEYS.get(index + 1).copied(), 10).await;
+        let bounds = |index: usize| [(KEYS.get(index + 1).copied(), 10), (None, 1)].map(|bound| (KEYS[index], bound));
+        let scans = join_all((0..KEYS.len()).flat_map(bounds).map(async |(start, (end, limit))| {
+            self.begin(OTHER + 1).await.scan(start, end, limit).await;
         }));
         let gets = KEYS.iter().map(|&key| self.background(async move |sim| sim.read(OTHER, &[key]).await));
         let gets: Vec<_> = gets.collect();

@@ -1,5 +1,6 @@
 //! A client's link to the shards and the oracle.
 
+use std::io::{Cursor, Write};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,10 +10,11 @@ use txn_interface::{CALL_TIMEOUT, KeyRange, ShardId, Timeout, Timestamp};
 
 use crate::executor::Slot;
 use crate::mishap::Transit;
+use crate::report::Entry;
 use crate::sim::{ClientId, Event, Sim};
 
-/// The oracle counts in tens, which leaves the audit room for a snapshot directly after any timestamp.
-const TIMESTAMP_STEP: Timestamp = 10;
+/// The trace shows this many bytes of the text of a message.
+const TRACED_BYTES: usize = 1_000;
 
 /// How many of a transaction's calls a failure report shows.
 const REPORTED_CALLS: usize = 8;
@@ -22,10 +24,16 @@ pub struct Call {
     pub shard: ShardId,
     pub request: Packet,
     pub start_ts: Timestamp,
+    /// The keys of the operation that made the call.
+    scope: Rc<[KeyRange]>,
     result: Slot<Result<Packet, Timeout>>,
 }
 
 impl Call {
+    pub fn is_for(&self, key: &[u8]) -> bool {
+        self.scope.iter().any(|range| range.contains(key))
+    }
+
     pub fn describe(&self) -> String {
         let result = match self.result.value() {
             Some(Ok(response)) => format!("{response:?}"),
@@ -45,8 +53,15 @@ pub struct Envelope {
 
 impl Envelope {
     pub fn describe(&self) -> String {
-        format!("{:?}", self.response.as_ref().unwrap_or(&self.call.request))
+        traced(format_args!("{:?}", self.response.as_ref().unwrap_or(&self.call.request)))
     }
+}
+
+/// The start of a text. Formatting all of a large message would take most of a run's time.
+pub fn traced(text: std::fmt::Arguments) -> String {
+    let mut buffer = Cursor::new([0; TRACED_BYTES]);
+    let ellipsis = if buffer.write_fmt(text).is_ok() { "" } else { "…" };
+    String::from_utf8_lossy(&buffer.get_ref()[..buffer.position() as usize]).into_owned() + ellipsis
 }
 
 impl Sim {
@@ -90,17 +105,22 @@ impl Sim {
             call.result.fill(Err(Timeout));
             let mut state = self.state();
             state.record(call.start_ts).may_be_undetermined = true;
+            state.log(Entry::TimedOut(call.clone()));
             let what = format!("gets no response in time to {}", request.describe());
             state.world.begin("timeout", FIRST_CLIENT + call.client, 0, vec![("what", what.into())]);
         }
     }
 
-    /// Asks the oracle. The request and the response each take as long as a message on a healthy network.
     pub(crate) async fn timestamp(&self) -> Timestamp {
+        self.ask_oracle(self.inputs.timestamp_step).await
+    }
+
+    /// The request and the response each take as long as a message on a healthy network.
+    async fn ask_oracle(&self, step: Timestamp) -> Timestamp {
         let delay = || self.state().rng.within(50..=500);
         self.sleep(delay()).await;
-        self.state().last_timestamp += TIMESTAMP_STEP;
-        let timestamp = self.state().last_timestamp;
+        let timestamp = self.state().next_timestamp;
+        self.state().next_timestamp += step;
         self.sleep(delay()).await;
         timestamp
     }
@@ -115,13 +135,15 @@ pub struct ClientLink {
 
 impl Link for ClientLink {
     fn shards(&self) -> &[(ShardId, KeyRange)] {
-        &self.sim.ranges
+        &self.sim.inputs.ranges
     }
 
     fn call(&self, shard: ShardId, request: Packet) -> Task<'_, Result<Packet, Timeout>> {
         let exists = self.shards().iter().any(|(id, _)| *id == shard);
         assert!(exists, "there is no shard {shard}; take the id from Cluster::shards or Cluster::shard_of");
-        let call = Rc::new(Call { client: self.client, shard, request, start_ts: self.start_ts, result: Slot::new() });
+        let Self { client, start_ts, .. } = *self;
+        let scope = self.sim.state().record(start_ts).scope.clone();
+        let call = Rc::new(Call { client, shard, request, start_ts, scope, result: Slot::new() });
         let envelope = Envelope { call: call.clone(), response: None };
         self.sim.send(envelope.clone());
         let mut state = self.sim.state();
@@ -137,9 +159,11 @@ impl Link for ClientLink {
         Box::pin(async move {
             let is_committing = || self.sim.state().record(self.start_ts).is_committing();
             let asked_in_commit = is_committing();
-            let timestamp = self.sim.timestamp().await;
+            // The audit needs room for a snapshot directly after a commit timestamp.
+            let timestamp = self.sim.ask_oracle(self.sim.inputs.timestamp_step.max(2)).await;
             if asked_in_commit && is_committing() {
                 self.sim.state().record(self.start_ts).timestamps.push(timestamp);
+                self.sim.state().faults.awaiting_timestamp.remove(&self.client);
             }
             let fields = vec![("what", format!("gets timestamp {timestamp}").into())];
             self.sim.state().world.begin("timestamp", FIRST_CLIENT + self.client, 0, fields);
@@ -148,7 +172,7 @@ impl Link for ClientLink {
     }
 
     fn now(&self) -> Duration {
-        Duration::from_micros(self.sim.now())
+        Duration::from_micros(self.sim.now() + self.sim.state().clock_offset)
     }
 
     fn sleep(&self, duration: Duration) -> Task<'_, ()> {

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use design_harness::sim_kit::faults::{Fault, FaultMix};
-use design_harness::{FIRST_CLIENT, SECOND};
+use design_harness::{FIRST_CLIENT, MILLISECOND, SECOND};
 use txn_interface::{LOCK_TTL, ShardId, Signal};
 
 use crate::link::Envelope;
+use crate::report::Entry;
 use crate::sim::{ClientId, Sim};
 
 /// [`LOCK_TTL`] in microseconds.
@@ -43,6 +44,16 @@ pub enum Crash {
     AfterWrite,
 }
 
+/// Any fault that can be aimed.
+#[derive(Clone, Copy)]
+pub enum Trouble {
+    Message(Mishap),
+    /// Messages count only after the client has got a timestamp in `commit`.
+    AfterTimestamp(Mishap),
+    Crash(Crash),
+    SlowWrite(u64),
+}
+
 #[derive(Default)]
 pub struct Faults {
     /// Whether the run has had a fault.
@@ -54,17 +65,20 @@ pub struct Faults {
     pub write_started: Rc<Signal>,
     /// Each with the number of messages or writes that still pass before it strikes.
     mishaps: BTreeMap<ClientId, (u64, Mishap)>,
-    crash: Option<(u64, Crash)>,
+    pub crash: Option<(u64, Crash)>,
+    pub slow_write: Option<(u64, u64)>,
+    pub awaiting_timestamp: BTreeSet<ClientId>,
     cut_off: BTreeSet<ClientId>,
 }
 
-impl Faults {
-    pub fn crash_at_this_write(&mut self) -> Option<Crash> {
-        let (passing, crash) = self.crash.take()?;
-        self.crash = passing.checked_sub(1).map(|passing| (passing, crash));
-        self.crash.is_none().then_some(crash)
-    }
+/// Counts a write, and returns the fault if it is aimed at this one.
+pub fn count_down<T: Copy>(aimed: &mut Option<(u64, T)>) -> Option<T> {
+    let (passing, fault) = aimed.take()?;
+    *aimed = passing.checked_sub(1).map(|passing| (passing, fault));
+    aimed.is_none().then_some(fault)
+}
 
+impl Faults {
     fn last_until(&mut self, time: u64) {
         self.occurred = true;
         self.until = self.until.max(time);
@@ -72,31 +86,48 @@ impl Faults {
 }
 
 impl Sim {
-    /// Lets `n` messages to or from `client` pass, and hits the next.
-    pub(crate) fn aim(&self, client: ClientId, n: u64, mishap: Mishap) {
-        self.state().faults.mishaps.insert(client, (n, mishap));
+    /// Lets `n` messages to or from `client` pass, or `n` writes of any engine, and hits the next.
+    pub(crate) fn aim(&self, client: ClientId, n: u64, trouble: Trouble) {
+        let faults = &mut self.state().faults;
+        match trouble {
+            Trouble::Message(mishap) => drop(faults.mishaps.insert(client, (n, mishap))),
+            Trouble::AfterTimestamp(mishap) => {
+                faults.mishaps.insert(client, (n, mishap));
+                faults.awaiting_timestamp.insert(client);
+            }
+            Trouble::Crash(crash) => (faults.occurred, faults.crash) = (true, Some((n, crash))),
+            Trouble::SlowWrite(duration) => (faults.occurred, faults.slow_write) = (true, Some((n, duration))),
+        }
     }
 
-    /// Whether a mishap is still waiting for a message of `client`.
+    /// Whether trouble is still waiting for a message of `client`, or for a write.
     pub(crate) fn is_aimed_at(&self, client: ClientId) -> bool {
-        self.state().faults.mishaps.contains_key(&client)
+        let faults = &self.state().faults;
+        faults.mishaps.contains_key(&client) || faults.crash.is_some() || faults.slow_write.is_some()
     }
 
-    /// Withdraws the mishap, and returns whether it had struck.
+    /// Withdraws the trouble, and returns whether it had struck.
     pub(crate) fn disarm(&self, client: ClientId) -> bool {
-        self.state().faults.mishaps.remove(&client).is_none()
+        let struck = !self.is_aimed_at(client);
+        let faults = &mut self.state().faults;
+        faults.mishaps.remove(&client);
+        faults.awaiting_timestamp.remove(&client);
+        (faults.crash, faults.slow_write) = (None, None);
+        struck
     }
 
-    /// Lets `n` engine writes pass, and crashes the server that makes the next.
-    pub(crate) fn aim_crash(&self, n: u64, crash: Crash) {
-        let mut state = self.state();
-        state.faults.occurred = true;
-        state.faults.crash = Some((n, crash));
+    pub(crate) async fn restart_servers(&self) {
+        self.inputs.ranges.iter().for_each(|&(shard, _)| self.crash(shard));
+        self.heal();
+        self.sleep(MILLISECOND).await;
     }
 
-    /// Withdraws the crash, and returns whether it had struck.
-    pub(crate) fn disarm_crash(&self) -> bool {
-        self.state().faults.crash.take().is_none()
+    /// Keeps the shard down for five minutes.
+    pub(crate) fn start_outage(&self, shard: ShardId) {
+        const DURATION: u64 = 300 * SECOND;
+        let end = self.now() + DURATION;
+        self.state().faults.last_until(end);
+        self.state().world.crash(shard, Some(DURATION));
     }
 
     /// Crashes the shard's server. It stays down until [`Sim::heal`].
@@ -109,9 +140,13 @@ impl Sim {
     /// Sets the sync time of the next write that any engine starts, and that of all writes after it.
     pub(crate) fn set_write_times(&self, next: u64, later: u64) {
         let set = |sim: &Sim, sync_micros| {
-            sim.ranges.iter().for_each(|&(store, _)| sim.state().world.inject(&Fault::SetDisk { store, sync_micros }));
+            sim.inputs
+                .ranges
+                .iter()
+                .for_each(|&(store, _)| sim.state().world.inject(&Fault::SetDisk { store, sync_micros }));
         };
         set(self, next);
+        self.state().log(Entry::Fault(format!("the next write takes {} ms", next / MILLISECOND), None));
         let write_started = self.state().faults.write_started.clone();
         self.background(async move |sim| {
             write_started.wait().await;
@@ -126,6 +161,7 @@ impl Sim {
         state.faults.last_until(end);
         let mix = FaultMix { crashes: true, unreliable: true, slow_disks: true, ..FaultMix::NONE };
         state.world.plan_faults(mix, duration);
+        state.log(Entry::Fault(format!("network and disks are unreliable for {} s", duration / SECOND), None));
         self.background(async move |sim| {
             sim.sleep(duration).await;
             sim.heal();
@@ -145,6 +181,9 @@ impl Sim {
         if self.state().faults.cut_off.contains(&client) {
             return Transit::AllLost;
         }
+        if self.state().faults.awaiting_timestamp.contains(&client) {
+            return Transit::Normal;
+        }
         let aimed = self.state().faults.mishaps.remove(&client);
         match aimed {
             None => Transit::Normal,
@@ -153,7 +192,7 @@ impl Sim {
                 mishap.0
             }
             Some((passing, mishap)) => {
-                self.aim(client, passing - 1, mishap);
+                self.aim(client, passing - 1, Trouble::Message(mishap));
                 Transit::Normal
             }
         }
@@ -161,22 +200,31 @@ impl Sim {
 
     fn strike(&self, envelope: &Envelope, Mishap(transit, health): Mishap) {
         let (client, now) = (envelope.call.client, self.now());
-        let seconds = |micros| micros as f64 / SECOND as f64;
         self.state().faults.last_until(now);
-        match transit {
-            Transit::Normal | Transit::Lost => {}
-            Transit::AllLost => drop(self.state().faults.cut_off.insert(client)),
-            Transit::Delayed(delay) | Transit::Repeated(delay) => {
-                let verb = if transit == Transit::Delayed(delay) { "delays" } else { "repeats" };
-                self.note_fault(client, format!("the network {verb} by {} s: {}", seconds(delay), envelope.describe()));
-            }
+        let message = if envelope.response.is_some() { "response" } else { "request" };
+        let fate = match transit {
+            Transit::Normal => "arrives".to_owned(),
+            Transit::Lost => "is lost".to_owned(),
+            Transit::AllLost => "and all later messages are lost".to_owned(),
+            Transit::Delayed(delay) => format!("is delayed by {} ms", delay / MILLISECOND),
+            Transit::Repeated(delay) => format!("is repeated after {} ms", delay / MILLISECOND),
+        };
+        let verb = match health {
+            Health::Runs => "continues",
+            Health::Stalls(_) | Health::StallsUntilWrite => "stalls",
+            Health::Dies => "dies",
+        };
+        let what = format!("the {message} {fate} and client {client} {verb}");
+        self.note_fault(client, format!("{what}: {}", envelope.describe()));
+        self.state().log(Entry::Fault(what, Some(envelope.call.clone())));
+        if transit == Transit::AllLost {
+            self.state().faults.cut_off.insert(client);
         }
         match health {
             Health::Runs => {}
             Health::Stalls(duration) => self.stall(client, duration, false),
             Health::StallsUntilWrite => self.stall(client, TTL + SECOND / 2, true),
             Health::Dies => {
-                self.note_fault(client, format!("client {client} dies"));
                 self.executor.kill(FIRST_CLIENT + client);
                 self.background(async move |sim| sim.state().faults.cut_off.remove(&client));
             }
@@ -186,7 +234,6 @@ impl Sim {
     fn stall(&self, client: ClientId, duration: u64, until_write: bool) {
         /// How long a client waits for a write that may never come.
         const LONGEST_WAIT: u64 = 2 * SECOND;
-        self.note_fault(client, format!("client {client} stalls"));
         self.executor.stall(FIRST_CLIENT + client);
         let mut state = self.state();
         let end = state.now() + duration + if until_write { LONGEST_WAIT } else { 0 };

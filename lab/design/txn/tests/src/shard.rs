@@ -1,6 +1,7 @@
 //! A shard: its server, which a crash destroys, and its engine, which survives.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;
 
@@ -10,8 +11,9 @@ use txn_interface::host::{self, Disk, Task};
 use txn_interface::{Batch, Bytes, ShardId, Timestamp};
 
 use crate::executor::Slot;
-use crate::link::{Call, Envelope};
-use crate::mishap::Crash;
+use crate::link::{Call, Envelope, traced};
+use crate::mishap::{Crash, count_down};
+use crate::report::Entry;
 use crate::sim::{Event, Sim, State};
 use crate::solution::AnyServer;
 
@@ -37,6 +39,11 @@ impl Shard {
         self.handling.values().any(|(_, call)| call.start_ts <= start_ts)
     }
 
+    pub fn describe_entries(&self, id: ShardId) -> Option<String> {
+        let keys = Vec::from_iter(self.entries.keys());
+        (!keys.is_empty()).then(|| format!("shard {id} has {} entries: {keys:?}", keys.len()))
+    }
+
     pub fn describe_unanswered(&self, id: ShardId) -> Option<String> {
         let ((since, call), count) = (self.handling.values().next()?, self.handling.len());
         Some(format!("shard {id} is still handling {count} requests, the oldest since {since}: {:?}", call.request))
@@ -49,15 +56,15 @@ impl State {
     }
 
     fn apply(&mut self, shard: ShardId, batch: Batch) {
-        let mut changes = Vec::new();
+        let changes = batch.iter().map(|(key, value)| (if value.is_some() { "put" } else { "remove" }, key));
+        let what = traced(format_args!("has written: {:?}", Vec::from_iter(changes)));
         for (key, value) in batch {
-            changes.push(value.as_ref().map_or_else(|| format!("remove {key:?}"), |_| format!("put {key:?}")));
             match value {
                 Some(value) => self.shard(shard).entries.insert(key, value),
                 None => self.shard(shard).entries.remove(&key),
             };
         }
-        self.world.begin("write", shard, 0, vec![("what", format!("has written: {}", changes.join(", ")).into())]);
+        self.world.begin("write", shard, 0, vec![("what", what.into())]);
     }
 }
 
@@ -89,7 +96,15 @@ impl Sim {
         let server = state.shard(shard).server.clone().expect("the world delivers only to running nodes");
         state.shard(shard).handling.insert(id, (now, request.call.clone()));
         self.executor.spawn(shard, async move {
-            let response = server.handle(request.call.request.clone()).await;
+            let (mut handler, mut wrote) = (server.handle(request.call.request.clone()), false);
+            let watched = poll_fn(|context| {
+                let before = sim.state().costs.writes;
+                let poll = handler.as_mut().poll(context);
+                wrote |= sim.state().costs.writes > before;
+                poll
+            });
+            let response = watched.await;
+            sim.state().log(Entry::Handled { call: request.call.clone(), response: response.clone(), wrote });
             sim.state().shard(shard).handling.remove(&id);
             sim.send(Envelope { response: Some(response), ..request });
         });
@@ -98,7 +113,7 @@ impl Sim {
     pub(crate) fn complete_write(&self, shard: ShardId, write: u64, done: &Slot<()>) {
         let mut state = self.state();
         let batch = state.shard(shard).writing.remove(&write).expect("only a crash cancels a write");
-        let crash = state.faults.crash_at_this_write();
+        let crash = count_down(&mut state.faults.crash);
         if crash != Some(Crash::BeforeWrite) {
             state.apply(shard, batch);
         }
@@ -144,7 +159,11 @@ impl Disk for ShardDisk {
         let bytes: usize = batch.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
         state.costs.writes += 1;
         state.costs.bytes_written += bytes as u64;
-        let (write, duration) = (state.serial(), state.world.sync_time(shard) + state.rng.below(WRITE_JITTER));
+        let (write, mut duration) = (state.serial(), state.world.sync_time(shard) + state.rng.below(WRITE_JITTER));
+        if let Some(slow) = count_down(&mut state.faults.slow_write) {
+            duration = slow;
+            state.log(Entry::Fault(format!("shard {shard} starts a write of {} ms", slow / MILLISECOND), None));
+        }
         state.shard(shard).writing.insert(write, batch);
         state.world.after_on(shard, duration, Event::Written { shard, write, done: done.clone() });
         state.faults.write_started.notify_all();

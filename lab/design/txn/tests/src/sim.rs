@@ -12,12 +12,14 @@ use design_harness::sim_kit::clock::VirtualTime;
 use design_harness::sim_kit::network::NodeId;
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Broken, Checked, FIRST_CLIENT, SECOND, Step, World};
-use txn_interface::{Bytes, KeyRange, ShardId, Timestamp};
+use txn_interface::{Bytes, ShardId, Timestamp};
 
 use crate::client::{Operation, Record};
 use crate::executor::{Executor, Slot};
+use crate::inputs::Inputs;
 use crate::link::Envelope;
 use crate::mishap::Faults;
+use crate::report::{Entry, Subject};
 use crate::shard::Shard;
 use crate::solution::Solution;
 
@@ -44,23 +46,31 @@ pub enum Event {
 pub struct Sim {
     pub(crate) solution: Solution,
     pub(crate) executor: Rc<Executor>,
-    pub(crate) ranges: Rc<[(ShardId, KeyRange)]>,
+    pub(crate) inputs: Rc<Inputs>,
     state: Rc<RefCell<State>>,
 }
 
 pub(crate) struct State {
     pub world: World<Event>,
     pub rng: SeededRng,
+    pub inputs: Rc<Inputs>,
     pub shards: BTreeMap<ShardId, Shard>,
     pub faults: Faults,
     /// All transactions, by start timestamp.
     pub records: BTreeMap<Timestamp, Record>,
     /// The operations that have not returned, by the start timestamp of their transaction.
     pub operations: BTreeMap<Timestamp, Operation>,
-    /// All keys that a transaction has written, and those that were given the empty value.
+    /// All keys that a transaction has written, and the unusual values that each has had.
     pub keys: BTreeSet<Bytes>,
-    pub emptied: BTreeSet<Bytes>,
-    pub last_timestamp: Timestamp,
+    pub values: BTreeSet<(Bytes, Bytes)>,
+    pub next_timestamp: Timestamp,
+    /// How far the clients' clock is ahead of the run's time.
+    pub clock_offset: u64,
+    /// See [`Sim::audit_space`].
+    pub fresh_size: Option<u64>,
+    /// All faults and calls with their times, from which a report selects those of `subject`.
+    pub journal: Vec<(u64, Entry)>,
+    pub subject: Subject,
     pub costs: Costs,
     serial: u64,
     broken: Option<Broken>,
@@ -102,15 +112,16 @@ impl Drop for Loan<'_> {
 }
 
 impl Sim {
-    /// Starts three shards, runs the scenario, and audits the history.
+    /// Starts the shards, runs the scenario, and audits the history.
     pub(crate) fn run<T: Clone + 'static>(
         world: &mut World<Event>,
         solution: Solution,
+        inputs: Inputs,
         scenario: impl AsyncFnOnce(&Sim) -> Checked<T> + 'static,
     ) -> Checked<T> {
-        let sim = Self::new(std::mem::replace(world, World::new(0, 0, None)), solution);
+        let sim = Self::new(std::mem::replace(world, World::new(0, 0, None)), solution, Rc::new(inputs));
         let _loan = Loan(world, sim.clone());
-        for &(shard, _) in sim.ranges.iter() {
+        for &(shard, _) in sim.inputs.ranges.iter() {
             sim.state().world.add_node(shard);
             sim.start_server(shard);
         }
@@ -119,34 +130,34 @@ impl Sim {
             let value = scenario(&sim).await?;
             sim.audit().await.map(|()| value)
         });
-        let result = sim.drive(&main);
+        let result = sim.drive(&main).map_err(|broken| sim.state().explain(broken));
         // Tasks and servers hold handles to the state that holds them.
         sim.executor.drop_tasks(|_| true);
-        sim.ranges.iter().for_each(|&(shard, _)| sim.stop_server(shard));
+        sim.inputs.ranges.iter().for_each(|&(shard, _)| sim.stop_server(shard));
         result
     }
 
-    fn new(world: World<Event>, solution: Solution) -> Self {
-        let range = |start: &'static str, end: Option<&'static str>| KeyRange {
-            start: start.into(),
-            end: end.map(Bytes::from),
-        };
-        let ranges = [(1, range("", Some("h"))), (2, range("h", Some("p"))), (3, range("p", None))];
+    fn new(world: World<Event>, solution: Solution, inputs: Rc<Inputs>) -> Self {
         let state = State {
             rng: world.rng("cluster"),
             world,
-            shards: ranges.iter().map(|(shard, _)| (*shard, Shard::default())).collect(),
+            inputs: inputs.clone(),
+            shards: inputs.ranges.iter().map(|(shard, _)| (*shard, Shard::default())).collect(),
             faults: Faults::default(),
             records: BTreeMap::new(),
             operations: BTreeMap::new(),
             keys: BTreeSet::new(),
-            emptied: BTreeSet::new(),
-            last_timestamp: 0,
+            values: BTreeSet::new(),
+            next_timestamp: inputs.first_timestamp,
+            clock_offset: inputs.clock,
+            fresh_size: None,
+            journal: Vec::new(),
+            subject: Subject::default(),
             costs: Costs::default(),
             serial: 0,
             broken: None,
         };
-        Self { solution, executor: Rc::default(), ranges: ranges.into(), state: Rc::new(RefCell::new(state)) }
+        Self { solution, executor: Rc::default(), inputs, state: Rc::new(RefCell::new(state)) }
     }
 
     fn drive<T: Clone>(&self, main: &Slot<Option<Checked<T>>>) -> Checked<T> {
@@ -165,7 +176,10 @@ impl Sim {
                 Step::Event(Event::CallTimeout(envelope)) => self.time_out(&envelope),
                 Step::Event(Event::Written { shard, write, done }) => self.complete_write(shard, write, &done),
                 Step::Event(Event::Watchdog) => self.check_progress()?,
-                Step::Crash(shard) => self.stop_server(shard),
+                Step::Crash(shard) => {
+                    self.state().log(Entry::Fault(format!("shard {shard} crashes"), None));
+                    self.stop_server(shard);
+                }
                 Step::Restart(shard) => self.start_server(shard),
             }
         }
@@ -196,6 +210,11 @@ impl Sim {
     /// The random stream called `name`.
     pub(crate) fn rng(&self, name: &str) -> SeededRng {
         self.state().world.rng(name)
+    }
+
+    /// Whether to depart from the plain scenario: never with plain inputs, and otherwise with this probability.
+    pub(crate) fn varies(&self, permille: u32) -> bool {
+        self.inputs.is_random && self.state().rng.chance(permille)
     }
 
     pub(crate) async fn sleep(&self, duration: u64) {

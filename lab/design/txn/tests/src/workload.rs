@@ -6,11 +6,14 @@ use design_harness::{Broken, Checked, MILLISECOND, SECOND};
 use txn_interface::{Outcome, join_all};
 
 use crate::client::{Key, Txn};
-use crate::mishap::Mishap;
+use crate::mishap::{Mishap, Trouble};
 use crate::sim::{ClientId, PATIENCE, Sim};
 
 /// Three keys on each shard.
 pub const PLAIN_KEYS: &[Key] = &[b"a", b"b", b"c", b"h", b"i", b"j", b"p", b"q", b"r"];
+
+/// A transaction that deletes also puts this key, by which the audit can tell its outcome.
+pub const WITNESS: Key = b"witness";
 
 /// Keys that are prefixes of each other, look like a separator or a timestamp, or touch the boundary of a shard.
 pub const SIMILAR_KEYS: &[Key] = &[
@@ -55,7 +58,11 @@ impl Action {
     pub fn draw_scan(rng: &mut SeededRng, keys: &[Key]) -> Self {
         let (one, other) = (pick(rng, keys), pick(rng, keys));
         let (start, end) = if rng.chance(900) { (one.min(other), one.max(other)) } else { (one, other) };
-        Self::Scan(start, rng.chance(700).then_some(end), pick(rng, &[0, 1, 2, 2, 3, 5, 100, usize::MAX]))
+        Self::Scan(
+            start,
+            rng.chance(700).then_some(end),
+            pick(rng, &[0, 1, 2, 2, 3, 5, 100, usize::MAX / 2 + 1, usize::MAX]),
+        )
     }
 
     pub fn draw_write(rng: &mut SeededRng, keys: &[Key]) -> Self {
@@ -112,7 +119,7 @@ impl Workload {
                     action.perform(&mut txn).await;
                 }
                 if let Some(mishap) = mishap {
-                    sim.aim(client, position, mishap);
+                    sim.aim(client, position, Trouble::Message(mishap));
                 }
                 if commits {
                     txn.commit().await;
@@ -140,13 +147,26 @@ impl Workload {
 }
 
 impl Sim {
-    /// Writes the keys without reading them, in one new transaction after another, until one commits.
-    pub(crate) async fn overwrite(&self, client: ClientId, keys: &[Key]) -> Checked {
+    /// Puts the keys without reading them, and retries until it commits.
+    pub(crate) async fn overwrite(&self, client: ClientId, keys: &[impl AsRef<[u8]>]) -> Checked {
+        self.retry(client, &|txn| keys.iter().for_each(|key| txn.put(key.as_ref()))).await
+    }
+
+    /// Deletes the keys in the same way.
+    pub(crate) async fn remove(&self, client: ClientId, keys: &[impl AsRef<[u8]>]) -> Checked {
+        let write = |txn: &mut Txn| {
+            keys.iter().for_each(|key| txn.delete(key.as_ref()));
+            txn.put_padded(WITNESS, 0);
+        };
+        self.retry(client, &write).await
+    }
+
+    async fn retry(&self, client: ClientId, write: &dyn Fn(&mut Txn)) -> Checked {
         let (since, mut pause) = (self.now(), 10 * MILLISECOND);
         loop {
             let mut txn = self.begin(client).await;
             let start_ts = txn.start_ts;
-            keys.iter().for_each(|key| txn.put(key));
+            write(&mut txn);
             if matches!(txn.commit().await, Outcome::Committed(_)) {
                 return Ok(());
             }

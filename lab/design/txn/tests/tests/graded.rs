@@ -30,6 +30,16 @@ fn m1_keeps_similar_keys_apart_txn() -> ExitCode {
 }
 
 #[test]
+fn m1_handles_any_inputs_txn() -> ExitCode {
+    m1::handles_any_inputs(&graded("m1_handles_any_inputs_txn"))
+}
+
+#[test]
+fn m1_handles_large_transactions_and_scans_txn() -> ExitCode {
+    m1::handles_large_transactions_and_scans(&graded("m1_handles_large_transactions_and_scans_txn"))
+}
+
+#[test]
 fn m1_reads_its_own_writes_txn() -> ExitCode {
     m1::reads_its_own_writes(&graded("m1_reads_its_own_writes_txn"))
 }
@@ -62,6 +72,16 @@ fn m2_simultaneous_commits_lose_no_update_txn() -> ExitCode {
 #[test]
 fn m2_readers_see_a_commit_whole_txn() -> ExitCode {
     m2::readers_see_a_commit_whole(&graded("m2_readers_see_a_commit_whole_txn"))
+}
+
+#[test]
+fn m2_every_write_conflicts_txn() -> ExitCode {
+    m2::every_write_conflicts(&graded("m2_every_write_conflicts_txn"))
+}
+
+#[test]
+fn m2_writers_race_with_a_slow_commit_txn() -> ExitCode {
+    m2::writers_race_with_a_slow_commit(&graded("m2_writers_race_with_a_slow_commit_txn"))
 }
 
 #[test]
@@ -105,6 +125,26 @@ fn m3_commit_races_with_rollback_txn() -> ExitCode {
 }
 
 #[test]
+fn m3_two_writers_and_a_reader_txn() -> ExitCode {
+    m3::two_writers_and_a_reader(&graded("m3_two_writers_and_a_reader_txn"))
+}
+
+#[test]
+fn m3_a_resolver_dies_or_stalls_txn() -> ExitCode {
+    m3::a_resolver_dies_or_stalls(&graded("m3_a_resolver_dies_or_stalls_txn"))
+}
+
+#[test]
+fn m3_resolves_many_locks_txn() -> ExitCode {
+    m3::resolves_many_locks(&graded("m3_resolves_many_locks_txn"))
+}
+
+#[test]
+fn m3_resolves_an_old_lock_txn() -> ExitCode {
+    m3::resolves_an_old_lock(&graded("m3_resolves_an_old_lock_txn"))
+}
+
+#[test]
 fn m3_random_deaths_and_stalls_txn() -> ExitCode {
     m3::random_deaths_and_stalls(&graded("m3_random_deaths_and_stalls_txn"))
 }
@@ -140,6 +180,36 @@ fn m4_needs_only_the_shards_of_its_keys_txn() -> ExitCode {
 }
 
 #[test]
+fn m4_a_rollback_is_final_txn() -> ExitCode {
+    m4::a_rollback_is_final(&graded("m4_a_rollback_is_final_txn"))
+}
+
+#[test]
+fn m4_a_resolver_survives_any_one_fault_txn() -> ExitCode {
+    m4::a_resolver_survives_any_one_fault(&graded("m4_a_resolver_survives_any_one_fault_txn"))
+}
+
+#[test]
+fn m4_a_hindered_commit_is_honest_txn() -> ExitCode {
+    m4::a_hindered_commit_is_honest(&graded("m4_a_hindered_commit_is_honest_txn"))
+}
+
+#[test]
+fn m4_locks_and_outcomes_survive_restarts_txn() -> ExitCode {
+    m4::locks_and_outcomes_survive_restarts(&graded("m4_locks_and_outcomes_survive_restarts_txn"))
+}
+
+#[test]
+fn m4_a_large_commit_is_atomic_txn() -> ExitCode {
+    m4::a_large_commit_is_atomic(&graded("m4_a_large_commit_is_atomic_txn"))
+}
+
+#[test]
+fn m4_outlasts_a_long_outage_txn() -> ExitCode {
+    m4::outlasts_a_long_outage(&graded("m4_outlasts_a_long_outage_txn"))
+}
+
+#[test]
 fn m4_random_faults_txn() -> ExitCode {
     m4::random_faults(&graded("m4_random_faults_txn"))
 }
@@ -167,6 +237,26 @@ fn m5_keeps_a_deleted_key_deleted_txn() -> ExitCode {
 #[test]
 fn m5_keeps_the_outcome_of_a_dead_writer_txn() -> ExitCode {
     m5::keeps_the_outcome_of_a_dead_writer(&graded("m5_keeps_the_outcome_of_a_dead_writer_txn"))
+}
+
+#[test]
+fn m5_finishes_despite_a_fault_txn() -> ExitCode {
+    m5::finishes_despite_a_fault(&graded("m5_finishes_despite_a_fault_txn"))
+}
+
+#[test]
+fn m5_races_with_every_command_txn() -> ExitCode {
+    m5::races_with_every_command(&graded("m5_races_with_every_command_txn"))
+}
+
+#[test]
+fn m5_spares_a_commit_in_progress_txn() -> ExitCode {
+    m5::spares_a_commit_in_progress(&graded("m5_spares_a_commit_in_progress_txn"))
+}
+
+#[test]
+fn m5_collects_many_locks_txn() -> ExitCode {
+    m5::collects_many_locks(&graded("m5_collects_many_locks_txn"))
 }
 
 #[test]

@@ -5,10 +5,11 @@ use std::process::ExitCode;
 use design_harness::{Broken, Checked, MILLISECOND};
 
 use crate::client::Key;
+use crate::inputs::{MAX_LENGTH, MAX_WRITES, YEAR};
 use crate::workload::{Action, PLAIN_KEYS, SIMILAR_KEYS, pick};
 use crate::{Graded, Sim};
 
-/// Commits `rounds` transactions of random writes. A reader begins after each, and all read only at the end.
+/// Commits `rounds` transactions of random writes. A reader begins after each, and all read a year later.
 async fn read_old_snapshots(sim: &Sim, keys: &[Key], rounds: usize, with_scans: bool) -> Checked {
     let mut rng = sim.rng("snapshots");
     let mut readers = vec![sim.begin(2).await];
@@ -22,6 +23,8 @@ async fn read_old_snapshots(sim: &Sim, keys: &[Key], rounds: usize, with_scans: 
         txn.must_commit("it was the only writer").await?;
         readers.push(sim.begin(2).await);
     }
+    sim.sleep(500 * MILLISECOND).await;
+    sim.state().clock_offset += YEAR;
     for mut reader in readers {
         if with_scans {
             reader.scan_all().await;
@@ -36,7 +39,7 @@ async fn read_old_snapshots(sim: &Sim, keys: &[Key], rounds: usize, with_scans: 
 }
 
 pub fn reads_committed_writes(test: &Graded) -> ExitCode {
-    test.each_seed(async |sim: &Sim| {
+    test.plain().each_seed(async |sim: &Sim| {
         sim.read(1, &[b"a"]).await;
         sim.load(1, &[b"a"]).await?;
         sim.read(2, &[b"a", b"b"]).await;
@@ -44,7 +47,7 @@ pub fn reads_committed_writes(test: &Graded) -> ExitCode {
         let mut txn = sim.begin(1).await;
         txn.delete(b"a");
         txn.delete(b"b");
-        txn.put_unusual(b"h");
+        txn.write(b"h", Some("".into()));
         txn.must_commit("it was the only writer").await?;
         let mut abandoned = sim.begin(1).await;
         abandoned.put(b"p");
@@ -55,15 +58,50 @@ pub fn reads_committed_writes(test: &Graded) -> ExitCode {
 }
 
 pub fn keeps_old_snapshots(test: &Graded) -> ExitCode {
-    test.each_seed(async |sim: &Sim| read_old_snapshots(sim, PLAIN_KEYS, 8, false).await)
+    test.plain().each_seed(async |sim: &Sim| read_old_snapshots(sim, PLAIN_KEYS, 8, false).await)
 }
 
 pub fn scans_across_shards(test: &Graded) -> ExitCode {
-    test.each_seed(async |sim: &Sim| read_old_snapshots(sim, PLAIN_KEYS, 4, true).await)
+    test.plain().each_seed(async |sim: &Sim| read_old_snapshots(sim, PLAIN_KEYS, 4, true).await)
 }
 
 pub fn keeps_similar_keys_apart(test: &Graded) -> ExitCode {
-    test.each_seed(async |sim: &Sim| read_old_snapshots(sim, SIMILAR_KEYS, 3, true).await)
+    test.plain().each_seed(async |sim: &Sim| read_old_snapshots(sim, SIMILAR_KEYS, 3, true).await)
+}
+
+pub fn handles_any_inputs(test: &Graded) -> ExitCode {
+    let test = test.with_random_inputs(60);
+    test.each_variant(&[()], async |sim: &Sim, ()| read_old_snapshots(sim, PLAIN_KEYS, 4, true).await)
+}
+
+pub fn handles_large_transactions_and_scans(test: &Graded) -> ExitCode {
+    test.once(async |sim: &Sim| {
+        // Every byte occurs in a key and as a value, and so does every length of a value.
+        let mut keys = Vec::from_iter((0..1_100_u16).map(|number| [b"i", &number.to_be_bytes()[..]].concat()));
+        keys.extend((0..=u8::MAX).map(|byte| vec![byte]));
+        for (chunk, first) in keys.chunks(MAX_WRITES).zip((0..).step_by(MAX_WRITES)) {
+            let mut txn = sim.begin(1).await;
+            for (key, number) in chunk.iter().zip(first..) {
+                txn.write(key, Some(vec![number as u8; if number <= MAX_LENGTH { number } else { 1 }].into()));
+            }
+            txn.must_commit("it was the only writer").await?;
+        }
+        for limit in [64, 100, 256, 257, 1_025] {
+            sim.begin(2).await.scan(b"i", None, limit).await;
+        }
+        // A scan passes long runs of deletes: committed ones, and its transaction's own.
+        for chunk in keys[..1_100].chunks(MAX_WRITES) {
+            let mut txn = sim.begin(1).await;
+            chunk.iter().for_each(|key| txn.delete(key));
+            txn.scan(&keys[0], None, 2).await;
+            txn.must_commit("it was the only writer").await?;
+        }
+        let mut txn = sim.begin(1).await;
+        for last in (0..=u8::MAX).rev().take(MAX_WRITES) {
+            txn.put_padded(&[&[0xff; MAX_LENGTH - 1][..], &[last]].concat(), MAX_LENGTH);
+        }
+        txn.must_commit("it was the only writer").await
+    })
 }
 
 pub fn reads_its_own_writes(test: &Graded) -> ExitCode {
@@ -88,10 +126,10 @@ pub fn survives_a_restart(test: &Graded) -> ExitCode {
         sim.load(1, PLAIN_KEYS).await?;
         let mut old = sim.begin(2).await;
         sim.load(1, &PLAIN_KEYS[2..7]).await?;
+        sim.remove(1, &PLAIN_KEYS[5..8]).await?;
         sim.sleep(500 * MILLISECOND).await;
-        sim.ranges.iter().for_each(|&(shard, _)| sim.crash(shard));
-        sim.heal();
-        sim.sleep(MILLISECOND).await;
+        sim.restart_servers().await;
+        old.scan_all().await;
         old.get_all(PLAIN_KEYS).await;
         sim.load(1, &PLAIN_KEYS[..4]).await
     })
@@ -101,7 +139,8 @@ pub fn survives_a_restart(test: &Graded) -> ExitCode {
 pub fn long_histories_stay_cheap(test: &Graded) -> ExitCode {
     const LIMIT: u64 = 8 * 1024;
     test.once(async |sim: &Sim| {
-        let mut middle = None;
+        sim.load(1, &[b"c"]).await?;
+        let (mut oldest, mut middle) = (sim.begin(2).await, None);
         for round in 0..600 {
             let mut txn = sim.begin(1).await;
             txn.put_padded(b"b", 100);
@@ -111,7 +150,6 @@ pub fn long_histories_stay_cheap(test: &Graded) -> ExitCode {
                 middle = Some(sim.begin(2).await);
             }
         }
-        sim.load(1, &[b"c"]).await?;
         sim.sleep(500 * MILLISECOND).await;
         let moved = || {
             let costs = sim.state().costs;
@@ -122,12 +160,22 @@ pub fn long_histories_stay_cheap(test: &Graded) -> ExitCode {
             bytes => Err(Broken::resource("X-COST", format!("{what} read and wrote {bytes} bytes of the engine"))),
         };
         let before = moved();
-        middle.expect("the loop began it").get(b"b").await;
+        oldest.get(b"d0").await;
+        let before = check("a get of a key that is not in the snapshot", before)?;
+        let mut middle = middle.expect("the loop began it");
+        middle.get(b"b").await;
         let before = check("a get of version 301 of 600", before)?;
+        middle.scan(b"a", Some(b"e"), 3).await;
+        let before = check("a scan of an old snapshot with limit 3", before)?;
         sim.begin(2).await.scan(b"a", None, 3).await;
         let before = check("a scan with limit 3, whose first key has 600 versions,", before)?;
         sim.load(1, &[b"b"]).await?;
         sim.sleep(500 * MILLISECOND).await;
-        check("a commit of a key with 600 versions", before).map(drop)
+        let before = check("a put of a key with 600 versions", before)?;
+        let mut remover = sim.begin(1).await;
+        remover.delete(b"b");
+        remover.must_commit("it was the only writer").await?;
+        sim.sleep(500 * MILLISECOND).await;
+        check("a delete of a key with 600 versions", before).map(drop)
     })
 }

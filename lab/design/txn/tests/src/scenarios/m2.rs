@@ -5,14 +5,22 @@ use std::process::ExitCode;
 use design_harness::{Checked, MILLISECOND};
 use txn_interface::{CALL_TIMEOUT, join_all};
 
-use crate::client::Key;
-use crate::interrupted::{KEYS, OTHER};
-use crate::mishap::{Health, Mishap, Transit};
+use crate::client::{Key, Txn};
+use crate::inputs::MAX_WRITES;
+use crate::interrupted::{KEYS, OTHER, VICTIM, pairs};
+use crate::mishap::{Health, Mishap, Transit, Trouble};
 use crate::workload::{PLAIN_KEYS, SIMILAR_KEYS, Workload, pick};
 use crate::{Graded, Sim};
 
 /// Slow, but not so slow that the call times out.
-const SLOW_MESSAGE: Mishap = Mishap(Transit::Delayed(CALL_TIMEOUT.as_micros() as u64 * 3 / 5), Health::Runs);
+pub(crate) const SLOW_MESSAGE: Mishap = Mishap(Transit::Delayed(CALL_TIMEOUT.as_micros() as u64 * 3 / 5), Health::Runs);
+const SLOW_STEPS: &[Trouble] = &[Trouble::Message(SLOW_MESSAGE), Trouble::SlowWrite(50 * MILLISECOND)];
+
+/// A put, a delete, and a put that the transaction takes back.
+const WRITES: &[fn(&mut Txn, &[u8])] = &[Txn::put, Txn::delete, |txn, key| {
+    txn.put(key);
+    txn.delete(key);
+}];
 
 pub fn first_committer_wins(test: &Graded) -> ExitCode {
     test.each_seed(async |sim: &Sim| {
@@ -37,9 +45,40 @@ pub fn first_committer_wins(test: &Graded) -> ExitCode {
     })
 }
 
+/// The second loser finds what the first has left above the winner's version. The third is as large as allowed.
+pub fn every_write_conflicts(test: &Graded) -> ExitCode {
+    let variants = pairs(&pairs(&[0, 1, 2, 3], WRITES), &pairs(&[false, true], &[false, true]));
+    test.with_random_inputs(4).each_variant(&variants, async |sim: &Sim, ((winning, losing), (exists, restarts))| {
+        sim.load(1, &[if exists { b"i" } else { b"a" }]).await?;
+        let (mut winner, mut losers) = (sim.begin(1).await, join_all((2..5).map(|client| sim.begin(client))).await);
+        let unchanged = winner.get(b"i").await;
+        match WRITES.get(winning) {
+            Some(write) => write(&mut winner, b"i"),
+            None => winner.write(b"i", unchanged),
+        }
+        winner.must_commit("it was the first to call commit").await?;
+        if restarts {
+            sim.sleep(500 * MILLISECOND).await;
+            sim.restart_servers().await;
+        } else {
+            let near = if exists { b"h" } else { b"a" };
+            (1..MAX_WRITES).for_each(|number| losers[2].put(&sim.inputs.numbered_key(near, number)));
+        }
+        for mut loser in losers {
+            loser.get(b"i").await;
+            losing(&mut loser, b"i");
+            loser.commit().await;
+        }
+        sim.sleep(500 * MILLISECOND).await;
+        let keys =
+            Vec::from_iter((1..MAX_WRITES).rev().step_by(12).map(|number| sim.inputs.numbered_key(b"a", number)));
+        sim.promptly("reading nine keys of an aborted transaction", sim.read(1, &keys)).await
+    })
+}
+
 /// Each transaction reads what the others write, so this is write skew, which snapshot isolation allows.
 pub fn disjoint_writers_commit(test: &Graded) -> ExitCode {
-    test.each_seed(async |sim: &Sim| {
+    test.plain().each_seed(async |sim: &Sim| {
         let mut keys = SIMILAR_KEYS.to_vec();
         for round in 0..2 {
             sim.rng(&format!("round {round}")).shuffle(&mut keys);
@@ -67,7 +106,11 @@ pub fn simultaneous_commits_lose_no_update(test: &Graded) -> ExitCode {
             for client in 1..=3 {
                 let mut txn = sim.begin(client).await;
                 txn.get(b"b").await;
-                pick(&mut rng, &WRITE_SETS).iter().for_each(|key| txn.put(key));
+                let keys = pick(&mut rng, &WRITE_SETS);
+                keys.iter().for_each(|key| txn.put(key));
+                if keys.len() > 1 && rng.chance(500) {
+                    txn.delete(b"b");
+                }
                 rivals.push(txn.commit());
             }
             sim.set_write_times(first_write * MILLISECOND, MILLISECOND);
@@ -78,13 +121,32 @@ pub fn simultaneous_commits_lose_no_update(test: &Graded) -> ExitCode {
 }
 
 pub fn readers_see_a_commit_whole(test: &Graded) -> ExitCode {
-    test.each_case(&[()], async |sim: &Sim, n, ()| {
+    test.each_case(SLOW_STEPS, async |sim: &Sim, n, trouble| {
         let commit = sim.prepare_victim().await?.must_commit("only readers ran beside it");
-        let (struck, result) = sim.interrupt(n, SLOW_MESSAGE, commit).await;
+        let (struck, result) = sim.interrupt_client(VICTIM, n, trouble, commit).await;
         let mut reader = sim.begin(OTHER).await;
         sim.read_each_key().await;
         result.wait().await.expect("the victim lives")?;
         reader.get_all(KEYS).await;
+        Ok(struck)
+    })
+}
+
+/// An older or a younger rival puts or deletes one key at each step of a commit.
+pub fn writers_race_with_a_slow_commit(test: &Graded) -> ExitCode {
+    let variants = pairs(&pairs(SLOW_STEPS, &[false, true]), &pairs(&WRITES[..2], KEYS));
+    test.each_case(&variants, async |sim: &Sim, n, ((trouble, is_older), (write, key))| {
+        sim.load(OTHER, &KEYS[..4]).await?;
+        let older = sim.begin(OTHER).await;
+        let mut victim = sim.begin_writer(VICTIM, KEYS).await;
+        victim.delete(b"i");
+        victim.put(b"b");
+        let (struck, result) = sim.interrupt_client(VICTIM, n, trouble, victim.commit()).await;
+        let mut rival = if is_older { older } else { sim.begin(OTHER).await };
+        write(&mut rival, key);
+        rival.put(b"r");
+        rival.commit().await;
+        result.wait().await;
         Ok(struck)
     })
 }

@@ -7,10 +7,12 @@ use design_harness::{Checked, MILLISECOND, SECOND};
 use txn_interface::join_all;
 
 use super::m3::visit_after;
-use crate::interrupted::{KEYS, OTHER, VICTIM, VISITS, pairs};
+use crate::inputs::MAX_WRITES;
+use crate::interrupted::{KEYS, OTHER, VICTIM, pairs, visits};
 use crate::mishap::Health::{Dies, Runs, Stalls, StallsUntilWrite};
 use crate::mishap::Transit::{AllLost, Delayed, Lost, Normal, Repeated};
-use crate::mishap::{Crash, Mishap, TTL};
+use crate::mishap::{Crash, Mishap, TTL, Trouble};
+use crate::races::{self, CONTESTED, Command, DIES_COMMITTED, DIES_LOCKED, Ending, FATAL_ENDINGS, STALLS_COMMITTED};
 use crate::workload::{PLAIN_KEYS, SIMILAR_KEYS, Workload, pick};
 use crate::{Graded, Sim};
 
@@ -23,6 +25,14 @@ pub const ALL_MISHAPS: &[Mishap] = &[
     Mishap(Repeated(400 * MILLISECOND), Runs),
 ];
 
+/// The faults that an operation must overcome if it suffers only one.
+pub(crate) const SINGLE_FAULTS: &[Trouble] = &[
+    Trouble::Message(Mishap(Lost, Runs)),
+    Trouble::Message(Mishap(Delayed(SECOND), Runs)),
+    Trouble::Crash(Crash::BeforeWrite),
+    Trouble::Crash(Crash::AfterWrite),
+];
+
 pub fn one_bad_message_aborts_nothing(test: &Graded) -> ExitCode {
     let transits = [Lost, Delayed(SECOND), Repeated(0), Repeated(5 * MILLISECOND), Repeated(SECOND)];
     test.each_case(&pairs(&transits, &[false, true]), async |sim: &Sim, n, (transit, with_readers)| {
@@ -32,7 +42,8 @@ pub fn one_bad_message_aborts_nothing(test: &Graded) -> ExitCode {
             sim.read_each_key().await;
         }
         result.wait().await.expect("the victim lives")?;
-        sim.overwrite(OTHER, KEYS).await?;
+        let next = sim.begin_writer(OTHER, KEYS).await;
+        next.must_commit("only one message went wrong, and the writer before it had returned").await?;
         sim.sleep(2 * SECOND).await;
         Ok(struck)
     })
@@ -42,7 +53,7 @@ pub fn one_bad_message_aborts_nothing(test: &Graded) -> ExitCode {
 pub fn late_requests_revive_nothing(test: &Graded) -> ExitCode {
     let late = TTL + 3 * SECOND / 2;
     let mishaps = [Mishap(Lost, Stalls(2 * TTL)), Mishap(Delayed(late), Stalls(2 * TTL)), Mishap(Delayed(late), Dies)];
-    visit_after(test, &mishaps, &VISITS)
+    visit_after(test, &mishaps, &visits())
 }
 
 /// A copy of one of the victim's requests arrives while a later transaction is committing the same keys.
@@ -56,9 +67,8 @@ pub fn late_requests_spare_other_transactions(test: &Graded) -> ExitCode {
         let (struck, result) = sim.interrupt(n, Mishap(Repeated(SECOND), Runs), txn.commit()).await;
         result.wait().await;
         sim.sleep(400 * MILLISECOND).await;
-        let mut later = sim.begin(OTHER).await;
-        KEYS.iter().for_each(|key| later.put(key));
-        sim.aim(OTHER, position, Mishap(Normal, Stalls(TTL / 2)));
+        let later = sim.begin_writer(OTHER, KEYS).await;
+        sim.aim(OTHER, position, Trouble::Message(Mishap(Normal, Stalls(TTL / 2))));
         sim.on_client(OTHER, async move |_| later.commit().await).wait().await;
         sim.disarm(OTHER);
         sim.sleep(TTL).await;
@@ -66,11 +76,87 @@ pub fn late_requests_spare_other_transactions(test: &Graded) -> ExitCode {
     })
 }
 
+pub fn a_rollback_is_final(test: &Graded) -> ExitCode {
+    let stalls_locked = Ending::At(0, Trouble::AfterTimestamp(Mishap(Lost, Stalls(TTL / 2))));
+    let endings = [Ending::Undisturbed, Ending::Conflicts, stalls_locked, DIES_LOCKED, STALLS_COMMITTED];
+    races::two_writers_and_a_reader(test, &[|time| Mishap(Delayed(time), Stalls(time))], &endings)
+}
+
+pub fn a_resolver_survives_any_one_fault(test: &Graded) -> ExitCode {
+    races::interrupt_a_resolver(test, SINGLE_FAULTS)
+}
+
+/// The commit has to roll back after a conflict, or to resolve a dead writer's locks first.
+pub fn a_hindered_commit_is_honest(test: &Graded) -> ExitCode {
+    let troubles = [SINGLE_FAULTS, &[Mishap(AllLost, Runs), Mishap(Lost, Dies)].map(Trouble::Message)].concat();
+    let variants = pairs(&troubles, &[None, Some(DIES_LOCKED), Some(DIES_COMMITTED)]);
+    test.each_case(&variants, async |sim: &Sim, n, (trouble, dead_writer)| {
+        if let Some(ending) = dead_writer {
+            sim.leave_locks(CONTESTED, ending).await?;
+        }
+        let txn = sim.begin_writer(VICTIM, &[b"a", b"q"]).await;
+        if dead_writer.is_none() {
+            sim.load(OTHER, &[if sim.varies(500) { b"a" } else { b"q" }]).await?;
+        }
+        let (struck, result) = sim.interrupt_client(VICTIM, n, trouble, txn.commit()).await;
+        result.wait().await;
+        sim.sleep(TTL).await;
+        // A commit that aborts need not write.
+        Ok(struck || n == 0)
+    })
+}
+
+/// All servers restart before and after the visit, while the victim stalls.
+pub fn locks_and_outcomes_survive_restarts(test: &Graded) -> ExitCode {
+    test.each_case(&visits(), async |sim: &Sim, n, visit| {
+        let commit = sim.prepare_victim().await?.commit();
+        let (struck, result) = sim.interrupt(n, Mishap(Lost, Stalls(2 * TTL)), commit).await;
+        sim.restart_servers().await;
+        sim.visit(visit).await?;
+        sim.restart_servers().await;
+        result.wait().await;
+        Ok(struck)
+    })
+}
+
+pub fn a_large_commit_is_atomic(test: &Graded) -> ExitCode {
+    let troubles = [Trouble::Message(Mishap(Lost, Stalls(2 * TTL))), Trouble::Crash(Crash::AfterWrite)];
+    test.with_random_inputs(1).each_case(&troubles, async |sim: &Sim, n, trouble| {
+        let keys = Vec::from_iter((0..MAX_WRITES).map(|number| sim.inputs.numbered_key(CONTESTED[number % 2], number)));
+        // The steps grow, because a design may send a request for each key.
+        let position = n + n.saturating_sub(12).pow(3);
+        let commit = sim.begin_writer(VICTIM, &keys).await.commit();
+        let (struck, result) = sim.interrupt_client(VICTIM, position, trouble, commit).await;
+        sim.sleep(TTL).await;
+        sim.read(OTHER, &keys[MAX_WRITES - 2..]).await;
+        result.wait().await;
+        Ok(struck)
+    })
+}
+
+/// The shard that is down has either the key, or the other key of the dead writer that has locked it.
+pub fn outlasts_a_long_outage(test: &Graded) -> ExitCode {
+    test.plain().each_variant(&pairs(FATAL_ENDINGS, &[2, 3]), async |sim: &Sim, (ending, shard)| {
+        sim.load(1, PLAIN_KEYS).await?;
+        sim.leave_locks(CONTESTED, ending).await?;
+        sim.start_outage(shard);
+        let commands = pairs(&[Command::Get, Command::Scan, Command::Put], CONTESTED);
+        let clients = commands.into_iter().map(async |(command, key)| match command {
+            Command::Get => sim.read(1, &[key]).await,
+            Command::Scan => sim.begin(2).await.scan(key, None, 2).await,
+            _ => drop(sim.begin_writer(3, &[key]).await.commit().await),
+        });
+        join_all(clients).await;
+        Ok(())
+    })
+}
+
 pub fn a_cut_off_client_is_honest(test: &Graded) -> ExitCode {
-    test.each_case(&[false, true], async |sim: &Sim, n, with_visit| {
+    let visits = Vec::from_iter([None].into_iter().chain(visits().into_iter().step_by(3).map(Some)));
+    test.with_random_inputs(4).each_case(&visits, async |sim: &Sim, n, visit| {
         let (struck, result) = sim.interrupt(n, Mishap(AllLost, Runs), sim.prepare_victim().await?.commit()).await;
-        if with_visit {
-            sim.visit(VISITS[2]).await?;
+        if let Some(visit) = visit {
+            sim.visit(visit).await?;
         }
         result.wait().await;
         Ok(struck)
@@ -81,7 +167,7 @@ pub fn survives_a_crash_at_every_write(test: &Graded) -> ExitCode {
     let variants = pairs(&[Crash::BeforeWrite, Crash::AfterWrite], &[false, true]);
     test.each_case(&variants, async |sim: &Sim, n, (crash, with_readers)| {
         let txn = sim.prepare_victim().await?;
-        sim.aim_crash(n, crash);
+        sim.aim(VICTIM, n, Trouble::Crash(crash));
         let commit = txn.must_commit("one server was down for only 100 ms, and it had no rival");
         let result = sim.on_client(VICTIM, async move |_| commit.await);
         if with_readers {
@@ -90,30 +176,24 @@ pub fn survives_a_crash_at_every_write(test: &Graded) -> ExitCode {
         }
         result.wait().await.expect("the victim lives")?;
         sim.sleep(SECOND).await;
-        Ok(sim.disarm_crash())
+        Ok(sim.disarm(VICTIM))
     })
 }
 
 pub fn needs_only_the_shards_of_its_keys(test: &Graded) -> ExitCode {
-    test.each_seed(async |sim: &Sim| {
+    test.plain().each_seed(async |sim: &Sim| {
         sim.load(1, PLAIN_KEYS).await?;
-        for (keys, (up, range)) in PLAIN_KEYS.chunks(3).zip(sim.ranges.iter()) {
+        for (keys, (up, range)) in PLAIN_KEYS.chunks(3).zip(sim.inputs.ranges.iter()) {
             sim.sleep(SECOND).await;
-            sim.ranges.iter().filter(|(shard, _)| shard != up).for_each(|&(shard, _)| sim.crash(shard));
+            sim.inputs.ranges.iter().filter(|(shard, _)| shard != up).for_each(|&(shard, _)| sim.crash(shard));
             let mut txn = sim.begin(1).await;
             txn.get_all(keys).await;
-            txn.scan(keys[0], Some(keys[2]), 10).await;
+            txn.scan(&range.start, range.end.as_deref(), 10).await;
             keys.iter().for_each(|key| txn.put(key));
+            txn.delete(keys[1]);
             txn.must_commit(&format!("all its keys are in {range:?}, and shard {up} was up")).await?;
             sim.heal();
         }
-        // A read has no way to fail, so it outlasts a long outage.
-        sim.sleep(SECOND).await;
-        sim.crash(2);
-        let reader = sim.background(async |sim| sim.read(2, PLAIN_KEYS).await);
-        sim.sleep(12 * SECOND).await;
-        sim.heal();
-        reader.wait().await;
         Ok(())
     })
 }

@@ -2,41 +2,21 @@
 
 use std::process::ExitCode;
 
-use design_harness::{Broken, Checked, MILLISECOND, SECOND};
-use txn_interface::Timestamp;
+use design_harness::{Checked, MILLISECOND, SECOND};
+use txn_interface::Outcome;
 
 use super::m3::DEATHS;
-use super::m4::ALL_MISHAPS;
-use crate::interrupted::{KEYS, OTHER, pairs};
-use crate::mishap::{Crash, TTL};
-use crate::sim::{ClientId, PATIENCE};
+use super::m4::{ALL_MISHAPS, SINGLE_FAULTS};
+use crate::client::Record;
+use crate::collection::COLLECTOR;
+use crate::inputs::{MAX_LENGTH, MAX_WRITES};
+use crate::interrupted::{KEYS, OTHER, VICTIM, pairs};
+use crate::mishap::Health::Stalls;
+use crate::mishap::Transit::Lost;
+use crate::mishap::{Crash, Mishap, TTL, Trouble};
+use crate::races::{COMMANDS, CONTESTED, Command, DEAD_WRITER, DIES_COMMITTED, DIES_LOCKED, FATAL_ENDINGS};
 use crate::workload::{Action, PLAIN_KEYS, SIMILAR_KEYS, Workload};
 use crate::{Graded, Sim};
-
-const COLLECTOR: ClientId = 8;
-
-/// Returns when all transactions below `safe_point` have ended, and their requests have been lost or handled.
-async fn await_safe_point(sim: &Sim, safe_point: Timestamp) {
-    // A transaction is recorded when the oracle's response reaches its client, which may be stalled.
-    sim.sleep(MILLISECOND).await;
-    let stalled_until = sim.state().faults.stalled_until.values().max().copied().unwrap_or(0);
-    sim.sleep(stalled_until.saturating_sub(sim.now()) + 10 * MILLISECOND).await;
-    while sim.state().records.range(..safe_point).any(|(_, record)| record.ended.is_none()) {
-        sim.sleep(100 * MILLISECOND).await;
-    }
-    sim.find_outcomes(safe_point, false).await;
-    sim.sleep(2 * SECOND).await;
-    let deadline = sim.now() + PATIENCE;
-    while sim.now() < deadline && sim.state().shards.values().any(|shard| shard.is_handling_up_to(safe_point)) {
-        sim.sleep(100 * MILLISECOND).await;
-    }
-}
-
-async fn collect_up_to_now(sim: &Sim) {
-    let safe_point = sim.timestamp().await;
-    await_safe_point(sim, safe_point).await;
-    sim.collect_garbage(COLLECTOR, safe_point).await;
-}
 
 async fn write_randomly(sim: &Sim, stream: &str) -> Checked {
     let mut rng = sim.rng(stream);
@@ -52,9 +32,7 @@ async fn write_randomly(sim: &Sim, stream: &str) -> Checked {
 
 pub fn frees_the_space_of_old_versions(test: &Graded) -> ExitCode {
     test.once(async |sim: &Sim| {
-        sim.load(1, PLAIN_KEYS).await?;
-        collect_up_to_now(sim).await;
-        let fresh = sim.engine_size();
+        let fresh = sim.fresh_size(PLAIN_KEYS).await?;
         for round in 0..150 {
             let temporary = ["d", "k", "t"].map(|prefix| format!("{prefix}{round}").into_bytes());
             let (mut winner, mut loser) = (sim.begin(1).await, sim.begin(2).await);
@@ -67,38 +45,33 @@ pub fn frees_the_space_of_old_versions(test: &Graded) -> ExitCode {
             temporary[..2].iter().for_each(|key| remover.delete(key));
             remover.must_commit("it was the only writer").await?;
         }
-        let before = sim.engine_size();
-        collect_up_to_now(sim).await;
-        let (after, limit) = (sim.engine_size(), 2 * fresh + 512);
-        if after <= limit {
-            return Ok(());
-        }
-        let details = format!(
-            "the engines held {before} bytes before the collection and {after} after it; the limit is {limit}\n\
-             the same nine keys took {fresh} bytes when they had no history"
-        );
-        Err(Broken::resource("X-SPACE", details))
+        sim.collect_up_to_now().await;
+        sim.check_space(fresh)
     })
 }
 
 /// Case 0 of each variant has no crash.
 pub fn keeps_what_later_snapshots_need(test: &Graded) -> ExitCode {
     test.each_case(&[Crash::BeforeWrite, Crash::AfterWrite], async |sim: &Sim, n, crash| {
+        sim.audit_space().await?;
         write_randomly(sim, "before the safe point").await?;
+        // This writer starts below the safe point, and commits above it.
+        let straddler = sim.begin_writer(4, &SIMILAR_KEYS[4..]).await;
         let safe_point = sim.timestamp().await;
         let (mut reader, mut loser) = (sim.begin(2).await, sim.begin(3).await);
+        straddler.must_commit("it was the only writer").await?;
         write_randomly(sim, "after the safe point").await?;
         let mut remover = sim.begin(1).await;
         remover.delete(b"z");
         remover.must_commit("it was the only writer").await?;
-        await_safe_point(sim, safe_point).await;
-        sim.aim_crash(n.checked_sub(1).unwrap_or(u64::MAX), crash);
+        sim.await_safe_point(safe_point).await;
+        sim.aim(COLLECTOR, n.checked_sub(1).unwrap_or(u64::MAX), Trouble::Crash(crash));
         let collection = sim.background(async move |sim| sim.collect_garbage(COLLECTOR, safe_point).await);
         while !collection.is_filled() {
             reader.scan_all().await;
             sim.sleep(MILLISECOND).await;
         }
-        let struck = sim.disarm_crash();
+        let struck = sim.disarm(COLLECTOR);
         reader.get_all(SIMILAR_KEYS).await;
         // The delete above the safe point still conflicts with this write.
         loser.put(b"z");
@@ -117,8 +90,7 @@ pub fn keeps_a_deleted_key_deleted(test: &Graded) -> ExitCode {
         let mut remover = sim.begin(1).await;
         remover.delete(key);
         remover.must_commit("it was the only writer").await?;
-        let safe_point = sim.timestamp().await;
-        await_safe_point(sim, safe_point).await;
+        let safe_point = sim.new_safe_point().await;
         let collection = sim.background(async move |sim| sim.collect_garbage(COLLECTOR, safe_point).await);
         while !collection.is_filled() {
             // A new transaction each time, because one may cache what it has read.
@@ -132,23 +104,114 @@ pub fn keeps_a_deleted_key_deleted(test: &Graded) -> ExitCode {
 
 /// One key of a dead client's transaction gets a newer version, which makes the transaction's own version garbage.
 pub fn keeps_the_outcome_of_a_dead_writer(test: &Graded) -> ExitCode {
-    test.each_case(&pairs(DEATHS, &[0, 1, 2, 3, 4]), async |sim: &Sim, n, (death, index)| {
+    let variants = pairs(DEATHS, &pairs(&[Command::Put, Command::Delete], KEYS));
+    test.each_case(&variants, async |sim: &Sim, n, (death, (command, key))| {
+        sim.audit_space().await?;
         let (struck, _) = sim.interrupt(n, death, sim.prepare_victim().await?.commit()).await;
-        sim.overwrite(OTHER, &KEYS[index..=index]).await?;
-        collect_up_to_now(sim).await;
+        sim.command(OTHER, command, &[key]).await?;
+        sim.collect_up_to_now().await;
         sim.read(OTHER, KEYS).await;
         Ok(struck)
     })
 }
 
+/// The one call that suffers the fault must resolve a dead writer's locks and free the space. `None` is an outage.
+pub fn finishes_despite_a_fault(test: &Graded) -> ExitCode {
+    let troubles = Vec::from_iter(SINGLE_FAULTS.iter().copied().map(Some).chain([None]));
+    test.with_random_inputs(3).each_case(&pairs(&troubles, FATAL_ENDINGS), async |sim: &Sim, n, (trouble, ending)| {
+        let fresh = sim.fresh_size(KEYS).await?;
+        for length in [MAX_LENGTH, MAX_LENGTH, 0] {
+            let mut txn = sim.begin(1).await;
+            KEYS.iter().for_each(|key| txn.put_padded(key, length));
+            txn.must_commit("it was the only writer").await?;
+        }
+        let mut dead = sim.begin(DEAD_WRITER).await;
+        CONTESTED.iter().for_each(|key| dead.put_padded(key, 0));
+        sim.start_commit(dead, ending).await?;
+        sim.remove(OTHER, &[b"h"]).await?;
+        let (safe_point, shard) = (sim.new_safe_point().await, sim.inputs.ranges.get(n as usize));
+        match trouble {
+            Some(trouble) => sim.aim(COLLECTOR, n, trouble),
+            None => shard.into_iter().for_each(|&(shard, _)| sim.start_outage(shard)),
+        }
+        sim.collect_garbage(COLLECTOR, safe_point).await;
+        sim.check_space(fresh)?;
+        Ok(if trouble.is_some() { sim.disarm(COLLECTOR) } else { shard.is_some() })
+    })
+}
+
+/// Each command runs on an existing, a deleted, a locked and a new key, at each step of a collection.
+pub fn races_with_every_command(test: &Graded) -> ExitCode {
+    let troubles = [&[Trouble::SlowWrite(100 * MILLISECOND)], &SINGLE_FAULTS[1..]].concat();
+    test.with_random_inputs(4).each_case(&pairs(&troubles, COMMANDS), async |sim: &Sim, n, (trouble, command)| {
+        sim.audit_space().await?;
+        sim.load(1, KEYS).await?;
+        sim.load(1, KEYS).await?;
+        sim.leave_locks(CONTESTED, DIES_COMMITTED).await?;
+        sim.remove(1, &[b"b", b"h"]).await?;
+        let (safe_point, own) = (sim.new_safe_point().await, sim.clone());
+        let mut reader = sim.begin(3).await;
+        let collect = async move { own.collect_garbage(COLLECTOR, safe_point).await };
+        let (struck, collection) = sim.interrupt_client(COLLECTOR, n, trouble, collect).await;
+        sim.command(OTHER, command, &[b"a", b"b", b"q", b"r"]).await?;
+        collection.wait().await;
+        sim.sleep(SECOND).await;
+        reader.scan_all().await;
+        Ok(struck)
+    })
+}
+
+/// A collection runs at each step of a commit above the safe point, whose locks and rollback must stay.
+pub fn spares_a_commit_in_progress(test: &Graded) -> ExitCode {
+    test.each_case(&[false, true], async |sim: &Sim, n, expires| {
+        sim.audit_space().await?;
+        sim.load(OTHER, KEYS).await?;
+        let safe_point = sim.new_safe_point().await;
+        let txn = sim.begin_writer(VICTIM, KEYS).await;
+        let (struck, result) = if expires {
+            let commit = async {
+                txn.commit().await;
+                Ok(())
+            };
+            let interrupted = sim.interrupt(n, Mishap(Lost, Stalls(2 * TTL)), commit).await;
+            sim.read(OTHER, CONTESTED).await;
+            interrupted
+        } else {
+            let commit = txn.must_commit("only one message was lost, and only a collection ran beside it");
+            sim.interrupt_client(VICTIM, n, SINGLE_FAULTS[0], commit).await
+        };
+        sim.collect_garbage(COLLECTOR, safe_point).await;
+        result.wait().await.expect("the victim lives")?;
+        Ok(struck)
+    })
+}
+
+/// Three largest transactions leave their locks on one shard, and the keys that they have elsewhere are overwritten.
+pub fn collects_many_locks(test: &Graded) -> ExitCode {
+    test.with_random_inputs(2).each_variant(&[DIES_COMMITTED, DIES_LOCKED], async |sim: &Sim, ending| {
+        sim.audit_space().await?;
+        let fresh = sim.engine_size();
+        for (writer, first) in PLAIN_KEYS[..3].iter().enumerate() {
+            let others = (1..MAX_WRITES).map(|number| sim.inputs.numbered_key(b"q", writer * MAX_WRITES + number));
+            sim.leave_locks(&Vec::from_iter([sim.inputs.key(first)].into_iter().chain(others)), ending).await?;
+            sim.remove(OTHER, &[first]).await?;
+        }
+        sim.collect_up_to_now().await;
+        // If none of them has committed, nothing of them may remain.
+        let has_committed = |record: &Record| record.client == DEAD_WRITER && record.outcome != Some(Outcome::Aborted);
+        if sim.state().records.values().any(has_committed) { Ok(()) } else { sim.check_space(fresh) }
+    })
+}
+
 pub fn collects_during_random_faults(test: &Graded) -> ExitCode {
     test.each_seed(async |sim: &Sim| {
+        sim.audit_space().await?;
         sim.start_random_faults(10 * SECOND);
         let period = SECOND;
         let workload = Workload { clients: 5, transactions: 20, keys: PLAIN_KEYS, period, mishaps: ALL_MISHAPS };
         let clients = sim.background(async move |sim| workload.run(&sim).await);
         while !clients.is_filled() {
-            collect_up_to_now(sim).await;
+            sim.collect_up_to_now().await;
         }
         sim.sleep(3 * TTL).await;
         sim.overwrite(1, PLAIN_KEYS).await
