@@ -1,0 +1,103 @@
+//! A failure report must lead to the cause. Each test plants a bug in the reference's server, and reads the report.
+
+use design_harness::{Checked, MILLISECOND, World};
+use my_txn::{MyServer, MyTransaction};
+use std::rc::Rc;
+use txn_interface::{Engine, Server};
+
+use crate::inputs::Inputs;
+use crate::interrupted::OTHER;
+use crate::mishap::{Health, Mishap, TTL, Transit};
+use crate::races::{CONTESTED, DIES_COMMITTED};
+use crate::scenarios::m4::ALL_MISHAPS;
+use crate::workload::{PLAIN_KEYS, Workload};
+use crate::{Sim, Solution};
+
+type Request = <MyServer as Server>::Request;
+type Response = <MyServer as Server>::Response;
+
+const DENIES_COMMITS: u8 = 0;
+const IGNORES_THE_TTL: u8 = 1;
+const HIDES_LOCKS_FROM_GC: u8 = 2;
+
+struct Faulty<const BUG: u8>(MyServer);
+
+impl<const BUG: u8> Server for Faulty<BUG> {
+    type Request = Request;
+    type Response = Response;
+
+    fn start(engine: Engine) -> Self {
+        Self(MyServer::start(engine))
+    }
+
+    async fn handle(&self, mut request: Request) -> Response {
+        match (BUG, &mut request) {
+            (IGNORES_THE_TTL, Request::CheckStatus { expired, .. }) => *expired = true,
+            (HIDES_LOCKS_FROM_GC, Request::ScanLocks { .. }) => return Response::Locked(Vec::new()),
+            _ => {}
+        }
+        match (BUG, self.0.handle(request).await) {
+            (DENIES_COMMITS, Response::Committed(_)) => Response::RolledBack,
+            (_, response) => response,
+        }
+    }
+}
+
+fn report<const BUG: u8>(inputs: Inputs, scenario: impl AsyncFnOnce(&Sim) -> Checked + 'static) -> String {
+    let solution = Solution { start: |engine| Rc::new(Faulty::<BUG>::start(engine)), ..Solution::of::<MyTransaction>() };
+    Sim::run(&mut World::new(0, 0, None), solution, inputs, scenario).expect_err("the bug is detected").details
+}
+
+fn assert_in_order(report: &str, parts: &[&str]) {
+    parts.iter().fold(report, |rest, part| rest.split_once(part).unwrap_or_else(|| panic!("no {part} in\n{report}")).1);
+}
+
+#[test]
+fn a_report_shows_the_fault_and_a_third_transactions_wrong_call_but_no_other_keys() {
+    let report = report::<DENIES_COMMITS>(Inputs::plain(), async |sim: &Sim| {
+        sim.leave_locks(CONTESTED, DIES_COMMITTED).await?;
+        sim.load(OTHER, &[b"unrelated"]).await?;
+        sim.read(OTHER, &[b"q"]).await;
+        Ok(())
+    });
+    assert_in_order(&report, &["committed 20", "FAULT", "client 4 dies", "txn 50 to shard 2: Check", "-> RolledBack"]);
+    assert!(!report.contains("unrelated"), "{report}");
+}
+
+#[test]
+fn a_report_of_a_needless_abort_shows_who_rolled_the_writer_back() {
+    let report = report::<IGNORES_THE_TTL>(Inputs::plain(), async |sim: &Sim| {
+        let commit = sim.prepare_victim().await?.must_commit("it had no rival");
+        let (_, result) = sim.interrupt(0, Mishap(Transit::Normal, Health::Stalls(TTL / 2)), commit).await;
+        sim.read(OTHER, &[b"q"]).await;
+        result.wait().await.expect("the victim lives")
+    });
+    assert_in_order(&report, &["client 1 stalls", "* txn 40", "expired: false } -> RolledBack", "Commit {"]);
+}
+
+#[test]
+fn a_report_shows_the_collection_that_removed_an_outcome() {
+    let report = report::<HIDES_LOCKS_FROM_GC>(Inputs::plain(), async |sim: &Sim| {
+        sim.leave_locks(CONTESTED, DIES_COMMITTED).await?;
+        sim.overwrite(OTHER, &[b"h"]).await?;
+        sim.collect_up_to_now().await;
+        Ok(())
+    });
+    assert_in_order(&report, &["client 4 dies", "ScanLocks", "to shard 2: Collect", "CheckStatus", "-> RolledBack"]);
+}
+
+#[test]
+fn a_report_of_a_long_run_with_random_inputs_is_short() {
+    let mut rng = World::<()>::new(0, 0, None).rng("inputs");
+    let all = std::iter::repeat_with(|| Inputs::draw(&mut rng));
+    for inputs in all.filter(|inputs| inputs.ranges.len() > 5).take(3) {
+        let report = report::<DENIES_COMMITS>(inputs, async |sim: &Sim| {
+            let period = 100 * MILLISECOND;
+            Workload { clients: 6, transactions: 40, keys: PLAIN_KEYS, period, mishaps: ALL_MISHAPS }.run(sim).await;
+            sim.sleep(3 * TTL).await;
+            Ok(())
+        });
+        assert_in_order(&report, &["random inputs", "CheckStatus", "-> RolledBack"]);
+        assert!(report.lines().count() < 50 && report.lines().all(|line| line.chars().count() < 270), "{report}");
+    }
+}
