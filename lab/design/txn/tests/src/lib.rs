@@ -26,6 +26,8 @@ pub mod scenarios;
 mod shard;
 mod sim;
 mod solution;
+#[cfg(test)]
+mod tests;
 mod workload;
 
 use std::cell::RefCell;

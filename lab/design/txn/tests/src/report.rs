@@ -9,6 +9,7 @@ use design_harness::{Broken, MILLISECOND};
 use txn_interface::host::Packet;
 use txn_interface::{Bytes, Timestamp};
 
+use crate::collection::COLLECTOR;
 use crate::link::Call;
 use crate::sim::State;
 
@@ -76,6 +77,7 @@ impl State {
                 _ if index < first => continue,
                 Entry::Handled { call, .. } | Entry::TimedOut(call) if is_direct(call) => &mut direct,
                 Entry::Handled { call, wrote: true, .. } if is_nearby(call) => &mut nearby,
+                Entry::Handled { call, .. } | Entry::TimedOut(call) if call.client == COLLECTOR => &mut nearby,
                 _ => continue,
             };
             // Polls and retries that change nothing appear once, whoever sends them.
@@ -90,7 +92,7 @@ impl State {
         }
         other_faults.drain(..other_faults.partition_point(|&index| index < first).saturating_sub(2));
         let (mut shown, mut total) = (BTreeSet::<usize>::new(), 0);
-        for (group, at_each_end) in [(direct, 11), (nearby, 3), (direct_faults, 3), (other_faults, 3)] {
+        for (group, at_each_end) in [(direct, 11), (nearby, 4), (direct_faults, 3), (other_faults, 3)] {
             shown.extend(group.iter().take(at_each_end).chain(group.iter().rev().take(at_each_end)));
             total += group.len();
         }
@@ -101,7 +103,10 @@ impl State {
 }
 
 fn describe(at: u64, entry: &Entry) -> String {
-    let sent = |call: &Call| format!("txn {} to shard {}: {:?}", call.start_ts, call.shard, call.request);
+    let sent = |call: &Call| {
+        let sender = if call.client == COLLECTOR { "GC" } else { "txn" };
+        format!("{sender} {} to shard {}: {:?}", call.start_ts, call.shard, call.request)
+    };
     let what = match entry {
         Entry::Fault(what, None) => format!("  FAULT {what}"),
         Entry::Fault(what, Some(call)) => format!("  FAULT {what}, at {}", sent(call)),

@@ -1,8 +1,9 @@
 //! A failure report must lead to the cause. Each test plants a bug in the reference's server, and reads the report.
 
+use std::rc::Rc;
+
 use design_harness::{Checked, MILLISECOND, World};
 use my_txn::{MyServer, MyTransaction};
-use std::rc::Rc;
 use txn_interface::{Engine, Server};
 
 use crate::inputs::Inputs;
@@ -44,7 +45,8 @@ impl<const BUG: u8> Server for Faulty<BUG> {
 }
 
 fn report<const BUG: u8>(inputs: Inputs, scenario: impl AsyncFnOnce(&Sim) -> Checked + 'static) -> String {
-    let solution = Solution { start: |engine| Rc::new(Faulty::<BUG>::start(engine)), ..Solution::of::<MyTransaction>() };
+    let solution =
+        Solution { start: |engine| Rc::new(Faulty::<BUG>::start(engine)), ..Solution::of::<MyTransaction>() };
     Sim::run(&mut World::new(0, 0, None), solution, inputs, scenario).expect_err("the bug is detected").details
 }
 
