@@ -36,9 +36,10 @@ impl Report {
             writeln!(page, "<tr><td data-status='{status}'>{status}<th>{name}<td><pre>{text}</pre>")?;
         }
         page.push_str("</table><h2>Latency</h2><p>Dark dots are medians, and light bars reach the maximum. Red marks ");
-        page.push_str(
-            "are errors, including write conflicts. Bands are faults. The feed shows the time between batches.",
-        );
+        page.push_str("are errors, including write conflicts. Bands are faults.");
+        if self.workloads().contains(&"feed") {
+            page.push_str(" The feed shows the time between batches.");
+        }
         self.write_chart(page)?;
         self.write_faults(page)?;
         page.push_str("<h2>Requests</h2><table><tr><th>Workload<th>Succeeded<th>Errors<th>Last error");
