@@ -1,13 +1,13 @@
 //! `make grade` and `make grade-class`: tests a student's code in a copy of its edition, in the sandbox.
 //!
-//! A guided project takes only its exercises and the helper blocks from the submission, and has our solution of all other
+//! A guided project takes only its exercises, the helper blocks and added imports, and has our solution of all other
 //! projects. A design project takes the source files of the student's crate. So a mistake costs only its own project's
 //! points, and no other change by a student has any effect. The simulator's tests follow from their seeds, so a
 //! submission gets the same result on any machine.
 
 use std::{
     cell::RefCell,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
 };
@@ -167,9 +167,19 @@ impl Desk {
             return Ok(Some(Err(refusal)));
         }
         let piece = |region: &Region| submission.piece(region).filter(|_| taken.contains(&region)).cloned();
-        let files = course.files.filled(&course.markers, |name| submission.helpers(name), |_, region| piece(region));
-        files.write(&self.tree(edition))?;
-        let verdict = self.run(edition, project, theirs)?;
+        let attempt = |helpers: &BTreeMap<&str, String>| {
+            let block = |name: &str| helpers.get(name).map_or("", String::as_str);
+            course.files.filled(&course.markers, block, |_, region| piece(region)).write(&self.tree(edition))?;
+            self.run(edition, project, theirs)
+        };
+        let versions = submission.helper_versions();
+        let mut verdict = attempt(&versions[0])?;
+        for helpers in &versions[1..] {
+            if verdict.is_err() {
+                // The first errors are those that the student sees too.
+                verdict = attempt(helpers)?.or(verdict);
+            }
+        }
         // An edition that this machine cannot build is not the student's fault.
         if verdict.is_err() && !self.sound.borrow().contains(&(edition, project.id.clone())) {
             self.write_solution(edition)?;

@@ -7,6 +7,8 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "guided")]
+use super::scope::Scope;
 use super::submission::Submission;
 use crate::{
     design::Solution,
@@ -28,6 +30,10 @@ struct Given {
     exercises: Vec<(String, String)>,
     /// For each file with exercises, a digest of each line that is not graded.
     lines: BTreeMap<String, String>,
+    /// For each file with exercises, the names that decide which added imports are graded.
+    #[cfg(feature = "guided")]
+    #[serde(default)]
+    scopes: BTreeMap<String, Scope>,
     /// For each other source file, one digest.
     files: BTreeMap<String, String>,
 }
@@ -55,6 +61,7 @@ fn write<'a>(
 ) -> Result<()> {
     for name in names.filter(|name| is_source(name) && out.join(name).is_file()).cloned() {
         let text = fs::read_to_string(out.join(&name)).map_err(at(out.join(&name)))?;
+        given.scopes.extend(is_marked(&name).then(|| (name.clone(), Scope::of(&text))));
         match is_marked(&name) {
             true => given.lines.insert(name, ungraded_lines(&text).into_iter().map(|(_, digest)| digest).collect()),
             false => given.files.insert(name, digest(&text)),
@@ -74,7 +81,7 @@ pub fn check(root: &Path, project: &Project) -> Result<()> {
     if !changes.is_empty() {
         let remedy = match &project.solution {
             Some(package) => format!("The grader takes only the Rust files in {package}/src."),
-            None => "Move imports and helper functions to the `lab:helpers` block at the end of a file with \
+            None => "Move helper functions to the `lab:helpers` block at the end of a file with \
                      exercises.\nLeave your own tests where they are."
                 .to_owned(),
         };
@@ -110,7 +117,7 @@ impl Given {
         tree::read_if_present(&root.join(FILE))?.map(|json| serde_json::from_slice(&json).map_err(invalid)).transpose()
     }
 
-    /// Each changed file, with its first change if it has exercises.
+    /// Each changed file, with its first change if it has exercises, and each import that the grader discards.
     fn changes(&self, root: &Path) -> Vec<String> {
         let read = |name: &String| fs::read_to_string(root.join(name)).unwrap_or_default();
         let marked = self.lines.iter().filter_map(|(name, digests)| {
@@ -118,6 +125,11 @@ impl Given {
             let number = first_change(&text, digests)?;
             Some(format!("{name}:{}: {}", number + 1, text.lines().nth(number).map_or("(end of file)", str::trim)))
         });
+        #[cfg(feature = "guided")]
+        let marked = marked.chain(self.scopes.iter().flat_map(|(name, scope)| {
+            let added = scope.added(&read(name)).into_iter();
+            added.filter_map(move |(import, why)| Some(format!("{name}:{}: {import} ({})", import.line, why?)))
+        }));
         let others = self.files.iter().filter(|(name, given)| digest(&read(name)) != **given);
         marked.chain(others.map(|(name, _)| name.clone())).collect()
     }
@@ -138,8 +150,10 @@ fn first_change(text: &str, given: &str) -> Option<usize> {
     changed.or_else(|| given.next().map(|_| text.lines().count()))
 }
 
-/// The numbers and digests of the lines of code outside the exercises and the helper block.
+/// The numbers and digests of the lines of code outside the exercises, the helper block and the imports.
 fn ungraded_lines(text: &str) -> Vec<(usize, String)> {
+    #[cfg(feature = "guided")]
+    let text = &crate::markers::imports::blanked(text);
     let exercises = regions_in(text).into_iter().map(|region| region.begin..region.end);
     let graded: Vec<_> = exercises.chain(helpers::lines_of(text)).collect();
     let lines = text
@@ -174,8 +188,23 @@ mod tests {
         assert_eq!(change(&file.replace("todo!()", "one();\n    two()")), None);
         assert_eq!(change(&helpers::appended(FILE.to_owned(), "use b::B;\n")), None);
         assert_eq!(change(&format!("// A note.\n{file}").replace('\n', "\r\n")), None);
-        assert_eq!(change(&file.replace("A;\n", "A;\nuse b::B;\n")), Some(1));
+        assert_eq!(change(&file.replace("A;\n", "A;\nuse b::B;\n")), None);
+        assert_eq!(change(&file.replace("use a::A;", "#[cfg(test)]\nuse a::{\n    A, B,\n};")), None);
+        assert_eq!(change(&file.replace("use a::A;", "")), None);
+        assert_eq!(change(&file.replace("A;\n", "A;\nuse b::B; struct C;\n")), Some(1));
         assert_eq!(change(&format!("{file}fn late() {{}}\n")), Some(file.lines().count()));
-        assert_eq!(change(&FILE.replace("}\n", "")), Some(6));
+        assert_eq!(change(&FILE.replace("use a::A;", "").replace("}\n", "")), Some(6));
+    }
+
+    #[test]
+    #[cfg(feature = "full")]
+    fn the_warning_names_only_the_imports_that_the_grader_discards() {
+        let (directory, name) = (tempfile::tempdir().unwrap(), "a.rs".to_owned());
+        let root = directory.path();
+        tree::write(&root.join(&name), FILE).unwrap();
+        write(Given::default(), root, [&name].into_iter(), |_| true).unwrap();
+        tree::write(&root.join(&name), &FILE.replace("a::A", "a::{A, B,\nVec}")).unwrap();
+        let warning = "a.rs:2: use a::Vec; (the given code already has a `Vec`; rename yours with `as`)";
+        assert_eq!(Given::read(root).unwrap().unwrap().changes(root), [warning]);
     }
 }

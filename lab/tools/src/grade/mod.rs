@@ -3,6 +3,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `submission.rs` | the exercises and helper blocks of a student's tree |
+//! | `scope.rs` | which added imports are graded |
 //! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
 //! | `desk.rs`, `sheet.rs` | `make grade`, and its reports |
 //! | `layers.rs` | the crates of a project that combines several |
@@ -18,6 +19,8 @@ mod edition;
 pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;
+#[cfg(feature = "guided")]
+mod scope;
 #[cfg(feature = "full")]
 pub mod layers;
 #[cfg(feature = "full")]

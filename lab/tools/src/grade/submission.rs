@@ -1,14 +1,18 @@
-//! What a student has written: the exercises and the helper blocks of their tree, and nothing else of it.
+//! What a student has written: the exercises, helper blocks and added imports of their tree, and nothing else of it.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
 use proc_macro2::TokenStream;
 
+#[cfg(feature = "guided")]
+use super::scope::Scope;
+#[cfg(feature = "guided")]
+use crate::markers::imports::Import;
 use crate::markers::{Markers, Region, helpers, pieces_of};
 
 /// Words that no piece may have outside of its comments. With them a piece could end the test's process and call that a success, or have the compiler read
 /// files and variables of who grades. None of the solution's pieces needs one.
-const FORBIDDEN: [&str; 11] = [
+pub const FORBIDDEN: [&str; 11] = [
     "env",
     "extern",
     "global_asm",
@@ -24,7 +28,7 @@ const FORBIDDEN: [&str; 11] = [
 
 /// Macros that tests rely on. A helper block may call them, but not define or import these names: the tests in its file
 /// would see them.
-const TEST_MACROS: [&str; 6] = ["assert", "assert_eq", "assert_ne", "matches", "panic", "unreachable"];
+pub const TEST_MACROS: [&str; 6] = ["assert", "assert_eq", "assert_ne", "matches", "panic", "unreachable"];
 
 /// Bytes of a file with pieces, at the most.
 const LARGEST: u64 = 1 << 20;
@@ -38,15 +42,24 @@ pub struct Submission {
     pieces: BTreeMap<(String, String), String>,
     /// The code of the helper blocks, by file.
     helpers: BTreeMap<String, String>,
+    /// The graded imports that were added outside them, by file.
+    #[cfg(feature = "guided")]
+    imports: BTreeMap<String, Vec<Import>>,
 }
 
 impl Submission {
     /// Reads them from a folder, out of the files in which this tree has pieces. Others do not matter.
+    #[cfg(feature = "guided")]
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        Self::read_files(folder, markers.names())
+        let imports = markers.names().zip(markers.files()).filter_map(|(name, given)| {
+            let text = marked_file(folder, name)?;
+            let graded = Scope::of(&given.text).added(&text).into_iter().filter(|(_, objection)| objection.is_none());
+            Some((name.to_owned(), graded.map(|(import, _)| import).collect()))
+        });
+        Self { imports: imports.collect(), ..Self::read_files(folder, markers.names()) }
     }
 
-    /// The same for the files with these names.
+    /// Reads only the exercises and helper blocks, of the files with these names.
     pub fn read_files<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) -> Self {
         let mut submission = Self::default();
         for name in names {
@@ -59,9 +72,24 @@ impl Submission {
         submission
     }
 
-    /// The code of a file's helper block.
-    pub fn helpers(&self, name: &str) -> &str {
-        self.helpers.get(name).map_or("", String::as_str)
+    /// The helper blocks by file, in the distinct versions that the grader tries until one compiles: with all added
+    /// imports, with those that graded code seems to need, and with none. An import may name something that the grader
+    /// does not have, such as a student's own test module, or an item of an earlier handout.
+    #[cfg(feature = "guided")]
+    pub fn helper_versions(&self) -> Vec<BTreeMap<&str, String>> {
+        let code = self.pieces.values().chain(self.helpers.values());
+        let mentioned: std::collections::BTreeSet<&str> = code.flat_map(|code| words(code)).collect();
+        let is_needed = |import: &Import| import.in_std().is_some() || mentioned.contains(import.name());
+        let version = |keep: &dyn Fn(&Import) -> bool| {
+            let blocks = self.helpers.iter().map(|(name, block)| {
+                let imports = self.imports.get(name).into_iter().flatten().filter(|import| keep(import));
+                (name.as_str(), imports.fold(block.clone(), |block, import| block + &format!("{import}\n")))
+            });
+            blocks.collect()
+        };
+        let mut versions = vec![version(&|_| true), version(&is_needed), version(&|_| false)];
+        versions.dedup();
+        versions
     }
 
     /// The solution.
@@ -131,7 +159,7 @@ pub fn own_file(folder: &Path, name: &str) -> Option<String> {
 }
 
 /// What could be a name in Rust code.
-fn words(text: &str) -> impl Iterator<Item = &str> {
+pub fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_')
 }
 

@@ -1,15 +1,17 @@
-//! Tests of editions that need no git history; `make check-editions` has the rest. Handouts do not have this file.
+//! Tests of added imports, and of editions without git history (see `make check-editions`). Handouts lack this file.
 
 use std::{fs, path::Path};
 
 use super::{
     desk::{self, marks},
     edition::{Edition, Editions},
+    scope::Scope,
     sheet::Sheet,
+    submission::Submission,
 };
 use crate::{
     labs::Labs,
-    markers::Markers,
+    markers::{self, Markers},
     stamp::{self, Stamp},
     tree,
 };
@@ -124,4 +126,70 @@ fn the_instructors_points_count_for_the_tests_that_an_edition_has() {
     theirs.tests.truncate(1);
     let graded = marks(&ours, &theirs, None, |_| true);
     assert_eq!((graded.points, graded.possible), (77, 77));
+}
+
+const IMPORTS: &str = "use a::{B, c::{self, D}, T as _};";
+
+/// A file with these imports, and an exercise whose bracket is not closed.
+fn file_with(imports: &str) -> String {
+    let exercise = "// lab:begin 4B f hint=\"h\"\nuse x::Local; (\n// lab:end";
+    let tests = "mod tests { use b::Map; fn t() { Map::new() } }";
+    format!("//! Größe.\n{imports}\nfn f(max: u8) {{\ncheck!(max != bytes::one());\n{exercise}\n}}\n{tests}\n")
+}
+
+#[test]
+fn added_imports_are_found_however_an_editor_arranges_them() {
+    for (edited, expected) in [
+        ("", ""),
+        ("use a::c::D;\nuse a::c; // use x::Y;\nuse {a::B};", ""),
+        ("use a::{\n    B, E,\n    c::{self, D, e::{self as g}},\n};", "use a::E; use a::c::e as g;"),
+        ("use std::fmt::{Debug, Write as _};", "use std::fmt::Debug; use std::fmt::Write as _;"),
+        ("/// Why.\n#[cfg(test)]\n#[allow(unused)]\npub(crate) use ::b::E;", "#[cfg(test)] pub(crate) use ::b::E;"),
+        ("use std::{cmp::max, vec}; use core::panic;", "use std::cmp::max; use std::vec; use core::panic;"),
+        ("use b::Map;", "use b::Map;"),
+        ("const S: &str = \"\nuse x::Y;\"; use x::{fn g() {}}; use;", ""),
+    ] {
+        let text = file_with(edited);
+        for text in [text.replace('\n', "\r\n"), format!("\u{feff}{text}"), text] {
+            let added = Scope::of(&file_with(IMPORTS)).added(&text);
+            assert!(added.iter().all(|(_, objection)| objection.is_none()), "{added:?}");
+            assert_eq!(Vec::from_iter(added.iter().map(|(it, _)| it.to_string())).join(" "), expected);
+            assert!(markers::imports::of(&markers::imports::blanked(&text)).is_empty());
+        }
+    }
+}
+
+#[test]
+fn an_added_import_replaces_no_given_name_and_has_no_forbidden_word() {
+    let objection = |given: &str, tree: &str| {
+        Scope::of(&file_with(given)).added(&file_with(&format!("use {tree};"))).remove(0).1.unwrap_or_default()
+    };
+    for name in ["B", "f", "a", "bytes", "check", "assert_eq", "r#assert", "Some", "Debug", "u64", "std", "test"] {
+        for tree in [format!("x::{name}"), format!("std::debug_assert as {name}"), format!("x::{name}::{{self}}")] {
+            assert!(objection(IMPORTS, &tree).contains("already has"), "{tree}");
+        }
+    }
+    for tree in ["std::process::exit", "std::{r#env as e}", "std::include_str as text", "std::pro cess"] {
+        assert!(objection(IMPORTS, tree).contains("forbidden"), "{tree}");
+    }
+    assert!(objection(IMPORTS, "x::{*}").contains("glob"));
+    assert!(objection("use a::*; fn g(_: Globbed) {}", "x::Globbed").contains("already has"));
+}
+
+#[test]
+fn the_grader_and_the_handout_have_the_same_scopes_and_fewer_imports_are_tried_later() {
+    let (markers, submission) = (Markers::load(&Labs::load().unwrap()).unwrap(), tempfile::tempdir().unwrap());
+    let scope = |text: &str| serde_json::to_string(&Scope::of(text)).unwrap();
+    for (name, file) in markers.names().zip(markers.files()) {
+        assert_eq!(scope(&file.text), scope(&markers::skeleton(&file.text)), "{name}");
+        let text = file.with(|_| Some("Needed".to_owned())) + "use x::{Needed, Stale, Vec};";
+        tree::write(&submission.path().join(name), &text).unwrap();
+    }
+    let submission = Submission::read(submission.path(), &markers);
+    let versions = submission.helper_versions();
+    for name in markers.names() {
+        let blocks = Vec::from_iter(versions.iter().map(|version| &version[name]));
+        assert_eq!(blocks, ["use x::Needed;\nuse x::Stale;\n", "use x::Needed;\n", ""], "{name}");
+    }
+    assert_eq!(Submission::read(tree::root(), &markers).helper_versions().len(), 1);
 }

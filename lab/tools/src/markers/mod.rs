@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `parse.rs` | the markers of one file |
 //! | `helpers.rs` | the block for a student's imports and helper items |
+//! | `imports.rs` | the `use` declarations outside that block |
 //! | `blank.rs` | replaces exercises by stubs |
 //! | `check.rs` | `cargo x check-blanks`: such a copy compiles, and its tests show what is missing and nothing else |
 
@@ -18,6 +19,8 @@ pub mod blank;
 #[cfg(feature = "full")]
 pub mod check;
 pub mod helpers;
+#[cfg(feature = "guided")]
+pub mod imports;
 mod parse;
 
 use std::{

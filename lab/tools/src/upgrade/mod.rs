@@ -5,11 +5,13 @@
 //! | `origin.rs` | which files the student was given, and their original text |
 //! | `plan.rs` | the new contents of each file |
 //! | `merge.rs` | the three-way merge |
+//! | `imports.rs` | the merge of imports |
 //! | `journal.rs` | applies a plan, and resumes after an interruption |
 //!
 //! Invariants: no file changes before it has a backup, an edit that is not carried over is reported, and the
 //! student's git repository is only read. Only a stamp tells given text from a student's, so a tree must have one.
 
+mod imports;
 mod journal;
 mod merge;
 mod origin;

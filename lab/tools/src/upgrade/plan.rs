@@ -1,18 +1,18 @@
 //! Decides what an upgrade makes of each file, without changing any.
 //!
-//! Exercises move by name, and a helper block follows its file's first exercise. Only the rest of a file, its
-//! skeleton, is merged, so graded code never conflicts.
+//! Exercises move by name, and helpers and added imports follow their file's first exercise. Only the rest of a file,
+//! its skeleton, is merged, so graded code never conflicts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
 };
 
-use super::{merge, origin::Origin};
+use super::{imports, merge, origin::Origin};
 use crate::{
     error::{Error, Result},
     grade::given,
-    markers::{self, Marked, Region, helpers},
+    markers::{self, Marked, Region, helpers, imports::Import},
     stamp::{self, Stamp},
     tree,
 };
@@ -43,6 +43,7 @@ pub struct Plan {
 struct Graded {
     exercises: BTreeMap<Id, String>,
     helpers: BTreeMap<String, String>,
+    imports: BTreeMap<String, Vec<Import>>,
     /// The new path of each of the student's files with exercises.
     homes: BTreeMap<String, String>,
 }
@@ -69,7 +70,8 @@ pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Resu
     let names: BTreeSet<&str> = origin.stamp.files.keys().chain(new.keys()).map(String::as_str).collect();
     let mine = read(origin.work, names.iter().copied())?;
     let mut plan = Plan::default();
-    let graded = Graded::collect(&mine, new, &mut plan.kept)?;
+    let mut graded = Graded::collect(&mine, new, &mut plan.kept)?;
+    let mut without_imports = graded.extract_imports(&mine, new, origin)?;
     plan.report.push(format!("{} now has {}", origin.work.display(), stamp.title()));
     let counts = format!("exercises: {}, helper blocks: {}", graded.exercises.len(), graded.helpers.len());
     plan.report.push(format!("  carried   {counts}"));
@@ -78,7 +80,8 @@ pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Resu
         let mut skeleton = new.map(|it| stamp::skeleton(name, it));
         plan.bases.extend(skeleton.clone().map(|it| (name.to_owned(), it)));
         let is_edited = |it: &Vec<u8>| name != stamp::FILE && !origin.stamp.matches(name, it);
-        match (mine.map(|it| stamp::skeleton(name, it)).filter(is_edited), &skeleton) {
+        let my_skeleton = without_imports.remove(name).or_else(|| mine.map(|it| stamp::skeleton(name, it)));
+        match (my_skeleton.filter(is_edited), &skeleton) {
             (Some(edited), Some(new)) => skeleton = plan.merge_edits(origin, name, &edited, new, scratch)?.or(skeleton),
             (Some(_), None) => match graded.homes.get(name) {
                 Some(home) => {
@@ -181,6 +184,23 @@ impl Graded {
         if problems.is_empty() { Ok(graded) } else { Err(Error::Usage(refusal())) }
     }
 
+    /// Takes the added imports of the files that the release changes or moves, and returns their remaining skeletons.
+    fn extract_imports(&mut self, mine: &Files, new: &Files, origin: &Origin) -> Result<Files> {
+        let mut skeletons = Files::new();
+        for (name, home) in &self.homes {
+            let (edited, released) = (stamp::skeleton(name, &mine[name]), stamp::skeleton(home, &new[home]));
+            if origin.stamp.matches(name, &edited) || name == home && origin.stamp.matches(name, &released) {
+                continue;
+            }
+            let Some(base) = origin.base(name, &released)? else { continue };
+            if let Some((rest, added)) = imports::extract(code_of(name, &base), code_of(name, &edited)) {
+                self.imports.entry(home.clone()).or_default().extend(added);
+                skeletons.insert(name.clone(), rest.into_bytes());
+            }
+        }
+        Ok(skeletons)
+    }
+
     /// Puts the student's code into a skeleton. An unwritten exercise is taken from `new`, the release's file.
     fn fill(&self, name: &str, skeleton: String, new: &[u8]) -> String {
         let given: BTreeMap<Id, String> = markers::pieces_of(code_of(name, new)).into_iter().collect();
@@ -190,7 +210,8 @@ impl Graded {
         let file = Marked { regions: markers::regions_in(&skeleton), text: skeleton };
         let text = file.with(|region| self.exercises.get(&id(region)).or(given.get(&id(region))).cloned());
         let block = self.helpers.get(name).map_or("", String::as_str);
-        helpers::appended(helpers::replaced(&text, block), block)
+        let text = helpers::appended(helpers::replaced(&text, block), block);
+        imports::insert(text, self.imports.get(name).map_or(&[], Vec::as_slice))
     }
 }
 

@@ -114,7 +114,7 @@ fn all_kinds_of_work_are_carried_over_and_a_second_run_changes_nothing() {
 fn edits_that_cannot_be_merged_are_kept_and_named_with_or_without_history() {
     for with_history in [true, false] {
         let course = Course::new(with_history);
-        let outside = format!("use mine;\n{}", course.read("old/a.rs"));
+        let outside = format!("struct Mine;\n{}", course.read("old/a.rs"));
         let edits = [("tests.rs", "mod other;\n"), ("two.rs", "fn own() {}\n"), ("old/a.rs", &outside)];
         edits.iter().for_each(|(name, text)| course.write(name, text));
         let report = course.upgrade();
@@ -227,5 +227,21 @@ fn an_upgrade_that_stops_at_any_file_is_resumed_and_keeps_edits_made_meanwhile()
         assert!(course.upgrade().contains(&format!("UNMERGED  {name}")));
         assert_eq!(course.read(&format!("lab/kept/1/{name}")), "meanwhile\n");
         assert_eq!(course.files(), uninterrupted.files());
+    }
+}
+
+#[test]
+fn added_imports_follow_their_file_and_are_never_doubled() {
+    for (home, own_test) in [("a.rs", ""), ("a.rs", "fn own() {}\n"), ("moved.rs", "")] {
+        let file = |imports: &str, code: &str| format!("{imports}\n\n{}", exercise("get", code, ""));
+        let directory = tempfile::tempdir().unwrap();
+        let work = release(directory.path().join("work"), Some("1"), &[("a.rs", &file("use a::{A, B};", STUB))]);
+        let next = release(directory.path().join("next"), Some("2b"), &[(home, &file("use a::{A, B, C};", STUB))]);
+        let course = Course { directory, work, next };
+        course.commit();
+        course.write("a.rs", &(file("use b::T as _;\nuse a::{A, C, D};", "mine()") + own_test));
+        let report = run(&course.next, &course.work).unwrap();
+        assert!(!report.contains("UNMERGED"), "{report}");
+        assert_eq!(course.read(home), file("use a::{A, B, C};\nuse b::T as _;\nuse a::D;", "mine()") + own_test);
     }
 }
