@@ -10,8 +10,8 @@ use crate::service::{SERVER, Service, client};
 const VICTIM: u64 = client(1);
 const RIVAL: u64 = client(2);
 pub const COMMANDS: u64 = 6;
-/// A race runs with each command, on an absent key and on a present one.
-pub const RACES: u64 = 2 * COMMANDS;
+/// A race runs with each command, on a present key and on an absent one, with and without a write by the rival.
+pub const RACES: u64 = 4 * COMMANDS;
 const SPACE_LIMIT: i64 = 16 * 1024;
 
 fn get(key: &str) -> Command {
@@ -39,14 +39,16 @@ fn command(kind: u64, key: &str, old: &str, new: &str) -> Command {
 
 /// Prepares the key of a race, and returns the victim's command.
 fn begin_race(service: &mut Service, case: u64) -> Checked<Command> {
-    service.execute(VICTIM, &set("k", (case % RACES < COMMANDS).then_some("old")))?;
+    service.execute(VICTIM, &set("k", (case % (2 * COMMANDS) < COMMANDS).then_some("old")))?;
     Ok(command(case, "k", "old", "new"))
 }
 
-/// The rival reads the key and overwrites it, so a second execution shows. Then the faults end.
-fn finish_race(service: &mut Service) -> Checked {
+/// The rival uses the key, and then the faults end. Its write reveals a second execution, but would hide a lost one.
+fn finish_race(service: &mut Service, case: u64) -> Checked {
     service.execute(RIVAL, &get("k"))?;
-    service.execute(RIVAL, &set("k", Some("rival")))?;
+    if case % RACES < RACES / 2 {
+        service.execute(RIVAL, &set("k", Some("rival")))?;
+    }
     service.world.heal();
     service.await_result(VICTIM)?;
     service.execute(RIVAL, &get("k"))
@@ -56,7 +58,7 @@ pub fn commands(service: &mut Service, case: u64) -> Checked {
     let command = begin_race(service, case)?;
     for _ in 0..2 {
         service.execute(VICTIM, &command)?;
-        finish_race(service)?;
+        finish_race(service, case)?;
     }
     Ok(())
 }
@@ -85,7 +87,7 @@ pub fn outage(service: &mut Service, case: u64, loses_requests: bool) -> Checked
     service.world.network.cut(from, to);
     service.submit(VICTIM, &command)?;
     (0..if case < RACES { 1 } else { 60 }).try_for_each(|_| limit_messages(service, 50, "waiting"))?;
-    finish_race(service)?;
+    finish_race(service, case)?;
     service.run_for(SECOND)?;
     limit_messages(service, 0, "idle")
 }
@@ -119,7 +121,7 @@ pub fn late_responses(service: &mut Service, case: u64) -> Checked {
     service.world.network.cut(VICTIM, SERVER);
     service.submit(VICTIM, &command)?;
     service.duplicate_messages_to(VICTIM)?;
-    finish_race(service)
+    finish_race(service, case)
 }
 
 /// The server crashes at one of its outputs, or after all. The rival is served before the victim's retry.
@@ -130,7 +132,7 @@ pub fn crash(service: &mut Service, case: u64) -> Checked {
     service.run_until(SECOND, |service| !service.world.is_up(SERVER) || service.observed.pending.is_empty())?;
     service.world.network.cut(VICTIM, SERVER);
     service.restart_server()?;
-    finish_race(service)
+    finish_race(service, case)
 }
 
 /// Three clients use two keys under random faults. Afterwards each must complete every command.
@@ -172,7 +174,7 @@ pub fn many_clients(service: &mut Service, case: u64) -> Checked {
     if case >= RACES {
         service.restart_server()?;
     }
-    finish_race(service)
+    finish_race(service, case)
 }
 
 /// Executes one kind of command on 2,500 keys, and deletes each again.
