@@ -23,7 +23,7 @@ const ROLES = { leader: '★ leader', candidate: '? candidate', follower: 'follo
 const FACTS = [
   ['role', one => ROLES[one.role]], ['term', one => one.term], ['voted for', one => one.vote || '–'], ['leader', one => one.leader || '–'],
   ['truncated', one => one.truncated], ['applied', one => one.applied], ['commit', one => one.commit], ['last', one => one.last],
-  ['conf_ver', one => one.conf_ver], ['version', one => one.version], ['keys', one => one.version ? `from "${key(one.start)}" to "${key(one.end)}"` : 'uninitialised'],
+  ['conf_ver', one => one.conf_ver], ['version', one => one.version], ['keys', one => one.version ? `from "${key(one.start)}" to "${key(one.end)}"` : isInferred ? 'unknown' : 'uninitialised'],
 ];
 
 /** A Raft group outside of a store has no epoch and no key range. */

@@ -79,11 +79,11 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn new(mut rng: SeededRng, regions: &[Region]) -> Self {
+    pub fn new(rng: SeededRng, workload: Workload, regions: &[Region]) -> Self {
         Self {
             history: History::new(),
             attempts: Vec::new(),
-            workload: Workload::new(rng.fork("workload")),
+            workload,
             request_id: |number| number,
             clients: vec![Client { regions: regions.to_vec(), ..Client::default() }],
             operations_drawn: 0,
@@ -199,7 +199,7 @@ impl Cluster<'_> {
         }
         while client.job.is_none() && client.remaining > 0 {
             (client.remaining, client.started) = (client.remaining - 1, client.started + 1);
-            let job = Job::Drawn(pick(rng, client.kinds), workload.any_key());
+            let job = Job::Drawn(pick(rng, client.kinds), workload.any_key(rng));
             let external = External::Operation { client: number as u64, number: client.started };
             client.job = self.world.admits(external).then_some(job);
         }

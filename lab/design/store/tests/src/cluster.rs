@@ -15,6 +15,7 @@ use crate::panel::Panel;
 use crate::relay::Output;
 use crate::scheduler::Scheduler;
 use crate::wire::{self, Wire};
+use crate::workload::{Workload, pick};
 
 pub const TICK: u64 = 50 * MILLISECOND;
 /// The longest election timeout that the specification allows.
@@ -95,7 +96,7 @@ impl<'a> Cluster<'a> {
         let mut cluster = Self {
             rng: world.rng("cluster"),
             machines: BTreeMap::new(),
-            clients: Clients::new(world.rng("clients"), &regions),
+            clients: Clients::new(world.rng("clients"), Workload::new(world.rng("workload")), &regions),
             scheduler: Scheduler::new(&regions),
             wire: Wire::default(),
             panel: Panel::default(),
@@ -188,6 +189,7 @@ impl<'a> Cluster<'a> {
     pub fn deliver_late(&mut self, store: u64, messages: &[Rc<Envelope>]) -> Checked {
         let messages = Vec::from_iter(messages.iter().filter(|late| late.to.store == store));
         for late in &messages {
+            self.panel.receive(late);
             let what = format!("receives a delayed {}", wire::summary(late));
             self.world.note("delayed", store, late.region_id, vec![("what", what.into())]);
         }
@@ -247,7 +249,10 @@ impl<'a> Cluster<'a> {
                 self.world.begin("tick", store, 0, Vec::new());
                 self.input(store, [Input::Tick])
             }
-            Event::Message(envelope) => self.input(envelope.to.store, [Input::Message(Envelope::clone(&envelope))]),
+            Event::Message(envelope) => {
+                self.panel.receive(&envelope);
+                self.input(envelope.to.store, [Input::Message(Envelope::clone(&envelope))])
+            }
             Event::Synced(store, engine) => {
                 self.world.begin("synced", store, 0, vec![("engine", ENGINE_NAMES[engine].into())]);
                 self.machine(store).disks[engine].sync();
@@ -336,7 +341,7 @@ impl<'a> Cluster<'a> {
         for victim in if point.of_all_stores { self.stores() } else { vec![store] } {
             self.crash(victim, point.survival, Some(10 * MILLISECOND));
             if point.repeats {
-                self.second_crashes.insert(victim, self.rng.below(5));
+                self.second_crashes.insert(victim, pick(&mut self.rng, &[0, 1, 1, 1, 2, 2, 3, 4]));
             }
         }
         true

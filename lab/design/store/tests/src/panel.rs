@@ -27,6 +27,8 @@ pub struct Panel {
     entry_terms: BTreeMap<(u64, u64, u64), u64>,
     /// The highest term and index that each peer has sent or acknowledged.
     log_ends: BTreeMap<u64, (u64, u64)>,
+    /// The highest commit index that each peer has received. Its responses do not carry one.
+    received_commits: BTreeMap<u64, u64>,
     /// Each state of a region, with the commit index at which it was first reported.
     states: Vec<(u64, Region)>,
 }
@@ -68,6 +70,12 @@ impl Panel {
         trace.believe(view);
     }
 
+    pub fn receive(&mut self, envelope: &Envelope) {
+        let Some(message) = &envelope.raft else { return };
+        let commit = self.received_commits.entry(envelope.to.id).or_default();
+        *commit = (*commit).max(if message.snapshot.is_some() { last_index(message) } else { message.commit });
+    }
+
     pub fn send(&mut self, trace: &mut Trace, envelope: &Envelope) {
         // Only the repetition of a failed run keeps its trace.
         let Some(message) = envelope.raft.as_ref().filter(|_| trace.events().next().is_some()) else { return };
@@ -97,6 +105,9 @@ impl Panel {
             *log_end = (term, last);
             let terms = (1..=last).rev().map_while(|index| self.entry_terms.get(&(*region_id, term, index)).copied());
             set_log(view, last, terms.take(SHOWN_ENTRIES).collect());
+        }
+        if let Some(&commit) = self.received_commits.get(&from.id).filter(|_| log_end.0 == term) {
+            view.commit = view.commit.max(commit.min(log_end.1));
         }
         let state = self.states.iter().rfind(|(commit, state)| state.id == *region_id && *commit <= view.commit);
         if let Some((_, region)) = state.filter(|_| view.last > 0) {

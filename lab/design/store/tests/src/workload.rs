@@ -78,9 +78,8 @@ impl Workload {
         self.keys_in(region).into_iter().chain([smallest]).find(|key| region.contains(key))
     }
 
-    pub fn any_key(&mut self) -> Bytes {
-        let position = self.rng.below(self.keys.len() as u64) as usize;
-        self.keys.iter().nth(position).expect("a workload has keys").clone()
+    pub fn any_key(&self, rng: &mut SeededRng) -> Bytes {
+        pick(rng, &Vec::from_iter(&self.keys)).clone()
     }
 
     /// Draws the arguments of an operation. A new value gets `name`.

@@ -17,10 +17,10 @@ pub fn efficiency(setup: Setup) -> Checked<Vec<Figure>> {
     let [read_messages, _, read_latency] = measure(&mut cluster, &[Kind::Get])?;
     cluster.finish(2)?;
     Ok(vec![
-        Figure { what: "messages per write", measured: write_messages, reference: 7.85 },
-        Figure { what: "syncs per write", measured: write_syncs, reference: 3.31 },
+        Figure { what: "messages per write", measured: write_messages, reference: 7.93 },
+        Figure { what: "syncs per write", measured: write_syncs, reference: 3.29 },
         Figure { what: "latency of a write (ms)", measured: write_latency, reference: 0.90 },
-        Figure { what: "messages per read", measured: read_messages, reference: 4.02 },
+        Figure { what: "messages per read", measured: read_messages, reference: 4.03 },
         Figure { what: "latency of a read (ms)", measured: read_latency, reference: 0.53 },
     ])
 }

@@ -75,12 +75,12 @@ pub fn any_bytes(setup: Setup, milestone: u32) -> Checked {
     let [_, _, lagging, spare] = STORES;
     let keys = Vec::from_iter(cluster.clients.workload.keys.clone());
     cluster.execute_all(Kind::Put, &keys)?;
-    let key = cluster.clients.workload.any_key();
+    let key = cluster.clients.workload.any_key(&mut cluster.rng);
     if milestone == 2 || milestone == 4 && cluster.rng.chance(500) {
         cluster.isolate(lagging);
     }
     if milestone == 4 {
-        for key in [key.clone(), cluster.clients.workload.any_key()] {
+        for key in [key.clone(), cluster.clients.workload.any_key(&mut cluster.rng)] {
             if cluster.scheduler.region_of(&key).start != key {
                 cluster.split(key)?;
             }
@@ -125,7 +125,8 @@ pub fn any_arguments(setup: Setup) -> Checked {
     }
     cluster.phase("repeats a few commands on one key, alone and several in a step");
     let workload = &mut cluster.clients.workload;
-    let (key, values) = (workload.any_key(), [workload.new_value("repeated"), workload.padded_value("empty", 0)]);
+    let (key, values) =
+        (workload.any_key(&mut cluster.rng), [workload.new_value("repeated"), workload.padded_value("empty", 0)]);
     let mut operations = vec![Operation::Get { key: key.clone() }, Operation::Delete { key: key.clone() }];
     for value in &values {
         operations.push(Operation::Put { key: key.clone(), value: value.clone() });

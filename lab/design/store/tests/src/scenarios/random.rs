@@ -73,7 +73,7 @@ impl Cluster<'_> {
         if let Some(old) = self.rng.pick(&self.scheduler.requests).cloned() {
             self.wish(old)?;
         }
-        let (key, stores) = (self.clients.workload.any_key(), self.stores());
+        let (key, stores) = (self.clients.workload.any_key(&mut self.rng), self.stores());
         let region = self.scheduler.region_of(&key).clone();
         let store = pick(&mut self.rng, &stores);
         let goal = match region.peer_on(store) {

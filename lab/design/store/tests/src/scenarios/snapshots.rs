@@ -115,8 +115,8 @@ pub fn snapshot_amid_commands(setup: Setup) -> Checked {
     cluster.block(|sent| sent.to.store == 3 && (is(sent, MsgSnapshot) || is(sent, MsgAppend)));
     cluster.write_each(&["w"])?;
     cluster.run_for(2 * TICK)?;
-    if cluster.rng.chance(500) {
-        cluster.plan_repeated_crash(8);
+    if cluster.rng.chance(750) {
+        cluster.plan_repeated_crash(5);
     }
     let missed = cluster.sent[before..].to_vec();
     cluster.submit_reads(3, &region, "b")?;
