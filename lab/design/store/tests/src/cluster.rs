@@ -15,7 +15,7 @@ use crate::panel::Panel;
 use crate::relay::Output;
 use crate::scheduler::Scheduler;
 use crate::wire::{self, Wire};
-use crate::workload::{Workload, pick};
+use crate::workload::Workload;
 
 pub const TICK: u64 = 50 * MILLISECOND;
 /// The longest election timeout that the specification allows.
@@ -52,8 +52,6 @@ pub struct CrashPoint {
     pub after: u64,
     pub survival: Survival,
     pub of_all_stores: bool,
-    /// Whether the store crashes again, at one of its first writes and syncs after the restart.
-    pub repeats: bool,
 }
 
 type Filter = Box<dyn Fn(&Envelope) -> bool>;
@@ -69,6 +67,8 @@ pub struct Cluster<'a> {
     /// These stores get no ticks.
     pub frozen: BTreeSet<u64>,
     pub crash_point: Option<CrashPoint>,
+    /// The crash point strikes again after this many further writes and syncs, which are usually those of recovery.
+    pub second_crash: Option<u64>,
     /// Every message so far, blocked or not.
     pub sent: Vec<Rc<Envelope>>,
     pub syncs: u64,
@@ -76,8 +76,6 @@ pub struct Cluster<'a> {
     pub relayed: Option<Output>,
     filters: Vec<Filter>,
     survivals: BTreeMap<u64, Survival>,
-    /// For each store whose crash repeats, how many of its writes and syncs succeed first.
-    second_crashes: BTreeMap<u64, u64>,
     solution: Solution,
 }
 
@@ -102,12 +100,12 @@ impl<'a> Cluster<'a> {
             panel: Panel::default(),
             frozen: BTreeSet::new(),
             crash_point: None,
+            second_crash: None,
             sent: Vec::new(),
             syncs: 0,
             relayed: None,
             filters: Vec::new(),
             survivals: BTreeMap::new(),
-            second_crashes: BTreeMap::new(),
             solution,
             world,
         };
@@ -221,7 +219,6 @@ impl<'a> Cluster<'a> {
         self.unblock();
         self.frozen.clear();
         self.crash_point = None;
-        self.second_crashes.clear();
         self.world.heal();
         self.run_for(0)
     }
@@ -326,24 +323,14 @@ impl<'a> Cluster<'a> {
     }
 
     fn reaches_crash_point(&mut self, store: u64) -> bool {
-        match self.second_crashes.remove(&store) {
-            Some(0) => {
-                self.world.crash(store, Some(10 * MILLISECOND));
-                return true;
-            }
-            Some(after) => drop(self.second_crashes.insert(store, after - 1)),
-            None => {}
-        }
         let Some(point) = self.crash_point.take_if(|point| point.after == 0) else {
             self.crash_point.iter_mut().for_each(|point| point.after -= 1);
             return false;
         };
         for victim in if point.of_all_stores { self.stores() } else { vec![store] } {
             self.crash(victim, point.survival, Some(10 * MILLISECOND));
-            if point.repeats {
-                self.second_crashes.insert(victim, pick(&mut self.rng, &[0, 1, 1, 1, 2, 2, 3, 4]));
-            }
         }
+        self.crash_point = self.second_crash.take().map(|after| CrashPoint { after, ..point });
         true
     }
 

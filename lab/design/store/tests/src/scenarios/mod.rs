@@ -113,11 +113,11 @@ impl Cluster<'_> {
     fn crash_during(&mut self, case: u64, part: impl FnOnce(&mut Self) -> Checked) -> Checked<bool> {
         let kinds = [(LOSE_ALL, true), (LOSE_ALL, false), ([true, false], false), ([false, true], false)];
         let (survival, of_all_stores) = kinds[case as usize % kinds.len()];
-        self.crash_point =
-            Some(CrashPoint { after: case / kinds.len() as u64, survival, of_all_stores, repeats: false });
+        self.crash_point = Some(CrashPoint { after: case / kinds.len() as u64, survival, of_all_stores });
+        let repeats = self.second_crash.is_some();
         part(self)?;
         self.run_for(2 * TICK)?;
-        Ok(self.crash_point.take().is_none())
+        Ok(self.crash_point.take().is_none() || repeats && self.second_crash.is_none())
     }
 
     /// Lets stores 1 and 2, which must be unable to reach each other, campaign in the same term, while their vote

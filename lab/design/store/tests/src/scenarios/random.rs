@@ -34,10 +34,11 @@ impl Cluster<'_> {
         self.repeat_old_messages()
     }
 
-    /// Crashes a store at one of the cluster's next `points` writes and syncs, and again while it recovers.
+    /// Crashes a store at one of the cluster's next `points` writes and syncs, and again a few later.
     pub(super) fn plan_repeated_crash(&mut self, points: u64) {
         let (after, survival) = (self.rng.below(points), [self.rng.chance(500), self.rng.chance(500)]);
-        self.crash_point = Some(CrashPoint { after, survival, of_all_stores: false, repeats: true });
+        self.crash_point = Some(CrashPoint { after, survival, of_all_stores: false });
+        self.second_crash = Some(self.rng.below(5));
     }
 
     /// Store 3 misses random writes and changes, and then gets all their messages in one step.

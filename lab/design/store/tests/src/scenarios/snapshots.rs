@@ -157,7 +157,9 @@ pub fn snapshot_replaces_a_longer_log(setup: Setup, case: u64) -> Checked<bool> 
     cluster.unblock();
     cluster.block(|sent| is(sent, MsgSnapshot));
     let snapshot = cluster.await_snapshot(1, 3)?;
-    let has_crashed = cluster.crash_during(case, |cluster| cluster.deliver_late(3, &[snapshot]))?;
+    // Four of five cases crash again, at one of the first writes and syncs of recovery.
+    cluster.second_crash = (case % 5).checked_sub(1);
+    let has_crashed = cluster.crash_during(case / 5, |cluster| cluster.deliver_late(3, &[snapshot]))?;
     cluster.phase("isolates the other follower, so that a write needs store 3 and no newer snapshot repairs it");
     cluster.unblock();
     cluster.isolate(if cluster.scheduler.leader(1) == Some(1) { 2 } else { 1 });
