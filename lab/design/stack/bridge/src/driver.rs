@@ -73,18 +73,18 @@ impl<S: Storage> Raft<S> {
         }
     }
 
-    pub(crate) fn receive(&mut self, mut message: Message) {
+    pub(crate) fn receive(&mut self, message: Message) {
         if let Some(hold) = &mut self.hold {
             // The store's check that a snapshot overlaps no other region is valid only now.
             return hold.messages.extend(message.snapshot.is_none().then_some(message));
         }
-        // A node may install a snapshot that matches its log, and keep the later entries. A store would delete them.
-        if let Some(snapshot) = message.snapshot.take_if(|snapshot| self.is_in_log(snapshot)) {
-            let SnapshotMetadata { index, term: log_term, .. } = *metadata(&snapshot);
-            message = Message { msg_type: MessageType::MsgAppend.into(), index, log_term, commit: index, ..message };
-        }
         self.observe(&message);
+        let snapshot = message.snapshot.as_ref().filter(|_| message.term >= self.term()).map(|it| metadata(it).index);
         self.call(|node, host| node.receive(host, message));
+        // For the same reason, a node must not keep a snapshot until its next tick.
+        if snapshot.is_some_and(|index| index > self.released) {
+            self.call(|node, host| node.tick(host));
+        }
     }
 
     /// Lets the held node continue, because the store has accepted its conf change.
@@ -102,6 +102,7 @@ impl<S: Storage> Raft<S> {
         }
         // The store has passed the conf change without accepting it. A node takes all that it starts with for durable.
         if let Some(hold) = self.hold.take_if(|_| self.readies.is_durable(self.hard_state)) {
+            self.announce_commit(hold.output.messages);
             self.forget_leadership();
             (self.leader.1, self.campaign_term) = (0, None);
             self.start_node().expect("the node has written this log");
@@ -109,6 +110,14 @@ impl<S: Storage> Raft<S> {
         } else if self.is_compaction_due() {
             self.call(|node, host| node.compact(host));
         }
+    }
+
+    /// Sends what a leader has told its followers, but only up to the declined conf change. Otherwise each successor would
+    /// commit that entry again, and be restarted in its turn.
+    fn announce_commit(&mut self, mut messages: Vec<Message>) {
+        messages.retain(|message| is_from_leader(message) && self.tracker.get(message.to).is_some());
+        messages.iter_mut().for_each(|message| message.commit = message.commit.min(self.released));
+        self.readies.add_messages(messages);
     }
 
     /// A node compacts all applied entries at once, so a follower that lags by one would need a snapshot.
@@ -167,11 +176,21 @@ impl<S: Storage> Raft<S> {
             (self.hard_state.term, self.hard_state.vote) = (written.term, written.vote);
         }
         match snapshot {
-            Some(snapshot) if self.is_in_log(&snapshot) => self.log.compact(metadata(&snapshot).index),
+            Some(snapshot) if self.is_in_log(&snapshot) => self.compact(metadata(&snapshot).index),
             Some(snapshot) => self.install(snapshot),
             None => {}
         }
         self.append(entries.into_iter().map(entries::to_store).collect());
+    }
+
+    /// A node may also restore a snapshot that matches its log, and keep the later entries. A store would delete those, so
+    /// it gets the entries up to the snapshot instead.
+    fn compact(&mut self, index: u64) {
+        let applied = &mut self.host.output.applied;
+        applied.retain(|entry| entry.index > index);
+        let unreleased = self.log.all_entries().iter().rev().take_while(|entry| entry.index > self.released);
+        unreleased.filter(|entry| entry.index <= index).for_each(|entry| applied.push_front(entry.clone()));
+        self.log.compact(index.min(self.applied));
     }
 
     fn install(&mut self, snapshot: Snapshot) {
@@ -199,6 +218,7 @@ impl<S: Storage> Raft<S> {
         // A snapshot that the node has written, and not yet restored, covers these.
         output.applied.retain(|entry| entry.index > self.released);
         while let Some(entry) = output.applied.pop_front() {
+            assert!(entry.index == self.released + 1, "the Raft node restored a snapshot that it has not written");
             (self.released, self.hard_state.commit) = (entry.index, entry.index.max(self.committed()));
             let is_conf_change = raft_core::is_conf_change(&entry);
             self.to_apply.push_back(entry);

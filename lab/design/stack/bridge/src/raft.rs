@@ -230,7 +230,7 @@ impl<S: Storage> Raft<S> {
         Ok(())
     }
 
-    pub(crate) fn status(&self) -> Status {
+    pub fn status(&self) -> Status {
         let members = self.tracker.iter().filter(|_| self.is_leader()).map(|(id, progress)| {
             let (matched, next, state) = (progress.matched, progress.next, progress.state_name());
             (id, MemberStatus { matched, next, state, paused: false, inflight: 0, recent_active: self.is_active(id) })

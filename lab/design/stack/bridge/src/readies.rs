@@ -104,8 +104,10 @@ impl<S: Storage> Raft<S> {
         let (soft_state, new, last_index) = (self.soft_state(), self.hard_state, self.last_index());
         let readies = &mut self.readies;
         let old = mem::replace(&mut readies.hard_state, new);
-        ready.must_sync = ready.has_write() || (old.term, old.vote) != (new.term, new.vote);
-        ready.hard_state = (old != new).then_some(new);
+        // A store need not report a Ready without a write, so one for which the node waits has at least the hard state.
+        let is_awaited = !readies.syncs.is_empty() || self.hold.is_some();
+        ready.must_sync = is_awaited || ready.has_write() || (old.term, old.vote) != (new.term, new.vote);
+        ready.hard_state = (is_awaited || old != new).then_some(new);
         ready.soft_state = (mem::replace(&mut readies.soft_state, soft_state) != soft_state).then_some(soft_state);
         readies.number += 1;
         ready.number = readies.number;

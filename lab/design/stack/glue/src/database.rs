@@ -14,8 +14,8 @@ use crate::gateway::Shared;
 use crate::txn::{self, Session, Transactions};
 use crate::{Layer, Status, given, keys};
 
-/// The store's limit, less the byte that marks a raw key.
-const RAW_KEY_BYTES: usize = 4095;
+/// The store's limit, less the byte that marks a raw key and one for the bound of a scan.
+const RAW_KEY_BYTES: usize = 4094;
 const RAW_VALUE_BYTES: usize = 64 << 10;
 /// For a key and for a value.
 const TXN_BYTES: usize = 1000;

@@ -73,7 +73,9 @@ impl Regions {
     }
 
     /// Records a report, unless it is from a deposed leader or shows an earlier state.
-    pub fn report(&mut self, leader: u64, region: Region, term: u64, now: Duration) {
+    pub fn report(&mut self, leader: u64, mut region: Region, term: u64, now: Duration) {
+        // A split allocates ids in this order, so both halves agree on which peer is the newest.
+        region.peers.sort();
         let overlaps = |known: &Route| known.region.contains(&region.start) || region.contains(&known.region.start);
         let is_newer = |known: &Route| {
             let (old, new) = (known.region.epoch, region.epoch);

@@ -21,12 +21,13 @@ impl Cluster<'_> {
         self.world().heal();
         self.late_permille = 0;
         self.await_clients()?;
+        // Only a new gateway reads the transactions' data from the stores.
+        self.crash_gateway()?;
         self.require(every_request)?;
         if !self.settings.layers.is_given(Layer::Store) {
             self.require(every_change)?;
             self.await_moves()?;
         }
-        // Only a new gateway reads the transactions' data from the stores.
         self.world().inject(&Fault::CrashAll { down: MILLISECOND });
         self.crash_gateway()?;
         self.require(async |client| {

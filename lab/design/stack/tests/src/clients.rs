@@ -180,6 +180,9 @@ impl Client {
     pub async fn scan(&self, txn: &mut Txn, range: KeyRange) {
         self.note(format!("transaction {} scans from \"{}\"", txn.start_ts(), range.start.escape_ascii()));
         let (found, ts) = (txn.scan(range.clone(), usize::MAX).await.expect(WITHIN_LIMITS), widened(txn.start_ts()));
+        let is_valid =
+            found.is_sorted_by(|one, next| one.0 < next.0) && found.iter().all(|(key, _)| range.contains(key));
+        assert!(is_valid, "a transaction's scan returned keys that are not ascending, or not in its range");
         let history = &mut self.record.borrow_mut().transactions;
         let written = history.transactions().flat_map(|other| other.writes.keys()).filter(|key| range.contains(key));
         let mut reads = BTreeMap::from_iter(written.map(|key| (key.clone(), None)));

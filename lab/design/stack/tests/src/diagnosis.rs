@@ -38,7 +38,7 @@ pub fn diagnose(scenario: Scenario, layers: Layers, seed: u64) -> String {
             let names = Vec::from_iter(swap.iter().map(|layer| layer.name())).join(",");
             let is_uncertain = failed.len() < FAILURES && !Layer::ALL.iter().all(|&layer| swapped.is_given(layer));
             let caveat = if is_uncertain { "; the failure is rare, so confirm that with SEEDS=0..500" } else { "" };
-            return format!("{evidence}\nGIVEN={names} cures it: none of them fails{caveat}");
+            return format!("{evidence}\nadding {names} to GIVEN cures it: none of them fails{caveat}");
         }
     }
     format!("{evidence}\nno swap cures it, so the fault is in the given code; tell your instructor")

@@ -142,7 +142,7 @@ pub fn largest_inputs(world: &mut World<Event>, layers: Layers) -> Checked {
     let mut cluster = Cluster::new(world, Settings::new(layers, 0))?;
     cluster.require(async |client| {
         let byte = client.rng.next_u64() as u8;
-        client.insist(Operation::Put { key: vec![byte; 4095].into(), value: vec![!byte; 64 << 10].into() }).await;
+        client.insist(Operation::Put { key: vec![byte; 4094].into(), value: vec![!byte; 64 << 10].into() }).await;
         client.insist(Operation::Put { key: Bytes::new(), value: Bytes::new() }).await;
         // With its witness, the transaction has 100 keys, in all shards. A few of them have the full length.
         let key =

@@ -117,7 +117,7 @@ fn inputs_beyond_a_limit_are_rejected_and_change_nothing() {
     with_cluster("", 0, |cluster| {
         cluster.require(async |client| {
             let bytes = |length| Bytes::from(vec![1; length]);
-            for (key, value) in [(4096, 1), (1, 65_537)] {
+            for (key, value) in [(4095, 1), (1, 65_537)] {
                 let result = client.database.raw(Command::Put { key: bytes(key), value: bytes(value) }).await;
                 assert!(matches!(result, Err(Error::TooLarge { .. })), "{result:?}");
             }
@@ -139,13 +139,13 @@ fn a_diagnosis_names_the_lowest_and_smallest_swap() {
     }
     let advice = |scenario| diagnose(scenario, Layers::default(), 0);
     let either = advice(|_, layers| unless(layers.is_given(Layer::Store) || layers.is_given(Layer::Txn)));
-    assert!(either.ends_with("5 of 5 seeds fail\nGIVEN=store cures it: none of them fails"), "{either}");
+    assert!(either.ends_with("5 of 5 seeds fail\nadding store to GIVEN cures it: none of them fails"), "{either}");
     let both = advice(|_, layers| unless(layers.is_given(Layer::Raft) && layers.is_given(Layer::Txn)));
-    assert!(both.contains("GIVEN=raft,txn cures"), "{both}");
+    assert!(both.contains("adding raft,txn to GIVEN cures"), "{both}");
     // Swapping the Raft only moves this failure to other seeds.
     let moved = advice(|world, layers| {
         unless(layers.is_given(Layer::Txn) || world.seed() % 10 != u64::from(layers.is_given(Layer::Raft)))
     });
-    assert!(moved.contains("3 of 25 seeds fail\nGIVEN=txn cures") && moved.contains("rare"), "{moved}");
+    assert!(moved.contains("3 of 25 seeds fail\nadding txn to GIVEN cures") && moved.contains("rare"), "{moved}");
     assert!(advice(|_, _| unless(false)).contains("no swap cures it"));
 }

@@ -39,6 +39,9 @@ struct Record {
     is_checkpoint: bool,
     #[prost(bytes = "bytes", tag = "5")]
     part: Bytes,
+    /// Of `part`.
+    #[prost(fixed32, tag = "6")]
+    checksum: u32,
 }
 
 pub struct Journal {
@@ -136,7 +139,8 @@ impl Journal {
 
     /// Writes a record under the next number, unless that is taken. Returns the record that has the number.
     async fn write(&mut self, record: Record) -> Record {
-        let record = Record { number: self.next, writer: self.writer, ..record };
+        let record =
+            Record { number: self.next, writer: self.writer, checksum: crc32fast::hash(&record.part), ..record };
         self.next += 1;
         let (key, value) = (keys::record(self.shard, record.number), record.encode_to_vec().into());
         match self.shared.execute_at_least_once(Command::CompareAndSwap { key, expected: None, value }).await {
@@ -155,7 +159,8 @@ impl Journal {
     }
 
     fn decode(&self, value: Bytes) -> Record {
-        Record::decode(value).unwrap_or_else(|error| self.corrupt(&error.to_string()))
+        let intact = Record::decode(value).ok().filter(|record| record.checksum == crc32fast::hash(&record.part));
+        intact.unwrap_or_else(|| self.corrupt("a record differs from what was written"))
     }
 
     fn corrupt(&self, evidence: &str) -> ! {
