@@ -99,6 +99,7 @@ impl Graded {
     }
 
     /// A series is a variant with plain inputs, or a random variant with random inputs. Each has its own last `n`.
+    /// The plain series come first, because their reports are easier to read.
     fn sweep<V: Copy + 'static>(
         &self,
         variants: &[V],
@@ -107,7 +108,11 @@ impl Graded {
     ) -> ExitCode {
         let (all_series, ended) = (variants.len() + self.random_inputs, RefCell::new(BTreeMap::new()));
         self.test.each_case(|world, case| {
-            let (n, series) = (case / all_series as u64, case as usize % all_series);
+            let (plain, random) = (variants.len() as u64, self.random_inputs.max(1) as u64);
+            let (n, series) = match case.checked_sub(plain * (greatest_n + 1)) {
+                None => (case / plain, (case % plain) as usize),
+                Some(rest) => (rest / random, (plain + rest % random) as usize),
+            };
             if ended.borrow().get(&series).is_some_and(|&last| last < n) {
                 return Ok(true);
             }
@@ -117,7 +122,7 @@ impl Graded {
                 None => (workload::pick(&mut rng, variants), Inputs::draw(&mut rng)),
             };
             // All cases share one seed, and would otherwise all have the same timing.
-            let timing = world.rng(&format!("case {}", n as usize * variants.len() + series));
+            let timing = world.rng(&format!("case {case}"));
             let reached = Sim::run(world, self.solution, inputs, async move |sim: &Sim| {
                 sim.state().rng = timing;
                 scenario(sim, n, variant).await

@@ -73,7 +73,7 @@ impl Sim {
         }
         match transit {
             Transit::Normal => {}
-            Transit::Lost | Transit::AllLost => {
+            Transit::Lost | Transit::AllLost | Transit::LinkLost => {
                 self.note_fault(envelope.call.client, format!("the network loses {}", envelope.describe()));
             }
             Transit::Delayed(delay) | Transit::Repeated(delay) => {

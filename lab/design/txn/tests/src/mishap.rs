@@ -24,6 +24,8 @@ pub enum Transit {
     Lost,
     /// This message is lost, and so are all later ones to and from the client, until it dies or the faults end.
     AllLost,
+    /// The same, but only between the client and this message's shard.
+    LinkLost,
     Delayed(u64),
     /// The message arrives, and a copy arrives this much later.
     Repeated(u64),
@@ -69,6 +71,7 @@ pub struct Faults {
     pub slow_write: Option<(u64, u64)>,
     pub awaiting_timestamp: BTreeSet<ClientId>,
     cut_off: BTreeSet<ClientId>,
+    cut_link: Option<(ClientId, ShardId)>,
 }
 
 /// Counts a write, and returns the fault if it is aimed at this one.
@@ -172,13 +175,15 @@ impl Sim {
     pub(crate) fn heal(&self) {
         let mut state = self.state();
         state.faults.cut_off.clear();
+        state.faults.cut_link = None;
         state.world.heal();
     }
 
     /// Counts a message towards its client's mishap, and returns what happens to it.
     pub(crate) fn transit_of(&self, envelope: &Envelope) -> Transit {
         let client = envelope.call.client;
-        if self.state().faults.cut_off.contains(&client) {
+        let is_link_cut = self.state().faults.cut_link == Some((client, envelope.call.shard));
+        if is_link_cut || self.state().faults.cut_off.contains(&client) {
             return Transit::AllLost;
         }
         if self.state().faults.awaiting_timestamp.contains(&client) {
@@ -206,6 +211,7 @@ impl Sim {
             Transit::Normal => "arrives".to_owned(),
             Transit::Lost => "is lost".to_owned(),
             Transit::AllLost => "and all later messages are lost".to_owned(),
+            Transit::LinkLost => "and all later messages on its link are lost".to_owned(),
             Transit::Delayed(delay) => format!("is delayed by {} ms", delay / MILLISECOND),
             Transit::Repeated(delay) => format!("is repeated after {} ms", delay / MILLISECOND),
         };
@@ -219,6 +225,8 @@ impl Sim {
         self.state().log(Entry::Fault(what, Some(envelope.call.clone())));
         if transit == Transit::AllLost {
             self.state().faults.cut_off.insert(client);
+        } else if transit == Transit::LinkLost {
+            self.state().faults.cut_link = Some((client, envelope.call.shard));
         }
         match health {
             Health::Runs => {}

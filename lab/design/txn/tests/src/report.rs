@@ -58,8 +58,12 @@ impl State {
         };
         let is_direct = |call: &Call| is_own(call) || names_writer(format!("{:?}", call.request));
         let is_nearby = |call: &Call| {
+            // A resolver also writes keys other than those of its operation.
+            let text = format!("{:?}", call.request);
+            let is_named =
+                |key: &Bytes| text.contains(&format!("{key:?}")) || text.contains(&format!("{:?}", &key[..]));
             let mut shards = self.inputs.ranges.iter().filter(|(shard, _)| *shard == call.shard);
-            shards.any(|(_, range)| keys.iter().any(|key| range.contains(key) && call.is_for(key)))
+            shards.any(|(_, range)| keys.iter().any(|key| range.contains(key) && (call.is_for(key) || is_named(key))))
         };
         let is_own_entry = |(_, entry): &(u64, Entry)| match entry {
             Entry::Handled { call, .. } | Entry::TimedOut(call) => is_own(call),

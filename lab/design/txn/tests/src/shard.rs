@@ -20,6 +20,9 @@ use crate::solution::AnyServer;
 /// A write takes the disk's sync time and up to this much more.
 const WRITE_JITTER: u64 = 2 * MILLISECOND;
 
+/// A server that reads more than this without waiting is in an endless loop, which may fill all memory.
+const MOST_BYTES_AT_ONCE: usize = 64 << 20;
+
 #[derive(Default)]
 pub struct Shard {
     server: Option<Rc<dyn AnyServer>>,
@@ -53,6 +56,12 @@ impl Shard {
 impl State {
     fn shard(&mut self, id: ShardId) -> &mut Shard {
         self.shards.get_mut(&id).expect("requests go to shards that exist")
+    }
+
+    fn count_read(&mut self, bytes: usize) {
+        self.costs.bytes_read += bytes as u64;
+        self.read_in_step += bytes;
+        assert!(self.read_in_step < MOST_BYTES_AT_ONCE, "a server reads without end; does each seek advance?");
     }
 
     fn apply(&mut self, shard: ShardId, batch: Batch) {
@@ -138,7 +147,7 @@ impl Disk for ShardDisk {
     fn get(&self, key: &[u8]) -> Option<Bytes> {
         let mut state = self.sim.state();
         let value = state.shard(self.shard).entries.get(key).cloned();
-        state.costs.bytes_read += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64;
+        state.count_read(key.len() + value.as_ref().map_or(0, Bytes::len));
         value
     }
 
@@ -146,7 +155,7 @@ impl Disk for ShardDisk {
         let mut state = self.sim.state();
         let mut entries = state.shard(self.shard).entries.range::<[u8], _>((Included(start), Unbounded));
         let (key, value) = entries.next().map(|(key, value)| (key.clone(), value.clone()))?;
-        state.costs.bytes_read += (key.len() + value.len()) as u64;
+        state.count_read(key.len() + value.len());
         Some((key, value))
     }
 

@@ -72,6 +72,7 @@ pub(crate) struct State {
     pub journal: Vec<(u64, Entry)>,
     pub subject: Subject,
     pub costs: Costs,
+    pub read_in_step: usize,
     serial: u64,
     broken: Option<Broken>,
 }
@@ -154,6 +155,7 @@ impl Sim {
             journal: Vec::new(),
             subject: Subject::default(),
             costs: Costs::default(),
+            read_in_step: 0,
             serial: 0,
             broken: None,
         };
@@ -162,6 +164,7 @@ impl Sim {
 
     fn drive<T: Clone>(&self, main: &Slot<Option<Checked<T>>>) -> Checked<T> {
         loop {
+            self.state().read_in_step = 0;
             self.executor.run()?;
             if let Some(broken) = self.state().broken.take() {
                 return Err(broken);

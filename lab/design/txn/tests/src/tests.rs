@@ -9,7 +9,7 @@ use txn_interface::{Engine, Server};
 use crate::inputs::Inputs;
 use crate::interrupted::OTHER;
 use crate::mishap::{Health, Mishap, TTL, Transit};
-use crate::races::{CONTESTED, DIES_COMMITTED};
+use crate::races::{CONTESTED, DIES_COMMITTED, DIES_LOCKING, STALLS_COMMITTED};
 use crate::scenarios::m4::ALL_MISHAPS;
 use crate::workload::{PLAIN_KEYS, Workload};
 use crate::{Sim, Solution};
@@ -20,6 +20,8 @@ type Response = <MyServer as Server>::Response;
 const DENIES_COMMITS: u8 = 0;
 const IGNORES_THE_TTL: u8 = 1;
 const HIDES_LOCKS_FROM_GC: u8 = 2;
+/// A status check of transaction 10 removes the lock of transaction 20.
+const REMOVES_ANOTHER_LOCK: u8 = 3;
 
 struct Faulty<const BUG: u8>(MyServer);
 
@@ -35,6 +37,9 @@ impl<const BUG: u8> Server for Faulty<BUG> {
         match (BUG, &mut request) {
             (IGNORES_THE_TTL, Request::CheckStatus { expired, .. }) => *expired = true,
             (HIDES_LOCKS_FROM_GC, Request::ScanLocks { .. }) => return Response::Locked(Vec::new()),
+            (REMOVES_ANOTHER_LOCK, Request::CheckStatus { primary, start_ts: 10, .. }) => {
+                self.0.handle(Request::Rollback { keys: vec![primary.clone()], start_ts: 20 }).await;
+            }
             _ => {}
         }
         match (BUG, self.0.handle(request).await) {
@@ -64,6 +69,18 @@ fn a_report_shows_the_fault_and_a_third_transactions_wrong_call_but_no_other_key
     });
     assert_in_order(&report, &["committed 20", "FAULT", "client 4 dies", "txn 50 to shard 2: Check", "-> RolledBack"]);
     assert!(!report.contains("unrelated"), "{report}");
+}
+
+#[test]
+fn a_report_shows_a_call_that_damaged_the_key_on_behalf_of_another_key() {
+    let report = report::<REMOVES_ANOTHER_LOCK>(Inputs::plain(), async |sim: &Sim| {
+        sim.leave_locks(CONTESTED, DIES_LOCKING).await?;
+        let second = sim.start_commit(sim.begin_writer(1, &[b"c", b"h"]).await, STALLS_COMMITTED).await?;
+        sim.read(OTHER, &[b"q"]).await;
+        second.wait().await;
+        Ok(())
+    });
+    assert_in_order(&report, &["client 4 dies", "client 1 stalls", "* txn 40 to shard 2: CheckStatus"]);
 }
 
 #[test]

@@ -97,6 +97,8 @@ pub fn handles_large_transactions_and_scans(test: &Graded) -> ExitCode {
             txn.must_commit("it was the only writer").await?;
         }
         let mut txn = sim.begin(1).await;
+        txn.scan(&keys[0], None, 1).await;
+        txn.scan(b"", Some(b""), 1).await;
         for last in (0..=u8::MAX).rev().take(MAX_WRITES) {
             txn.put_padded(&[&[0xff; MAX_LENGTH - 1][..], &[last]].concat(), MAX_LENGTH);
         }

@@ -142,10 +142,15 @@ pub fn writers_race_with_a_slow_commit(test: &Graded) -> ExitCode {
         victim.delete(b"i");
         victim.put(b"b");
         let (struck, result) = sim.interrupt_client(VICTIM, n, trouble, victim.commit()).await;
+        let has_rival = is_older || !result.is_filled();
         let mut rival = if is_older { older } else { sim.begin(OTHER).await };
         write(&mut rival, key);
         rival.put(b"r");
-        rival.commit().await;
+        if has_rival {
+            rival.commit().await;
+        } else {
+            rival.must_commit("it began after the other writer had returned").await?;
+        }
         result.wait().await;
         Ok(struck)
     })

@@ -10,7 +10,7 @@ use super::m3::visit_after;
 use crate::inputs::MAX_WRITES;
 use crate::interrupted::{KEYS, OTHER, VICTIM, pairs, visits};
 use crate::mishap::Health::{Dies, Runs, Stalls, StallsUntilWrite};
-use crate::mishap::Transit::{AllLost, Delayed, Lost, Normal, Repeated};
+use crate::mishap::Transit::{AllLost, Delayed, LinkLost, Lost, Normal, Repeated};
 use crate::mishap::{Crash, Mishap, TTL, Trouble};
 use crate::races::{self, CONTESTED, Command, DIES_COMMITTED, DIES_LOCKED, Ending, FATAL_ENDINGS, STALLS_COMMITTED};
 use crate::workload::{PLAIN_KEYS, SIMILAR_KEYS, Workload, pick};
@@ -88,7 +88,8 @@ pub fn a_resolver_survives_any_one_fault(test: &Graded) -> ExitCode {
 
 /// The commit has to roll back after a conflict, or to resolve a dead writer's locks first.
 pub fn a_hindered_commit_is_honest(test: &Graded) -> ExitCode {
-    let troubles = [SINGLE_FAULTS, &[Mishap(AllLost, Runs), Mishap(Lost, Dies)].map(Trouble::Message)].concat();
+    let mishaps = [Mishap(AllLost, Runs), Mishap(LinkLost, Runs), Mishap(Lost, Dies)];
+    let troubles = [SINGLE_FAULTS, &mishaps.map(Trouble::Message)].concat();
     let variants = pairs(&troubles, &[None, Some(DIES_LOCKED), Some(DIES_COMMITTED)]);
     test.each_case(&variants, async |sim: &Sim, n, (trouble, dead_writer)| {
         if let Some(ending) = dead_writer {
@@ -153,8 +154,8 @@ pub fn outlasts_a_long_outage(test: &Graded) -> ExitCode {
 
 pub fn a_cut_off_client_is_honest(test: &Graded) -> ExitCode {
     let visits = Vec::from_iter([None].into_iter().chain(visits().into_iter().step_by(3).map(Some)));
-    test.with_random_inputs(4).each_case(&visits, async |sim: &Sim, n, visit| {
-        let (struck, result) = sim.interrupt(n, Mishap(AllLost, Runs), sim.prepare_victim().await?.commit()).await;
+    test.with_random_inputs(4).each_case(&pairs(&[AllLost, LinkLost], &visits), async |sim: &Sim, n, (loss, visit)| {
+        let (struck, result) = sim.interrupt(n, Mishap(loss, Runs), sim.prepare_victim().await?.commit()).await;
         if let Some(visit) = visit {
             sim.visit(visit).await?;
         }

@@ -46,6 +46,19 @@ pub fn frees_the_space_of_old_versions(test: &Graded) -> ExitCode {
             remover.must_commit("it was the only writer").await?;
         }
         sim.collect_up_to_now().await;
+        sim.check_space(fresh)?;
+        // This garbage lies behind many live keys, and is too young for the first collection that meets it.
+        for keys in Vec::from_iter((0..1_100).map(|number| format!("a{number}"))).chunks(MAX_WRITES) {
+            sim.load(1, keys).await?;
+        }
+        let (fresh, safe_point) = (sim.fresh_size(&[b"g"]).await?, sim.new_safe_point().await);
+        for length in [MAX_LENGTH; 300].into_iter().chain([0]) {
+            let mut txn = sim.begin(1).await;
+            txn.put_padded(b"g", length);
+            txn.must_commit("it was the only writer").await?;
+        }
+        sim.collect_garbage(COLLECTOR, safe_point).await;
+        sim.collect_up_to_now().await;
         sim.check_space(fresh)
     })
 }
