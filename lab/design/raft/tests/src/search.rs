@@ -21,7 +21,7 @@ use crate::script::TIMEOUT;
 use crate::{GROUP, catching, reseed, words};
 use Action::*;
 
-const RUNS_PER_ORIGIN: usize = 2_000;
+const RUNS_PER_ORIGIN: usize = 5_000;
 
 /// After a run of up to this many events, every kind of request must succeed.
 const SERVED_DEPTH: usize = 2;
@@ -95,7 +95,7 @@ impl Search<'_> {
         let outcome = catching(|| {
             let mut run = Run::new(world, self.start, milestone, &mut story)?;
             prefix.iter().try_for_each(|&next| run.perform(next))?;
-            run.story.push(format!("from that prepared state, it chose {} events:", path.len()));
+            run.story.extend(path.first().map(|_| "from that prepared state, the search chose:".to_owned()));
             path.iter().try_for_each(|&next| run.perform(next))?;
             let moves = actions.iter().copied().filter(|next| !path.contains(next)).chain(run.pending_moves());
             let continuations = Vec::from_iter(moves.map(|next| (next, run.histories_after(next))));

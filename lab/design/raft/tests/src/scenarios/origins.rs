@@ -17,8 +17,12 @@ pub const BASIC: &[Origin] = &[
         prefix: &[(A, Crash), (B, Timer), (C, Timer), (B, Sync), (C, Sync)],
         actions: &[(A, Crash), (A, Duplicate), (B, Timer)],
     },
-    // An entry is on its way while the leader changes.
-    Origin { milestone: 3, prefix: &[(A, Propose)], actions: &[(A, Crash), (B, Duplicate), (B, Crash), (C, Timer)] },
+    // Entries are on their way while the leader changes.
+    Origin {
+        milestone: 3,
+        prefix: &[(A, Propose)],
+        actions: &[(A, Propose), (A, Crash), (B, Duplicate), (B, Crash), (C, Timer)],
+    },
     // Two leaders have conflicting entries on their way to one follower.
     Origin {
         milestone: 3,
