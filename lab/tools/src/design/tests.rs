@@ -101,7 +101,9 @@ fn no_release_has_three_lines_of_a_reference_or_a_file_that_reveals_one() {
     let mut secrets = BTreeMap::new();
     for package in packages() {
         for (file, code) in reference(&package).0 {
-            let threes = threes_of(&code).into_iter().filter(|(_, three)| !three[0].starts_with("use "));
+            // Imports and numbered protobuf fields coincide by chance.
+            let is_common = |line: &String| line.starts_with("use ") || line.starts_with("#[prost(");
+            let threes = threes_of(&code).into_iter().filter(|(_, three)| !three.iter().any(is_common));
             secrets.extend(threes.map(|(line, three)| (three, format!("{package}/{file}:{line}"))));
         }
     }
