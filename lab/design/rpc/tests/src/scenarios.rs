@@ -57,7 +57,11 @@ fn finish_race(service: &mut Service, case: u64) -> Checked {
 pub fn commands(service: &mut Service, case: u64) -> Checked {
     let command = begin_race(service, case)?;
     for _ in 0..2 {
-        service.execute(VICTIM, &command)?;
+        service.submit(VICTIM, &command)?;
+        service.run_for(5 * MILLISECOND)?;
+        if !service.observed.pending.is_empty() {
+            return Err(Broken::stuck("C-LATENCY", format!("{command:?} is still pending")));
+        }
         finish_race(service, case)?;
     }
     Ok(())
