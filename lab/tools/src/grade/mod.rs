@@ -19,10 +19,10 @@ mod edition;
 pub mod given;
 #[cfg(feature = "full")]
 pub mod hostile;
-#[cfg(feature = "guided")]
-mod scope;
 #[cfg(feature = "full")]
 pub mod layers;
+#[cfg(feature = "guided")]
+mod scope;
 #[cfg(feature = "full")]
 mod sheet;
 mod submission;
