@@ -29,6 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a process may take to start or to exit, and a cluster to serve.
 const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
+#[derive(Clone)]
 pub struct Cluster {
     pub directory: Directory,
     pub manifest: Manifest,

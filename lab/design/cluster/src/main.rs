@@ -74,9 +74,20 @@ enum Command {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let Arguments { data, command } = Arguments::parse();
+    silence_broken_pipes();
     let Err(error) = run(Directory(data), command).await else { return ExitCode::SUCCESS };
     eprintln!("error: {error:#}");
     ExitCode::FAILURE
+}
+
+/// `println!` panics once a reader such as `head` has left. The unwinding still stops a benchmark's processes.
+fn silence_broken_pipes() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !panic.to_string().contains("Broken pipe") {
+            report(panic);
+        }
+    }));
 }
 
 async fn run(directory: Directory, command: Command) -> Result<()> {

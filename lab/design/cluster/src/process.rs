@@ -13,6 +13,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
+use design_stack::CORRUPT_JOURNAL;
 use file_engine::FileEngine;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
@@ -62,14 +63,18 @@ fn fail(directory: &Directory, member: Member, reason: &str) -> ! {
 
 fn describe_panic(panic: &PanicHookInfo, member: Member, given: &str) -> String {
     let file = panic.location().map_or("", |location| location.file());
-    let mut suspects = if member == Member::GATEWAY { vec!["txn"] } else { vec!["raft", "store"] };
+    // The gateway also panics when it finds that the stores have misbehaved.
+    let blames_store = panic.to_string().contains(CORRUPT_JOURNAL);
+    let mut suspects = if member == Member::GATEWAY && !blames_store { vec!["txn"] } else { vec!["raft", "store"] };
     suspects.retain(|layer| !given.contains(layer));
     if let Some(layer) = suspects.iter().find(|layer| file.contains(&format!("{layer}/solution/"))) {
         suspects = vec![layer];
     }
+    // The store on the student's Raft is compiled from another crate's directory.
+    let panic = panic.to_string().replace("stack/store/../../", "");
     // No other layer would cure a disk error.
     if suspects.is_empty() || file.contains("cluster/engine/") {
-        return panic.to_string();
+        return panic;
     }
     let layers = format!("{given},{}", suspects.join(","));
     format!("{panic}\nFix it, or use the given code instead with GIVEN={}", layers.trim_start_matches(','))

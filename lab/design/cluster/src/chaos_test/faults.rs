@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use chaos::SeededRng;
 use clap::ValueEnum;
 use rustix::process::Signal;
@@ -76,7 +76,10 @@ impl Fault {
             }
             Self::Split => {
                 let key = rng.pick(&chaos::register::keys()[1..]).expect("there are several registers").clone();
-                session.split(key.clone().into()).await?;
+                session
+                    .split(key.clone().into())
+                    .await
+                    .with_context(|| format!("the split at {key} did not complete"))?;
                 Ok(format!("at {key}"))
             }
             Self::AddNode if members.contains(&LAST_NODE) => Ok(format!("none: {LAST_NODE} is the last")),

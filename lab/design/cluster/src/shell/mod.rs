@@ -7,6 +7,7 @@ pub mod view;
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use crate::cluster::{self, Cluster};
 use crate::member::Member;
 
 const DEFAULT_SCAN_LIMIT: usize = 100;
+const FAILURE_POLL: Duration = Duration::from_millis(250);
 
 /// Each command's syntax and purpose.
 const COMMANDS: [(&str, &str); 16] = [
@@ -43,13 +45,14 @@ const COMMANDS: [(&str, &str); 16] = [
 
 pub async fn run(cluster: Cluster) -> Result<()> {
     let is_interactive = std::io::stdin().is_terminal();
-    let mut shell = Shell { cluster, transaction: None, shown_failures: BTreeMap::new() };
+    let mut failures = FailureReporter { cluster: cluster.clone(), shown: BTreeMap::new() };
+    let mut shell = Shell { cluster, transaction: None };
     let mut editor = DefaultEditor::new()?;
     if is_interactive {
         println!("{}. Type `help` for the commands.", shell.cluster.manifest.layers()?);
     }
     loop {
-        shell.show_new_failures();
+        failures.show_new(None);
         let prompt = if shell.transaction.is_some() { "txn> " } else { "raw> " };
         let line = match editor.readline(if is_interactive { prompt } else { "" }) {
             Ok(line) if matches!(line.trim(), "exit" | "quit") => break,
@@ -58,8 +61,7 @@ pub async fn run(cluster: Cluster) -> Result<()> {
             line => line?,
         };
         editor.add_history_entry(&line)?;
-        if let Err(error) = shell.run_line(&line).await {
-            shell.show_new_failures();
+        if let Err(error) = failures.during(shell.run_line(&line)).await {
             ensure!(is_interactive, "`{line}`: {error:#}");
             eprintln!("error: {error:#}");
         }
@@ -73,7 +75,6 @@ pub async fn run(cluster: Cluster) -> Result<()> {
 struct Shell {
     cluster: Cluster,
     transaction: Option<Session>,
-    shown_failures: BTreeMap<Member, String>,
 }
 
 impl Shell {
@@ -120,11 +121,7 @@ impl Shell {
 
     async fn start(&mut self, member: Member) -> Result<()> {
         ensure!(self.cluster.pid(member)?.is_none(), "{member} is already running");
-        if let Err(error) = self.cluster.start(&[member]).await {
-            // The error contains the failure.
-            self.shown_failures.extend(self.cluster.failures().remove_entry(&member));
-            return Err(error);
-        }
+        self.cluster.start(&[member]).await?;
         println!("started {member}");
         Ok(())
     }
@@ -160,15 +157,36 @@ impl Shell {
     fn end_transaction(&mut self) -> Result<Session> {
         self.transaction.take().context("no transaction is open; start one with `begin`")
     }
+}
 
-    fn show_new_failures(&mut self) {
+/// Prints each panic or fatal error of a process once.
+struct FailureReporter {
+    cluster: Cluster,
+    shown: BTreeMap<Member, String>,
+}
+
+impl FailureReporter {
+    /// A panic appears at once, and not only when the command that caused it times out.
+    async fn during(&mut self, command: impl Future<Output = Result<()>>) -> Result<()> {
+        let mut command = std::pin::pin!(command);
+        loop {
+            if let Ok(result) = tokio::time::timeout(FAILURE_POLL, &mut command).await {
+                self.show_new(result.as_ref().err());
+                return result;
+            }
+            self.show_new(None);
+        }
+    }
+
+    /// Omits a failure that is itself the command's `error`.
+    fn show_new(&mut self, error: Option<&anyhow::Error>) {
         let failures = self.cluster.failures();
         for (member, failure) in &failures {
-            if self.shown_failures.get(member) != Some(failure) {
+            if self.shown.get(member) != Some(failure) && error.is_none_or(|error| error.to_string() != *failure) {
                 eprintln!("{failure}");
             }
         }
-        self.shown_failures = failures;
+        self.shown = failures;
     }
 }
 
