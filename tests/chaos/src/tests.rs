@@ -153,6 +153,17 @@ async fn undetermined_writes_and_short_outages_pass() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn undetermined_commits_pass_without_a_feed() {
+    let (memory, mut load) = (Memory::default(), Load::new(1));
+    load.start_bank(&memory);
+    memory.reach().await.fault = Some(Fault::LosesResponses);
+    sleep(Duration::from_secs(15)).await;
+    memory.reach().await.fault = None;
+    let report = load.finish().await;
+    assert!(report.has_passed(), "{report}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_defect_fails_its_check() {
     for (fault, seconds, expected) in [
         (Fault::LosesWrites, 2, "FAILED   linearizability"),
