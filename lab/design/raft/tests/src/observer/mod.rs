@@ -113,6 +113,14 @@ impl Observer {
         let node = self.node(id);
         node.disk.crash(kept);
         *node = Observed::new(id, node.view.incarnation + 1, node.disk.durable.0.clone());
+        // The only voter may lead before its term is durable. No peer has seen that term, so it can occur again.
+        let term = node.view.term;
+        let lost = Vec::from_iter(self.leaders.range(term + 1..).filter(|led| *led.1 == id).map(|led| *led.0));
+        for term in lost {
+            self.leaders.remove(&term);
+            self.ledger.proposed.retain(|proposal| proposal.1 != term);
+            self.rules.forget_terms();
+        }
     }
 
     pub(crate) fn wrote(&mut self, id: u64, write: Write) -> Checked {

@@ -35,6 +35,11 @@ impl Rules {
         self.vote.hear(&Said::with(id, message)).map_err(|details| Broken::safety(OneVote::ID, details))
     }
 
+    /// Forgets who led each term, and which entries it created.
+    pub fn forget_terms(&mut self) {
+        (self.election, self.log_matching) = Default::default();
+    }
+
     pub fn check(&mut self, id: u64, nodes: &BTreeMap<u64, Observed>) -> Checked {
         let seen = &Seen { node: &nodes[&id], nodes };
         check(&mut self.election, seen)?;

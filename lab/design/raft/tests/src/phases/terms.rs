@@ -69,7 +69,9 @@ pub fn ignores_earlier_terms(script: &mut Script) -> Checked {
     let (before, term) = (state(script), script.node().view.term);
     let (requests, others): (Vec<_>, Vec<_>) = earlier_messages(script).into_iter().partition(is_from_leader);
     others.into_iter().for_each(|message| script.send(message));
-    script.idle(1)?;
+    script.forbid("ignore responses of an earlier term", 1, |sent| {
+        (sent.msg_type(), sent.to, sent.index) == (MsgAppendResponse, 2, 0)
+    })?;
     for request in requests {
         let must = "tell a deposed leader its term, with index 0 and without `reject`";
         script

@@ -62,8 +62,12 @@ pub fn restarts_with_the_right_voters(world: &mut World<Event>, start: Start) ->
     script.commit(&leader, 2);
     script.replicate(leader.append(0, 3, 2), &[3], "for new entries")?;
     script.restart()?;
+    if script.cluster.rng.chance(500) {
+        script.send(message(MsgTimeoutNow, 2, 10));
+    }
     // Nodes 2, 4 and 5 may have applied both changes, and would then be a majority without nodes 1 and 3.
     let term = script.await_campaign(3)?;
+    script.expect("ask node 4 for its vote too", SOON, |sent| is_campaign(sent) && sent.to == 4)?;
     script.send(message(MsgRequestVoteResponse, 3, term));
     script.send(message(MsgRequestVoteResponse, 5, term));
     let must = "count votes among nodes 1 to 4: its log has two conf changes, so the first is committed";

@@ -80,7 +80,10 @@ pub fn forwards_reads(world: &mut World<Event>, start: Start) -> Checked {
             format!("respond to a MsgReadIndex of term {term} with a MsgReadIndexResp with its entry and index 3");
         script.expect(&must, SOON, |sent| is_response(sent) && (sent.to, sent.index) == (3, 3))?;
     }
-    Ok(())
+    script.send(read_request(3, 10, "stale"));
+    script.echo(&[2, 3], SOON)?;
+    let is_served = |sent: &Message| sent.msg_type() == MsgReadIndexResp && sent.entries[0].data == "stale";
+    script.forbid("ignore a MsgReadIndex of an earlier term", 1, is_served)
 }
 
 pub fn reads_are_fresh(world: &mut World<Event>, start: Start) -> Checked {

@@ -6,7 +6,7 @@ use raft_interface::eraftpb::{Entry, Message, MessageType::*};
 use raft_interface::{ELECTION_TICKS, Start};
 
 use crate::cluster::{Cluster, Event, TICK};
-use crate::script::{NODE, Peer, SOON, Script, message, vote_request};
+use crate::script::{NODE, Peer, SOON, Script, is_from_leader, message, vote_request};
 use crate::workload::{NO_CRASHES, Request};
 
 pub fn follower_matches_the_leader(world: &mut World<Event>, start: Start) -> Checked {
@@ -57,6 +57,11 @@ pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked 
     script.send(Message { index: 3, ..message(MsgAppendResponse, 3, 10) });
     script.idle(SOON)?;
     script.commit_with(&[2], 3)?;
+    script.idle(SOON)?;
+    script.clear();
+    script.cluster.must_propose(NODE)?;
+    let is_outdated = |sent: &Message| is_from_leader(sent) && sent.to == 2 && sent.commit < 3;
+    script.forbid("send node 2 its commit index in each MsgAppend and MsgHeartbeat", SOON, is_outdated)?;
     // One follower has the entry before the leader's own disk does.
     script.cluster.world.inject(&Fault::SetDisk { store: NODE, sync_micros: SOON * TICK });
     let index = script.cluster.must_propose(NODE)?;
@@ -72,6 +77,8 @@ pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
     let is_append = |sent: &Message| sent.msg_type() == MsgAppend && sent.to == 3;
     for _ in 0..10 {
         let append = script.expect("send node 3 the entries that it lacks", ELECTION_TICKS, is_append)?;
+        // The rejection alone has to make the node continue.
+        script.is_quiet = append.index > 5;
         if append.index <= 5 {
             // The rejected messages gave node 3 nothing.
             script.received.insert((script.term, 3), append.index + append.entries.len() as u64);

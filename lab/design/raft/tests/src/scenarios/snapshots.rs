@@ -18,6 +18,8 @@ pub fn follower_installs_snapshots(world: &mut World<Event>, start: Start) -> Ch
     script.replicate(leader.append(4, 8, 6), &[8], "for the entries after the snapshot")?;
     script.expect_applied(6, "as the leader's commit index")?;
     script.replicate(script.snapshot(&leader, 5), &[6], "(its commit index) for a delayed snapshot")?;
+    script.replicate(script.snapshot(&leader, 6), &[6], "for a snapshot at its commit index")?;
+    script.require("write no snapshot that its commit index covers", script.node().view.truncated == 4)?;
     script.replicate(leader.append(1, 6, 2), &[6], "for a delayed message whose entries it has compacted")?;
     script.replicate(script.snapshot(&leader, 7), &[7], "for a snapshot that its log contains")?;
     script.beat(leader.heartbeat(8))?;
