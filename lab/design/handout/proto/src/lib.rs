@@ -16,5 +16,7 @@ pub mod kvrpcpb;
 pub mod metapb;
 #[path = "generated/pdpb.rs"]
 pub mod pdpb;
+#[path = "generated/raft_serverpb.rs"]
+pub mod raft_serverpb;
 #[path = "generated/tikvpb.rs"]
 pub mod tikvpb;
