@@ -11,10 +11,10 @@ use crate::wire::{holds, is};
 use crate::workload::{ALL_KINDS, KEYS, Kind, WRITES, pick};
 
 impl Cluster<'_> {
-    /// Blocks every message that would tell store 1 that the next entry of region 1 is committed.
-    fn hide_next_commit_from_store_1(&mut self) {
+    /// Blocks every message that would tell a store that the next entry of region 1 is committed.
+    fn hide_next_commit_from(&mut self, store: u64) {
         let last = self.wire.replicated.get(&1).map_or(0, |&(_, index)| index);
-        self.block(move |sent| sent.to.store == 1 && holds(sent, |message| message.commit > last));
+        self.block(move |sent| sent.to.store == store && holds(sent, |message| message.commit > last));
     }
 
     /// Store 2 leads, and is isolated with a request of the scheduler in progress. Its successor commits or replaces
@@ -238,30 +238,31 @@ pub fn repeated_conf_changes(setup: Setup) -> Checked {
     cluster.finish(3)
 }
 
-/// The leader of two peers is asked to remove itself, and every message that tells the other of the commit is lost.
+/// One of two peers is removed. The follower may not hear of the commit, and the last peer may forget it in a crash.
 pub fn removes_the_leader_of_two(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(2, 2)?;
-    cluster.change(1, Goal::Transfer(2))?;
+    let (leader, follower) = pick(&mut cluster.rng, &[(2, 1), (1, 2)]);
+    cluster.change(1, Goal::Transfer(leader))?;
     cluster.execute_all(Kind::Put, &KEYS[..2])?;
     cluster.run_for(2 * TICK)?;
-    // Otherwise store 1 learns of the commit, but may forget it in a crash.
     if cluster.rng.chance(700) {
-        cluster.hide_next_commit_from_store_1();
+        cluster.hide_next_commit_from(follower);
     }
     let removal = cluster.scheduler.plan(1, Goal::Remove(2));
     cluster.pursue(&removal, 2 * ELECTION)?;
     if cluster.rng.chance(500) {
-        cluster.restart_all()?;
+        cluster.run_for(2 * ELECTION)?;
+        cluster.restart(1, LOSE_ALL)?;
     }
     cluster.finish_removal(&removal)
 }
 
-/// The same, but the peer becomes the leader only after its removal was proposed.
+/// The same, but the removed peer becomes the leader only after its removal was proposed.
 pub fn leader_inherits_its_removal(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(2, 2)?;
     cluster.execute_all(Kind::Put, &KEYS[..2])?;
     cluster.run_for(2 * TICK)?;
-    cluster.hide_next_commit_from_store_1();
+    cluster.hide_next_commit_from(1);
     cluster.block(|sent| sent.from.store == 2 && is(sent, MsgAppendResponse));
     cluster.block(|sent| sent.from.store == 1 && (is(sent, MsgRequestPreVote) || is(sent, MsgRequestVote)));
     let removal = cluster.scheduler.plan(1, Goal::Remove(2));
