@@ -99,10 +99,14 @@ pub fn grows_from_one_peer(setup: Setup) -> Checked {
     cluster.finish(3)
 }
 
-/// A new peer votes before it has data. It restarts, perhaps after its first snapshot, and is asked again.
+/// A new peer votes before it has data. It restarts, perhaps after its first snapshot, hears of an earlier
+/// peer on its store, and is asked again.
 pub fn new_peer_keeps_its_vote(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 2)?;
     cluster.isolate(3);
+    cluster.change(1, Goal::Add(3))?;
+    let for_earlier_peer = Vec::from_iter(cluster.await_message(ELECTION, |sent| sent.to.store == 3)?);
+    cluster.change(1, Goal::Remove(3))?;
     cluster.change(1, Goal::Add(3))?;
     cluster.execute(Kind::Put, "b")?;
     cluster.run_for(2 * TICK)?;
@@ -118,7 +122,8 @@ pub fn new_peer_keeps_its_vote(setup: Setup) -> Checked {
             cluster.isolate(1);
             cluster.run_for(TICK)?;
         }
-        cluster.restart(3, LOSE_ALL)
+        cluster.restart(3, LOSE_ALL)?;
+        cluster.deliver_late(3, &for_earlier_peer)
     })?;
     cluster.finish(3)
 }

@@ -63,9 +63,23 @@ pub fn splits_regions(setup: Setup) -> Checked {
 pub fn right_half_is_a_region(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(3, 3)?;
     cluster.write_unrepeatably("q")?;
-    cluster.phase("loses all snapshots of the new region");
-    cluster.block(|sent| sent.region_id != 1 && is(sent, MsgSnapshot));
+    // A leader sends a snapshot once an uninitialised peer has rejected its entries, so these wait for the split.
+    let is_early = |sent: &Envelope| sent.region_id != 1 && is(sent, MsgAppend);
+    cluster.block(is_early);
+    if cluster.rng.chance(500) {
+        cluster.block(is_for_parent_on_store_3);
+    }
     let right = cluster.split("b")?;
+    cluster.run_for(TICK)?;
+    cluster.unblock();
+    cluster.block(is_early);
+    cluster.run_for(ELECTION)?;
+    cluster.phase("loses all snapshots of the new region");
+    cluster.unblock();
+    // A store that got a snapshot of the parent has not applied the split.
+    if cluster.recorded(|sent| sent.region_id == 1 && is(sent, MsgSnapshot)).is_empty() {
+        cluster.block(move |sent| sent.region_id == right && is(sent, MsgSnapshot));
+    }
     for store in [2, 3] {
         cluster.change(right, Goal::Transfer(store))?;
     }
