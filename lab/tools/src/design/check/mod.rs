@@ -104,7 +104,7 @@ fn check_project(mut bench: Bench, variants: &Variants, is_narrowed: bool) -> Re
         problems.extend(bench.check_reference(|name| bench.detectors.contains(name))?);
     }
     println!("\nmistakes checked: {}; alternatives checked: {}", variants.mistakes.len(), variants.alternatives.len());
-    bench.timeouts.iter().for_each(|what| println!("detected only by a timeout: {what}"));
+    problems.extend(bench.timeouts.iter().map(|what| format!("detected only by a timeout: {what}")));
     Ok(problems)
 }
 
