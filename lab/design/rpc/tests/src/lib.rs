@@ -36,7 +36,9 @@ pub fn run(name: &'static str, start_client: StartClient, start_server: StartSer
         "m2_late_requests_rpc" => cases(RACES / 2, |service, case| late_requests(service, case, |_| Ok(()))),
         "m2_late_responses_rpc" => cases(RACES, late_responses),
         "m2_under_faults_rpc" => test.each_seed(|world| check(world, &|service| under_faults(service, false))),
-        "m3_recovers_any_text_rpc" => cases(COMMANDS, |service, case| any_text(service, case, RESTART)),
+        "m3_recovers_any_text_rpc" => {
+            cases(COMMANDS, |service, case| any_text(service, case, RESTART).and_then(|()| any_result(service, case)))
+        }
         "m3_crashes_anywhere_rpc" => cases(8 * RACES, crash),
         "m3_late_requests_rpc" => cases(RACES / 2, |service, case| late_requests(service, case, RESTART)),
         "m3_under_faults_rpc" => test.each_seed(|world| check(world, &|service| under_faults(service, true))),

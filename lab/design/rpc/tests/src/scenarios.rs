@@ -67,10 +67,15 @@ pub fn commands(service: &mut Service, case: u64) -> Checked {
     Ok(())
 }
 
-/// Gives each command unusual keys and values. `between` runs between the writes and the reads.
-pub fn any_text(service: &mut Service, case: u64, between: fn(&mut Service) -> Checked) -> Checked {
+fn unusual_texts() -> Vec<String> {
     let mut texts = Vec::from(["", " ", "1", "null", "a", "A", "a/b", "a\n", "é键\u{10ffff}"].map(String::from));
     texts.extend([('\0'..='\u{ff}').collect(), "x".repeat(1_000), "x".repeat(999) + "y"]);
+    texts
+}
+
+/// Gives each command unusual keys and values. `between` runs between the writes and the reads.
+pub fn any_text(service: &mut Service, case: u64, between: fn(&mut Service) -> Checked) -> Checked {
+    let mut texts = unusual_texts();
     // A key may be the name of one of the server's own records.
     service.execute(VICTIM, &set("k", Some("old")))?;
     texts.extend(service.observed.disk.keys().filter(|name| name.len() <= 1_000).take(8).cloned());
@@ -82,6 +87,18 @@ pub fn any_text(service: &mut Service, case: u64, between: fn(&mut Service) -> C
         texts.iter().try_for_each(|key| service.execute(RIVAL, &get(key)))?;
     }
     Ok(())
+}
+
+/// A response with an unusual result is lost, and the server restarts before the retry.
+pub fn any_result(service: &mut Service, case: u64) -> Checked {
+    unusual_texts().iter().try_for_each(|text| {
+        service.execute(VICTIM, &set("k", Some(text)))?;
+        service.world.network.cut(SERVER, VICTIM);
+        service.submit(VICTIM, &command(case, "k", text, "new"))?;
+        service.run_for(5 * MILLISECOND)?;
+        service.restart_server()?;
+        finish_race(service, case)
+    })
 }
 
 /// Loses the victim's requests, or its responses, for 1 s or for a minute.
@@ -166,7 +183,7 @@ pub fn under_faults(service: &mut Service, crashes: bool) -> Checked {
     })
 }
 
-/// While the victim's responses are lost, 98 more clients submit commands.
+/// While the victim's responses are lost, 98 more clients submit commands. Then every request arrives again.
 pub fn many_clients(service: &mut Service, case: u64) -> Checked {
     let command = begin_race(service, case)?;
     service.world.network.cut(SERVER, VICTIM);
@@ -178,10 +195,13 @@ pub fn many_clients(service: &mut Service, case: u64) -> Checked {
     if case >= RACES {
         service.restart_server()?;
     }
-    finish_race(service, case)
+    finish_race(service, case)?;
+    service.execute(RIVAL, &set("other", None))?;
+    service.duplicate_messages(usize::MAX, |from, to| from != RIVAL && to == SERVER)?;
+    service.execute(RIVAL, &get("other"))
 }
 
-/// Executes one kind of command on 2,500 keys, and deletes each again.
+/// Executes one kind of command on 2,500 keys, and deletes each again. Then the first requests arrive again.
 pub fn bounded_space(service: &mut Service, case: u64) -> Checked {
     for number in 1..=2_500 {
         let key = format!("{number:016}");
@@ -190,6 +210,8 @@ pub fn bounded_space(service: &mut Service, case: u64) -> Checked {
         let records = service.observed.disk.iter().map(|(name, contents)| (name.len() + contents.len()) as i64);
         limit_space("the disk", records.sum(), 2 * number)?;
     }
+    service.duplicate_messages(20, |from, _| from == VICTIM)?;
+    (1..=20).try_for_each(|number| service.execute(RIVAL, &get(&format!("{number:016}"))))?;
     let nodes = [("the server's memory", SERVER), ("client 1's memory", VICTIM), ("client 2's memory", RIVAL)];
     nodes.into_iter().try_for_each(|(place, node)| limit_space(place, service.drop_and_measure(node), 5_000))
 }

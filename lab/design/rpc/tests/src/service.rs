@@ -104,7 +104,13 @@ impl<'a> Service<'a> {
 
     /// Delivers a late copy of every message that was ever sent to `node`.
     pub fn duplicate_messages_to(&mut self, node: u64) -> Checked {
-        for (from, to, text) in self.observed.sent.iter().filter(|(_, to, _)| *to == node).cloned() {
+        self.duplicate_messages(usize::MAX, |_, to| to == node)
+    }
+
+    /// Delivers late copies of the first `count` messages whose sender and receiver are selected.
+    pub fn duplicate_messages(&mut self, count: usize, select: impl Fn(u64, u64) -> bool) -> Checked {
+        let selected = self.observed.sent.iter().filter(|(from, to, _)| select(*from, *to));
+        for (from, to, text) in selected.take(count).cloned() {
             let what = format!("(a late copy) {}", abridge(&text));
             self.world.send(from, to, 0, vec![("what", what.into())], Event::Message { from, to, text });
         }
