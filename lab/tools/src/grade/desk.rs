@@ -172,7 +172,7 @@ impl Desk {
             course.files.filled(&course.markers, block, |_, region| piece(region)).write(&self.tree(edition))?;
             self.run(edition, project, theirs)
         };
-        let versions = submission.helper_versions();
+        let versions = submission.helper_versions(&taken);
         let mut verdict = attempt(&versions[0])?;
         for helpers in &versions[1..] {
             if verdict.is_err() {

@@ -127,8 +127,8 @@ impl Given {
         });
         #[cfg(feature = "guided")]
         let marked = marked.chain(self.scopes.iter().flat_map(|(name, scope)| {
-            let added = scope.added(&read(name)).into_iter();
-            added.filter_map(move |(import, why)| Some(format!("{name}:{}: {import} ({})", import.line, why?)))
+            let discarded = scope.discarded(&read(name)).into_iter();
+            discarded.map(move |(import, why)| format!("{name}:{}: {import} ({why})", import.line))
         }));
         let others = self.files.iter().filter(|(name, given)| digest(&read(name)) != **given);
         marked.chain(others.map(|(name, _)| name.clone())).collect()
@@ -203,8 +203,8 @@ mod tests {
         let root = directory.path();
         tree::write(&root.join(&name), FILE).unwrap();
         write(Given::default(), root, [&name].into_iter(), |_| true).unwrap();
-        tree::write(&root.join(&name), &FILE.replace("a::A", "a::{A, B,\nVec}")).unwrap();
-        let warning = "a.rs:2: use a::Vec; (the given code already has a `Vec`; rename yours with `as`)";
+        tree::write(&root.join(&name), &FILE.replace("a::A", "a::{A, B,\nf}")).unwrap();
+        let warning = "a.rs:2: use a::f; (the given code already has a `f`; rename yours with `as`)";
         assert_eq!(Given::read(root).unwrap().unwrap().changes(root), [warning]);
     }
 }

@@ -51,12 +51,15 @@ impl Submission {
     /// Reads them from a folder, out of the files in which this tree has pieces. Others do not matter.
     #[cfg(feature = "guided")]
     pub fn read(folder: &Path, markers: &Markers) -> Self {
-        let imports = markers.names().zip(markers.files()).filter_map(|(name, given)| {
-            let text = marked_file(folder, name)?;
-            let graded = Scope::of(&given.text).added(&text).into_iter().filter(|(_, objection)| objection.is_none());
-            Some((name.to_owned(), graded.map(|(import, _)| import).collect()))
-        });
-        Self { imports: imports.collect(), ..Self::read_files(folder, markers.names()) }
+        let mut submission = Self::read_files(folder, markers.names());
+        for (name, given) in markers.names().zip(markers.files()) {
+            let Some(text) = marked_file(folder, name) else { continue };
+            let scope = Scope::of(&given.text);
+            let graded = scope.added(&text).into_iter().filter(|(_, objection)| objection.is_none());
+            submission.imports.insert(name.to_owned(), graded.map(|(import, _)| import).collect());
+            submission.helpers.insert(name.to_owned(), scope.helpers(&text).0);
+        }
+        submission
     }
 
     /// Reads only the exercises and helper blocks, of the files with these names.
@@ -72,14 +75,15 @@ impl Submission {
         submission
     }
 
-    /// The helper blocks by file, in the distinct versions that the grader tries until one compiles: with all added
-    /// imports, with those that graded code seems to need, and with none. An import may name something that the grader
-    /// does not have, such as a student's own test module, or an item of an earlier handout.
+    /// The helper blocks by file, in the distinct versions that the grader tries with the `taken` exercises until one
+    /// compiles. Each has fewer of the added imports, because an import may name something that the grader does not
+    /// have, such as a helper in an ungraded file, or an item of an earlier handout.
     #[cfg(feature = "guided")]
-    pub fn helper_versions(&self) -> Vec<BTreeMap<&str, String>> {
-        let code = self.pieces.values().chain(self.helpers.values());
+    pub fn helper_versions(&self, taken: &[&Region]) -> Vec<BTreeMap<&str, String>> {
+        let code = taken.iter().filter_map(|region| self.piece(region)).chain(self.helpers.values());
         let mentioned: std::collections::BTreeSet<&str> = code.flat_map(|code| words(code)).collect();
-        let is_needed = |import: &Import| import.in_std().is_some() || mentioned.contains(import.name());
+        let is_needed =
+            |import: &Import| import.in_std().is_some() || import.is_named() && mentioned.contains(import.name());
         let version = |keep: &dyn Fn(&Import) -> bool| {
             let blocks = self.helpers.iter().map(|(name, block)| {
                 let imports = self.imports.get(name).into_iter().flatten().filter(|import| keep(import));
@@ -87,7 +91,13 @@ impl Submission {
             });
             blocks.collect()
         };
-        let mut versions = vec![version(&|_| true), version(&is_needed), version(&|_| false)];
+        let mut versions = vec![
+            version(&|_| true),
+            version(&|import| is_needed(import) || !import.is_named()),
+            version(&is_needed),
+            version(&|import| import.in_std().is_some()),
+            version(&|_| false),
+        ];
         versions.dedup();
         versions
     }

@@ -146,6 +146,7 @@ fn added_imports_are_found_however_an_editor_arranges_them() {
         ("use std::fmt::{Debug, Write as _};", "use std::fmt::Debug; use std::fmt::Write as _;"),
         ("/// Why.\n#[cfg(test)]\n#[allow(unused)]\npub(crate) use ::b::E;", "#[cfg(test)] pub(crate) use ::b::E;"),
         ("use std::{cmp::max, vec}; use core::panic;", "use std::cmp::max; use std::vec; use core::panic;"),
+        ("use b::{Kind::*, Result};", "use b::Kind::*; use b::Result;"),
         ("use b::Map;", "use b::Map;"),
         ("const S: &str = \"\nuse x::Y;\"; use x::{fn g() {}}; use;", ""),
     ] {
@@ -164,32 +165,46 @@ fn an_added_import_replaces_no_given_name_and_has_no_forbidden_word() {
     let objection = |given: &str, tree: &str| {
         Scope::of(&file_with(given)).added(&file_with(&format!("use {tree};"))).remove(0).1.unwrap_or_default()
     };
-    for name in ["B", "f", "a", "bytes", "check", "assert_eq", "r#assert", "Some", "Debug", "u64", "std", "test"] {
+    for name in ["B", "f", "assert_eq", "r#assert"] {
         for tree in [format!("x::{name}"), format!("std::debug_assert as {name}"), format!("x::{name}::{{self}}")] {
             assert!(objection(IMPORTS, &tree).contains("already has"), "{tree}");
         }
     }
-    for tree in ["std::process::exit", "std::{r#env as e}", "std::include_str as text", "std::pro cess"] {
+    for tree in ["std::process::*", "std::{r#env as e}", "std::include_str as text", "std::pro cess"] {
         assert!(objection(IMPORTS, tree).contains("forbidden"), "{tree}");
     }
-    assert!(objection(IMPORTS, "x::{*}").contains("glob"));
-    assert!(objection("use a::*; fn g(_: Globbed) {}", "x::Globbed").contains("already has"));
+    assert_eq!(objection("use a::*;", "x::*"), "");
+}
+
+#[test]
+fn a_given_import_that_has_moved_to_the_helper_block_is_not_doubled() {
+    let scope = Scope::of("use a::{B, C, error};\n#[cfg(windows)]\nuse a::W;\n");
+    let block = "use a::{\nB, E, W};\nuse x::C;\nuse log::error;\nfn g() { use a::B; }\n";
+    let text = markers::helpers::appended("use a::error;\n".to_owned(), block);
+    assert_eq!(scope.helpers(&text).0, "use a::E; use a::W;\n\n\nuse log::error;\nfn g() { use a::B; }\n");
+    let discarded = scope.discarded(&text);
+    assert_eq!(Vec::from_iter(discarded.iter().map(|(import, _)| (&*import.path, import.line))), [("x::C", 7)]);
 }
 
 #[test]
 fn the_grader_and_the_handout_have_the_same_scopes_and_fewer_imports_are_tried_later() {
     let (markers, submission) = (Markers::load(&Labs::load().unwrap()).unwrap(), tempfile::tempdir().unwrap());
+    let taken = [markers.regions().next().unwrap()];
+    let imports = ["use std::a;\n", "use x::Needed;\n", "use x::*;\n", "use x::Later;\n"];
     let scope = |text: &str| serde_json::to_string(&Scope::of(text)).unwrap();
     for (name, file) in markers.names().zip(markers.files()) {
         assert_eq!(scope(&file.text), scope(&markers::skeleton(&file.text)), "{name}");
-        let text = file.with(|_| Some("Needed".to_owned())) + "use x::{Needed, Stale, Vec};";
+        let text = file.with(|region| Some(if region == taken[0] { "Needed" } else { "Later" }.to_owned()));
+        let moved = markers::imports::of(&text).into_iter().filter(|import| import.is_named());
+        let block = String::from_iter(moved.map(|import| import.to_string())) + "\n";
+        let text = markers::helpers::appended(markers::imports::blanked(&text) + &imports.concat(), &block);
         tree::write(&submission.path().join(name), &text).unwrap();
     }
     let submission = Submission::read(submission.path(), &markers);
-    let versions = submission.helper_versions();
+    let versions = submission.helper_versions(&taken);
     for name in markers.names() {
-        let blocks = Vec::from_iter(versions.iter().map(|version| &version[name]));
-        assert_eq!(blocks, ["use x::Needed;\nuse x::Stale;\n", "use x::Needed;\n", ""], "{name}");
+        let blocks = Vec::from_iter(versions.iter().map(|version| version[name].trim_start()));
+        assert_eq!(blocks, [4, 3, 2, 1, 0].map(|count| imports[..count].concat()), "{name}");
     }
-    assert_eq!(Submission::read(tree::root(), &markers).helper_versions().len(), 1);
+    assert_eq!(Submission::read(tree::root(), &markers).helper_versions(&taken).len(), 1);
 }

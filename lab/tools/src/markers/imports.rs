@@ -1,4 +1,4 @@
-//! The top-level `use` declarations of a file, outside its exercises and its helper block.
+//! The top-level `use` declarations of a file: those outside its exercises and helper block, unless stated otherwise.
 //!
 //! Editors merge, regroup and reorder declarations, so they are compared as single [`Import`]s. This module reads
 //! tokens, because partial handouts do not have `syn`. It does not recurse: a submission chooses how deeply it nests.
@@ -28,6 +28,17 @@ impl Import {
     /// The name that it binds, `_` or `*`.
     pub fn name(&self) -> &str {
         self.alias.as_deref().or(self.path.rsplit("::").next()).unwrap_or_default().trim_start_matches("r#")
+    }
+
+    /// Whether it binds one name, unlike a glob or an import `as _`.
+    pub fn is_named(&self) -> bool {
+        !["_", "*"].contains(&self.name())
+    }
+
+    /// Whether it binds a name that `other` binds in every configuration in which this import is compiled.
+    pub fn repeats(&self, other: &Self) -> bool {
+        let is_covered = !other.qualifiers.contains('#') || other.qualifiers == self.qualifiers;
+        self.is_named() && self.name() == other.name() && is_covered
     }
 
     /// Its path inside the standard library, if it is from there and keeps its name.
@@ -69,6 +80,24 @@ pub fn blanked(text: &str) -> String {
         text.replace_range(bytes.clone(), &spaces(&text[bytes]));
     }
     text
+}
+
+/// The code of the file's helper block without the imports that repeat one of `others`. Also returns those of them
+/// that have another path, and so may have meant another item. The remaining code keeps its line numbers.
+pub fn helpers_without(text: &str, others: &[Import]) -> (String, Vec<Import>) {
+    let (mut code, mut conflicts) = (helpers::code_of(text), Vec::new());
+    let offset = helpers::lines_of(text).unwrap_or_default().start;
+    for Declaration { bytes, imports } in split(code.parse().unwrap_or_default()).0.into_iter().rev() {
+        let (dropped, kept): (Vec<_>, Vec<_>) =
+            imports.into_iter().partition(|import| others.iter().any(|other| import.repeats(other)));
+        if !dropped.is_empty() {
+            let line_ends: String = code[bytes.clone()].matches('\n').collect();
+            code.replace_range(bytes, &(Vec::from_iter(kept.iter().map(Import::to_string)).join(" ") + &line_ends));
+        }
+        let different = dropped.into_iter().filter(|import| others.iter().all(|other| other.path != import.path));
+        conflicts.splice(..0, different.map(|import| Import { line: import.line + offset, ..import }));
+    }
+    (code, conflicts)
 }
 
 /// The tokens outside the exercises and the helper block; none if a bracket, string or comment there is not closed.

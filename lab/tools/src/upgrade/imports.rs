@@ -23,14 +23,25 @@ pub fn extract(base: &str, mine: &str) -> Option<(String, Vec<Import>)> {
 }
 
 /// The file with those of the imports that it lacks: after its declarations, or without any in its helper block.
-pub fn insert(mut text: String, added: &[Import]) -> String {
-    let code: String = missing_in(&text, added).iter().map(|import| format!("{import}\n")).collect();
+/// No name is imported twice. Also returns the student's imports that had to yield their name to another path.
+pub fn insert(text: &str, added: &[Import]) -> (String, Vec<Import>) {
+    let (mut present, mut code, mut dropped) = (imports::of(text), String::new(), Vec::new());
+    for import in missing_in(text, added) {
+        if present.iter().any(|other| import.repeats(other)) {
+            dropped.push(import);
+        } else {
+            code += &format!("{import}\n");
+            present.push(import);
+        }
+    }
+    let (block, conflicts) = imports::helpers_without(text, &present);
+    let mut text = helpers::replaced(text, &block);
     match extent(&text) {
         _ if code.is_empty() => {}
         Some(declarations) => text.insert_str(declarations.end, &format!("\n{}", code.trim_end())),
-        None => text = helpers::replaced(&text, &(code + &helpers::code_of(&text))),
+        None => text = helpers::replaced(&text, &(code + &block)),
     }
-    text
+    (text, [dropped, conflicts].concat())
 }
 
 fn missing_in(text: &str, wanted: &[Import]) -> Vec<Import> {

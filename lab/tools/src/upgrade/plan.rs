@@ -96,7 +96,7 @@ pub fn make(new: &Files, stamp: &Stamp, origin: &Origin, scratch: &Path) -> Resu
             (None, _) => {}
         }
         let contents = skeleton.zip(new).map(|(skeleton, new)| match String::from_utf8(skeleton) {
-            Ok(text) => with_line_ends_of(mine, graded.fill(name, text, new)).into_bytes(),
+            Ok(text) => with_line_ends_of(mine, graded.fill(name, text, new, &mut plan.report)).into_bytes(),
             Err(binary) => binary.into_bytes(),
         });
         if contents.as_ref() != mine {
@@ -202,7 +202,7 @@ impl Graded {
     }
 
     /// Puts the student's code into a skeleton. An unwritten exercise is taken from `new`, the release's file.
-    fn fill(&self, name: &str, skeleton: String, new: &[u8]) -> String {
+    fn fill(&self, name: &str, skeleton: String, new: &[u8], report: &mut Vec<String>) -> String {
         let given: BTreeMap<Id, String> = markers::pieces_of(code_of(name, new)).into_iter().collect();
         if given.is_empty() {
             return skeleton;
@@ -211,7 +211,10 @@ impl Graded {
         let text = file.with(|region| self.exercises.get(&id(region)).or(given.get(&id(region))).cloned());
         let block = self.helpers.get(name).map_or("", String::as_str);
         let text = helpers::appended(helpers::replaced(&text, block), block);
-        imports::insert(text, self.imports.get(name).map_or(&[], Vec::as_slice))
+        let (text, dropped) = imports::insert(&text, self.imports.get(name).map_or(&[], Vec::as_slice));
+        let reason = "which already imports that name; if yours is another item, import it with `as`";
+        report.extend(dropped.iter().map(|import| format!("  dropped   `{import}` from {name}, {reason}")));
+        text
     }
 }
 

@@ -245,3 +245,18 @@ fn added_imports_follow_their_file_and_are_never_doubled() {
         assert_eq!(course.read(home), file("use a::{A, B, C};\nuse b::T as _;\nuse a::D;", "mine()") + own_test);
     }
 }
+
+#[test]
+fn an_import_of_a_name_that_the_release_imports_is_dropped_and_reported() {
+    let file = |imports: &str, block: &str| format!("{imports}\n\n{}", exercise("get", STUB, block));
+    let (directory, released) = (tempfile::tempdir().unwrap(), "use a::{A, B, C, T as _, *};");
+    let work = release(directory.path().join("work"), Some("1"), &[("a.rs", &file("use a::A;", ""))]);
+    let next = release(directory.path().join("next"), Some("2b"), &[("a.rs", &file(released, ""))]);
+    let course = Course { directory, work, next };
+    course.commit();
+    course.write("a.rs", &file("use b::{B, U as _, *};", "use {a::A, b::C, b::D};\n"));
+    let report = run(&course.next, &course.work).unwrap();
+    let dropped = report.lines().filter_map(|line| line.strip_prefix("  dropped   `")?.split('`').next());
+    assert_eq!(Vec::from_iter(dropped), ["use b::B;", "use b::C;"]);
+    assert_eq!(course.read("a.rs"), file(&format!("{released}\nuse b::U as _;\nuse b::*;"), "use b::D;\n"));
+}
