@@ -3,7 +3,7 @@
 //! Invariants: the balances sum to zero in every snapshot, where an absent account holds zero. A value is
 //! `BALANCE@START_TS`, so it names its writer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -158,18 +158,7 @@ pub(crate) fn last_timestamp(history: &History) -> u64 {
     all.max().unwrap_or(0)
 }
 
-/// Without a feed, only reads show outcomes. An undetermined transfer that nobody has read counts as rolled back.
-fn settle_unread(history: &mut History) {
-    let read = BTreeSet::from_iter(history.transactions().flat_map(|txn| &txn.reads).map(|read| &read.value));
-    let transfers = history.transactions().filter(|txn| txn.told.is_empty() && !txn.writes.is_empty());
-    let unread = transfers.filter(|txn| !txn.writes.values().any(|value| read.contains(value)));
-    for start_ts in Vec::from_iter(unread.map(|txn| txn.start_ts)) {
-        history.tell(start_ts, Fate::RolledBack);
-    }
-}
-
-pub(crate) fn check(history: &mut History) -> Result<String, String> {
-    settle_unread(history);
+pub(crate) fn check(history: &History) -> Result<String, String> {
     snapshot_isolation::check(history).map_err(|violation| format!("{}: {violation}", violation.rule))?;
     let committed = history.transactions().filter(|txn| txn.is_committed()).count();
     Ok(format!("{} transactions, of which {committed} committed a transfer", history.transactions().count()))

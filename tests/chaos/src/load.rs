@@ -167,7 +167,7 @@ impl Load {
             report.check("change feed", feed.check(&mut observed.transactions, last_ts));
         }
         if last_ts > 0 {
-            report.check("snapshot isolation", bank::check(&mut observed.transactions));
+            report.check("snapshot isolation", bank::check(&observed.transactions));
         }
         for (rule, message) in observed.violations {
             report.check(rule, Err(message));

@@ -207,10 +207,8 @@ impl<'a> Committed<'a> {
             let commit_ts = match told(txn) {
                 Some(Fate::Committed(commit_ts)) => commit_ts,
                 Some(Fate::RolledBack) => continue,
-                None => match seen.get(&txn.start_ts) {
-                    Some(seen) => latest_commit(history, txn, *seen),
-                    None => continue,
-                },
+                None if seen.contains_key(&txn.start_ts) => latest_commit(history, txn, &seen),
+                None => continue,
             };
             committed.at.insert(txn.start_ts, commit_ts);
             for key in txn.writes.keys() {
@@ -267,10 +265,11 @@ impl<'a> Committed<'a> {
 
 /// The latest time at which a transaction of unknown outcome can have been committed: it was seen at a timestamp, and others have had its keys
 /// after it.
-fn latest_commit(history: &History, txn: &Transaction, seen: u64) -> u64 {
-    let others = history.transactions().filter(|other| other.told.first() != Some(&Fate::RolledBack));
+fn latest_commit(history: &History, txn: &Transaction, seen: &BTreeMap<u64, u64>) -> u64 {
+    // Another transaction of unknown outcome may have been rolled back, unless it was seen too.
+    let others = history.transactions().filter(|other| other.is_committed() || seen.contains_key(&other.start_ts));
     let next = others
         .flat_map(|other| &other.holds)
         .filter(|(key, since)| txn.writes.contains_key(*key) && txn.holds.get(*key).is_some_and(|held| *since > held));
-    next.map(|(_, since)| *since).fold(seen, u64::min)
+    next.map(|(_, since)| *since).fold(seen[&txn.start_ts], u64::min)
 }
