@@ -7,11 +7,12 @@ use bytes::Bytes;
 use design_harness::sim_kit::faults::Fault;
 use design_harness::sim_kit::history::Operation;
 use design_harness::{Broken, Checked, MILLISECOND, SECOND, World};
-use design_stack::{Error, Layer, Layers};
+use design_stack::{Error, Layer, Layers, Settings};
 use store_interface::Command;
 use txn_interface::{KeyRange, Outcome};
 
-use crate::cluster::Cluster;
+use crate::clients::{Client, KEYS};
+use crate::cluster::{Cluster, STORES};
 use crate::diagnosis::diagnose;
 use crate::{run, scenarios};
 
@@ -96,7 +97,7 @@ fn an_open_transaction_keeps_its_snapshot_through_a_collection() {
 fn only_a_write_without_a_response_is_undetermined() {
     with_cluster("", 0, |cluster| {
         let attempt = |command: Command, expected| {
-            async move |client: &mut crate::clients::Client| {
+            async move |client: &mut Client| {
                 let deadline = client.database.now() + Duration::from_millis(100);
                 assert_eq!(client.database.raw_until(command, deadline).await, Err(expected));
                 assert!(client.database.now() < deadline + Duration::from_millis(1));
@@ -148,4 +149,18 @@ fn a_diagnosis_names_the_lowest_and_smallest_swap() {
     });
     assert!(moved.contains("3 of 25 seeds fail\nadding txn to GIVEN cures") && moved.contains("rare"), "{moved}");
     assert!(advice(|_, _| unless(false)).contains("no swap cures it"));
+}
+
+/// Every write outlasts `CALL_TIMEOUT`, and a server may write again for each retry.
+#[test]
+fn transactions_commit_on_disks_that_stay_slow() {
+    let mut world = World::new(0, 0, None);
+    let mut cluster = Cluster::new(&mut world, Settings::new(Layers::default(), 0)).unwrap();
+    cluster.run_until(3 * SECOND, |_| false).unwrap();
+    (1..=STORES).for_each(|store| cluster.world().inject(&Fault::SetDisk { store, sync_micros: 260 * MILLISECOND }));
+    for (id, key) in (1..).zip(KEYS) {
+        let write = async move |client: &mut Client| client.insist_on_commit(&[key.into()], 0).await;
+        cluster.clients.start(&cluster.gateway, id, cluster.rng.fork("writer"), write);
+    }
+    cluster.await_clients().and_then(|()| cluster.audit()).unwrap();
 }

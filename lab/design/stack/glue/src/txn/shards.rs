@@ -30,6 +30,10 @@ const STARTS: [&str; 3] = ["", "h", "p"];
 /// While the store is unavailable, retries pile up in a server. It loses the requests beyond this number.
 const MOST_REQUESTS: usize = 1024;
 
+/// Each timeout doubles a client's next ones, up to this. With a fixed timeout, a disk that is slower than that would
+/// fail every call, and the retries would keep it slow.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(8);
+
 struct Shard {
     server: MyServer,
     requests: Cell<usize>,
@@ -71,7 +75,8 @@ impl Shards {
         let running = self.running.clone().await;
         let start_ts = self.shared.timestamp();
         self.active.borrow_mut().insert(start_ts);
-        (start_ts, host::cluster(Rc::new(Connection(Rc::new(Client { shards: self.clone(), running, start_ts })))))
+        let client = Client { shards: self.clone(), running, start_ts, timeout: CALL_TIMEOUT.into() };
+        (start_ts, host::cluster(Rc::new(Connection(Rc::new(client)))))
     }
 }
 
@@ -103,6 +108,7 @@ struct Client {
     shards: Rc<Shards>,
     running: Rc<[Shard]>,
     start_ts: Timestamp,
+    timeout: Cell<Duration>,
 }
 
 impl Drop for Client {
@@ -156,7 +162,14 @@ impl Link for Connection {
             let Ok(Some(response)) = response.await else { return future::pending().await };
             response
         };
-        Box::pin(async move { self.shared().runtime.timeout(CALL_TIMEOUT, response).await.ok_or(Timeout) })
+        Box::pin(async move {
+            let limit = self.0.timeout.get();
+            let response = self.shared().runtime.timeout(limit, response).await;
+            if response.is_none() {
+                self.0.timeout.set((2 * limit).clamp(self.0.timeout.get(), LONGEST_TIMEOUT));
+            }
+            response.ok_or(Timeout)
+        })
     }
 
     fn timestamp(&self) -> Task<'_, Timestamp> {
