@@ -83,7 +83,8 @@ impl Directory {
         let text = fs::read_to_string(self.0.join(MANIFEST))?;
         let format = text[FORMAT_PREFIX.len()..].lines().next().unwrap_or_default();
         ensure!(format == FORMAT, "{name} has format {format}, not {FORMAT}; delete it with `make my-clean`");
-        Manifest::parse(&text).with_context(|| format!("{name} has a damaged manifest; delete it with `make my-clean`"))
+        Manifest::parse(&text)
+            .with_context(|| format!("{name} has a corrupted manifest; delete it with `make my-clean`"))
     }
 
     pub fn save(&self, Manifest { id, port, given, data_format }: &Manifest) -> Result<()> {

@@ -80,11 +80,11 @@ impl Transaction for OpenTransaction {
         if keys == chaos::bank::keys() {
             let scan = Command::Scan { start: Bytes::new(), end: Bytes::new(), limit: usize::MAX };
             let Reply::Pairs(pairs) = self.session.execute(scan).await? else { unreachable!("a scan returns pairs") };
-            return Ok(Values::from_iter(pairs));
+            return Ok(pairs.into_iter().map(|(key, value)| (key.slice(1..), value)).collect());
         }
         let mut values = Values::new();
         for key in keys {
-            let value = value_of(self.session.execute(Command::Get { key: key.clone() }).await?);
+            let value = value_of(self.session.execute(Command::Get { key: spread(key) }).await?);
             values.extend(value.map(|value| (key.clone(), value)));
         }
         Ok(values)
@@ -92,10 +92,16 @@ impl Transaction for OpenTransaction {
 
     async fn commit(mut self, writes: Values) -> Result<u64, Error> {
         for (key, value) in writes {
-            self.session.execute(Command::Put { key, value }).await?;
+            self.session.execute(Command::Put { key: spread(&key), value }).await?;
         }
         Ok(self.session.commit().await?)
     }
+}
+
+/// The accounts' keys would all be in one shard. A first byte spreads them, so that a commit needs both its phases.
+fn spread(account: &[u8]) -> Bytes {
+    let first = b"amz"[account.last().map_or(0, |&digit| usize::from(digit) % 3)];
+    [&[first], account].concat().into()
 }
 
 /// The report shows a worker's panic as a failed check.

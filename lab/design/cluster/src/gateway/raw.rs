@@ -1,7 +1,7 @@
 //! Raw commands, with one retry that the simulator cannot have: of a put or delete whose leader's process has exited.
 //!
 //! Such a write is already in the log, or never will be, so it cannot take effect after its retry. It may take effect
-//! twice. Nobody can observe that, because a latch keeps other writes of the key from coming between the two.
+//! twice. No client can observe that, because a latch keeps other writes of the key from coming between the two.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -15,8 +15,8 @@ use proto::kvrpcpb::{
     RawBatchDeleteRequest, RawBatchGetRequest, RawBatchPutRequest, RawCasRequest, RawChecksumRequest,
     RawDeleteRangeRequest, RawDeleteRequest, RawGetKeyTtlRequest, RawGetRequest, RawPutRequest, RawScanRequest,
 };
-use proto::tikvpb::batch_commands_request::request::Cmd as Asked;
-use proto::tikvpb::batch_commands_response::{Response, response::Cmd as Answered};
+use proto::tikvpb::batch_commands_request::request::Cmd as BatchRequest;
+use proto::tikvpb::batch_commands_response::{Response, response::Cmd as BatchResponse};
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use tonic::{Request, Status, Streaming};
 
@@ -75,17 +75,25 @@ async fn respond_alone<R: RawRequest>(gateway: Handle, request: Request<R>) -> R
     respond(gateway, request.into_inner(), timeout).await
 }
 
-async fn respond_in_batch(gateway: Handle, id: u64, request: Option<Asked>) -> Result<BatchCommandsResponse, Status> {
+async fn respond_in_batch(
+    gateway: Handle,
+    id: u64,
+    request: Option<BatchRequest>,
+) -> Result<BatchCommandsResponse, Status> {
     let response = match request {
-        Some(Asked::RawGet(request)) => Answered::RawGet(respond(gateway, request, None).await),
-        Some(Asked::RawBatchGet(request)) => Answered::RawBatchGet(respond(gateway, request, None).await),
-        Some(Asked::RawPut(request)) => Answered::RawPut(respond(gateway, request, None).await),
-        Some(Asked::RawBatchPut(request)) => Answered::RawBatchPut(respond(gateway, request, None).await),
-        Some(Asked::RawDelete(request)) => Answered::RawDelete(respond(gateway, request, None).await),
-        Some(Asked::RawBatchDelete(request)) => Answered::RawBatchDelete(respond(gateway, request, None).await),
-        Some(Asked::RawDeleteRange(request)) => Answered::RawDeleteRange(respond(gateway, request, None).await),
-        Some(Asked::RawScan(request)) => Answered::RawScan(respond(gateway, request, None).await),
-        Some(Asked::GetHealthFeedback(_)) => Answered::GetHealthFeedback(Default::default()),
+        Some(BatchRequest::RawGet(request)) => BatchResponse::RawGet(respond(gateway, request, None).await),
+        Some(BatchRequest::RawBatchGet(request)) => BatchResponse::RawBatchGet(respond(gateway, request, None).await),
+        Some(BatchRequest::RawPut(request)) => BatchResponse::RawPut(respond(gateway, request, None).await),
+        Some(BatchRequest::RawBatchPut(request)) => BatchResponse::RawBatchPut(respond(gateway, request, None).await),
+        Some(BatchRequest::RawDelete(request)) => BatchResponse::RawDelete(respond(gateway, request, None).await),
+        Some(BatchRequest::RawBatchDelete(request)) => {
+            BatchResponse::RawBatchDelete(respond(gateway, request, None).await)
+        }
+        Some(BatchRequest::RawDeleteRange(request)) => {
+            BatchResponse::RawDeleteRange(respond(gateway, request, None).await)
+        }
+        Some(BatchRequest::RawScan(request)) => BatchResponse::RawScan(respond(gateway, request, None).await),
+        Some(BatchRequest::GetHealthFeedback(_)) => BatchResponse::GetHealthFeedback(Default::default()),
         _ => return Err(grpc::unimplemented("this request of BatchCommands")),
     };
     let responses = vec![Response { cmd: Some(response) }];
