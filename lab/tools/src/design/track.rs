@@ -32,6 +32,7 @@ pub struct Release {
     /// Prefixes of paths.
     pub files: Vec<String>,
     /// The limit on the size of the whole handout, with its documentation and lock files.
+    #[cfg_attr(not(feature = "upkeep"), allow(dead_code))]
     pub max_lines: usize,
 }
 

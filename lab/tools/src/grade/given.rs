@@ -80,7 +80,7 @@ pub fn check(root: &Path, project: &Project) -> Result<()> {
     let changes = given.changes(root);
     if !changes.is_empty() {
         let remedy = match &project.solution {
-            Some(package) => format!("The grader takes only the Rust files in {package}/src."),
+            Some(_) => "The grader takes only the Rust files in lab/design/*/solution/src.".to_owned(),
             None => "Move helper functions to the `lab:helpers` block at the end of a file with \
                      exercises.\nLeave your own tests where they are."
                 .to_owned(),

@@ -5,7 +5,7 @@ use design_harness::sim_kit::external::External;
 use design_harness::sim_kit::faults::{Fault, FaultMix, Victim};
 use design_harness::sim_kit::history::Operation;
 use design_harness::{Checked, MILLISECOND, SECOND, World};
-use design_stack::{Layers, Settings};
+use design_stack::{Layers, RegionStatus, Settings};
 use test_design_store::Event;
 
 use crate::audit::PROGRESS_LIMIT;
@@ -69,6 +69,12 @@ impl Cluster<'_> {
         self.load(further, 8 * SECOND)
     }
 
+    /// Crashes the store that leads a region, until the faults end.
+    fn kill_leader(&mut self, region: Option<&RegionStatus>) {
+        let victim = region.and_then(|region| region.leader).map_or(Victim::Leader, Victim::Store);
+        self.world().inject(&Fault::Crash { victim, down: 2 * PROGRESS_LIMIT });
+    }
+
     /// Requires 2 s without an election.
     fn await_stable_leaders(&mut self) -> Checked {
         let terms = |cluster: &Self| Vec::from_iter(cluster.regions().iter().map(|it| (it.region.id, it.term)));
@@ -114,6 +120,9 @@ pub fn split_races_with_move(world: &mut World<Event>, layers: Layers) -> Checke
         cluster.await_moves()?;
     }
     cluster.await_stable_leaders()?;
+    // If Raft has kept a voter that the store declined, the other two peers are no majority.
+    cluster.kill_leader(cluster.regions().first());
+    cluster.require(async |client| client.insist(Operation::Get { key: "b".into() }).await)?;
     cluster.audit()
 }
 
@@ -129,8 +138,7 @@ pub fn leader_dies(world: &mut World<Event>, layers: Layers) -> Checked {
         cluster.clients.start(&cluster.gateway, 9, cluster.rng.fork("writer"), write);
         let delay = cluster.rng.below(8 * MILLISECOND);
         cluster.run_until(delay, |_| false)?;
-        let victim = cluster.regions().last().and_then(|region| region.leader).map_or(Victim::Leader, Victim::Store);
-        cluster.world().inject(&Fault::Crash { victim, down: 2 * PROGRESS_LIMIT });
+        cluster.kill_leader(cluster.regions().last());
         cluster.require(write)?;
         cluster.world().heal();
     }
