@@ -63,7 +63,7 @@ pub struct Cluster<'a> {
     pub(crate) captured: Vec<Message>,
     /// During a search, the messages and syncs that wait for it instead of the world, with their causes in the trace.
     pub(crate) held: Option<Vec<(EventId, Event)>>,
-    start: Start,
+    pub(crate) start: Start,
     running: BTreeMap<u64, Box<dyn Node>>,
     shut_down: BTreeSet<u64>,
     last_sync_ends: BTreeMap<u64, VirtualTime>,

@@ -93,7 +93,7 @@ pub struct Script<'a> {
     pub milestone: u64,
     /// Whether the peers send only what the script says.
     pub is_quiet: bool,
-    /// Whether the node has sent a pre-vote request. Only then does it get any.
+    /// Whether the node has sent a pre-vote request.
     pub uses_pre_vote: bool,
     last_sent: Option<Message>,
     milliseconds: u64,

@@ -4,7 +4,7 @@
 //! `n` of a test is the `n`th run of the search. Shorter runs come first, so the first failure is a shortest one.
 //!
 //! A node's state and outputs, and here also its random numbers, follow from its own inputs. Two runs that give each
-//! node the same inputs in the same order therefore reach the same state, and the search performs only one of them.
+//! node the same actions in the same order therefore reach the same state, and the search skips the second.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use design_harness::sim_kit::rng::SeededRng;
 use design_harness::{Checked, Step, Test, World};
 use raft_interface::Start;
-use raft_interface::eraftpb::{ConfChangeType, Message};
+use raft_interface::eraftpb::{ConfChangeType, Message, MessageType};
 
 use crate::cluster::{Cluster, Event, TICK};
 use crate::machine::digest;
@@ -44,6 +44,11 @@ pub enum Action {
     Transfer(usize),
     Change(ConfChangeType, usize),
     Read,
+    Tick,
+    /// In a prefix: the node works with a peer until a message of this type is on its way to that peer.
+    UntilSent(MessageType, usize),
+    /// In a prefix: the node works with a peer until it leads and has applied its whole log.
+    UntilApplied(usize),
 }
 
 type Move = (usize, Action);
@@ -95,6 +100,9 @@ impl Search<'_> {
         let outcome = catching(|| {
             let mut run = Run::new(world, self.start, milestone, &mut story)?;
             prefix.iter().try_for_each(|&next| run.perform(next))?;
+            if !run.is_prepared && path.is_empty() {
+                println!("note: the nodes did not reach prepared state {origin}, so the search starts from another");
+            }
             run.story.extend(path.first().map(|_| "from that prepared state, the search chose:".to_owned()));
             path.iter().try_for_each(|&next| run.perform(next))?;
             let moves = actions.iter().copied().filter(|next| !path.contains(next)).chain(run.pending_moves());
@@ -121,6 +129,7 @@ struct Run<'a> {
     /// A digest of each node's inputs.
     histories: [u64; 4],
     last_received: [Option<Message>; 4],
+    is_prepared: bool,
     story: &'a mut Vec<String>,
 }
 
@@ -136,7 +145,7 @@ impl<'a> Run<'a> {
         cluster.held = Some(Vec::new());
         story.push(format!("  node {leader} leads the voters [1, 2, 3], which have applied its log"));
         let ids = [vec![leader], cluster.voters_except(leader), vec![4]].concat();
-        Ok(Self { cluster, ids, histories: [0, 1, 2, 3], last_received: Default::default(), story })
+        Ok(Self { cluster, ids, histories: [0, 1, 2, 3], last_received: Default::default(), is_prepared: true, story })
     }
 
     /// The messages on their way to a node, oldest first, with their positions among the held events.
@@ -183,6 +192,7 @@ impl<'a> Run<'a> {
             // Which read indexes are correct depends on the other nodes.
             Read => digest((action, self.cluster.observer.nodes.values().map(|node| node.view.commit).max())),
             Duplicate if self.last_received[node].is_none() => return histories,
+            UntilSent(..) | UntilApplied(_) => return histories,
             _ => digest(action),
         };
         histories[node] = digest((histories[node], input));
@@ -230,6 +240,13 @@ impl<'a> Run<'a> {
                 }
                 Ok(())
             }
+            Tick => self.tell(id, "ticks").call(id, |node, host| node.tick(host)),
+            UntilSent(kind, peer) => self.drive(node, peer, |run| {
+                run.inbox(peer).any(|(_, message)| message.from == id && message.msg_type() == kind)
+            }),
+            UntilApplied(peer) => self.drive(node, peer, |run| {
+                run.cluster.node(id).leads() && run.cluster.have_applied(&[id], run.cluster.node(id).view.last)
+            }),
             Crash => {
                 let cluster = self.tell(id, "crashes, loses its unsynced writes, and restarts");
                 cluster.held.get_or_insert_default().retain(|held| !matches!(held.1, Event::Synced(own) if own == id));
@@ -244,6 +261,26 @@ impl<'a> Run<'a> {
                 cluster.propose_conf_change(id, kind, ids[other]).map(drop)
             }
         }
+    }
+
+    /// Gives two nodes each other's messages, else their syncs, else ticks, until `is_reached`. Designs differ in
+    /// which of these they need. No rule promises the goal, so missing it is not a failure.
+    fn drive(&mut self, node: usize, peer: usize, is_reached: impl Fn(&Self) -> bool) -> Checked {
+        for _ in 0..MOST_TURNS {
+            if is_reached(self) {
+                return Ok(());
+            }
+            let receive = [(peer, node), (node, peer)].into_iter().find_map(|(to, from)| {
+                Some((to, Receive(self.inbox(to).position(|(_, message)| message.from == self.ids[from])?)))
+            });
+            let sync = [node, peer].into_iter().find_map(|one| self.oldest_sync(one).map(|_| (one, Sync)));
+            match receive.or(sync) {
+                Some(next) => self.perform(next)?,
+                None => [node, peer].into_iter().try_for_each(|one| self.perform((one, Tick)))?,
+            }
+        }
+        self.is_prepared = false;
+        Ok(())
     }
 
     /// Notes in the report and the trace what is about to happen.

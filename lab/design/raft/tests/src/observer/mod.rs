@@ -234,3 +234,17 @@ impl Observer {
         Ok(())
     }
 }
+
+#[test]
+fn the_only_voter_may_reuse_a_term_and_an_index_that_a_crash_lost() {
+    let mut observer = Observer::new(&[1]);
+    observer.add(1);
+    for (data, kept) in [("lost", 0), ("kept", 1)] {
+        let hard_state = Some(raft_interface::eraftpb::HardState { term: 1, vote: 1, commit: 0 });
+        let entries = vec![Entry { index: 1, term: 1, data: data.into(), ..Entry::default() }];
+        observer.wrote(1, Write { hard_state, snapshot: None, entries }).and_then(|()| observer.returned(1)).unwrap();
+        observer.ledger.proposed.insert((1, 1));
+        observer.crashed(1, kept);
+        assert_eq!(observer.ledger.proposed.len(), kept);
+    }
+}

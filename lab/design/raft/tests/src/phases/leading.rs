@@ -6,6 +6,7 @@ use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
 use raft_interface::eraftpb::{Entry, Message, MessageType::*};
 
 use super::{leads, propose_slowly};
+use crate::cluster::TICK;
 use crate::script::{NODE, SOON, Script, TIMEOUT, message, read_request};
 
 fn transfers(script: &Script) -> bool {
@@ -142,11 +143,14 @@ fn aborts_a_transfer(script: &mut Script) -> Checked {
     script.clear();
     script.is_quiet = true;
     script.transfer(2)?;
+    let started = script.cluster.world.now();
     let must = "send MsgTimeoutNow at once to a target that has its whole log";
     script.expect(must, 2, |sent| sent.msg_type() == MsgTimeoutNow && sent.to == 2)?;
     script.is_quiet = false;
-    for (ticks, accepts) in [(ELECTION_TICKS - SOON, false), (TIMEOUT - ELECTION_TICKS + SOON, true)] {
-        script.idle(ticks)?;
+    for (ticks, accepts) in [(ELECTION_TICKS - 1, false), (TIMEOUT, true)] {
+        while script.cluster.world.now() < started + ticks * TICK {
+            script.step()?;
+        }
         let accepted = script.cluster.propose(NODE)?;
         script.require(
             "reject proposals for 10 to 20 ticks, and then abort the transfer",

@@ -9,7 +9,7 @@ mod leading;
 mod terms;
 
 use design_harness::sim_kit::faults::{Fault, HEALTHY_SYNC};
-use design_harness::{Checked, World};
+use design_harness::{Checked, SECOND, World};
 use raft_interface::Start;
 use raft_interface::eraftpb::ConfChangeType::{AddNode, RemoveNode};
 use raft_interface::eraftpb::{Message, MessageType::*};
@@ -35,12 +35,7 @@ const PHASES: &[Row] = &[
     (3, "a restarted leader", |script| lead(script).and_then(|()| script.restart())),
     (4, "a follower with only a snapshot", |script| install(script, first_leader())),
     (4, "restarted with only a snapshot", |script| install(script, first_leader()).and_then(|()| script.restart())),
-    (4, "a leader that sends a snapshot", |script| {
-        lead(script)?;
-        script.cluster.compact(NODE)?;
-        script.send(Message { reject: true, index: 6, ..message(MsgAppendResponse, 4, script.term) });
-        script.idle(SOON)
-    }),
+    (4, "a leader that sends a snapshot", send_snapshot),
     (5, "a leader in a transfer", |script| lead(script).and_then(|()| script.transfer(3))),
     (5, "a candidate in a transfer", |script| {
         script.ask(message(MsgTimeoutNow, 2, 10), MsgRequestVote, "campaign at once", |_| true)
@@ -131,6 +126,20 @@ fn lead(script: &mut Script) -> Checked {
     script.commit_with(&[2, 3], 7)?;
     let index = script.cluster.must_propose(NODE)?;
     script.acknowledge(2, index)
+}
+
+/// Node 4 has an empty log. It rejects every `MsgAppend`, except that one from index 0 is lost.
+fn send_snapshot(script: &mut Script) -> Checked {
+    lead(script)?;
+    script.cluster.compact(NODE)?;
+    let snapshot = script.poll(10 * SECOND / TICK, |script| {
+        while let Some(append) = script.take(|sent| sent.msg_type() == MsgAppend && sent.to == 4 && sent.index > 0) {
+            script.send(Message { reject: true, index: append.index, ..message(MsgAppendResponse, 4, script.term) });
+        }
+        script.take(|sent| sent.msg_type() == MsgSnapshot && sent.to == 4)
+    })?;
+    script.require("send a snapshot to node 4, which needs compacted entries", snapshot.is_some())?;
+    script.idle(SOON)
 }
 
 fn install(script: &mut Script, leader: Peer) -> Checked {

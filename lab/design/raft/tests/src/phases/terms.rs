@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use design_harness::{Checked, MILLISECOND};
+use design_harness::{Checked, MILLISECOND, World};
 use raft_interface::HEARTBEAT_TICKS;
 use raft_interface::eraftpb::Message;
 use raft_interface::eraftpb::MessageType::{self, *};
@@ -80,11 +80,30 @@ pub fn ignores_earlier_terms(script: &mut Script) -> Checked {
     script.require("change nothing for a message of an earlier term", state(script) == before)
 }
 
+/// Sends the node pre-vote requests, and returns them. Only a solution that sends such requests gets any.
+fn gets_pre_vote_requests(script: &mut Script) -> Checked<Vec<Message>> {
+    // The node may not have campaigned yet, so another one shows what the solution does.
+    let world = &mut World::new(0, 0, None);
+    let mut probe = Script::new(world, script.cluster.start, &[1, 2, 3])?;
+    probe.await_campaign(2)?;
+    if !probe.uses_pre_vote {
+        return Ok(Vec::new());
+    }
+    let (term, vote) = (script.node().view.term, script.node().view.vote);
+    let request = |(index, log_term, _)| Message { index, log_term, ..message(MsgRequestPreVote, 3, term + 5) };
+    let requests = Vec::from_iter(candidates(script).into_iter().map(request));
+    requests.iter().for_each(|request| script.send(request.clone()));
+    script.idle(1)?;
+    let is_unchanged = (script.node().view.term, script.node().view.vote) == (term, vote);
+    script.require("keep its term and vote when it gets a pre-vote request", is_unchanged).map(|()| requests)
+}
+
 pub fn keeps_its_timer(script: &mut Script) -> Checked {
+    let pre_vote_requests = gets_pre_vote_requests(script)?;
     if leads(script) {
         return sends_heartbeats(script);
     }
-    let (term, mut noise) = (script.node().view.term, earlier_messages(script));
+    let (term, mut noise) = (script.node().view.term, [earlier_messages(script), pre_vote_requests].concat());
     noise.push(message(MsgHeartbeatResponse, 3, term));
     noise.extend((script.node().view.vote != 0 || script.milestone >= 2).then(|| vote_request(3, term, 0, 0)));
     for _ in 0..TIMEOUT.div_ceil(4) {
@@ -93,7 +112,7 @@ pub fn keeps_its_timer(script: &mut Script) -> Checked {
         script.idle(4)?;
     }
     let must =
-        "campaign in time if it is a voter: earlier terms, responses and denied requests do not restart its timer";
+        "campaign in time if it is a voter: earlier terms, responses, denials and pre-votes do not restart its timer";
     script.require(must, (script.node().view.term > term) == is_voter(script))
 }
 

@@ -80,8 +80,12 @@ pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
         // The rejection alone has to make the node continue.
         script.is_quiet = append.index > 5;
         if append.index <= 5 {
-            // The rejected messages gave node 3 nothing.
-            script.received.insert((script.term, 3), append.index + append.entries.len() as u64);
+            // The rejected messages gave node 3 nothing, but further batches may have arrived with this one.
+            let mut end = append.index + append.entries.len() as u64;
+            while let Some(batch) = script.take(|sent| is_append(sent) && sent.index <= end) {
+                end = end.max(batch.index + batch.entries.len() as u64);
+            }
+            script.received.insert((script.term, 3), end);
             return script.commit_with(&[3], 100);
         }
         let response = message(MsgAppendResponse, 3, script.term);
