@@ -96,7 +96,10 @@ pub fn any_bytes(setup: Setup, milestone: u32) -> Checked {
     cluster.write_each(&keys)?;
     match milestone {
         1 => cluster.execute_all(Kind::Get, &keys)?,
-        2 => (0..40).try_for_each(|_| cluster.execute(Kind::Put, &key))?,
+        2 => {
+            (0..40).try_for_each(|_| cluster.execute(Kind::Put, &key))?;
+            cluster.pause_for_log_gc()?;
+        }
         _ => cluster.change(region_id, Goal::Add(spare))?,
     }
     cluster.unblock();
@@ -168,10 +171,12 @@ pub fn many_keys(setup: Setup, milestone: u32) -> Checked {
         }
         2 => {
             cluster.phase("lets store 3 catch up, and again after the last keys were deleted");
+            cluster.pause_for_log_gc()?;
             cluster.elect(3)?;
             cluster.isolate(3);
             cluster.execute_all(Kind::Delete, &keys[MANY_KEYS - 10..])?;
             cluster.execute_all(Kind::Put, &keys[..40])?;
+            cluster.pause_for_log_gc()?;
             cluster.elect(3)?;
         }
         _ => {

@@ -34,6 +34,9 @@ impl Cluster<'_> {
         self.isolate(2);
         let writes = pick(&mut self.rng, &[1, 1, 40]);
         (0..writes).try_for_each(|_| self.execute(Kind::Put, "e"))?;
+        if writes > 1 {
+            self.pause_for_log_gc()?;
+        }
         self.unblock();
         self.run_for(ELECTION)?;
         self.change(1, Goal::Transfer(2))?;
@@ -125,6 +128,10 @@ pub fn new_peer_keeps_its_vote(setup: Setup) -> Checked {
         cluster.restart(3, LOSE_ALL)?;
         cluster.deliver_late(3, &for_earlier_peer)
     })?;
+    cluster.phase("isolates store 2, so that no peer leads without the new peer's vote");
+    cluster.unblock();
+    cluster.isolate(2);
+    cluster.execute(Kind::Put, "b")?;
     cluster.finish(3)
 }
 

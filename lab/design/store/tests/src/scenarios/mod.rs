@@ -104,6 +104,11 @@ impl Cluster<'_> {
         self.await_space(2)
     }
 
+    /// Gives a periodic log GC time to run, where the space limit does not force it to.
+    fn pause_for_log_gc(&mut self) -> Checked {
+        self.run_for(ELECTION + TICK)
+    }
+
     fn writes_to_outgrow_log(&self) -> usize {
         self.allowance(1).max(self.allowance(2)) / VALUE_BYTES + 2
     }
@@ -121,7 +126,8 @@ impl Cluster<'_> {
     }
 
     /// Lets stores 1 and 2, which must be unable to reach each other, campaign in the same term, while their vote
-    /// requests to store 3 are blocked. Store 3 then gets one request, and the other after `between`.
+    /// requests to store 3 are blocked. Store 3 then gets one request, and the other after `between`. It may
+    /// grant neither, so this checks only safety.
     fn ask_for_two_votes(&mut self, region_id: u64, between: impl FnOnce(&mut Self) -> Checked) -> Checked {
         let mut by_term = BTreeMap::<u64, BTreeMap<u64, _>>::new();
         for _ in 0..6 {

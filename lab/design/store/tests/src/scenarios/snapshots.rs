@@ -15,7 +15,10 @@ impl Cluster<'_> {
     /// Waits until a snapshot of the region is sent to a store that needs one.
     pub(super) fn await_snapshot(&mut self, region_id: u64, store: u64) -> Checked<Rc<Envelope>> {
         let matches = |sent: &Envelope| is(sent, MsgSnapshot) && (sent.region_id, sent.to.store) == (region_id, store);
-        let what = format!("store {store} needs a snapshot of region {region_id}, but no MsgSnapshot is sent to it");
+        let what = format!(
+            "no MsgSnapshot of region {region_id} is sent to store {store}, whose peer is new or has missed more \
+             writes than a log may hold.\nThe space limit also applies to entries that are only in memory [store-31]"
+        );
         self.await_message(PATIENCE, matches)?.ok_or_else(|| self.stuck("L-SNAPSHOT", what))
     }
 }
@@ -30,21 +33,29 @@ pub fn bounds_the_log(setup: Setup) -> Checked {
     cluster.finish(2)
 }
 
-/// The log also stays bounded without puts, and if no store runs for long.
+/// The log also stays bounded without puts, and if no store runs for long. A store recovers after log GC of entries
+/// that changed no key, such as the empty entries of elections.
 pub fn bounds_any_log(setup: Setup, case: u64) -> Checked<bool> {
-    let workloads =
-        [(Kind::Put, 60), (Kind::Swap, 60), (Kind::FailingSwap, 60), (Kind::Delete, 2000), (Kind::Get, 2000)];
-    let Some(&(kind, count)) = workloads.get(case as usize) else { return Ok(false) };
+    let workloads = [
+        (Kind::Put, 60, Some(3)),
+        (Kind::Swap, 60, None),
+        (Kind::FailingSwap, 60, None),
+        (Kind::Delete, 2000, None),
+        (Kind::Get, 2000, None),
+        (Kind::Get, 40, Some(1)),
+    ];
+    let Some(&(kind, count, restart_interval)) = workloads.get(case as usize) else { return Ok(false) };
     let mut cluster = setup.one_region(2, 2)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
     for number in 0..count {
-        if kind == Kind::Put && number % 3 == 0 {
+        if restart_interval.is_some_and(|interval| number % interval == 0) {
             cluster.restart_all()?;
         }
         cluster.execute(kind, "w")?;
     }
     cluster.await_space(1)?;
     cluster.await_space(2)?;
+    cluster.stores().into_iter().try_for_each(|store| cluster.restart(store, [true, false]))?;
     cluster.finish(2).map(|()| true)
 }
 
@@ -164,6 +175,8 @@ pub fn snapshot_replaces_a_longer_log(setup: Setup, case: u64) -> Checked<bool> 
     cluster.unblock();
     cluster.isolate(if cluster.scheduler.leader(1) == Some(1) { 2 } else { 1 });
     cluster.execute(Kind::Put, "b")?;
+    cluster.phase("restarts store 3 before log GC can remove what its recovery has left behind");
+    cluster.restart(3, LOSE_ALL)?;
     cluster.finish(2).map(|()| has_crashed)
 }
 
@@ -190,7 +203,11 @@ pub fn crash_during_log_gc(setup: Setup, case: u64) -> Checked<bool> {
     let mut cluster = setup.one_region(1, 1)?;
     let has_crashed = cluster.crash_during(case, |cluster| {
         // A compare-and-swap returns the previous value, so no lost write is overwritten unseen.
-        KEYS.iter().cycle().take(28).try_for_each(|key| cluster.execute(Kind::Swap, key))
+        KEYS.iter().cycle().take(28).try_for_each(|key| cluster.execute(Kind::Swap, key))?;
+        cluster.pause_for_log_gc()?;
+        cluster.await_space(1)?;
+        // This adds the crash points after the last write of a periodic log GC.
+        cluster.execute(Kind::Swap, "b")
     })?;
     cluster.finish(2).map(|()| has_crashed)
 }

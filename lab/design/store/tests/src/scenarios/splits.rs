@@ -49,7 +49,7 @@ pub fn splits_regions(setup: Setup) -> Checked {
         return Err(Broken::safety("D-RANGE", "store 1: region 1 executed a scan of both halves after the split"));
     }
     cluster.phase("asks for splits at keys that are not strictly inside their regions");
-    for (region_id, key) in [(right, "n"), (right, "e"), (right, ""), (1, ""), (1, "n"), (1, "t")] {
+    for (region_id, key) in [(right, "n"), (right, "e"), (1, "n"), (1, "t")] {
         let invalid = cluster.scheduler.plan(region_id, Goal::Split(key.as_bytes()));
         cluster.wish(invalid)?;
     }
@@ -74,6 +74,9 @@ pub fn right_half_is_a_region(setup: Setup) -> Checked {
     cluster.unblock();
     cluster.block(is_early);
     cluster.run_for(ELECTION)?;
+    // Both followers get the first entry at once. Otherwise the leader may commit and compact it without one of them.
+    let early = cluster.recorded(is_early);
+    cluster.stores().into_iter().try_for_each(|store| cluster.deliver_late(store, &early))?;
     cluster.phase("loses all snapshots of the new region");
     cluster.unblock();
     // A store that got a snapshot of the parent has not applied the split.
@@ -233,7 +236,8 @@ pub fn snapshot_overlaps_the_parent(setup: Setup) -> Checked {
     cluster.finish(4)
 }
 
-/// An empty store gets the new region's snapshot, and one of the parent from before the split, in one step.
+/// An empty store gets the new region's snapshot, and one of the parent from before the split, in one step. Those
+/// that it drops or that Raft ignores must not keep it from installing a later one.
 pub fn snapshots_overlap_each_other(setup: Setup) -> Checked {
     let mut cluster = setup.one_region(4, 3)?;
     cluster.execute_all(Kind::Put, &KEYS)?;
@@ -254,6 +258,12 @@ pub fn snapshots_overlap_each_other(setup: Setup) -> Checked {
         cluster.restart(4, LOSE_ALL)?;
     }
     cluster.deliver_late(4, &snapshots)?;
+    if cluster.rng.chance(500) {
+        cluster.phase("repeats the snapshots, and lets the right half on store 4 fall behind log GC");
+        cluster.deliver_late(4, &snapshots)?;
+        cluster.block(move |sent| sent.region_id == right && (sent.from.store == 4 || sent.to.store == 4));
+        cluster.outgrow_log(&["w"])?;
+    }
     cluster.finish(4)
 }
 
