@@ -172,7 +172,7 @@ impl<S: Server> Cluster<S> {
         self.0.timestamp().await
     }
 
-    /// The virtual time since the start of the run. All clients have the same clock.
+    /// The virtual time since an arbitrary epoch, which can be a century ago. All clients have the same clock.
     pub fn now(&self) -> Duration {
         self.0.now()
     }

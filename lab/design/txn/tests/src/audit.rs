@@ -30,6 +30,7 @@ impl Sim {
             self.remove(AUDITOR, keys).await?;
         }
         if let Some(fresh) = fresh_size {
+            self.rewrite_witness(AUDITOR).await?;
             self.collect_up_to_now().await;
             self.check_space(fresh)?;
         }
@@ -55,7 +56,11 @@ impl Sim {
             .map(|(start_ts, record)| (*start_ts, record.timestamps.clone(), record.writes.clone()))
             .collect();
         for (start_ts, mut timestamps, writes) in unknown {
-            let (witness, value) = writes.iter().find(|(_, value)| value.is_some()).expect("such writers have a put");
+            let mut puts = writes.iter().filter(|(_, value)| value.is_some());
+            // Reading an overwritten key resolves no lock, whichever key is the primary.
+            let overwritten =
+                puts.clone().find(|(key, _)| !read_all_keys && self.state().is_overwritten(key, start_ts));
+            let (witness, value) = overwritten.or(puts.next()).expect("such writers have a put");
             let mut outcome = Outcome::Aborted;
             timestamps.sort_unstable();
             for timestamp in timestamps {
@@ -75,6 +80,12 @@ impl Sim {
 }
 
 impl State {
+    /// Whether a transaction that started after `start_ts` has committed the key.
+    fn is_overwritten(&self, key: &Bytes, start_ts: Timestamp) -> bool {
+        let mut later = self.records.range(start_ts + 1..).map(|(_, record)| record);
+        later.any(|record| matches!(record.outcome, Some(Outcome::Committed(_))) && record.writes.contains_key(key))
+    }
+
     fn check_history(&self, includes: &dyn Fn(&Bytes) -> bool) -> Result<(), Violation> {
         let mut history = History::default();
         self.records.iter().for_each(|(start_ts, record)| history.begin(transaction(*start_ts, record, includes)));

@@ -53,6 +53,11 @@ impl Sim {
         Ok(())
     }
 
+    /// Writes [`WITNESS`] alone before a check of space, because a version may keep its transaction's long primary key.
+    pub(crate) async fn rewrite_witness(&self, client: ClientId) -> Checked {
+        self.retry(client, &|txn| txn.put_padded(WITNESS, 0)).await
+    }
+
     pub(crate) fn check_space(&self, fresh: u64) -> Checked {
         let (size, limit) = (self.engine_size(), 2 * fresh + 512);
         if size <= limit {

@@ -30,7 +30,7 @@ mod solution;
 mod tests;
 mod workload;
 
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
@@ -107,7 +107,10 @@ impl Graded {
         scenario: impl AsyncFn(&Sim, u64, V) -> Checked<bool> + Copy + 'static,
     ) -> ExitCode {
         let (all_series, ended) = (variants.len() + self.random_inputs, RefCell::new(BTreeMap::new()));
+        // Lazy, so that the runner reports a panic of the solution.
+        let spare_timestamps = LazyCell::new(|| races::count_spare_timestamps(self.solution));
         self.test.each_case(|world, case| {
+            let spare_timestamps = *spare_timestamps;
             let (plain, random) = (variants.len() as u64, self.random_inputs.max(1) as u64);
             let (n, series) = match case.checked_sub(plain * (greatest_n + 1)) {
                 None => (case / plain, (case % plain) as usize),
@@ -125,6 +128,7 @@ impl Graded {
             let timing = world.rng(&format!("case {case}"));
             let reached = Sim::run(world, self.solution, inputs, async move |sim: &Sim| {
                 sim.state().rng = timing;
+                sim.state().faults.spare_timestamps = spare_timestamps;
                 scenario(sim, n, variant).await
             })?;
             if n == 0 && !reached {

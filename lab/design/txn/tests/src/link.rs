@@ -162,8 +162,11 @@ impl Link for ClientLink {
             // The audit needs room for a snapshot directly after a commit timestamp.
             let timestamp = self.sim.ask_oracle(self.sim.inputs.timestamp_step.max(2)).await;
             if asked_in_commit && is_committing() {
-                self.sim.state().record(self.start_ts).timestamps.push(timestamp);
-                self.sim.state().faults.awaiting_timestamp.remove(&self.client);
+                let mut state = self.sim.state();
+                state.record(self.start_ts).timestamps.push(timestamp);
+                if state.record(self.start_ts).timestamps.len() > state.faults.spare_timestamps {
+                    state.faults.awaiting_timestamp.remove(&self.client);
+                }
             }
             let fields = vec![("what", format!("gets timestamp {timestamp}").into())];
             self.sim.state().world.begin("timestamp", FIRST_CLIENT + self.client, 0, fields);

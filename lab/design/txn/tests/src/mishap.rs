@@ -50,7 +50,7 @@ pub enum Crash {
 #[derive(Clone, Copy)]
 pub enum Trouble {
     Message(Mishap),
-    /// Messages count only after the client has got a timestamp in `commit`.
+    /// Messages count only after the client has got its commit timestamp.
     AfterTimestamp(Mishap),
     Crash(Crash),
     SlowWrite(u64),
@@ -69,6 +69,8 @@ pub struct Faults {
     mishaps: BTreeMap<ClientId, (u64, Mishap)>,
     pub crash: Option<(u64, Crash)>,
     pub slow_write: Option<(u64, u64)>,
+    /// How many timestamps the solution takes in `commit` before its commit timestamp.
+    pub spare_timestamps: usize,
     pub awaiting_timestamp: BTreeSet<ClientId>,
     cut_off: BTreeSet<ClientId>,
     cut_link: Option<(ClientId, ShardId)>,

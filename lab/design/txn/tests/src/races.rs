@@ -2,18 +2,19 @@
 
 use std::process::ExitCode;
 
-use design_harness::{Checked, MILLISECOND, SECOND};
+use design_harness::{Checked, MILLISECOND, SECOND, World};
 use txn_interface::{Outcome, join_all};
 
 use crate::client::{Key, Txn};
 use crate::executor::Slot;
+use crate::inputs::Inputs;
 use crate::interrupted::{OTHER, VICTIM, pairs};
 use crate::mishap::Health::{Dies, Stalls};
 use crate::mishap::Transit::{AllLost, Lost, Normal};
 use crate::mishap::Trouble::{AfterTimestamp, Message};
 use crate::mishap::{Mishap, TTL, Trouble};
 use crate::sim::ClientId;
-use crate::{Graded, Sim};
+use crate::{Graded, Sim, Solution};
 
 pub const DEAD_WRITER: ClientId = 4;
 const SECOND_WRITER: ClientId = 5;
@@ -36,6 +37,17 @@ pub const DIES_LOCKED: Ending = Ending::At(0, AfterTimestamp(Mishap(AllLost, Die
 pub const DIES_COMMITTED: Ending = Ending::At(1, AfterTimestamp(Mishap(AllLost, Dies)));
 pub const STALLS_COMMITTED: Ending = Ending::At(1, AfterTimestamp(Mishap(Normal, Stalls(TTL / 2))));
 pub const FATAL_ENDINGS: &[Ending] = &[DIES_LOCKING, DIES_LOCKED, DIES_COMMITTED];
+
+/// Counts the timestamps that an undisturbed commit takes before its commit timestamp, on a cluster of its own.
+pub fn count_spare_timestamps(solution: Solution) -> usize {
+    let count = Sim::run(&mut World::new(0, 0, None), solution, Inputs::plain(), async |sim: &Sim| {
+        let txn = sim.begin_writer(VICTIM, CONTESTED).await;
+        let (start_ts, outcome) = (txn.start_ts, txn.commit().await);
+        Ok(sim.state().record(start_ts).timestamps.iter().position(|&ts| outcome == Outcome::Committed(ts)))
+    });
+    // A failure is left for the test's own runs to report, because they have a trace.
+    count.ok().flatten().unwrap_or(0)
+}
 
 #[derive(Clone, Copy)]
 pub enum Command {

@@ -20,8 +20,9 @@ use crate::solution::AnyServer;
 /// A write takes the disk's sync time and up to this much more.
 const WRITE_JITTER: u64 = 2 * MILLISECOND;
 
-/// A server that reads more than this without waiting is in an endless loop, which may fill all memory.
-const MOST_BYTES_AT_ONCE: usize = 64 << 20;
+/// A server that reads more than this without waiting is taken to be in an endless loop, which may fill all memory.
+const MOST_BYTES_AT_ONCE: usize = 1 << 30;
+const MOST_ENTRIES_AT_ONCE: usize = 5_000_000;
 
 #[derive(Default)]
 pub struct Shard {
@@ -60,8 +61,12 @@ impl State {
 
     fn count_read(&mut self, bytes: usize) {
         self.costs.bytes_read += bytes as u64;
-        self.read_in_step += bytes;
-        assert!(self.read_in_step < MOST_BYTES_AT_ONCE, "a server reads without end; does each seek advance?");
+        self.bytes_in_step += bytes;
+        self.entries_in_step += 1;
+        assert!(
+            self.bytes_in_step <= MOST_BYTES_AT_ONCE && self.entries_in_step <= MOST_ENTRIES_AT_ONCE,
+            "a server read over 1 GiB or 5 million entries without waiting; does each seek advance?"
+        );
     }
 
     fn apply(&mut self, shard: ShardId, batch: Batch) {

@@ -72,7 +72,9 @@ pub(crate) struct State {
     pub journal: Vec<(u64, Entry)>,
     pub subject: Subject,
     pub costs: Costs,
-    pub read_in_step: usize,
+    /// What the servers have read since the last event.
+    pub bytes_in_step: usize,
+    pub entries_in_step: usize,
     serial: u64,
     broken: Option<Broken>,
 }
@@ -155,7 +157,8 @@ impl Sim {
             journal: Vec::new(),
             subject: Subject::default(),
             costs: Costs::default(),
-            read_in_step: 0,
+            bytes_in_step: 0,
+            entries_in_step: 0,
             serial: 0,
             broken: None,
         };
@@ -164,7 +167,8 @@ impl Sim {
 
     fn drive<T: Clone>(&self, main: &Slot<Option<Checked<T>>>) -> Checked<T> {
         loop {
-            self.state().read_in_step = 0;
+            self.state().bytes_in_step = 0;
+            self.state().entries_in_step = 0;
             self.executor.run()?;
             if let Some(broken) = self.state().broken.take() {
                 return Err(broken);

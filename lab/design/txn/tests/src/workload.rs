@@ -161,7 +161,7 @@ impl Sim {
         self.retry(client, &write).await
     }
 
-    async fn retry(&self, client: ClientId, write: &dyn Fn(&mut Txn)) -> Checked {
+    pub(crate) async fn retry(&self, client: ClientId, write: &dyn Fn(&mut Txn)) -> Checked {
         let (since, mut pause) = (self.now(), 10 * MILLISECOND);
         loop {
             let mut txn = self.begin(client).await;

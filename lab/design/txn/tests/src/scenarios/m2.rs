@@ -57,21 +57,23 @@ pub fn every_write_conflicts(test: &Graded) -> ExitCode {
             None => winner.write(b"i", unchanged),
         }
         winner.must_commit("it was the first to call commit").await?;
+        let near = if exists { b"h" } else { b"a" };
+        let others = Vec::from_iter((1..MAX_WRITES).map(|number| sim.inputs.numbered_key(near, number)));
         if restarts {
             sim.sleep(500 * MILLISECOND).await;
             sim.restart_servers().await;
         } else {
-            let near = if exists { b"h" } else { b"a" };
-            (1..MAX_WRITES).for_each(|number| losers[2].put(&sim.inputs.numbered_key(near, number)));
+            others.iter().for_each(|key| losers[2].put(key));
         }
         for mut loser in losers {
             loser.get(b"i").await;
             losing(&mut loser, b"i");
             loser.commit().await;
         }
-        sim.sleep(500 * MILLISECOND).await;
-        let keys =
-            Vec::from_iter((1..MAX_WRITES).rev().step_by(12).map(|number| sim.inputs.numbered_key(b"a", number)));
+        if restarts {
+            return Ok(());
+        }
+        let keys = Vec::from_iter(others.iter().rev().step_by(12));
         sim.promptly("reading nine keys of an aborted transaction", sim.read(1, &keys)).await
     })
 }

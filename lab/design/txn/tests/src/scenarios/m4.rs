@@ -121,17 +121,19 @@ pub fn locks_and_outcomes_survive_restarts(test: &Graded) -> ExitCode {
 }
 
 pub fn a_large_commit_is_atomic(test: &Graded) -> ExitCode {
-    let troubles = [Trouble::Message(Mishap(Lost, Stalls(2 * TTL))), Trouble::Crash(Crash::AfterWrite)];
+    let stalls = Mishap(Lost, Stalls(2 * TTL));
+    let troubles = [Trouble::Message(stalls), Trouble::Crash(Crash::AfterWrite), Trouble::AfterTimestamp(stalls)];
     test.with_random_inputs(1).each_case(&troubles, async |sim: &Sim, n, trouble| {
         let keys = Vec::from_iter((0..MAX_WRITES).map(|number| sim.inputs.numbered_key(CONTESTED[number % 2], number)));
-        // The steps grow, because a design may send a request for each key.
+        // The steps grow, because a design may send a request for each key. The last series hits its commit point.
         let position = n + n.saturating_sub(12).pow(3);
         let commit = sim.begin_writer(VICTIM, &keys).await.commit();
         let (struck, result) = sim.interrupt_client(VICTIM, position, trouble, commit).await;
         sim.sleep(TTL).await;
         sim.read(OTHER, &keys[MAX_WRITES - 2..]).await;
         result.wait().await;
-        Ok(struck)
+        // This commit may take fewer timestamps than the one that was counted.
+        Ok(struck || n == 0)
     })
 }
 

@@ -131,7 +131,8 @@ pub fn keeps_the_outcome_of_a_dead_writer(test: &Graded) -> ExitCode {
 /// The one call that suffers the fault must resolve a dead writer's locks and free the space. `None` is an outage.
 pub fn finishes_despite_a_fault(test: &Graded) -> ExitCode {
     let troubles = Vec::from_iter(SINGLE_FAULTS.iter().copied().map(Some).chain([None]));
-    test.with_random_inputs(3).each_case(&pairs(&troubles, FATAL_ENDINGS), async |sim: &Sim, n, (trouble, ending)| {
+    let variants = pairs(&troubles, &pairs(FATAL_ENDINGS, CONTESTED));
+    test.with_random_inputs(3).each_case(&variants, async |sim: &Sim, n, (trouble, (ending, removed))| {
         let fresh = sim.fresh_size(KEYS).await?;
         for length in [MAX_LENGTH, MAX_LENGTH, 0] {
             let mut txn = sim.begin(1).await;
@@ -141,7 +142,8 @@ pub fn finishes_despite_a_fault(test: &Graded) -> ExitCode {
         let mut dead = sim.begin(DEAD_WRITER).await;
         CONTESTED.iter().for_each(|key| dead.put_padded(key, 0));
         sim.start_commit(dead, ending).await?;
-        sim.remove(OTHER, &[b"h"]).await?;
+        sim.remove(OTHER, &[removed]).await?;
+        sim.rewrite_witness(OTHER).await?;
         let (safe_point, shard) = (sim.new_safe_point().await, sim.inputs.ranges.get(n as usize));
         match trouble {
             Some(trouble) => sim.aim(COLLECTOR, n, trouble),
@@ -200,15 +202,18 @@ pub fn spares_a_commit_in_progress(test: &Graded) -> ExitCode {
 }
 
 /// Three largest transactions leave their locks on one shard, and the keys that they have elsewhere are overwritten.
+/// That key is the smallest of its transaction or the greatest, because either may be the primary.
 pub fn collects_many_locks(test: &Graded) -> ExitCode {
-    test.with_random_inputs(2).each_variant(&[DIES_COMMITTED, DIES_LOCKED], async |sim: &Sim, ending| {
+    let variants = pairs(&[(&PLAIN_KEYS[..3], b"q"), (&PLAIN_KEYS[6..], b"a")], &[DIES_COMMITTED, DIES_LOCKED]);
+    test.with_random_inputs(2).each_variant(&variants, async |sim: &Sim, ((lone_keys, near), ending)| {
         sim.audit_space().await?;
         let fresh = sim.engine_size();
-        for (writer, first) in PLAIN_KEYS[..3].iter().enumerate() {
-            let others = (1..MAX_WRITES).map(|number| sim.inputs.numbered_key(b"q", writer * MAX_WRITES + number));
-            sim.leave_locks(&Vec::from_iter([sim.inputs.key(first)].into_iter().chain(others)), ending).await?;
-            sim.remove(OTHER, &[first]).await?;
+        for (writer, lone) in lone_keys.iter().enumerate() {
+            let others = (1..MAX_WRITES).map(|number| sim.inputs.numbered_key(near, writer * MAX_WRITES + number));
+            sim.leave_locks(&Vec::from_iter([sim.inputs.key(lone)].into_iter().chain(others)), ending).await?;
+            sim.remove(OTHER, &[lone]).await?;
         }
+        sim.rewrite_witness(OTHER).await?;
         sim.collect_up_to_now().await;
         // If none of them has committed, nothing of them may remain.
         let has_committed = |record: &Record| record.client == DEAD_WRITER && record.outcome != Some(Outcome::Aborted);
