@@ -31,8 +31,8 @@ pub fn run(name: &'static str, start_client: StartClient, start_server: StartSer
     match name {
         "m1_executes_commands_rpc" => cases(RACES, commands),
         "m1_takes_any_text_rpc" => cases(COMMANDS, |service, case| any_text(service, case, |_| Ok(()))),
-        "m2_lost_requests_rpc" => cases(2 * RACES, |service, case| outage(service, case, true)),
-        "m2_lost_responses_rpc" => cases(2 * RACES, |service, case| outage(service, case, false)),
+        "m2_lost_requests_rpc" => cases(2 * RACES + 1, |service, case| outage(service, case, true)),
+        "m2_lost_responses_rpc" => cases(2 * RACES + 1, |service, case| outage(service, case, false)),
         "m2_late_requests_rpc" => cases(RACES / 2, |service, case| late_requests(service, case, |_| Ok(()))),
         "m2_late_responses_rpc" => cases(RACES, late_responses),
         "m2_under_faults_rpc" => test.each_seed(|world| check(world, &|service| under_faults(service, false))),

@@ -101,13 +101,14 @@ pub fn any_result(service: &mut Service, case: u64) -> Checked {
     })
 }
 
-/// Loses the victim's requests, or its responses, for 1 s or for a minute.
+/// Loses the victim's requests, or its responses, for 1 s, for a minute, or until a count of retries overflows a byte.
 pub fn outage(service: &mut Service, case: u64, loses_requests: bool) -> Checked {
     let (from, to) = if loses_requests { (VICTIM, SERVER) } else { (SERVER, VICTIM) };
     let command = begin_race(service, case)?;
     service.world.network.cut(from, to);
     service.submit(VICTIM, &command)?;
-    (0..if case < RACES { 1 } else { 60 }).try_for_each(|_| limit_messages(service, 50, "waiting"))?;
+    let seconds = [1, 60, 600][(case / RACES) as usize];
+    (0..seconds).try_for_each(|_| limit_messages(service, 50, "waiting"))?;
     finish_race(service, case)?;
     service.run_for(SECOND)?;
     limit_messages(service, 0, "idle")
