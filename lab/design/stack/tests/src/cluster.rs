@@ -28,6 +28,10 @@ pub struct Cluster<'a> {
     disk: CrashableEngine,
     /// The gateway's requests by their time of arrival.
     in_flight: BTreeMap<VirtualTime, Vec<(u64, Input)>>,
+    /// How many requests the gateways have sent.
+    sent: u64,
+    /// Requests of a crashed gateway, by the number of the later request that they arrive just before.
+    stragglers: BTreeMap<u64, Vec<(u64, Input)>>,
 }
 
 impl<'a> Cluster<'a> {
@@ -48,6 +52,8 @@ impl<'a> Cluster<'a> {
             clients: Clients::default(),
             late_permille: 0,
             in_flight: BTreeMap::new(),
+            sent: 0,
+            stragglers: BTreeMap::new(),
             settings,
             rng,
             disk,
@@ -87,7 +93,11 @@ impl<'a> Cluster<'a> {
         let fields = vec![("what", "crash".into()), ("how", "the gateway crashes and restarts".into())];
         self.world().begin("fault", 0, 0, fields);
         for (arrival, inputs) in std::mem::take(&mut self.in_flight) {
-            self.in_flight.entry(arrival + self.rng.below(SECOND)).or_default().extend(inputs);
+            // A random delay would almost never hit the moment in which the successor recovers a journal.
+            match self.rng.chance(500) {
+                true => self.stragglers.entry(self.sent + self.rng.within(1..=6)).or_default().extend(inputs),
+                false => self.in_flight.entry(arrival + self.rng.below(SECOND)).or_default().extend(inputs),
+            }
         }
         self.disk.crash();
         self.settings.seed = self.rng.next_u64();
@@ -108,6 +118,10 @@ impl<'a> Cluster<'a> {
             output.responses.into_iter().map(|(request_id, response)| Event::Response { request_id, response }),
         );
         for input in self.gateway.step(age, events) {
+            self.sent += 1;
+            if let Some(stragglers) = self.stragglers.remove(&self.sent) {
+                self.in_flight.entry(now + 1).or_default().extend(stragglers);
+            }
             let longest = if self.rng.chance(self.late_permille) { 5 * SECOND } else { MILLISECOND / 2 };
             self.in_flight.entry(now + self.rng.within(50..=longest)).or_default().push(input);
         }

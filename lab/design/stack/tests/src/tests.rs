@@ -53,11 +53,15 @@ fn a_growing_region_splits_and_spreads_over_all_stores() {
 #[test]
 fn a_journal_survives_repeated_crashes_of_the_gateway() {
     with_cluster("raft,store,txn", 0, |cluster| {
-        for _ in 0..150 {
+        for _ in 0..300 {
             cluster.clients.start(&cluster.gateway, 1, cluster.rng.fork("writer"), async |client| {
-                client.get(&mut client.begin().await, "b".into()).await;
-                client.pause(300).await;
-                client.insist_on_commit(&["b".into(), "k".into()], 600).await;
+                for size in [0, 600, 0] {
+                    let mut txn = client.begin().await;
+                    client.get(&mut txn, "b".into()).await;
+                    let value = format!("{:.<size$}", txn.start_ts());
+                    client.commit(txn, [("b".into(), Some(value.into()))].into()).await;
+                    client.pause(100).await;
+                }
             });
             let duration = cluster.rng.below(200 * MILLISECOND);
             cluster.run_until(duration, |_| false)?;
