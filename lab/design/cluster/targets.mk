@@ -24,6 +24,7 @@ my-cluster: ## run your Raft, store and transactions as a cluster of processes (
 
 .PHONY: my-shell
 my-shell: ## open a shell on your cluster (DATA=.my-cluster)
+	@test -e $(my_data) || { echo 'error: there is no cluster in' $(my_data)'; start one with `make my-cluster`' >&2; exit 1; }
 	@$(my_installed) shell
 
 .PHONY: my-stop

@@ -40,12 +40,14 @@ impl Client {
         }
     }
 
-    /// Reads through every layer.
+    /// Reads through every layer, and checks that every region has reported.
     pub async fn probe(&self) -> Result<(), Error> {
         let (mut session, read) = (self.session().await?, Command::Get { key: "probe".into() });
         session.execute(read.clone()).await?;
         session.begin().await?;
-        session.execute(read).await.map(drop)
+        session.execute(read).await?;
+        let is_complete = session.status().await?.is_complete;
+        if is_complete { Ok(()) } else { Err(Error::Failed("a region has no leader yet".to_owned())) }
     }
 }
 

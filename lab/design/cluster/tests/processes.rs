@@ -68,7 +68,8 @@ fn writes_survive_a_killed_leader_and_a_restart() {
     cluster.run("stop", "").unwrap();
     cluster.assert_fails("shell", "get a", "the gateway is not running");
     cluster.assert_fails("start --given store", "", "cannot read it");
-    cluster.run("start", "").unwrap();
+    let table = cluster.run("start", "").unwrap();
+    assert!(table.contains(r#"start .. "m""#) && table.contains(r#""m" .. end"#), "{table}");
     assert_eq!(cluster.shell("scan"), "a = raw \\xff\nb = 2\nz = 3\n(3 keys)\n");
     assert!(cluster.shell("begin; scan").ends_with("\na = committed\n(1 key)\n"));
 

@@ -48,7 +48,8 @@ impl Fault {
         let duration = Duration::from_millis(rng.within(1500..=4000));
         let members = cluster.directory.members();
         let mut session = Client::new(&cluster.manifest).session().await?;
-        let leaders = Vec::from_iter(session.status().await?.regions.iter().filter_map(|region| region.leader));
+        let regions = session.status().await?.regions;
+        let leaders = Vec::from_iter(regions.iter().filter_map(|region| region.leader));
         let leader = Member(*rng.fork("leader").pick(&leaders).unwrap_or(&1));
         let others = Vec::from_iter(members[1..].iter().copied().filter(|node| *node != leader));
         match self {
@@ -75,7 +76,9 @@ impl Fault {
                 Ok(leader.to_string())
             }
             Self::Split => {
-                let key = rng.pick(&chaos::register::keys()[1..]).expect("there are several registers").clone();
+                let mut keys = chaos::register::keys().split_off(1);
+                keys.retain(|key| regions.iter().all(|region| region.start != format!("{key:?}")));
+                let Some(key) = rng.pick(&keys) else { return Ok("none: each register has its region".to_owned()) };
                 session
                     .split(key.clone().into())
                     .await

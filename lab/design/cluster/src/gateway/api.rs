@@ -95,6 +95,9 @@ pub struct Status {
     /// In the order of their keys.
     #[prost(message, repeated, tag = "2")]
     pub regions: Vec<RegionStatus>,
+    /// Whether the regions cover all keys.
+    #[prost(bool, tag = "3")]
+    pub is_complete: bool,
 }
 
 #[derive(Clone, prost::Message)]

@@ -96,6 +96,7 @@ impl State {
 
     fn status(&self) -> Status {
         let status = self.database.status();
+        let is_complete = status.covers_all_keys();
         let describe =
             |key: &[u8], unbounded: &str| if key.is_empty() { unbounded.to_owned() } else { describe_boundary(key) };
         let regions =
@@ -108,7 +109,7 @@ impl State {
                 term,
             });
         let live_stores = status.stores.iter().filter(|store| store.is_up).map(|store| store.id);
-        Status { live_stores: live_stores.collect(), regions: regions.collect() }
+        Status { live_stores: live_stores.collect(), regions: regions.collect(), is_complete }
     }
 }
 

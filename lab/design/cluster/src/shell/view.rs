@@ -74,6 +74,9 @@ pub async fn render(cluster: &Cluster) -> Result<String> {
         let roles = String::from_iter(nodes.iter().map(|node| role(region, *node, running.contains(node))));
         writeln!(text, "{:<8}{:<6}{roles}{} .. {}", region.id, region.term, region.start, region.end)?;
     }
+    if !status.is_complete {
+        writeln!(text, "The regions of the other keys have not reported a leader yet.")?;
+    }
     Ok(text)
 }
 

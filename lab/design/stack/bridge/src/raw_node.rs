@@ -15,6 +15,7 @@ use crate::host::metadata;
 use crate::{Raft, entries};
 
 /// One node of a Raft group.
+#[non_exhaustive]
 pub struct RawNode<S: Storage> {
     pub raft: Raft<S>,
 }

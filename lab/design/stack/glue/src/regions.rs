@@ -22,6 +22,15 @@ pub struct Status {
     pub regions: Vec<RegionStatus>,
 }
 
+impl Status {
+    /// Whether every region has reported since the gateway's start, and since its latest split.
+    pub fn covers_all_keys(&self) -> bool {
+        // The last end is empty, like the first start.
+        let starts = self.regions.iter().map(|it| &it.region.start).cycle().skip(1);
+        !self.regions.is_empty() && self.regions.iter().zip(starts).all(|(it, next)| it.region.end == next)
+    }
+}
+
 /// The state of a store.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

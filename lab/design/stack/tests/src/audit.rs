@@ -6,7 +6,7 @@ use bytes::Bytes;
 use design_harness::sim_kit::faults::Fault;
 use design_harness::sim_kit::history::Operation;
 use design_harness::sim_kit::snapshot_isolation::{self, Fate};
-use design_harness::{Broken, Checked, MILLISECOND, SECOND, check_linearizable};
+use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND, check_linearizable};
 use design_stack::{Layer, RegionStatus, describe_boundary};
 use txn_interface::KeyRange;
 
@@ -31,9 +31,12 @@ impl Cluster<'_> {
         self.world().inject(&Fault::CrashAll { down: MILLISECOND });
         self.crash_gateway()?;
         self.require(async |client| {
-            client.insist(Operation::Scan { start: Bytes::new(), end: Bytes::new(), limit: usize::MAX }).await;
+            client.insist(Operation::Scan { start: Bytes::new(), end: Bytes::new(), limit: 100 }).await;
             client.scan(&mut client.begin().await, KeyRange::default()).await;
         })?;
+        // The trace viewer opens at the last event.
+        let what = "checks the histories; the operations that the report names are earlier in the clients' lanes";
+        self.world().begin("note", FIRST_CLIENT, 0, vec![("what", what.into())]);
         self.check_histories()
     }
 
@@ -124,9 +127,9 @@ async fn every_request(client: &mut Client) {
     }
     client.insist_on_commit(&keys, 0).await;
     let [first, second, third, ..] = keys;
-    client.insist(Operation::Put { key: first, value: "last put".into() }).await;
+    client.insist(Operation::Put { key: first, value: "audit-1".into() }).await;
     client.insist(Operation::Delete { key: second }).await;
-    client.insist(Operation::CompareAndSwap { key: third, expected: None, value: "last swap".into() }).await;
+    client.insist(Operation::CompareAndSwap { key: third, expected: None, value: "audit-2".into() }).await;
 }
 
 async fn every_change(client: &mut Client) {

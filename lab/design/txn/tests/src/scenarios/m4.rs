@@ -103,7 +103,7 @@ pub fn a_hindered_commit_is_honest(test: &Graded) -> ExitCode {
         result.wait().await;
         sim.sleep(TTL).await;
         // A commit that aborts need not write.
-        Ok(struck || n == 0)
+        Ok(struck || n == 0 && matches!(trouble, Trouble::AfterTimestamp(_)))
     })
 }
 
@@ -133,7 +133,7 @@ pub fn a_large_commit_is_atomic(test: &Graded) -> ExitCode {
         sim.read(OTHER, &keys[MAX_WRITES - 2..]).await;
         result.wait().await;
         // This commit may take fewer timestamps than the one that was counted.
-        Ok(struck || n == 0)
+        Ok(struck || n == 0 && matches!(trouble, Trouble::AfterTimestamp(_)))
     })
 }
 
