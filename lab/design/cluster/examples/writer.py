@@ -4,7 +4,7 @@ import os
 import sys
 import time
 
-from tikv_client import RawClient
+from tikv_client import RawClient  # type: ignore[import-not-found]
 
 client = RawClient.connect([sys.argv[1] if len(sys.argv) > 1 else "127.0.0.1:2479"])
 value = time.ctime().encode()

@@ -1,4 +1,4 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Runs $TEST_PROGRAM with the grader's memory limit, and without the variables that narrow a test. Make exports the ONLY
 # of `make check-design`, which means something else to a test.
 unset GIVEN ONLY SHRINK
