@@ -154,7 +154,8 @@ fn subcommands_and_flags_of_tinykv_are_listed() {
 #[test]
 fn make_targets_are_listed_with_their_help() {
     let makefile = read("Makefile");
-    let targets = makefile.lines().filter_map(|line| {
+    let included: String = makefile.lines().filter_map(|line| line.strip_prefix("-include ")).map(read).collect();
+    let targets = makefile.lines().chain(included.lines()).filter_map(|line| {
         let (rule, help) = line.split_once(" ## ").filter(|_| !line.starts_with('\t'))?;
         Some(format!(
             "make {}: {}",
