@@ -84,7 +84,7 @@ impl State {
                 Entry::Handled { call, .. } | Entry::TimedOut(call) if call.client == COLLECTOR => &mut nearby,
                 _ => continue,
             };
-            // Polls and retries that change nothing appear once, whoever sends them.
+            // Polls and retries that change nothing appear once, for all clients together.
             let is_new = match entry {
                 Entry::Handled { call, response, wrote: false } => {
                     seen.insert(format!("{:?}{response:?}", call.request))

@@ -47,7 +47,7 @@ pub fn frees_the_space_of_old_versions(test: &Graded) -> ExitCode {
         }
         sim.collect_up_to_now().await;
         sim.check_space(fresh)?;
-        // This garbage lies behind many live keys, and is too young for the first collection that meets it.
+        // This garbage sorts after many live keys, and is too young for the first collection that meets it.
         for keys in Vec::from_iter((0..1_100).map(|number| format!("a{number}"))).chunks(MAX_WRITES) {
             sim.load(1, keys).await?;
         }
