@@ -1,0 +1,1 @@
+"""Your Raft node. The tests start it through `solution.py`."""

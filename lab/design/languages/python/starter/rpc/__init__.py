@@ -1,0 +1,1 @@
+"""Your client and server. The tests start them through `solution.py`."""
