@@ -12,6 +12,7 @@ mod broken;
 pub mod efficiency;
 mod runner;
 mod settings;
+mod supervisor;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -19,4 +20,5 @@ mod world;
 pub use broken::{Broken, Checked, check_linearizable};
 pub use runner::Test;
 pub use sim_kit;
+pub use supervisor::{SUPERVISOR, Supervisor};
 pub use world::{FIRST_CLIENT, Fields, MILLISECOND, SECOND, Step, World};

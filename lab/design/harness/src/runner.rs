@@ -15,6 +15,7 @@ use sim_kit::verdict::Failure;
 use crate::broken::{Broken, Checked};
 use crate::efficiency::{self, Figure};
 use crate::settings::{Seeds, Settings, given_argument};
+use crate::supervisor::{SUPERVISOR, Supervisor};
 use crate::world::World;
 
 /// Case `c` of [`Test::each_case`] with seed `s` is reported as the seed `s * CASES + c`.
@@ -41,8 +42,10 @@ pub(crate) struct Run<'a, E, T> {
 impl<E, T> Run<'_, E, T> {
     fn perform(&self, trace_capacity: usize, only: Option<&Externals>) -> (World<E>, Checked<T>) {
         let mut world = World::new(self.world_seed, trace_capacity, only);
+        let supervisor = SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run());
         let outcome = capture(|| (self.scenario)(&mut world));
-        (world, outcome.unwrap_or_else(|message| Err(Broken::contract("PANIC", message))))
+        let outcome = outcome.unwrap_or_else(|message| Err(Broken::contract("PANIC", message)));
+        (world, supervisor.map_or(Ok(()), |it| it.end_run(outcome.as_ref().err().cloned())).and(outcome))
     }
 }
 
@@ -103,9 +106,12 @@ impl Test {
     pub(crate) fn check<E, T>(&self, run: &Run<E, T>, settings: &Settings, twice: bool) -> Result<T, String> {
         let only = settings.only.as_ref();
         let (world, outcome) = run.perform(0, only);
+        if twice || outcome.is_err() {
+            audit().map_err(|broken| self.report(run, &world, broken, only))?;
+        }
         let broken = match outcome {
             Ok(value) if !twice || run.perform(0, only).0.trace.digest() == world.trace.digest() => return Ok(value),
-            Ok(_) => return Err(self.report(run, &world, nondeterministic(), only)),
+            Ok(_) => return Err(self.report(run, &world, nondeterministic(None), only)),
             Err(broken) => broken,
         };
         if !settings.shrink {
@@ -132,12 +138,13 @@ impl Test {
     ) -> String {
         let (traced, _) = run.perform(DEFAULT_CAPACITY, only);
         let is_same = traced.trace.digest() == first.trace.digest();
-        self.report(run, &traced, if is_same { broken } else { nondeterministic() }, only)
+        self.report(run, &traced, if is_same { broken } else { nondeterministic(Some(broken)) }, only)
     }
 
     fn report<E, T>(&self, run: &Run<E, T>, world: &World<E>, broken: Broken, only: Option<&Externals>) -> String {
         let Broken { kind, id, details } = broken;
-        let (name, seed, given) = (self.name, run.reported_seed, given_argument());
+        let (name, seed) = (self.name, run.reported_seed);
+        let given = SUPERVISOR.get().map_or_else(given_argument, Supervisor::make_arguments);
         let definition = page::look_up(self.invariants, id);
         let details = definition.map_or_else(String::new, |text| format!("must hold: {text}\n")) + &details;
         let selection = only.map_or_else(String::new, |only| format!(" ONLY={only}"));
@@ -155,7 +162,7 @@ impl Test {
         let written = has_events.then(|| world.trace.write(&default_folder(), &failure)).transpose();
         failure.trace = written.as_ref().ok().cloned().flatten();
         let mut report = failure.to_string();
-        if only.is_none() && id != "REPLAY" && !world.externals().0.is_empty() {
+        if only.is_none() && !matches!(id, "REPLAY" | "P-STATE") && !world.externals().0.is_empty() {
             let _ = write!(report, "\n  shrink  make shrink TEST={name} SEED={seed}{given}");
         }
         if let Err(error) = written {
@@ -165,8 +172,14 @@ impl Test {
     }
 }
 
-fn nondeterministic() -> Broken {
-    let details = "two runs of this seed differed. Use BTreeMap and BTreeSet instead of HashMap and HashSet, whose order is \
-                   random, and take time and randomness only from the interface";
-    Broken::contract("REPLAY", details)
+fn audit() -> Checked {
+    SUPERVISOR.get().map_or(Ok(()), Supervisor::audit)
+}
+
+/// Explains why the last run differed from the first, which may have failed.
+fn nondeterministic(first: Option<Broken>) -> Broken {
+    let details = "two runs of this seed differed. Iterate over no map or set whose order is random (in Rust, use BTreeMap \
+                   instead of HashMap), and take time and randomness only from the interface";
+    let first = first.map_or_else(String::new, |it| format!("\nthe first run failed with {}: {}", it.id, it.details));
+    audit().err().unwrap_or_else(|| Broken::contract("REPLAY", format!("{details}{first}")))
 }

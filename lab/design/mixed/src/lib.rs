@@ -7,3 +7,22 @@ mod adapter;
 pub mod raft_core_node;
 pub mod raft_crate_node;
 pub mod scenarios;
+
+use std::process::ExitCode;
+
+use design_harness::Test;
+use raft_interface::Start;
+
+/// Runs the graded test `name`. `start` wraps a solution in [`scenarios::start`].
+pub fn run(name: &'static str, start: Start) -> ExitCode {
+    let scenario = match name {
+        "m1_each_wins_an_election_mixed" => scenarios::each_wins_an_election,
+        "m1_transfers_and_reads_mixed" => scenarios::transfers_and_reads,
+        "m1_snapshots_cross_mixed" => scenarios::snapshots_cross,
+        "m1_conf_changes_cross_mixed" => scenarios::conf_changes_cross,
+        "m2_replicates_under_faults_mixed" => scenarios::replicates_under_faults,
+        "m2_everything_under_faults_mixed" => scenarios::everything_under_faults,
+        _ => panic!("there is no test {name}; add it to `run`"),
+    };
+    Test { name, invariants: test_design_raft::INVARIANTS }.each_seed(|world| scenario(world, start))
+}

@@ -16,6 +16,8 @@ mod solution;
 mod tests;
 mod track;
 
+#[cfg(feature = "tester")]
+pub use self::track::ProjectFile;
 pub use self::{
     solution::Solution,
     track::{DIRECTORY, Track},

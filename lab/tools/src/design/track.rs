@@ -38,7 +38,7 @@ pub struct Release {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ProjectFile {
+pub struct ProjectFile {
     id: String,
     title: String,
     seconds: u64,
@@ -72,7 +72,7 @@ impl Track {
 }
 
 impl ProjectFile {
-    fn into_project(self, name: &str) -> Result<Project> {
+    pub fn into_project(self, name: &str) -> Result<Project> {
         if self.solution.is_some() != self.layers.is_empty() {
             return Err(Error::Usage(format!("{name}: set exactly one of `solution` and `layers`")));
         }

@@ -8,6 +8,8 @@
 
 #[cfg(feature = "guided")]
 mod assertion;
+#[cfg(feature = "tester")]
+pub mod built_in;
 pub(crate) mod complaint;
 mod programs;
 mod progress;
@@ -42,25 +44,12 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     let labs = Labs::load()?;
     let project = labs.any_project(id)?;
     settings::given_layers(project)?;
-    let id = project.id.as_str();
-    let prefix = milestone.map_or_else(String::new, |number| format!("m{number}_"));
-    let is_chosen = |name: &str| name.starts_with(&prefix) && name.contains(only);
-    let tests: Vec<&Test> = project.tests.iter().filter(|test| is_chosen(&test.name)).collect();
-    if tests.is_empty() {
-        let (pattern, target) = (format!("{prefix}*{only}*").replace("**", "*"), project.make_target());
-        return Err(Error::Usage(format!(
-            "no test of project {id} matches `{pattern}`; `make {target}` lists them all"
-        )));
-    }
-    println!("project {id}: {}\n", project.title);
+    let tests = chosen(project, only, milestone)?;
+    let is_chosen = |name: &str| tests.iter().any(|test| test.name == name);
+    println!("project {}: {}\n", project.id, project.title);
     let is_long = tests.len() > 1 && tests.iter().any(|test| test.cluster || test.milestone.is_some());
     let mut run = Run::default();
-    let record = |run: &mut Run, path: String, outcome: Outcome| {
-        if is_long && !outcome.passed && run.paths().all(|path| run.passed(path)) {
-            report::first_failure(project, name_of(&path), &outcome);
-        }
-        run.add(path, outcome);
-    };
+    let record = |run: &mut Run, path, outcome| record(project, is_long, run, path, outcome);
     for stage in stages(project)?.iter().filter(|stage| stage.tests.iter().any(|test| is_chosen(&test.name))) {
         if stage.cluster {
             report::before_clusters(&run);
@@ -77,6 +66,23 @@ pub fn run(id: &str, only: &str, milestone: Option<u32>) -> Result<()> {
     let owners = project.layers.iter().filter_map(|layer| labs.all().find(|it| it.solution.as_ref() == Some(layer)));
     let owner = owners.min_by_key(|it| it.packages().all(|package| Solution::accept(tree::root(), package).is_ok()));
     given::check(tree::root(), owner.unwrap_or(project)).and(verdict)
+}
+
+fn chosen<'a>(project: &'a Project, only: &str, milestone: Option<u32>) -> Result<Vec<&'a Test>> {
+    let prefix = milestone.map_or_else(String::new, |number| format!("m{number}_"));
+    let tests =
+        Vec::from_iter(project.tests.iter().filter(|it| it.name.starts_with(&prefix) && it.name.contains(only)));
+    let (id, pattern, target) = (&project.id, format!("{prefix}*{only}*").replace("**", "*"), project.make_target());
+    let none = format!("no test of project {id} matches `{pattern}`; `make {target}` lists them all");
+    if tests.is_empty() { Err(Error::Usage(none)) } else { Ok(tests) }
+}
+
+/// Adds an outcome to `run`. The first failure of a long run is printed at once.
+fn record(project: &Project, is_long: bool, run: &mut Run, path: String, outcome: Outcome) {
+    if is_long && !outcome.passed && run.paths().all(|path| run.passed(path)) {
+        report::first_failure(project, name_of(&path), &outcome);
+    }
+    run.add(path, outcome);
 }
 
 /// Runs every test with seed 0 alone, records the failures, and returns the tests that passed.
@@ -111,8 +117,12 @@ pub fn graded(runner: &Runner, project: &Project, limit: Duration) -> Result<Run
 
 /// Runs one graded test and shows all that it prints. `SEEDS` and the other variables are the test's own.
 pub fn replay(name: &str) -> Result<()> {
+    show_replay(name, named(Labs::load()?.project_of_test(name)?, name)?)
+}
+
+fn show_replay(name: &str, tests: Vec<(Program, String)>) -> Result<()> {
     let mut failed = false;
-    for (program, path) in named(Labs::load()?.project_of_test(name)?, name)? {
+    for (program, path) in tests {
         let status = program.command().args(["--exact", &path, "--nocapture", "--test-threads", "2"]).status();
         failed |= !status.map_err(|error| Error::Cargo(error.to_string()))?.success();
     }
@@ -126,7 +136,10 @@ pub fn shrink(name: &str) -> Result<()> {
     if !project.is_design() {
         return Err(Error::Usage(format!("only design projects can be shrunk; use `make replay-test TEST={name}`")));
     }
-    let mut tests = named(project, name)?;
+    show_shrunk(name, named(project, name)?)
+}
+
+fn show_shrunk(name: &str, mut tests: Vec<(Program, String)>) -> Result<()> {
     tests.iter_mut().for_each(|(program, _)| program.variables.push(("SHRINK".to_owned(), "1".to_owned())));
     let failure = run_tests(tests, Duration::MAX)?.of(name).filter(|outcome| !outcome.passed);
     let passes = || Error::Usage(format!("{name} passes with this seed; use the seed in the report of its failure"));

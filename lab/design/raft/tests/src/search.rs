@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use design_harness::sim_kit::rng::SeededRng;
-use design_harness::{Checked, Step, Test, World};
+use design_harness::{Checked, SUPERVISOR, Step, Test, World};
 use raft_interface::Start;
 use raft_interface::eraftpb::{ConfChangeType, Message, MessageType};
 
@@ -97,6 +97,7 @@ impl Search<'_> {
         let Some((origin, path)) = self.paths.get(case).cloned() else { return Ok(false) };
         let Origin { milestone, prefix, actions } = self.origins[origin];
         let mut story = vec!["the shortest failing run that the search found:".to_owned()];
+        SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run());
         let outcome = catching(|| {
             let mut run = Run::new(world, self.start, milestone, &mut story)?;
             prefix.iter().try_for_each(|&next| run.perform(next))?;

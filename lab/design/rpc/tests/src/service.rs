@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use design_harness::sim_kit::history::{History, OperationId, Outcome};
-use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND, Step, World};
+use design_harness::{Broken, Checked, FIRST_CLIENT, MILLISECOND, SECOND, SUPERVISOR, Step, World};
 use rpc_interface::{Client, Command, Disk, Server, StartClient, StartServer};
 
 use crate::history::{abridge, answer, operation};
@@ -121,6 +121,9 @@ impl<'a> Service<'a> {
     /// calls allocate instead would include the buffer in which the test runner collects what it prints.
     pub fn drop_and_measure(&mut self, node: u64) -> i64 {
         let owned = (self.nodes.server.take_if(|_| node == SERVER), self.nodes.clients.remove(&node));
+        if let Some(supervisor) = SUPERVISOR.get() {
+            return supervisor.measure(Box::new(|| drop(owned)));
+        }
         let change = allocation_counter::measure(|| drop(owned));
         16 * (self.nodes.blocks[&node] + change.count_current) - change.bytes_current
     }

@@ -1,0 +1,138 @@
+//! `tinykv-tester`: runs the graded tests of RPC, Raft and Raft's finale on a program in any language.
+//!
+//! The tests, their points and the trace viewer are built in, so students need neither Rust nor this tree. The tester
+//! exits with 0 if all chosen tests pass, with 1 otherwise, and with 2 on a usage error.
+
+use std::env;
+use std::error::Error;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand};
+use design_program::{Program, raft, rpc};
+use lab_tools::labs::{Labs, Project};
+use lab_tools::test_project::built_in;
+
+const PROJECTS: [&str; 3] = [
+    include_str!("../../rpc/project.toml"),
+    include_str!("../../raft/project.toml"),
+    include_str!("../../mixed/project.toml"),
+];
+
+const ENVIRONMENT: &str = "\
+Environment:
+  PROGRAM       The shell command that starts your program (required)
+  SEEDS         One seed such as 7, or a range such as 0..50, which is the default
+  ONLY          The faults and operations of a shrunk run, as its report prints them
+  CALL_TIMEOUT  The seconds that one call of your program may take; 10 by default
+
+Example:
+  PROGRAM='python3 -m tinykv raft' tinykv-tester test-project design-raft --milestone 1";
+
+/// Run the graded tests of the RPC and Raft design projects on a program in any language.
+#[derive(Parser)]
+#[command(version, after_help = ENVIRONMENT)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run the tests of one project, and print the points.
+    TestProject {
+        /// The project: design-rpc, design-raft or design-mixed.
+        id: String,
+        /// Run only the tests whose names contain this text.
+        #[arg(long, default_value = "", hide_default_value = true)]
+        only: String,
+        /// Run only the tests of this milestone.
+        #[arg(long)]
+        milestone: Option<u32>,
+    },
+    /// Run one test, and show all that the program prints.
+    ReplayTest {
+        /// The test's name.
+        name: String,
+    },
+    /// Reduce a failure to the faults and operations that it needs.
+    ShrinkTest {
+        /// The test's name. SEEDS selects the seed.
+        name: String,
+    },
+    /// Run one test in this process, with the arguments and the last line of a libtest program.
+    #[command(hide = true, long_flag = "exact")]
+    Exact {
+        name: String,
+        #[arg(long)]
+        nocapture: bool,
+        #[arg(long)]
+        test_threads: Option<u32>,
+    },
+}
+
+fn main() -> ExitCode {
+    run(Arguments::parse().command).unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
+    let labs = built_in::labs(&PROJECTS)?;
+    let project = match &command {
+        Command::TestProject { id, .. } => labs
+            .any_project(id)
+            .map_err(|_| format!("PROGRAM works with design-rpc, design-raft and design-mixed, but not with {id}"))?,
+        Command::ReplayTest { name } | Command::ShrinkTest { name } | Command::Exact { name, .. } => {
+            project_of_test(&labs, name)?
+        }
+    };
+    let program = program(project)?;
+    match command {
+        Command::TestProject { only, milestone, .. } => {
+            // One message, instead of the same failure in every test.
+            program
+                .check()
+                .map_err(|broken| format!("`{}` fails with {}\n{}", program.command, broken.id, broken.details))?;
+            built_in::run(project, &only, milestone)?;
+        }
+        Command::ReplayTest { name } => built_in::replay(&name)?,
+        Command::ShrinkTest { name } => built_in::shrink(&name)?,
+        Command::Exact { name, .. } => return Ok(run_test(project, name.leak(), &program)),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn project_of_test<'a>(labs: &'a Labs, name: &str) -> Result<&'a Project, String> {
+    let unknown =
+        |_| format!("RPC, Raft and its finale have no test `{name}`; use a whole name from the table of points");
+    labs.project_of_test(name).map_err(unknown)
+}
+
+fn program(project: &Project) -> Result<Program, String> {
+    let variable = |name| env::var(name).ok().filter(|value| !value.trim().is_empty());
+    let command = variable("PROGRAM").ok_or("PROGRAM is not set; set it to the command that starts your program")?;
+    let mut program = Program::new(command, if project.suffix() == "rpc" { "rpc" } else { "raft" });
+    program.is_default = variable("DEFAULT_PROGRAM").as_ref() == Some(&program.command);
+    program.shows_stderr = variable("SHOW_STDERR").is_some();
+    if let Some(text) = variable("CALL_TIMEOUT") {
+        let invalid = format!("CALL_TIMEOUT={text} is not valid; use a whole number of seconds, such as 600");
+        program.call_timeout = Duration::from_secs(text.parse().ok().filter(|&seconds| seconds > 0).ok_or(invalid)?);
+    }
+    Ok(program)
+}
+
+fn run_test(project: &Project, name: &'static str, program: &Program) -> ExitCode {
+    let code = program.supervise(|| match project.suffix() {
+        "rpc" => test_design_rpc::run(name, rpc::start_client, rpc::start_server),
+        "raft" => test_design_raft::run(name, raft::start),
+        _ => test_design_mixed::run(name, |id, stored, host| {
+            test_design_mixed::scenarios::start(raft::start, id, stored, host)
+        }),
+    });
+    if code == ExitCode::SUCCESS {
+        println!("\ntest result: ok. 1 passed; 0 failed");
+    }
+    code
+}

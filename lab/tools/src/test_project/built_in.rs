@@ -1,0 +1,57 @@
+//! The students' commands for a program that has its graded tests built in, as `tinykv-tester` has.
+//!
+//! Such a program runs each test by starting itself with the arguments of a libtest program. It needs no source tree.
+
+use std::{env, time::Duration};
+
+use super::{Program, Run, chosen, record, report, run_each, settings, show_replay, show_shrunk};
+use crate::{
+    design::ProjectFile,
+    error::{Error, Result, at},
+    labs::{Labs, Project},
+};
+
+/// A solution in another language gets this many times a project's time limit.
+const SLOWDOWN: u32 = 5;
+
+/// The design projects whose `project.toml` files have these texts.
+pub fn labs(files: &[&str]) -> Result<Labs> {
+    let parse = |text: &&str| {
+        toml::from_str::<ProjectFile>(text)
+            .map_err(|error| Error::Labs(error.to_string()))?
+            .into_project("project.toml")
+    };
+    Ok(Labs { design: files.iter().map(parse).collect::<Result<_>>()?, ..Labs::default() })
+}
+
+/// Does what [`super::run`] does.
+pub fn run(project: &Project, only: &str, milestone: Option<u32>) -> Result<()> {
+    let (tests, program) = (chosen(project, only, milestone)?, this_program()?);
+    println!("project {}: {}\n", project.id, project.title);
+    let waiting = tests.iter().map(|test| (program.clone(), test.name.clone())).collect();
+    let limit = super::limit_of(project).saturating_mul(SLOWDOWN);
+    let limit = if env::var_os("CALL_TIMEOUT").is_some() { Duration::MAX } else { limit };
+    let mut run = Run::default();
+    run_each(waiting, limit, |_, path, outcome| record(project, tests.len() > 1, &mut run, path, outcome))?;
+    report::print(project, &tests, &run)
+}
+
+/// Does what [`super::replay`] does. The test finds `SHOW_STDERR` set.
+pub fn replay(name: &str) -> Result<()> {
+    let mut program = this_program()?;
+    program.variables.push(("SHOW_STDERR".to_owned(), "1".to_owned()));
+    show_replay(name, vec![(program, name.to_owned())])
+}
+
+/// Does what [`super::shrink`] does.
+pub fn shrink(name: &str) -> Result<()> {
+    show_shrunk(name, vec![(this_program()?, name.to_owned())])
+}
+
+fn this_program() -> Result<Program> {
+    settings::check()?;
+    let (file, package) = (env::current_exe().map_err(at("the tester"))?, env::current_dir().map_err(at("."))?);
+    let traces = package.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    let variables = vec![("CARGO_TARGET_DIR".to_owned(), traces.to_string_lossy().into_owned())];
+    Ok(Program { name: "tinykv-tester".to_owned(), file, package, locked_in: false, variables })
+}
