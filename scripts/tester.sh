@@ -1,6 +1,11 @@
 #!/usr/bin/env bash
-# Builds tinykv-tester, and prints its path.
+# Builds tinykv-tester, and prints its path. TINYKV_TESTER=file names one that is built already, as in a package.
 set -euo pipefail
+if [[ -n ${TINYKV_TESTER:-} ]]; then
+  "$TINYKV_TESTER" --version >/dev/null
+  realpath "$(command -v "$TINYKV_TESTER")"
+  exit
+fi
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
