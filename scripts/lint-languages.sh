@@ -73,9 +73,15 @@ lint_go() {
 }
 
 lint_python() {
+  local lab=lab/design/languages/python mypy=(mypy --strict --follow-imports silent --cache-dir target/mypy)
   ruff check --quiet --no-cache --config "$SETTINGS/ruff.toml" "$@"
   # One at a time, because scripts in different directories may have the same name.
-  sources_among "$@" | xargs -r -d '\n' -n 1 mypy --strict --follow-imports silent --cache-dir target/mypy
+  sources_among "$@" | sed "\\|^$lab/|d" | xargs -r -d '\n' -n 1 "${mypy[@]}"
+  if [[ -d $lab ]]; then
+    # The starters' packages have the same names as the reference solutions'.
+    "${mypy[@]}" --python-version 3.10 --exclude "$lab/(starter|tests)/" "$lab"
+    "${mypy[@]}" --python-version 3.10 "$lab/tinykv" "$lab/starter"
+  fi
 }
 
 lint_deployment() {

@@ -91,14 +91,6 @@ class MessageType(Enum):
     # For the optional pre-vote.
     MsgRequestPreVote = 17
     MsgRequestPreVoteResponse = 18
-    # Other implementations use these. Your node sends none of them.
-    MsgHup = 0
-    MsgBeat = 1
-    MsgPropose = 2
-    MsgUnreachable = 10
-    MsgSnapStatus = 11
-    MsgCheckQuorum = 12
-    MsgTransferLeader = 13
 
 
 @dataclass(slots=True)

@@ -11,7 +11,7 @@ STDIN, STDOUT, STDERR = 0, 1, 2
 Fields = dict[str, Any]
 """A JSON object from the tester."""
 
-# Unlike `json.loads`, this does not search for white space around the object, which takes half the time of a short line.
+# Faster than `json.loads`, which also searches for white space around the object.
 _parse = json.JSONDecoder().raw_decode
 
 

@@ -1,6 +1,6 @@
 """Converts the tester's JSON objects to Raft's types. The tester omits a field that has its default.
 
-The arguments are positional because that halves the time to create an object.
+The arguments are positional because keywords make it slower to create an object.
 """
 
 from binascii import a2b_base64

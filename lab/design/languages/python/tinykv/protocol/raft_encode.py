@@ -97,7 +97,8 @@ def hard_state(value: object, name: str) -> str:
 def snapshot(value: object, name: str) -> str:
     if not isinstance(value, Snapshot):
         raise wrong_type(value, name, "a Snapshot")
-    return f'{{"data":{binary(value.data, "Snapshot.data")},"metadata":{metadata(value.metadata, "Snapshot.metadata")}}}'
+    data = binary(value.data, "Snapshot.data")
+    return f'{{"data":{data},"metadata":{metadata(value.metadata, "Snapshot.metadata")}}}'
 
 
 def metadata(value: object, name: str) -> str:
