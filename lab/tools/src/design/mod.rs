@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `track.rs` | `lab/design/track.toml` and each project's `project.toml` |
 //! | `solution.rs` | the source files of a solution, and the rules that the grader applies to them |
+//! | `language.rs` | how a solution in another language is built and run |
 //! | `handout.rs` | `make handout TRACK=design` |
 //! | `check/` | `make check-design`: the tests accept the reference solution, and reject its typical mistakes |
 
@@ -11,6 +12,8 @@
 pub mod check;
 #[cfg(feature = "full")]
 pub mod handout;
+#[cfg(feature = "full")]
+pub(crate) mod language;
 mod solution;
 #[cfg(test)]
 mod tests;
