@@ -135,8 +135,8 @@ blank: setup-rust ## write a handout in which only one project's exercises are s
 	@$(xtask) blank --project $(or $(PROJECT),$(error PROJECT is required. Example: make blank PROJECT=3b OUT=dir)) $(if $(LATER),--and-later) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make blank PROJECT=3b OUT=dir)))
 
 .PHONY: handout
-handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2)
-	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
+handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
+	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
 .PHONY: grade
 grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2)

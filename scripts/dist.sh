@@ -32,7 +32,7 @@ lay_out_debian_files() {
   mv "$documents"/{CHANGELOG.md,NEWS}
   printf 'tinykv (%s) unstable; urgency=medium\n\n  * See NEWS.gz for the release notes.\n\n -- %s  %s\n' \
     "$version" "$MAINTAINER" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" >"$documents/changelog"
-  gzip -9n "$documents"/{changelog,NEWS,THIRD-PARTY-NOTICES} "$root"/usr/share/man/man1/*
+  gzip -9n "$documents"/{changelog,NEWS,THIRD-PARTY-NOTICES*} "$root"/usr/share/man/man1/*
 }
 
 # Prints the packages of the shared libraries that the programs need, with their minimum versions.

@@ -55,7 +55,7 @@ install_files() {
       printf '%s\n' "${unit/\/usr\/local\//"${escaped//%/%%}/"}" >"$root/$file"
     fi
   done <"$root/$RECORD"
-  say "installed ${PROGRAMS[*]} into $root/bin"
+  say "installed $(sed -n 's|^bin/||p' "$root/$RECORD" | paste -sd ' ') into $root/bin"
 }
 
 case ${1:-} in

@@ -1,17 +1,26 @@
 #!/usr/bin/env bash
 # Prints the licences and notices of everything that is linked into the programs: the crates, and the C and C++ libraries in them.
+#
+#   scripts/notices.sh [tester]     for the four programs of the store, or for tinykv-tester
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
 
-export LC_ALL=C
+export PATH="$HOME/.cargo/bin:$PATH" LC_ALL=C
+
+case ${1:-} in
+  '') manifest=Cargo.toml packages=("${PROGRAM_PACKAGES[@]}") ;;
+  tester) manifest=lab/design/tester/Cargo.toml packages=(-p tinykv-tester) ;;
+  *) die "usage: $0 [tester]" ;;
+esac
+bash scripts/setup.sh notices >&2
 
 # Prints "NAME VERSION", the licence, the authors and the directory of each third-party crate, separated by tabs.
 linked_crates() {
   local linked
-  linked=$(cargo tree --locked "${PROGRAM_PACKAGES[@]}" --edges normal,no-proc-macro --prefix none | cut -d' ' -f1,2)
-  cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)" | jq -r --arg linked "$linked" '
+  linked=$(cargo tree --locked --manifest-path "$manifest" "${packages[@]}" --edges normal,no-proc-macro --prefix none | cut -d' ' -f1,2)
+  cargo metadata --locked --manifest-path "$manifest" --format-version 1 --filter-platform "$(rustc --print host-tuple)" | jq -r --arg linked "$linked" '
     .packages[] | select(.source != null and ("\(.name) v\(.version)" | IN($linked | split("\n")[])))
     | ["\(.name) \(.version)", .license // "see its files", (.authors | join(", ") | sub("^$"; "its contributors")),
        (.manifest_path | rtrimstr("/Cargo.toml"))] | @tsv' | sort
@@ -30,8 +39,8 @@ cat <<'TEXT'
 Third-party notices
 
 The programs contain the Rust standard library (MIT OR Apache-2.0, by the Rust Project Developers) and the crates below.
-Some of these crates include C or C++ libraries, such as RocksDB, LZ4, Zstandard and mimalloc. Where a component offers
-a choice of licences, it is used under the permissive one, never under the GPL.
+The notices of a crate cover the C or C++ libraries that it includes. Where a component offers a choice of licences, it
+is used under the permissive one, never under the GPL.
 
 The crates are unmodified. The source code of each, including those under the Mozilla Public License, is available from
 https://crates.io under its name and version.

@@ -2,7 +2,8 @@
 # Builds the release programs, and lays out everything that is installed in target/stage, as it would be in /usr/local.
 # scripts/install.sh and scripts/dist.sh start from there.
 #
-# With TINYKV_PROGRAMS=DIR it takes the programs from that directory and compiles nothing.
+# With TINYKV_PROGRAMS=DIR it takes the programs from that directory and compiles nothing. The lab's tester is optional
+# there.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/lib.sh
@@ -20,20 +21,32 @@ if [[ -z $programs ]]; then
   say "building the release programs"
   with_progress building cargo build --release --locked "${PROGRAM_PACKAGES[@]}" --bins
   programs=$(target_folder)/release
+  tester=$(bash scripts/tester.sh)
 else
   bash scripts/setup.sh notices
+  tester=$programs/tinykv-tester
 fi
+
+# Stages the program at a path, with its man pages and completions.
+stage_program() {
+  local version
+  [[ -x $1 ]] || die "$1 is missing"
+  read -r _ version _ < <("$1" --version)
+  [[ $version == "$(package_version)" ]] || die "$1 has version $version, but this tree has $(package_version)"
+  install -m 755 "$1" "$stage/bin"
+  "$stage/bin/${1##*/}" --generate-manual "$stage/share"
+}
 
 stage=$(target_folder)/stage
 rm -rf "$stage"
 mkdir -p "$stage"/{bin,lib/systemd/system,lib/sysusers.d,share/doc/tinykv,share/tinykv/config}
-for program in "${PROGRAMS[@]}"; do
-  [[ -x $programs/$program ]] || die "$programs/$program is missing"
-  read -r _ version _ < <("$programs/$program" --version)
-  [[ $version == "$(package_version)" ]] || die "$programs/$program has version $version, but this tree has $(package_version)"
-  install -m 755 "$programs/$program" "$stage/bin"
-  "$stage/bin/$program" --generate-manual "$stage/share"
-done
+for program in "${PROGRAMS[@]}"; do stage_program "$programs/$program"; done
+if [[ -e $tester ]]; then
+  stage_program "$tester"
+  bash scripts/notices.sh tester >"$stage/share/doc/tinykv/THIRD-PARTY-NOTICES.tester"
+else
+  say "leaving out the lab's tester, because there is no $tester; scripts/tester.sh builds it"
+fi
 install -m 644 deploy/systemd/*.service "$stage/lib/systemd/system"
 install -m 644 deploy/systemd/sysusers.conf "$stage/lib/sysusers.d/tinykv.conf"
 install -m 644 deploy/config/*.toml "$stage/share/tinykv/config"

@@ -36,6 +36,20 @@ check_tarball() {
   done
 }
 
+# Runs the tester of each package outside the tree, without Rust on the PATH.
+check_tester() {
+  local prefix report
+  cp -R lab/design/languages/python "$scratch/student"
+  for prefix in "$scratch/tarball" "$scratch/deb/usr"; do
+    report=$(cd "$scratch/student" && env -i PATH=/usr/bin:/bin SEEDS=0 PROGRAM='python3 -B -m tinykv raft' \
+      "$prefix/bin/tinykv-tester" test-project design-mixed --milestone 1) || die "the tester in $prefix fails: $report"
+    [[ $report == *" tests passed, "* ]] || die "the tester in $prefix prints no points: $report"
+    compgen -G "$prefix/share/man/man1/tinykv-tester.1*" >/dev/null || die "$prefix lacks the tester's man page"
+    zgrep -q '^======== raft .*: LICENSE' "$prefix"/share/doc/tinykv/THIRD-PARTY-NOTICES.tester* ||
+      die "the tester's notices in $prefix lack the raft crate"
+  done
+}
+
 check_tinykv_up() {
   local port bin=$scratch/tarball/bin deadline=$((SECONDS + 60))
   port=$(free_ports)
@@ -90,6 +104,10 @@ say "the tarball"
 check_tarball
 say "the Debian package"
 check_debian_package
+if [[ -z ${TINYKV_PROGRAMS:-} || -e $TINYKV_PROGRAMS/tinykv-tester ]]; then
+  say "the lab's tester"
+  check_tester
+fi
 say "make install and make uninstall"
 check_make_install
 say "reproducibility"

@@ -1,4 +1,4 @@
-# The four programs in one image. From the top of the repository:
+# The programs in one image. From the top of the repository:
 #
 #   docker build -f deploy/docker/Dockerfile --build-arg TINYKV_COMMIT="$(git rev-parse --short=7 HEAD)" -t tinykv:0.1.2 .
 
@@ -7,7 +7,7 @@ WORKDIR /src
 # A layer of its own, so that a change of the sources does not install the packages again.
 COPY Cargo.toml ./
 COPY scripts/lib.sh scripts/setup.sh scripts/
-RUN bash scripts/setup.sh rocksdb notices
+RUN bash scripts/setup.sh rocksdb raft-peer notices
 COPY . .
 # For --version: the build context has no git history.
 ARG TINYKV_COMMIT=""

@@ -6,6 +6,14 @@ SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 
 xtask := cargo run -q --profile quick -p xtask --
+setup = bash scripts/setup.sh $(1) && { test -e $(or $(CARGO_TARGET_DIR),target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2; }
+
+# PROGRAM is the shell command of a solution in another language, so make must not expand it.
+unexport PROGRAM
+ifeq ($(origin PROGRAM),command line)
+xtask := PROGRAM='$(subst ','\'',$(value PROGRAM))' tinykv-tester
+setup = command -v tinykv-tester >/dev/null || { echo "error: PROGRAM needs tinykv-tester on your PATH; install the tinykv tarball or Debian package, or ask your instructor for it" >&2; exit 1; }
+endif
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).
 given_variables = $(foreach name,$(.VARIABLES),$(if $(filter command,$(origin $(name))),$(name)))
@@ -15,20 +23,19 @@ takes = $(foreach name,$(filter-out $(1) CARGO_% MISTAKE,$(given_variables)),$(w
 help: ## list the targets
 	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200; in the capstone GIVEN=raft,store)
-	$(call takes,MILESTONE TEST SEED SEEDS$(if $(filter stack,$*), GIVEN))
-	@bash scripts/setup.sh $(if $(filter mixed,$*),raft-peer)
-	@test -e $(or $(CARGO_TARGET_DIR),target)/quick/xtask || echo "    building the lab's tools (first run only)" >&2
+test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
+	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM$(if $(filter stack,$*), GIVEN))
+	@$(call setup,$(if $(filter mixed,$*),raft-peer))
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
 
 .PHONY: replay-test
 replay-test: ## rerun one graded test with a given seed, and show all its output (TEST=name SEED=7 ONLY=fault:3,... GIVEN=raft)
-	@bash scripts/setup.sh
+	@$(setup)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
 
 .PHONY: shrink
 shrink: ## reduce a failing seed to the faults and operations that it needs to fail (TEST=name SEED=7 GIVEN=raft)
-	@bash scripts/setup.sh
+	@$(setup)
 	@SEEDS=$(or $(SEED),$(error SEED is required. A failure prints the whole command)) $(xtask) shrink-test $(or $(TEST),$(error TEST is required. A failure prints the whole command))
 
 .PHONY: fmt

@@ -52,6 +52,9 @@ pub enum Command {
         /// The design track's release: 1 has RPC, Raft and transactions; 2 adds the projects on raft-core; 3 the capstone.
         #[arg(long)]
         release: Option<usize>,
+        /// The design track's language: `rust`, or a directory of lab/design/languages for RPC and Raft alone.
+        #[arg(long, default_value = "rust")]
+        language: String,
         /// Leave out the hints of `make hint`.
         #[arg(long)]
         no_hints: bool,
@@ -125,17 +128,23 @@ pub fn run(command: Command) -> Result<()> {
         Command::Blank { project, and_later, no_hints, out } => {
             handout::run_for_project(&project, and_later, &out, !no_hints)
         }
-        Command::Handout { track: Track::Design, through: Some(_), .. } => {
-            Err(Error::Usage("THROUGH is for the guided track; the design track takes RELEASE".to_owned()))
-        }
-        Command::Handout { track: Track::Design, release, out, .. } => {
-            design::handout::run(&out, release.unwrap_or(1)).map(drop)
-        }
-        Command::Handout { release: None, through, no_hints, out, .. } => {
-            handout::run(&out, through.as_deref(), !no_hints).map(drop)
-        }
-        Command::Handout { .. } => {
-            Err(Error::Usage("RELEASE needs TRACK=design; the guided track takes THROUGH".to_owned()))
+        Command::Handout { track, through, release, language, no_hints, out } => {
+            let refuse = |reason: &str| Err(Error::Usage(reason.to_owned()));
+            match (track, design::language::Language::named(&language)?) {
+                (Track::Guided, Some(_)) => refuse("LANGUAGE needs TRACK=design; the guided track is in Rust"),
+                (Track::Guided, None) if release.is_some() => {
+                    refuse("RELEASE needs TRACK=design; the guided track takes THROUGH")
+                }
+                (Track::Guided, None) => handout::run(&out, through.as_deref(), !no_hints).map(drop),
+                (Track::Design, None) if through.is_some() => {
+                    refuse("THROUGH is for the guided track; the design track takes RELEASE")
+                }
+                (Track::Design, None) => design::handout::run(&out, release.unwrap_or(1)).map(drop),
+                (Track::Design, Some(_)) if through.is_some() || release.is_some() || no_hints => {
+                    refuse("omit RELEASE, THROUGH and HINTS: this language has one handout, with RPC and Raft")
+                }
+                (Track::Design, Some(language)) => design::language_handout::run(&out, &language),
+            }
         }
         Command::Grade { submission, class: true, projects, edition, out } => {
             grade::desk::class(&submission, projects, edition.as_deref(), &out).map(drop)

@@ -5,7 +5,7 @@
 //! | `track.rs` | `lab/design/track.toml` and each project's `project.toml` |
 //! | `solution.rs` | the source files of a solution, and the rules that the grader applies to them |
 //! | `language.rs` | how a solution in another language is built and run |
-//! | `handout.rs` | `make handout TRACK=design` |
+//! | `handout.rs`, `language_handout/` | `make handout TRACK=design`, in Rust and in other languages |
 //! | `check/` | `make check-design`: the tests accept the reference solution, and reject its typical mistakes |
 
 #[cfg(feature = "upkeep")]
@@ -14,6 +14,8 @@ pub mod check;
 pub mod handout;
 #[cfg(feature = "full")]
 pub(crate) mod language;
+#[cfg(feature = "full")]
+pub mod language_handout;
 mod solution;
 #[cfg(test)]
 mod tests;

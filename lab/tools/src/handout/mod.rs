@@ -7,13 +7,12 @@
 //! | `partial.rs` | the files of a partial handout |
 //! | `conditions.rs`, `modules.rs`, `ungraded.rs` | remove marked code, later modules and ungraded tests from it |
 //! | `cuts.rs`, `manifests.rs` | edit Rust and TOML |
-//! | `classroom.rs` | the workflow for GitHub Classroom |
+//! | `workflow.rs` | the workflow for GitHub Actions |
 //! | `check.rs` | `make check-handouts` |
 //!
 //! Invariants: no three consecutive lines of a solution remain anywhere, and the same tree gives the same files.
 
 pub mod check;
-pub mod classroom;
 pub mod conditions;
 mod cuts;
 pub mod manifests;
@@ -22,6 +21,7 @@ pub mod partial;
 #[cfg(test)]
 mod tests;
 mod ungraded;
+pub mod workflow;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -101,7 +101,7 @@ fn write(labs: &Labs, blank: &[Project], release: Option<&[Project]>, out: &Path
     }
     let projects = release.unwrap_or(blank);
     given::record(&markers, out)?;
-    tree::write(&out.join(classroom::PATH), &classroom::workflow(projects))?;
+    workflow::write(out, projects, workflow::RUST_CACHE)?;
     Stamp::write(out, release.and_then(<[_]>::last).map(|project| project.id.as_str()))?;
 
     let tags: Vec<String> = projects.iter().map(tag_of).collect();

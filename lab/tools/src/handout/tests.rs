@@ -112,3 +112,10 @@ fn only_graded_tests_and_what_they_need_stay() {
     ];
     assert_eq!(kept.values().map(|code| squeezed(code)).collect::<Vec<_>>(), expected);
 }
+
+#[test]
+fn the_workflows_scripts_pass_their_tests() {
+    let script = tree::root().join("lab/github/tests/test_points.py");
+    let output = tree::command("python3").arg(script).output().expect("python3 is installed");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}

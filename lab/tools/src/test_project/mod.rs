@@ -18,6 +18,7 @@ mod runner;
 mod settings;
 mod single;
 pub(crate) mod sources;
+mod summary;
 #[cfg(feature = "guided")]
 pub(crate) mod suspects;
 #[cfg(feature = "guided")]
@@ -82,6 +83,7 @@ fn record(project: &Project, is_long: bool, run: &mut Run, path: String, outcome
     if is_long && !outcome.passed && run.paths().all(|path| run.passed(path)) {
         report::first_failure(project, name_of(&path), &outcome);
     }
+    summary::record(name_of(&path), outcome.passed);
     run.add(path, outcome);
 }
 

@@ -260,3 +260,17 @@ fn an_import_of_a_name_that_the_release_imports_is_dropped_and_reported() {
     assert_eq!(Vec::from_iter(dropped), ["use b::B;", "use b::C;"]);
     assert_eq!(course.read("a.rs"), file(&format!("{released}\nuse b::U as _;\nuse b::*;"), "use b::D;\n"));
 }
+
+#[test]
+fn a_renamed_workflow_replaces_the_old_one_even_if_that_was_edited() {
+    let (old, new) = (".github/workflows/classroom.yml", ".github/workflows/tests.yml");
+    for text in ["given\n", "edited\n"] {
+        let directory = tempfile::tempdir().unwrap();
+        let work = release(directory.path().join("work"), Some("1"), &[(old, "given\n")]);
+        let next = release(directory.path().join("next"), Some("1"), &[(new, "new\n")]);
+        tree::write(&work.join(old), text).unwrap();
+        let report = run(&next, &work).unwrap();
+        assert!(report.contains(old) && !work.join(old).exists() && work.join(new).exists(), "{report}");
+        assert_eq!(work.join(tree::KEPT).exists(), text == "edited\n");
+    }
+}

@@ -5,6 +5,7 @@
 //! warnings.
 
 mod bench;
+mod languages;
 pub mod rules;
 mod spec;
 pub mod variant;
@@ -119,7 +120,7 @@ fn report(variant: &Variant, checked: Result<Vec<String>>) -> Result<Vec<String>
     Ok(problems.iter().map(|problem| format!("{}: {problem}", variant.what)).collect())
 }
 
-/// What the compiler says about each release.
+/// What the compiler says about each release, and the problems of the handouts in other languages.
 fn check_handouts(directory: &Path) -> Result<Vec<String>> {
     let (out, mut problems) = (directory.join("handout"), Vec::new());
     for (release, limit) in (1..).zip(Track::load()?.releases.iter().map(|it| it.max_lines)) {
@@ -136,5 +137,6 @@ fn check_handouts(directory: &Path) -> Result<Vec<String>> {
             problems.push(format!("release {release} of the handout:\n{}", String::from_utf8_lossy(&output.stderr)));
         }
     }
+    problems.extend(languages::check(&out)?);
     Ok(problems)
 }
