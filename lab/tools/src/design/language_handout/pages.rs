@@ -18,10 +18,11 @@ pub fn is_handed_out(name: &str, language: &Language) -> bool {
     name.strip_prefix(DIRECTORY).is_some_and(is_shared) || name == page_of(language)
 }
 
-/// The page `name` without its sections on Rust, and with links to the handout's own files.
+/// The page `name` without its sections on Rust and its comments, and with links to the handout's own files.
 pub fn adapted(name: &str, page: &str, language: &Language) -> String {
     let is_on_rust = |section: &str| section.lines().next().is_some_and(|heading| heading.ends_with(" in Rust"));
     let page = page.split("\n## ").filter(|section| !is_on_rust(section)).collect::<Vec<_>>().join("\n## ");
+    let page = page.split("\n\n").filter(|paragraph| !paragraph.starts_with("<!--")).collect::<Vec<_>>().join("\n\n");
     let mut parts = page.split("](");
     let mut adapted = parts.next().unwrap_or_default().to_owned();
     for part in parts {
