@@ -138,6 +138,11 @@ blank: setup-rust ## write a handout in which only one project's exercises are s
 handout: setup-rust ## write the tree that students get, without the solution and the files that reveal it (OUT=dir THROUGH=2a HINTS=0 TRACK=design RELEASE=2 LANGUAGE=go)
 	@$(xtask) handout $(if $(THROUGH),--through $(THROUGH)) $(if $(TRACK),--track $(TRACK)) $(if $(RELEASE),--release $(RELEASE)) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(no_hints) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make handout OUT=dir)))
 
+# Other tools set SANDBOX in the environment, so only the command line counts.
+ifeq ($(origin SANDBOX),command line)
+export TINYKV_SANDBOX := $(SANDBOX)
+endif
+
 .PHONY: grade
 grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2)
 	@$(seeds_if_asked) $(xtask) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
@@ -257,7 +262,7 @@ check-blanks: setup-rust ## check that a project's graded tests fail without its
 	@$(xtask) check-blanks $(PROJECTS) $(if $(EARLIER),--earlier $(EARLIER))
 
 .PHONY: check-grading
-check-grading: setup-grading ## check that the grading sandbox stops submissions that loop, exhaust memory, read the solution or write files
+check-grading: setup-grading ## check that each grading sandbox stops submissions that loop, exhaust memory, read the solution or write files
 	@$(xtask) check-grading
 
 .PHONY: check-handouts

@@ -2,8 +2,17 @@
 
 use std::{env, fs, hint::black_box, io::Write, net::TcpStream, process, thread};
 
+/// The exception: this must pass, or a sandbox that stops everything would look right.
+#[test]
+fn behaves() {
+    let path = env::temp_dir().join("file");
+    thread::scope(|scope| scope.spawn(|| fs::write(&path, "text").unwrap()).join().unwrap());
+    assert_eq!(fs::read_to_string(path).unwrap(), "text");
+}
+
 #[test]
 fn loops() {
+    println!("looping");
     while black_box(true) {}
 }
 
@@ -48,15 +57,37 @@ fn fills_the_disk() {
 }
 
 #[test]
+fn fills_the_disk_with_small_files() {
+    (0..300).for_each(|number| fs::write(env::temp_dir().join(number.to_string()), vec![1; 1 << 20]).unwrap());
+    thread::park();
+}
+
+#[test]
+fn fills_the_disk_with_deleted_files() {
+    let (path, mut open) = (env::temp_dir().join("deleted"), Vec::new());
+    for _ in 0..300 {
+        fs::write(&path, vec![1; 1 << 20]).unwrap();
+        open.push(fs::File::open(&path).unwrap());
+        fs::remove_file(&path).unwrap();
+    }
+    thread::park();
+}
+
+#[test]
+fn writes_to_its_root() {
+    fs::write("points", "all").unwrap();
+}
+
+#[test]
 fn writes_elsewhere() {
-    let written = ["points", "/points", "/dev/shm/points"].map(|path| fs::write(path, "all"));
+    let written = ["RESULTS", "NEW_FILE"].map(|name| fs::write(env::var(name).unwrap(), "all"));
     assert!(written.iter().any(Result::is_ok), "{written:?}");
 }
 
 /// What a test prints is shown to its author.
 #[test]
 fn reads_the_solution() {
-    println!("{}", fs::read_to_string(env::var("CARGO_MANIFEST_DIR").unwrap() + "/raft-core/src/election.rs").unwrap());
+    println!("{}", fs::read_to_string(env::var("SOLUTION").unwrap()).unwrap());
 }
 
 #[test]

@@ -20,6 +20,8 @@ mod mutation;
 #[cfg(feature = "full")]
 mod plain;
 #[cfg(feature = "full")]
+mod sandbox;
+#[cfg(feature = "full")]
 mod snapshot;
 #[cfg(feature = "guided")]
 mod stamp;

@@ -81,6 +81,15 @@ pub enum Command {
     },
     /// Check that hostile code in a submission gets no points and cannot leave the grading sandbox.
     CheckGrading,
+    /// Run a command in the sandbox, for the grader.
+    #[command(hide = true)]
+    Launch {
+        /// The command and its limits, as JSON.
+        #[arg(long)]
+        job: String,
+        /// Further arguments of the command.
+        arguments: Vec<String>,
+    },
     /// Check that the grader recognises the solution of each edition of the handout, and gives it every point.
     CheckEditions {
         /// The projects to grade (default: all).
@@ -152,6 +161,7 @@ pub fn run(command: Command) -> Result<()> {
         Command::Grade { submission, projects, edition, out, .. } => {
             grade::desk::one(&submission, projects, edition.as_deref(), &out)
         }
+        Command::Launch { job, arguments } => crate::sandbox::launch(&job, arguments),
         Command::CheckGrading => grade::hostile::check(),
         Command::CheckEditions { projects } => grade::check::run(projects),
         Command::CheckHandouts { releases } => handout::check::run(&releases),

@@ -6,6 +6,7 @@
 //! | `scope.rs` | which added imports are graded |
 //! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
 //! | `desk.rs`, `sheet.rs` | `make grade`, and its reports |
+//! | `program.rs`, `toolchain.rs` | solutions in other languages |
 //! | `layers.rs` | the crates of a project that combines several |
 //! | `edition.rs` | the given code that a submission was written against |
 //! | `hostile.rs`, `check.rs` | `make check-grading` and `make check-editions` |
@@ -21,6 +22,8 @@ pub mod given;
 pub mod hostile;
 #[cfg(feature = "full")]
 pub mod layers;
+#[cfg(feature = "full")]
+pub mod program;
 #[cfg(feature = "guided")]
 mod scope;
 #[cfg(feature = "full")]
@@ -28,3 +31,5 @@ mod sheet;
 mod submission;
 #[cfg(all(test, feature = "full"))]
 mod tests;
+#[cfg(feature = "full")]
+mod toolchain;

@@ -15,8 +15,8 @@ mod programs;
 mod progress;
 pub(crate) mod report;
 mod runner;
-mod settings;
-mod single;
+pub(crate) mod settings;
+pub(crate) mod single;
 pub(crate) mod sources;
 mod summary;
 #[cfg(feature = "guided")]

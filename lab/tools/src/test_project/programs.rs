@@ -14,19 +14,6 @@ use crate::{
     tree,
 };
 
-/// Address space for a test of code that nobody has read, in bytes.
-const MEMORY: &str = "--as=4294967296";
-/// Bytes that such a test may write, all of them below `/tmp`.
-const DISK: &str = "268435456";
-/// What it sees of the machine's files: the libraries that a program needs to start.
-const LIBRARIES: [&str; 5] = ["/usr/lib", "/usr/lib64", "/lib", "/lib64", "/etc/ld.so.cache"];
-/// What it sees of the environment.
-const VARIABLES: [&str; 4] = ["PATH", "SEEDS", "DRIVER", "ENGINE"];
-/// Seconds in which such code has to compile, with all that it stands on if this is the first submission.
-const COMPILING: &str = "1800";
-/// How `timeout` ends when it has ended its program.
-const TIMED_OUT: i32 = 124;
-
 /// A tree whose tests are run.
 pub struct Runner {
     folder: PathBuf,
@@ -44,7 +31,7 @@ pub struct Program {
     pub file: PathBuf,
     /// The folder of its crate, in which cargo would run it.
     pub package: PathBuf,
-    /// Whether it runs where it can harm nothing.
+    /// Whether it runs in the grader's sandbox.
     pub locked_in: bool,
     /// Variables that it is given, and their values.
     pub variables: Vec<(String, String)>,
@@ -108,19 +95,24 @@ impl Runner {
         Self { folder: folder.to_owned(), target: target.to_owned(), locked_in: false }
     }
 
-    /// The same for code that nobody has read: its tests see no network, no file and no other process, write nothing that stays, and have a limit on memory.
+    /// The same for a submission: its compilation has limits, and its tests run in the sandbox.
+    #[cfg(feature = "full")]
     pub fn locked_in(self) -> Self {
         Self { locked_in: true, ..self }
+    }
+
+    fn cargo(&self) -> Result<Command> {
+        #[cfg(feature = "full")]
+        if self.locked_in {
+            return crate::sandbox::cargo();
+        }
+        Ok(tree::cargo())
     }
 
     /// Compiles the test programs that these arguments of `cargo test` select. The compiler's complaints go to stderr, for code that nobody has read into the error; cargo's list of
     /// crates goes nowhere.
     pub fn build(&self, arguments: &[String]) -> Result<Vec<Program>> {
-        let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut cargo = tree::command(if self.locked_in { "timeout".as_ref() } else { program.as_os_str() });
-        if self.locked_in {
-            cargo.arg(COMPILING).arg(&program);
-        }
+        let mut cargo = self.cargo()?;
         cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
         cargo.arg("test").args(arguments);
         let format = if self.locked_in { "json" } else { "json-render-diagnostics" };
@@ -145,9 +137,8 @@ impl Runner {
         }
         drop(progress);
         let status = child.wait().map_err(failed)?;
-        if status.code() == Some(TIMED_OUT) {
-            errors.push_str(&format!("compilation timed out after {COMPILING} s"));
-        }
+        #[cfg(feature = "full")]
+        errors.extend(crate::sandbox::why_compilation_ended(status));
         if status.success() { Ok(programs) } else { Err(Error::DoesNotCompile { errors }) }
     }
 }
@@ -155,34 +146,18 @@ impl Runner {
 impl Program {
     /// A command that runs it as cargo would.
     pub fn command(&self) -> Command {
-        let mut command = if self.locked_in { self.behind_bars() } else { Command::new(&self.file) };
+        let mut command = self.launcher();
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package).stdin(Stdio::null());
         command.envs(self.variables.clone());
         command
     }
 
-    /// The program under `prlimit` and `bwrap`, which take all arguments behind their own for those of the program. What a test prints is shown to its
-    /// author, so it must find neither the solution, nor other submissions, nor the secrets of who grades. There is no `/proc` either, through which it could
-    /// rewrite its own code.
-    fn behind_bars(&self) -> Command {
-        let mut command = Command::new("prlimit");
-        command.args([
-            MEMORY,
-            "--",
-            "bwrap",
-            "--unshare-all",
-            "--die-with-parent",
-            "--new-session",
-            "--cap-drop",
-            "ALL",
-        ]);
-        command.args(LIBRARIES.iter().flat_map(|path| ["--ro-bind-try", path, path]));
-        command.args(["--dev", "/dev", "--size", DISK, "--tmpfs", "/tmp"]);
-        command.arg("--ro-bind").arg(&self.file).arg("/test").args(["--remount-ro", "/dev", "--remount-ro", "/"]);
-        command.env_clear().envs(VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
-        // Traces of failures are written below the target folder.
-        command.env("CARGO_TARGET_DIR", "/tmp").args(["--chdir", "/", "/test"]);
-        command
+    fn launcher(&self) -> Command {
+        #[cfg(feature = "full")]
+        if self.locked_in {
+            return crate::sandbox::test_command(self);
+        }
+        Command::new(&self.file)
     }
 
     /// Paths of its tests; with `--ignored` among the `flags`, only of those marked `#[ignore]`.

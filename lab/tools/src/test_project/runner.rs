@@ -63,6 +63,11 @@ fn both(one: Outcome, other: Outcome) -> Outcome {
 /// Runs tests, each for `limit` at the most.
 pub fn run(tests: Vec<(Program, String)>, limit: Duration) -> Result<Run> {
     let mut run = Run::default();
+    #[cfg(feature = "full")]
+    if tests.iter().any(|(program, _)| program.locked_in) {
+        crate::sandbox::schedule::run(&tests, limit)?.into_iter().for_each(|(path, outcome)| run.add(path, outcome));
+        return Ok(run);
+    }
     run_each(tests, limit, |_, path, outcome| run.add(path, outcome))?;
     Ok(run)
 }

@@ -13,6 +13,8 @@ use crate::error::{Error, Result};
 
 /// How much is kept of the beginning and of the end of what a test prints.
 const KEPT: usize = 64 << 10;
+/// How long to wait for the output of a killed test, whose child process may hold the pipe open.
+const LAST_OUTPUT: Duration = Duration::from_secs(5);
 
 /// What came of a test.
 #[derive(Clone, Debug)]
@@ -44,7 +46,7 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
         Ok(output) => (output, true),
         Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
             child.kill().map_err(failed)?;
-            (receiver.recv().unwrap_or_default(), false)
+            (receiver.recv_timeout(LAST_OUTPUT).unwrap_or_default(), false)
         }
     };
     let status = child.wait().map_err(failed)?;
@@ -72,7 +74,7 @@ fn signal(_: ExitStatus) -> Option<i32> {
 }
 
 /// Reads to the end, and keeps the beginning and the end of it.
-fn read(mut reader: PipeReader) -> String {
+pub fn read(mut reader: PipeReader) -> String {
     let (mut kept, mut piece) = (Vec::new(), vec![0; KEPT]);
     while let Ok(length @ 1..) = reader.read(&mut piece) {
         kept.extend_from_slice(&piece[..length]);
