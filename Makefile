@@ -16,6 +16,7 @@ OUT ?=
 
 target := $(abspath $(or $(CARGO_TARGET_DIR),target))
 xtask := cargo run -q --profile quick -p xtask --
+grader := cargo run -q --profile quick -p xtask --features lab-tools/archives --
 
 # These compile in target/optimized, and run the programs of `make build`. As in scripts/build.sh, the build is not incremental.
 test-crash test-faults bench-% soak: export CARGO_INCREMENTAL ?= 0
@@ -144,12 +145,17 @@ export TINYKV_SANDBOX := $(SANDBOX)
 endif
 
 .PHONY: grade
-grade: setup-grading ## grade one submission (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2)
-	@$(seeds_if_asked) $(xtask) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
+grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 SANDBOX=restricted)
+	@$(seeds_if_asked) $(grader) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
 
 .PHONY: grade-class
-grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2)
-	@$(seeds_if_asked) $(xtask) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
+grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 SANDBOX=restricted)
+	@$(seeds_if_asked) $(grader) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
+
+.PHONY: autograder
+autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=2 LANGUAGE=go MINUTES=10)
+	$(call takes,PROJECTS OUT SEEDS EDITION LANGUAGE MINUTES)
+	@$(seeds_if_asked) $(grader) autograder --projects $(call quoted,$(or $(PROJECTS),$(error PROJECTS is required. Example: make autograder PROJECTS=design-raft OUT=dir))) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) $(if $(MINUTES),--minutes $(call quoted,$(MINUTES))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make autograder PROJECTS=design-raft OUT=dir)))
 
 #### Test
 

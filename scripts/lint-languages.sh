@@ -103,7 +103,7 @@ lint_deployment() {
 if (($# == 0)); then set -- shell javascript go python deployment; fi
 for language in "$@"; do
   case $language in
-    shell) pattern='[.]sh$|^[.]ci/run$|^deploy/debian/(pre|post)(inst|rm)$' ;;
+    shell) pattern='[.]sh$|^[.]ci/run$|/run_autograder$|^deploy/debian/(pre|post)(inst|rm)$' ;;
     javascript) pattern='[.][cm]?js$' ;;
     go) pattern='[.]go$' ;;
     python) pattern='[.]py$' ;;

@@ -19,7 +19,7 @@
 #   dist        dpkg-dev, which finds the dependencies of the Debian package
 #   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
-#   grading     bwrap, in which the code of students runs
+#   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
 #   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -123,7 +123,11 @@ missing_packages() {
         if ((EUID == 0)) && ! has mkfs.ext4; then echo e2fsprogs; fi
         if ((EUID == 0)) && ! has mount; then echo mount; fi
         ;;
-      grading) if ! has bwrap; then echo bubblewrap; fi ;;
+      grading)
+        if ! has bwrap; then echo bubblewrap; fi
+        if ! has bzip2; then echo bzip2; fi
+        if ! has xz; then echo xz-utils; fi
+        ;;
       lint-shell | lint-javascript | lint-go | lint-python | lint-deployment)
         if ! has flock; then echo util-linux; fi
         if [[ $task == lint-shell && -z $(conda_client) ]] && ! has shellcheck; then echo shellcheck; fi

@@ -64,7 +64,7 @@ pub enum Command {
     },
     /// Grade the exercises of a submission, in the edition of the handout that it was written against.
     Grade {
-        /// The student's tree; with `--class`, a directory with one subdirectory per student.
+        /// The student's directory or archive; with `--class`, a directory with one of them per student.
         submission: PathBuf,
         /// Grade a whole class. Students who already have results are not graded again.
         #[arg(long)]
@@ -79,6 +79,9 @@ pub enum Command {
         #[arg(long)]
         out: PathBuf,
     },
+    #[cfg(feature = "archives")]
+    #[command(flatten)]
+    Hosted(grade::autograder::Command),
     /// Check that hostile code in a submission gets no points and cannot leave the grading sandbox.
     CheckGrading,
     /// Run a command in the sandbox, for the grader.
@@ -156,12 +159,14 @@ pub fn run(command: Command) -> Result<()> {
             }
         }
         Command::Grade { submission, class: true, projects, edition, out } => {
-            grade::desk::class(&submission, projects, edition.as_deref(), &out).map(drop)
+            grade::class::all(&submission, projects, edition.as_deref(), &out).map(drop)
         }
         Command::Grade { submission, projects, edition, out, .. } => {
-            grade::desk::one(&submission, projects, edition.as_deref(), &out)
+            grade::class::one(&submission, projects, edition.as_deref(), &out)
         }
         Command::Launch { job, arguments } => crate::sandbox::launch(&job, arguments),
+        #[cfg(feature = "archives")]
+        Command::Hosted(command) => grade::autograder::run(command),
         Command::CheckGrading => grade::hostile::check(),
         Command::CheckEditions { projects } => grade::check::run(projects),
         Command::CheckHandouts { releases } => handout::check::run(&releases),

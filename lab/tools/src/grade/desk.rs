@@ -1,4 +1,4 @@
-//! `make grade` and `make grade-class`: tests a student's code in a copy of its edition, in the sandbox.
+//! Grades one upload: tests the student's code in a copy of its edition, in the sandbox.
 //!
 //! A guided project takes only its exercises, the helper blocks and added imports, and has our solution of all other
 //! projects. A design project takes the source files of the student's crate. So a mistake costs only its own project's
@@ -8,24 +8,31 @@
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    fs,
     path::{Path, PathBuf},
+    thread,
+    time::SystemTime,
 };
 
 use super::{
+    diagnostics,
     edition::{Edition, Editions},
-    layers,
-    sheet::{self, Graded, Mark, Sheet},
+    layers, program,
+    sheet::{Graded, Mark, Sheet},
     submission::{self, Submission},
+    upload::{Layout, Upload},
 };
 use crate::{
-    design::{self, Solution},
+    design::Solution,
     error::{Error, Result, at},
     labs::{Labs, Project, Test},
-    markers::{Region, tag_of},
-    test_project::{Runner, find, graded},
+    markers::{Region, blank, tag_of},
+    sandbox::{self, Limits},
+    test_project::{Run, Runner, find, graded, sources::Sources},
     tree,
 };
+
+/// The stack on which a submission is parsed. It holds a file of the largest size that has nothing but nested brackets.
+const STACK: usize = 1 << 30;
 
 /// The marks of a project, or why its tests did not run.
 type Verdict = std::result::Result<Graded, String>;
@@ -38,81 +45,97 @@ struct Guided {
     projects: Vec<Graded>,
 }
 
+/// What the instructor wants graded.
+#[derive(clap::Args)]
+pub struct Selection {
+    /// The projects to grade, separated by commas.
+    #[arg(long, value_delimiter = ',')]
+    pub(super) projects: Vec<String>,
+    /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial.
+    #[arg(long)]
+    pub(super) edition: Option<String>,
+    /// The language of the submissions, such as rust, go or python.
+    #[arg(long)]
+    pub(super) language: Option<String>,
+}
+
+impl Selection {
+    /// These projects, in any language.
+    pub fn new(projects: Vec<String>, edition: Option<&str>) -> Self {
+        Self { projects, edition: edition.map(str::to_owned), language: None }
+    }
+}
+
 /// Where submissions are graded.
-struct Desk {
+pub struct Desk {
     labs: Labs,
     editions: Editions,
+    layout: Layout,
     /// The projects whose own solution is known to compile.
     sound: RefCell<BTreeSet<(Edition, String)>>,
     copy: tree::Scratch,
     /// Projects to grade; if there is none, all that a student has begun.
     ids: Vec<String>,
-}
-
-/// Grades the submission in a folder, and writes `grade.json` and `report.txt` into `out`.
-pub fn one(submission: &Path, ids: Vec<String>, edition: Option<&str>, out: &Path) -> Result<()> {
-    let sheet = Desk::new(ids, edition)?.grade(submission, out)?;
-    print!("{sheet}");
-    Ok(())
-}
-
-/// Grades each folder in a folder, and writes a folder for each into `out`, and a table. Who has a sheet already keeps it.
-pub fn class(submissions: &Path, ids: Vec<String>, edition: Option<&str>, out: &Path) -> Result<Vec<Sheet>> {
-    let desk = Desk::new(ids, edition)?;
-    let entries = fs::read_dir(submissions).map_err(at(submissions))?;
-    let mut folders: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
-    folders.sort();
-    let mut class = Vec::new();
-    for folder in folders {
-        let sheets = out.join(folder.file_name().unwrap_or_default());
-        let path = sheets.join("grade.json");
-        let sheet: Sheet = match fs::read_to_string(&path) {
-            Ok(text) => {
-                serde_json::from_str(&text).map_err(|error| Error::Sheet { path, reason: error.to_string() })?
-            }
-            Err(_) => desk.grade(&folder, &sheets).inspect_err(|_| eprintln!("{} was not graded", folder.display()))?,
-        };
-        if let Some(title) = sheet.edition.as_ref().filter(|title| desk.editions.excludes(title)) {
-            let remedy = "delete that directory to grade the submission again";
-            let sheets = sheets.display();
-            return Err(Error::Usage(format!(
-                "{sheets} has a grade from edition {title}, which EDITION excludes; {remedy}"
-            )));
-        }
-        print!("{}", sheet.summary());
-        class.push(sheet);
-    }
-    let ids: Vec<&str> = desk.labs.all().map(|project| &*project.id).collect();
-    let file = out.join("class.csv");
-    fs::write(&file, sheet::table(&class, &ids)).map_err(at(file))?;
-    Ok(class)
+    /// The resources for all projects of a submission, in a hosted grader.
+    pub budget: Option<Limits>,
 }
 
 impl Desk {
-    fn new(ids: Vec<String>, edition: Option<&str>) -> Result<Self> {
+    /// Waits until no other command grades in this tree.
+    pub fn new(selection: &Selection) -> Result<Self> {
         let labs = Labs::load()?;
-        let ids = ids.iter().map(|id| Ok(labs.any_project(id)?.id.clone())).collect::<Result<_>>()?;
-        let editions = Editions::new(tree::root(), edition)?;
-        Ok(Self { labs, editions, sound: RefCell::default(), copy: tree::Scratch::claim("grade")?, ids })
+        let ids = selection.projects.iter().map(|id| Ok(labs.any_project(id)?.id.clone()));
+        let ids = ids.collect::<Result<Vec<_>>>()?;
+        let editions = Editions::new(tree::root(), selection.edition.as_deref())?;
+        let chosen = Vec::from_iter(labs.all().filter(|project| ids.is_empty() || ids.contains(&project.id)));
+        let edition = if editions.accepted() == [Edition::First] { Edition::First } else { Edition::Full };
+        let course = chosen.iter().any(|it| !it.is_design()).then(|| editions.course(edition)).transpose()?;
+        let layout = Layout::new(&labs, &chosen, course.map(|it| &it.markers), selection.language.as_deref())?;
+        let copy = tree::Scratch::claim("grade")?;
+        Ok(Self { labs, editions, layout, sound: RefCell::default(), copy, ids, budget: None })
     }
 
-    fn grade(&self, folder: &Path, out: &Path) -> Result<Sheet> {
-        fs::read_dir(folder).map_err(at(folder))?;
-        let Guided { edition, warnings, mut projects } = self.grade_guided(folder)?;
+    /// The ids of all projects, in order.
+    pub fn ids(&self) -> Vec<&str> {
+        self.labs.all().map(|project| &*project.id).collect()
+    }
+
+    /// Whether the instructor has ruled out the edition with this title.
+    pub fn excludes(&self, title: &str) -> bool {
+        self.editions.excludes(title)
+    }
+
+    /// Compiles the tests of the chosen projects with the reference solution in Rust, in each accepted edition.
+    #[cfg(feature = "archives")]
+    pub fn prepare(&self) -> Result<()> {
+        for project in self.chosen(&self.labs.projects) {
+            for &edition in self.editions.accepted() {
+                self.compile_solution(edition, self.editions.course(edition)?.labs.project(&project.id)?)?;
+            }
+        }
+        self.chosen(&self.labs.design).try_for_each(|project| self.compile_solution(Edition::Full, project))
+    }
+
+    /// Grades a directory or an archive. An error is a failure of the grader, and says nothing about the submission.
+    pub fn grade(&mut self, student: &str, upload: &Path) -> Result<Sheet> {
+        thread::scope(|scope| {
+            let work = move || self.grade_upload(student, &self.layout.clean(upload, &self.copy.join("upload"))?);
+            let grader = thread::Builder::new().stack_size(STACK).spawn_scoped(scope, work).map_err(at(upload))?;
+            grader.join().unwrap_or_else(|_| Err(Error::Usage("the grader panicked; please report this".to_owned())))
+        })
+    }
+
+    fn grade_upload(&self, student: &str, upload: &Upload) -> Result<Sheet> {
+        let Guided { edition, mut warnings, mut projects } = self.grade_guided(upload)?;
         for project in self.chosen(&self.labs.design) {
-            projects.extend(self.grade_crates(folder, project)?.map(|it| or_zero(it, project, project)));
+            self.allot_time(project);
+            projects.extend(self.grade_design(upload, project)?.map(|it| or_zero(it, project, project)));
         }
-        let name =
-            folder.canonicalize().map_err(at(folder))?.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let sheet = Sheet { edition, warnings, ..Sheet::new(name, projects) }
-            .located(|file| submission::marked_file(folder, file));
-        fs::create_dir_all(out).map_err(at(out))?;
-        let json = serde_json::to_string_pretty(&sheet).expect("invariant: a grade sheet can be serialised");
-        for (name, text) in [("report.txt", sheet.to_string()), ("grade.json", json + "\n")] {
-            let file = out.join(name);
-            fs::write(&file, text).map_err(at(file))?;
-        }
-        Ok(sheet)
+        warnings.extend(upload.warnings.iter().chain(upload.refusals.values().take(1)).cloned());
+        let has_run = projects.iter().any(|project| project.refusal.is_none());
+        let sandbox = has_run.then(sandbox::current).transpose()?.map(|it| it.to_string());
+        let sheet = Sheet { edition, sandbox, warnings, ..Sheet::new(student.to_owned(), projects) };
+        Ok(sheet.located(|file| submission::marked_file(&upload.root, file)))
     }
 
     fn chosen<'a>(&'a self, projects: &'a [Project]) -> impl Iterator<Item = &'a Project> {
@@ -120,19 +143,25 @@ impl Desk {
     }
 
     /// Grades the guided projects, if any. If several editions fit and one rejects the code, the best result counts.
-    fn grade_guided(&self, folder: &Path) -> Result<Guided> {
+    fn grade_guided(&self, upload: &Upload) -> Result<Guided> {
         let chosen: Vec<&Project> = self.chosen(&self.labs.projects).collect();
         if chosen.is_empty() {
             return Ok(Guided::default());
         }
         let mut results = Vec::new();
-        for edition in self.editions.recognise(folder)? {
+        for edition in self.editions.recognise(&upload.root)? {
             let course = self.editions.course(edition)?;
             let warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
-            let (submission, mut projects) = (Submission::read(folder, &course.markers), Vec::new());
+            let (mut submission, mut projects) = (Submission::read(&upload.root, &course.markers), Vec::new());
+            // A file that was not uploaded is as it was handed out.
+            let files = course.markers.names().zip(course.markers.files());
+            for (_, file) in files.filter(|(name, _)| submission::marked_file(&upload.root, name).is_none()) {
+                file.regions.iter().for_each(|region| submission.supply(region, blank::todo(file, region)));
+            }
             for project in &chosen {
                 let Ok(theirs) = course.labs.project(&project.id) else { continue };
-                let verdict = self.grade_exercises(&submission, edition, project, theirs)?;
+                self.allot_time(project);
+                let verdict = self.grade_exercises(upload, &submission, edition, project, theirs)?;
                 projects.extend(verdict.map(|it| or_zero(it, project, theirs)));
             }
             let is_accepted = projects.iter().all(|project| project.refusal.is_none());
@@ -151,6 +180,7 @@ impl Desk {
     /// instructor did not name it.
     fn grade_exercises(
         &self,
+        upload: &Upload,
         submission: &Submission,
         edition: Edition,
         project: &Project,
@@ -160,8 +190,18 @@ impl Desk {
         let is_taken = |region: &&Region| region.names().any(|name| theirs.grades(&region.tag, name));
         let taken: Vec<&Region> = course.markers.regions().filter(is_taken).collect();
         let own: Vec<&Region> = taken.iter().copied().filter(|region| region.tag == tag_of(project)).collect();
+        let files = course.markers.names().zip(course.markers.files());
+        let files =
+            Vec::from_iter(files.filter(|(_, file)| file.regions.iter().any(|it| is_taken(&it))).map(|it| it.0));
+        if let Some(refusal) = files.iter().find_map(|name| upload.refusals.get(*name)) {
+            return Ok(Some(Err(refusal.clone())));
+        }
         if self.ids.is_empty() && !submission.has_begun(&own) {
             return Ok(None);
+        }
+        let missing = Vec::from_iter(files.iter().filter(|name| submission::marked_file(&upload.root, name).is_none()));
+        if missing.len() == files.len() {
+            return Ok(Some(Err(upload.lacks("file with this project's exercises"))));
         }
         if let Some(refusal) = submission.refusal(&taken) {
             return Ok(Some(Err(refusal)));
@@ -170,7 +210,11 @@ impl Desk {
         let attempt = |helpers: &BTreeMap<&str, String>| {
             let block = |name: &str| helpers.get(name).map_or("", String::as_str);
             course.files.filled(&course.markers, block, |_, region| piece(region)).write(&self.tree(edition))?;
-            self.run(edition, project, theirs)
+            let sources = Sources::of(&self.tree(edition));
+            let is_hidden = |exercise: &String| taken.iter().all(|it| *exercise != format!("{} {}", it.tag, it.name));
+            let redact =
+                |errors: String| diagnostics::without_solution(&errors, |at| sources.exercise_at(at).filter(is_hidden));
+            self.run(edition, project, theirs).map(|verdict| verdict.map_err(redact))
         };
         let versions = submission.helper_versions(&taken);
         let mut verdict = attempt(&versions[0])?;
@@ -180,15 +224,20 @@ impl Desk {
                 verdict = attempt(helpers)?.or(verdict);
             }
         }
-        // An edition that this machine cannot build is not the student's fault.
-        if verdict.is_err() && !self.sound.borrow().contains(&(edition, project.id.clone())) {
-            self.write_solution(edition)?;
-            find(&Runner::of_copy(&self.tree(edition), &self.build(edition)), theirs).map_err(|error| {
-                Error::Usage(format!("edition {} fails with its own solution: {error}", self.editions.title(edition)))
-            })?;
+        // An edition that this machine cannot build is not the student's fault. A hosted grader has checked that already.
+        if verdict.is_err() && self.budget.is_none() && !self.sound.borrow().contains(&(edition, project.id.clone())) {
+            self.compile_solution(edition, theirs)?;
         }
         self.sound.borrow_mut().insert((edition, project.id.clone()));
-        Ok(Some(verdict))
+        let replaced = missing.iter().map(|name| format!("{name} is not in the upload, so its exercises are stubs"));
+        Ok(Some(verdict.map(|graded| Graded { replaced: replaced.collect(), ..graded })))
+    }
+
+    fn compile_solution(&self, edition: Edition, project: &Project) -> Result<()> {
+        self.write_solution(edition)?;
+        find(&Runner::of_copy(&self.tree(edition), &self.build(edition)), project).map(drop).map_err(|error| {
+            Error::Usage(format!("edition {} fails with its own solution: {error}", self.editions.title(edition)))
+        })
     }
 
     fn tree(&self, edition: Edition) -> PathBuf {
@@ -204,18 +253,28 @@ impl Desk {
         course.files.filled(&course.markers, |_| "", |_, _| None).write(&self.tree(edition))
     }
 
-    /// Grades a design project of the submission in `directory`; `None` as for a guided project.
-    fn grade_crates(&self, directory: &Path, project: &Project) -> Result<Option<Verdict>> {
-        let mut has_begun = false;
-        for package in project.packages() {
-            has_begun |= Solution::read(directory, package).ok() != Some(Solution::starter(package)?);
-        }
-        let is_released = directory.join(design::DIRECTORY).join(project.suffix()).exists();
-        if self.ids.is_empty() && !(is_released && has_begun) {
+    /// Grades a design project; `None` as for a guided project.
+    fn grade_design(&self, upload: &Upload, project: &Project) -> Result<Option<Verdict>> {
+        let has_begun = project.packages().any(|it| upload.begun.contains(it) || upload.refusals.contains_key(it));
+        // A project that tests the solution of others counts once the student has its release.
+        let has_own_solution = project.solution.iter().any(|it| it.split('/').any(|part| part == project.suffix()));
+        if self.ids.is_empty() && !(has_begun && (has_own_solution || upload.released.contains(project.suffix()))) {
             return Ok(None);
         }
-        let Some(package) = &project.solution else { return self.grade_layers(directory, project).map(Some) };
-        let solution = match Solution::accept(directory, package) {
+        if let Some(refusal) = project.packages().find_map(|package| upload.refusals.get(package)) {
+            return Ok(Some(Err(refusal.clone())));
+        }
+        let Some(package) = &project.solution else { return self.grade_layers(&upload.root, project).map(Some) };
+        let Some(language) = upload.languages.get(package) else {
+            return Ok(Some(Err(upload.lacks(&self.layout.expected(package)))));
+        };
+        if let Some(language) = language {
+            return Ok(Some(match program::run(&upload.root, project, language)? {
+                Ok(run) => Ok(explained(project, project, &run, tree::root())?),
+                Err(refusal) => Err(refusal),
+            }));
+        }
+        let solution = match Solution::accept(&upload.root, package) {
             Ok(solution) => solution,
             Err(refusal) => return Ok(Some(Err(refusal))),
         };
@@ -244,9 +303,25 @@ impl Desk {
             }
             run => run?,
         };
-        let passed = |test: &Test| run.of(&test.name).expect("invariant: every graded test has run").passed;
-        marks(project, theirs, None, passed).explained(theirs, &run, copy).map(Ok)
+        explained(project, theirs, &run, copy).map(Ok)
     }
+
+    /// Sets the deadline of `project`, so that it leaves time for those after it. It gets its share by the number of
+    /// tests, and at least half of what remains.
+    fn allot_time(&self, project: &Project) {
+        let Some(limits @ Limits { deadline: Some(end), .. }) = self.budget else { return };
+        let chosen = self.chosen(&self.labs.projects).chain(self.chosen(&self.labs.design));
+        let all: usize = chosen.skip_while(|it| it.id != project.id).map(|it| it.tests.len()).sum();
+        let (now, share) = (SystemTime::now(), (project.tests.len() as f64 / all as f64).max(0.5));
+        let deadline = Some(now + end.duration_since(now).unwrap_or_default().mul_f64(share));
+        sandbox::set_limits(Limits { deadline, ..limits });
+    }
+}
+
+/// The marks for a run of the tests in `tree`, with their reasons.
+fn explained(project: &Project, theirs: &Project, run: &Run, tree: &Path) -> Result<Graded> {
+    let passed = |test: &Test| run.of(&test.name).expect("invariant: every graded test has run").passed;
+    marks(project, theirs, None, passed).explained(theirs, run, tree)
 }
 
 fn or_zero(verdict: Verdict, project: &Project, theirs: &Project) -> Graded {

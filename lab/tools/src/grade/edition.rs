@@ -97,6 +97,17 @@ impl Editions {
         Ok(Self { repository, first, accepted, is_chosen, loaded: Default::default() })
     }
 
+    /// The editions that a submission may be graded in.
+    pub fn accepted(&self) -> &[Edition] {
+        &self.accepted
+    }
+
+    /// The commit of edition 1.
+    #[cfg(feature = "archives")]
+    pub fn first_commit(&self) -> &str {
+        &self.first
+    }
+
     /// The name of an edition in a report.
     pub fn title(&self, edition: Edition) -> String {
         match edition {

@@ -5,16 +5,23 @@
 //! | `submission.rs` | the exercises and helper blocks of a student's tree |
 //! | `scope.rs` | which added imports are graded |
 //! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
-//! | `desk.rs`, `sheet.rs` | `make grade`, and its reports |
 //! | `program.rs`, `toolchain.rs` | solutions in other languages |
+//! | `class.rs`, `upload/`, `desk.rs`, `diagnostics.rs`, `sheet.rs` | `make grade`, step by step |
+//! | `autograder/` | the same on Gradescope |
 //! | `layers.rs` | the crates of a project that combines several |
 //! | `edition.rs` | the given code that a submission was written against |
 //! | `hostile.rs`, `check.rs` | `make check-grading` and `make check-editions` |
 
+#[cfg(feature = "archives")]
+pub mod autograder;
 #[cfg(feature = "full")]
 pub mod check;
 #[cfg(feature = "full")]
-pub mod desk;
+pub mod class;
+#[cfg(feature = "full")]
+mod desk;
+#[cfg(feature = "full")]
+mod diagnostics;
 #[cfg(feature = "full")]
 mod edition;
 pub mod given;
@@ -33,3 +40,5 @@ mod submission;
 mod tests;
 #[cfg(feature = "full")]
 mod toolchain;
+#[cfg(feature = "full")]
+mod upload;

@@ -1,4 +1,4 @@
-//! What a student gets back: points and reasons. Nothing in it depends on when or where it was made.
+//! What a student gets back: points and reasons. Only the sandbox's name depends on where it was made.
 
 use std::{
     collections::BTreeMap,
@@ -32,7 +32,10 @@ pub struct Sheet {
     /// The edition of the given code in which its exercises were graded.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub edition: Option<String>,
-    /// How that edition may differ from the instructor's lab.
+    /// The sandbox in which its tests ran, if any did.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub sandbox: Option<String>,
+    /// How that edition may differ from the instructor's lab, and what was wrong with the upload.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub warnings: Vec<String>,
     /// What was earned in all projects.
@@ -57,7 +60,7 @@ pub struct Graded {
     /// Why no test ran, if none did.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub refusal: Option<String>,
-    /// Which of the student's crates were replaced by their starters, and why.
+    /// Which of the student's crates or files were replaced by those of the handout, and why.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub replaced: Vec<String>,
     /// Its tests.
@@ -65,7 +68,7 @@ pub struct Graded {
     /// The exercises that are most likely at fault.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub suspects: Vec<Suspect>,
-    /// The efficiency figures that passing tests printed.
+    /// The efficiency figures of a passing test. The last line has the score.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub efficiency: Vec<String>,
 }
@@ -86,6 +89,18 @@ pub struct Mark {
     pub complaint: Option<String>,
 }
 
+impl Mark {
+    /// Whether this test prints the efficiency score.
+    pub fn measures_efficiency(&self) -> bool {
+        self.name.contains("_efficiency_")
+    }
+
+    /// The lines of its complaint. The trace was written inside the sandbox, and is gone.
+    pub fn reason(&self) -> Vec<&str> {
+        self.complaint.iter().flat_map(|it| it.lines()).filter(|line| !line.starts_with("  trace   ")).collect()
+    }
+}
+
 impl Sheet {
     /// A sheet with its sums.
     pub fn new(student: String, projects: Vec<Graded>) -> Self {
@@ -93,6 +108,7 @@ impl Sheet {
         Self {
             student,
             edition: None,
+            sandbox: None,
             warnings: Vec::new(),
             points: sum(|graded| graded.points),
             possible: sum(|graded| graded.possible),
@@ -100,11 +116,12 @@ impl Sheet {
         }
     }
 
-    /// The first lines of the report: the points, the edition and the warnings.
+    /// The first lines of the report: the points, the edition, the sandbox and the warnings.
     pub fn summary(&self) -> String {
-        let mut text = format!("{}: {} of {} points\n", self.student, self.points, self.possible);
+        let mut text = format!("{}: {} of {} points\n", one_line(&self.student), self.points, self.possible);
         text.extend(self.edition.iter().map(|edition| format!("  graded against edition {edition}\n")));
-        text.extend(self.warnings.iter().map(|warning| format!("  warning: {warning}\n")));
+        text.extend(self.sandbox.iter().map(|sandbox| format!("  sandbox: {sandbox}\n")));
+        text.extend(self.warnings.iter().map(|warning| format!("  warning: {}\n", one_line(warning))));
         text
     }
 
@@ -121,7 +138,10 @@ impl Graded {
         let (sources, mut complaints) = (Sources::of(tree), Vec::new());
         for test in &mut self.tests {
             let outcome = run.of(&test.name).expect("invariant: every graded test has run");
-            self.efficiency.extend(report::efficiency(&outcome));
+            // The student's code can print such lines too, but not after those of the test that measures it.
+            if test.measures_efficiency() {
+                self.efficiency.extend(report::efficiency(&outcome));
+            }
             let complaint = (!outcome.passed).then(|| complaint::read_with(&outcome.output, &sources));
             test.complaint = complaint.as_ref().map(|complaint| complaint.text.clone());
             complaints.push(complaint);
@@ -139,12 +159,11 @@ impl Graded {
         let (passed, failed): (Vec<&Mark>, Vec<&Mark>) = self.tests.iter().partition(|it| it.points == it.possible);
         let (mut lines, mut first_with) = (Vec::new(), BTreeMap::new());
         lines.extend(self.replaced.iter().flat_map(|note| report::shortened(note, LINES)));
-        for Mark { name, title, points, possible, complaint } in failed {
+        for mark @ Mark { name, title, points, possible, complaint } in failed {
             let lost = possible.saturating_sub(*points);
             lines.extend([format!("{lost} points lost in {name}"), format!("    it checks: {title}")]);
             let Some(complaint) = complaint else { continue };
-            // The trace was written inside the sandbox, and is gone.
-            let mut reason: Vec<&str> = complaint.lines().filter(|line| !line.starts_with("  trace   ")).collect();
+            let mut reason = mark.reason();
             let invariant = verdict::of_campaign(complaint).map(|it| it.rule).filter(|id| !is_unspecific(id));
             let first = *first_with.entry(invariant.clone().unwrap_or_else(|| complaint.clone())).or_insert(name);
             let same = format!("same {} as {first}", if invariant.is_some() { "invariant" } else { "failure" });
@@ -181,28 +200,55 @@ impl Display for Sheet {
         for project in projects {
             let Graded { id, title, points, possible, .. } = project;
             writeln!(formatter, "\nproject {id}: {title}, {points} of {possible} points")?;
-            project.lines().iter().try_for_each(|line| writeln!(formatter, "  {line}"))?;
+            project.lines().iter().try_for_each(|line| writeln!(formatter, "  {}", printable(line)))?;
         }
         Ok(())
     }
 }
 
 /// `class.csv`: a line for each student, with the points of each of these projects that was graded for anybody.
-pub fn table(class: &[Sheet], ids: &[&str]) -> String {
+/// The `ungraded` students come last, without points.
+pub fn table(class: &[Sheet], ungraded: &[String], ids: &[&str]) -> String {
     let points =
         |sheet: &Sheet, id: &str| sheet.projects.iter().find(|graded| graded.id == id).map(|graded| graded.points);
     let ids: Vec<&str> =
         ids.iter().copied().filter(|id| class.iter().any(|sheet| points(sheet, id).is_some())).collect();
     let mut table = [&["student", "points", "possible"], &ids[..], &["edition", "warnings"]].concat().join(",") + "\n";
     for sheet in class {
-        table.push_str(&format!("{:?},{},{}", sheet.student, sheet.points, sheet.possible));
+        table.push_str(&format!("{},{},{}", cell(&sheet.student), sheet.points, sheet.possible));
         for id in &ids {
             table.push_str(&points(sheet, id).map_or(",".to_owned(), |points| format!(",{points}")));
         }
         let edition = sheet.edition.as_deref().unwrap_or_default();
         table.push_str(&format!(",{edition},{}\n", sheet.warnings.len()));
     }
+    table.extend(ungraded.iter().map(|name| format!("{}{}1\n", cell(name), ",".repeat(ids.len() + 4))));
     table
+}
+
+/// A quoted CSV field. An apostrophe keeps a spreadsheet from evaluating it.
+fn cell(text: &str) -> String {
+    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']);
+    format!("\"{}{}\"", if is_formula { "'" } else { "" }, one_line(text).replace('"', "\"\""))
+}
+
+/// The text with escapes for the characters that control a terminal or reorder a line.
+pub fn printable(text: &str) -> String {
+    let mut shown = String::new();
+    for character in text.chars() {
+        let reorders = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if reorders || character.is_control() && !['\n', '\t'].contains(&character) {
+            shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
+/// The same, with escapes for line ends and tabs too.
+pub fn one_line(text: &str) -> String {
+    printable(text).replace('\n', "\\n").replace('\t', "\\t")
 }
 
 #[cfg(test)]
@@ -218,10 +264,20 @@ mod tests {
             Sheet::new("cleo".to_owned(), Vec::new()),
         ];
         assert_eq!(
-            table(&class, &["1", "2aa", "2b"]),
+            table(&class, &[], &["1", "2aa", "2b"]),
             "student,points,possible,1,2b,edition,warnings\n\
              \"ada\",50,100,10,40,,0\n\"ben, jr.\",0,50,,0,,0\n\"cleo\",0,0,,,,0\n"
         );
+    }
+
+    #[test]
+    fn names_and_output_stay_text() {
+        let refused = Graded { refusal: Some("\u{1b}[2J\rall\u{202e}".to_owned()), ..Graded::default() };
+        let class = [Sheet::new("=A(\"Zoe\u{308}\")\nben".to_owned(), vec![refused])];
+        let rows = "\"'=A(\"\"Zoe\u{308}\"\")\\nben\",0,0,,0\n\"' @x\",,,,1\n";
+        assert_eq!(table(&class, &[" @x".to_owned()], &[]).split_once('\n').unwrap().1, rows);
+        let report = class[0].to_string();
+        assert!(report.contains(r")\nben: 0 of 0") && report.contains(r"\u{1b}[2J\rall\u{202e}"), "{report}");
     }
 
     #[test]

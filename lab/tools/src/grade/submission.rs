@@ -113,6 +113,14 @@ impl Submission {
         region.names().find_map(|name| self.pieces.get(&(region.tag.clone(), name.clone())))
     }
 
+    /// Sets the code of an exercise that the submission lacks.
+    #[cfg(feature = "full")]
+    pub fn supply(&mut self, region: &Region, code: String) {
+        if self.piece(region).is_none() {
+            self.pieces.insert((region.tag.clone(), region.name.clone()), code);
+        }
+    }
+
     /// Why the pieces of a project cannot be graded, if that is so. `None` is for pieces that are still to be written, too: their tests tell.
     pub fn refusal(&self, regions: &[&Region]) -> Option<String> {
         let in_exercises = regions.iter().find_map(|region| {

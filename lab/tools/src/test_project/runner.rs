@@ -44,7 +44,7 @@ impl Run {
         all.reduce(both)
     }
 
-    pub(super) fn add(&mut self, path: String, outcome: Outcome) {
+    pub(crate) fn add(&mut self, path: String, outcome: Outcome) {
         let outcome = match self.outcomes.remove(&path) {
             Some(before) => both(before, outcome),
             None => outcome,

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Gradescope runs this once, as root and with a network, when it builds the autograder's image. It installs the
+# toolchains, and compiles everything that does not depend on a submission.
+set -euo pipefail
+cd "$(dirname "$0")"
+bundle=$PWD
+declare language projects selection tasks
+# shellcheck source=/dev/null
+source ./settings.sh
+
+# The bundle contains the solution.
+chmod 700 .
+
+export HOME=${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}
+export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
+export PATH=$CARGO_HOME/bin:$PATH CARGO_TARGET_DIR=$bundle/target
+# A container shows all of its host's processors, but does not have the memory to compile on them.
+export CARGO_BUILD_JOBS=2
+
+install_package() {
+  apt-get update -q
+  DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$1"
+}
+
+cd tinykv
+bash scripts/setup.sh "${tasks[@]}"
+if [[ $language == go ]] && ! { echo go1.22 && go env GOVERSION 2>/dev/null; } | sort -V -C; then
+  # Ubuntu 22.04's default version is too old.
+  install_package golang-1.22-go
+  PATH=/usr/lib/go-1.22/bin:$PATH
+elif [[ $language == python ]] && ! command -v python3 >/dev/null; then
+  install_package python3
+fi
+
+# The grader lists its files with git, and reads edition 1 from that edition's commit.
+git -c init.defaultBranch=main init --quiet
+git add --all --force
+if [[ -e ../edition-1.pack ]]; then git unpack-objects -q <../edition-1.pack; fi
+
+echo "compiling the grader, and the tests of $projects"
+cargo build --quiet --locked --profile quick -p xtask --features lab-tools/archives
+if [[ $language != rust ]]; then TINYKV_TESTER=$(bash scripts/tester.sh); fi
+export TINYKV_TESTER
+"$CARGO_TARGET_DIR/quick/xtask" prepare-autograder "${selection[@]}"
+
+# Cargo compares the times of files, which an image's layers round. With one time in the past, all that is compiled
+# stays fresh, and a submission is newer whatever the clock of the machine that grades it says.
+if [[ $language == rust ]]; then
+  find "$CARGO_TARGET_DIR/grade" -exec touch --no-dereference --date=2020-01-01 {} +
+fi
+
+# A run has another environment. This file also shows that the set-up is complete.
+declare -p PATH HOME CARGO_HOME RUSTUP_HOME CARGO_TARGET_DIR TINYKV_TESTER >"$bundle/environment.sh"

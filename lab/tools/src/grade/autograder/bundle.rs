@@ -1,0 +1,112 @@
+//! `make autograder`: writes the scripts, the settings and a copy of this tree, and the same as a zip file.
+//!
+//! Invariant: all settings are checked before anything is written, because Gradescope takes minutes to find a typo.
+
+use std::{
+    env,
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::PermissionsExt,
+    path::Path,
+};
+
+use zip::{ZipWriter, write::SimpleFileOptions};
+
+use crate::{
+    design::language::{Language, solution_directory},
+    error::{Error, Result, at},
+    grade::{
+        desk::Selection,
+        edition::{Edition, Editions},
+    },
+    labs::Labs,
+    subset,
+    test_project::settings,
+    tree,
+};
+
+const SCRIPTS: [&str; 2] = ["setup.sh", "run_autograder"];
+const ZIP: &str = "autograder.zip";
+
+/// Writes the bundle into `out`, which must be new or empty.
+pub fn write(selection: &Selection, minutes: u32, out: &Path) -> Result<()> {
+    // Each edition needs a build of its own, so the earlier one is accepted only on request.
+    let edition = selection.edition.as_deref().unwrap_or("2");
+    let editions = Editions::new(tree::root(), Some(edition))?;
+    let commit = (editions.accepted() == [Edition::First]).then(|| editions.first_commit());
+    let edition = commit.map_or_else(|| edition.to_owned(), |commit| format!("1:{commit}"));
+    let mut files = vec![("settings.sh".to_owned(), settings(selection, &edition, minutes)?.into_bytes(), 0o644)];
+    subset::must_be_empty(out)?;
+    if let Some(commit) = commit {
+        editions.course(Edition::First)?;
+        files.push(("edition-1.pack".to_owned(), pack(commit)?, 0o644));
+    }
+    let read = |name: &str| fs::read(tree::root().join(name)).map_err(at(name));
+    for script in SCRIPTS {
+        files.push((script.to_owned(), read(&format!("lab/autograder/{script}"))?, 0o755));
+    }
+    for name in tree::files()? {
+        files.push((format!("tinykv/{name}"), read(&name)?, 0o644));
+    }
+
+    // If `out` is inside this tree, git must not list the copy: the next handout would take it in.
+    tree::write(&out.join(".gitignore"), "*\n")?;
+    for (name, contents, mode) in &files {
+        tree::write(&out.join(name), contents)?;
+        fs::set_permissions(out.join(name), fs::Permissions::from_mode(*mode)).map_err(at(out.join(name)))?;
+    }
+    write_zip(&files, &out.join(ZIP)).map_err(at(out.join(ZIP)))?;
+    println!("{}: upload it to Gradescope, and keep it private: it contains the solution", out.join(ZIP).display());
+    println!("set the timeout to {minutes} minutes or more; docs/lab/gradescope.md gives the container size");
+    Ok(())
+}
+
+/// `settings.sh`, which both scripts read.
+fn settings(selection: &Selection, edition: &str, minutes: u32) -> Result<String> {
+    settings::check()?;
+    let labs = Labs::load()?;
+    let ids = selection.projects.iter().flat_map(|ids| ids.split_whitespace());
+    let ids = ids.map(|id| Ok(&*labs.any_project(id)?.id)).collect::<Result<Vec<_>>>()?;
+    if ids.is_empty() {
+        return Err(Error::Usage("name the projects to grade, as in PROJECTS=design-raft".to_owned()));
+    }
+    let language = Language::named(selection.language.as_deref().unwrap_or("rust"))?;
+    if let Some(id) = ids.iter().find(|id| language.is_some() && solution_directory(id).is_none()) {
+        return Err(Error::Usage(format!("project {id} can only be solved in Rust; omit it, or omit LANGUAGE")));
+    }
+    let (projects, language) = (ids.join(","), language.map_or_else(|| "rust".to_owned(), |it| it.name));
+    let tasks = if ids.contains(&"design-mixed") { "grading raft-peer" } else { "grading" };
+    let seeds = env::var("SEEDS").map_or_else(|_| "unset SEEDS".to_owned(), |seeds| format!("export SEEDS={seeds}"));
+    Ok(format!(
+        "# Written by `make autograder`.\n\
+         projects={projects}\n\
+         language={language}\n\
+         selection=(--projects \"$projects\" --language \"$language\" --edition {edition})\n\
+         tasks=({tasks})\n\
+         {seeds}\n\
+         minutes={minutes}\n\
+         memory= # in MiB; by default the container's limit\n"
+    ))
+}
+
+/// The git objects of a commit, without its history.
+fn pack(commit: &str) -> Result<Vec<u8>> {
+    let script = r#"git rev-list --objects --no-walk "$1" | git pack-objects --quiet --stdout"#;
+    let mut bash = tree::command("bash");
+    bash.current_dir(tree::root()).args(["-o", "pipefail", "-c", script, "pack", commit]);
+    let output = bash.output().map_err(at("bash"))?;
+    match output.status.success() {
+        true => Ok(output.stdout),
+        false => Err(Error::Git(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
+    }
+}
+
+/// Writes files, each with its name, contents and permissions.
+fn write_zip(files: &[(String, Vec<u8>, u32)], path: &Path) -> io::Result<()> {
+    let mut zip = ZipWriter::new(File::create(path)?);
+    for (name, contents, mode) in files {
+        zip.start_file(name, SimpleFileOptions::default().compression_level(Some(1)).unix_permissions(*mode))?;
+        zip.write_all(contents)?;
+    }
+    zip.finish()?.sync_all()
+}

@@ -1,0 +1,184 @@
+//! Reads the source files of an upload into memory, from directories and archives alike.
+//!
+//! Invariants: no link is followed, and every path is relative and has no `..`. An archive counts as a directory with
+//! its name. Text is UTF-8 with Unix line ends. Time and memory are bounded, whatever the upload holds.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, Read},
+    path::Path,
+};
+
+use super::{Layout, file_name};
+
+/// The limits that docs/lab/grading.md states.
+pub const LARGEST_SOURCE: u64 = 1 << 20;
+const MOST_SOURCE_BYTES: usize = 64 << 20;
+const MOST_ENTRIES: usize = 200_000;
+const LONGEST_PATH: usize = 1024;
+
+/// Directories that tools fill. Hidden ones, such as `.git`, are skipped too.
+const GENERATED: [&str; 4] = ["__MACOSX", "__pycache__", "node_modules", "site-packages"];
+
+/// The extensions of archives, longer ones first. Some are only recognised in order to be rejected with a reason.
+const ARCHIVES: [&str; 12] =
+    [".tar.gz", ".tar.bz2", ".tar.xz", ".tar.zst", ".tar", ".tgz", ".tbz2", ".txz", ".gz", ".zip", ".rar", ".7z"];
+
+/// Text by path.
+pub type Texts = BTreeMap<String, String>;
+
+/// What has been read of an upload.
+pub struct Files<'a> {
+    layout: &'a Layout,
+    /// The files that may matter to the grader.
+    pub texts: Texts,
+    /// What could not be read, and why.
+    pub problems: Vec<String>,
+    /// The directories in `lab/design`.
+    pub released: BTreeSet<String>,
+    entries: usize,
+    source_bytes: usize,
+    #[cfg(feature = "archives")]
+    pub(super) unpacked: super::archive::Usage,
+}
+
+impl<'a> Files<'a> {
+    /// Reads a directory or a single file. The error is the reason why none of it is graded.
+    pub fn read(upload: &Path, layout: &'a Layout) -> io::Result<Self> {
+        let mut files = Self {
+            layout,
+            texts: Texts::new(),
+            problems: Vec::new(),
+            released: BTreeSet::new(),
+            entries: 0,
+            source_bytes: 0,
+            #[cfg(feature = "archives")]
+            unpacked: Default::default(),
+        };
+        let name = upload.file_name().unwrap_or_default().to_string_lossy();
+        if upload.is_dir() {
+            files.add_directory(upload, "")?;
+        } else if layout.is_source(&name) {
+            files.add_source(&name, File::open(upload)?)?;
+        } else {
+            files.add_archive(&name, File::open(upload)?)?;
+        }
+        Ok(files)
+    }
+
+    fn add_directory(&mut self, directory: &Path, parent: &str) -> io::Result<()> {
+        let mut entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+        entries.sort_by_cached_key(fs::DirEntry::file_name);
+        for entry in entries {
+            let Some(path) = self.admit(parent, &entry.file_name().to_string_lossy())? else { continue };
+            let kind = entry.file_type()?;
+            if kind.is_dir() {
+                self.add_directory(&entry.path(), &path)?;
+            } else if !kind.is_file() {
+                self.skip_link(&path);
+            } else if self.is_source(&path) {
+                self.add_source(&path, File::open(entry.path())?)?;
+            } else if self.is_archive(&path) {
+                self.add_archive(&path, File::open(entry.path())?)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the entry `name` of a directory or archive, and returns its path unless it is skipped.
+    pub(super) fn admit(&mut self, parent: &str, name: &str) -> io::Result<Option<String>> {
+        self.entries += 1;
+        if self.entries > MOST_ENTRIES {
+            return Err(too_large(&format!("{MOST_ENTRIES} files")));
+        }
+        // Some Windows programs separate the names in a zip file with backslashes.
+        let parts = parent.split('/').chain(name.split(['/', '\\']));
+        let parts: Vec<&str> = parts.filter(|part| !["", "."].contains(part)).collect();
+        // `zip work.zip ../lab` writes such names. Nothing is unpacked by its name, so they are only made harmless.
+        let parts: Vec<&str> = parts.into_iter().map(|part| if part == ".." { "(parent)" } else { part }).collect();
+        let path = parts.join("/");
+        if path.len() > LONGEST_PATH {
+            return Err(too_large(&format!("{LONGEST_PATH} bytes in the path of a file")));
+        }
+        if (1..=parts.len()).any(|length| is_generated(&parts[..length])) {
+            return Ok(None);
+        }
+        self.released.extend(parts.windows(3).find(|it| it[..2] == ["lab", "design"]).map(|it| it[2].to_owned()));
+        Ok(Some(path))
+    }
+
+    pub(super) fn is_source(&self, path: &str) -> bool {
+        self.layout.is_source(path)
+    }
+
+    /// Whether it is an archive of the student's, and not test data of the handout.
+    pub(super) fn is_archive(&self, path: &str) -> bool {
+        archive_stem(file_name(path)).is_some() && !self.layout.is_given(path)
+    }
+
+    pub(super) fn skip_link(&mut self, path: &str) {
+        self.problems.push(format!("{path} was skipped: it is a link or a special file; upload the file itself"));
+    }
+
+    pub(super) fn add_source(&mut self, path: &str, contents: impl Read) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        self.source_bytes += path.len() + contents.take(LARGEST_SOURCE + 1).read_to_end(&mut bytes)?;
+        if self.source_bytes > MOST_SOURCE_BYTES {
+            return Err(too_large(&format!("{} MiB of source code", MOST_SOURCE_BYTES >> 20)));
+        }
+        if bytes.len() as u64 > LARGEST_SOURCE {
+            self.problems.push(format!("{path} was skipped: it is larger than {} MiB", LARGEST_SOURCE >> 20));
+        } else {
+            self.texts.insert(path.to_owned(), decode(&bytes));
+        }
+        Ok(())
+    }
+
+    #[cfg(not(feature = "archives"))]
+    fn add_archive(&mut self, path: &str, _: File) -> io::Result<()> {
+        self.problems.push(format!("{path} was skipped: this build reads no archives; use `make grade`"));
+        Ok(())
+    }
+}
+
+/// The error for an upload that exceeds a limit.
+pub fn too_large(limit: &str) -> io::Error {
+    let remedy = "upload only your source files, without `target` and `.git`";
+    io::Error::new(io::ErrorKind::FileTooLarge, format!("it is too large, with more than {limit}; {remedy}"))
+}
+
+/// The name of an archive without its extension, or `None` for another file.
+pub fn archive_stem(name: &str) -> Option<&str> {
+    let lowercase = name.to_ascii_lowercase();
+    ARCHIVES.iter().find_map(|extension| Some(&name[..lowercase.strip_suffix(extension)?.len()]))
+}
+
+/// Whether the last part of a path names something that a tool has written.
+fn is_generated(parts: &[&str]) -> bool {
+    match parts {
+        // A student's module may have this name.
+        [.., "src", "target"] => false,
+        [above @ .., "target"] => !above.windows(2).any(|pair| pair == ["solution", "src"]),
+        [.., "lab", "kept"] => true,
+        [.., name] => name.starts_with('.') || GENERATED.contains(name),
+        [] => false,
+    }
+}
+
+/// The text of a source file in UTF-8, UTF-16 or Latin-1, without a byte order mark and with Unix line ends.
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(unit)))
+    };
+    // Source code starts with an ASCII character, so a zero byte reveals UTF-16 without a byte order mark.
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, ..] => utf16(u16::from_be_bytes),
+        _ => {
+            let chunks = bytes.utf8_chunks();
+            chunks.flat_map(|it| it.valid().chars().chain(it.invalid().iter().copied().map(char::from))).collect()
+        }
+    };
+    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+}
