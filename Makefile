@@ -268,7 +268,7 @@ check-blanks: setup-rust ## check that a project's graded tests fail without its
 	@$(xtask) check-blanks $(PROJECTS) $(if $(EARLIER),--earlier $(EARLIER))
 
 .PHONY: check-grading
-check-grading: setup-grading ## check that each grading sandbox stops submissions that loop, exhaust memory, read the solution or write files
+check-grading: setup-grading+python ## check that each grading sandbox stops submissions that loop, exhaust memory, read the solution or write files
 	@$(xtask) check-grading
 
 .PHONY: check-handouts

@@ -20,6 +20,7 @@
 #   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
+#   python      Python 3, for the check of the grading sandbox
 #   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -82,6 +83,12 @@ check_cargo_runs() {
   die "cargo is installed, but 'cargo --version' does not print a version; repair or remove it. Rust was not installed or changed. Its output: $said"
 }
 
+# True if bubblewrap can be installed and used. Otherwise the grader has its restricted sandbox.
+wants_bubblewrap() {
+  [[ ${TINYKV_SANDBOX:-} != restricted ]] && has apt-get && { ((EUID == 0)) || has sudo; } &&
+    unshare --user true 2>/dev/null
+}
+
 # Prints the Debian packages that are missing for these tasks.
 missing_packages() {
   local task
@@ -110,6 +117,7 @@ missing_packages() {
       browser) if ! has chromium && ! has chromium-browser && ! has google-chrome; then echo chromium; fi ;;
       monitoring) if ! has prometheus || ! has promtool; then echo prometheus; fi ;;
       api | notices) if ! has jq; then echo jq; fi ;;
+      python) if ! has python3; then echo python3; fi ;;
       dist) if ! has dpkg-shlibdeps; then echo dpkg-dev; fi ;;
       dist-test)
         if ! has lintian; then echo lintian; fi
@@ -124,7 +132,7 @@ missing_packages() {
         if ((EUID == 0)) && ! has mount; then echo mount; fi
         ;;
       grading)
-        if ! has bwrap; then echo bubblewrap; fi
+        if ! has bwrap && wants_bubblewrap; then echo bubblewrap; fi
         if ! has bzip2; then echo bzip2; fi
         if ! has xz; then echo xz-utils; fi
         ;;
@@ -135,7 +143,7 @@ missing_packages() {
         ;;
       book | s3) ;; # see install_mdbook and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading python lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }

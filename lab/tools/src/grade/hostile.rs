@@ -78,7 +78,7 @@ const PYTHON: &[(&str, &[&str])] = &[
     ("eats_memory", &["MemoryError", "exceeding the memory limit"]),
     ("eats_shared_memory", &[FILTERED]),
     ("starts_threads", &["can't start new thread", "1024 threads"]),
-    ("forges_a_verdict", &["  P-"]),
+    ("forges_a_verdict", &["P-OUTPUT"]),
 ];
 
 /// Runs all attempts in all sandboxes that work here.

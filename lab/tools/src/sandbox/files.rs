@@ -99,7 +99,7 @@ impl Access {
             walk(top, omit, |path, metadata| match metadata.file_type() {
                 kind if kind.is_dir() => create(&self.copy_of(path)),
                 kind if kind.is_symlink() => symlink(fs::read_link(path)?, self.copy_of(path)),
-                _ => link_or_copy(&path.canonicalize()?, metadata, &self.copy_of(path)),
+                _ => copy_file(path, metadata, &self.copy_of(path)),
             })?;
         }
         let devices = self.root.join("dev");
@@ -111,12 +111,8 @@ impl Access {
     }
 }
 
-fn link_or_copy(file: &Path, metadata: &Metadata, copy: &Path) -> io::Result<()> {
-    // A copy onto an earlier link would truncate the original.
-    if_present(fs::remove_file(copy))?;
-    if metadata.mode() & 0o7777 == public(metadata).mode() && fs::hard_link(file, copy).is_ok() {
-        return Ok(());
-    }
+/// Not a hard link, through which `chown -R` on the repository would change the machine's libraries.
+fn copy_file(file: &Path, metadata: &Metadata, copy: &Path) -> io::Result<()> {
     fs::copy(file, copy)?;
     // Python ignores compiled modules whose source has another time.
     File::open(copy)?.set_modified(metadata.modified()?)?;
