@@ -42,7 +42,7 @@ pub(crate) struct Run<'a, E, T> {
 impl<E, T> Run<'_, E, T> {
     fn perform(&self, trace_capacity: usize, only: Option<&Externals>) -> (World<E>, Checked<T>) {
         let mut world = World::new(self.world_seed, trace_capacity, only);
-        let supervisor = SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run());
+        let supervisor = SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run(false));
         let outcome = capture(|| (self.scenario)(&mut world));
         let outcome = outcome.unwrap_or_else(|message| Err(Broken::contract("PANIC", message)));
         (world, supervisor.map_or(Ok(()), |it| it.end_run(outcome.as_ref().err().cloned())).and(outcome))

@@ -6,8 +6,8 @@ use crate::broken::{Broken, Checked};
 
 /// Owns the processes of such a solution.
 pub trait Supervisor {
-    /// A run begins. No node of an earlier run is left.
-    fn begin_run(&self);
+    /// A run begins. No node of an earlier run is left. A run of a search mostly repeats earlier ones.
+    fn begin_run(&self, is_search: bool);
     /// A run has ended with this failure, if any. Returns the failure to report.
     fn end_run(&self, failure: Option<Broken>) -> Checked;
     /// Checks that each node of the last run depended on nothing but its own inputs.

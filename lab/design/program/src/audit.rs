@@ -4,13 +4,15 @@
 //! another line, its calls are repeated alone in many new processes. Where those disagree, the program is not
 //! deterministic. Where they agree, the node was influenced by the others in its process.
 
+use std::fmt;
 use std::process::Stdio;
+use std::time::Duration;
 
 use design_harness::{Broken, Checked};
 use serde_json::Value;
 
 use crate::Program;
-use crate::call::TO_PROGRAM;
+use crate::call::{Peer, TO_PROGRAM};
 use crate::failure::{broken, excerpt};
 use crate::process::Process;
 
@@ -22,17 +24,27 @@ pub struct Transcript {
     /// As in `node 3` or `the server`.
     pub name: String,
     pub is_restart: bool,
-    /// The lines of whole calls, each after the byte of its direction.
+    /// Each line follows the byte of its direction.
     pub lines: Vec<u8>,
+    /// Where the last call that returned ends in `lines`.
+    pub whole_calls: usize,
 }
 
 /// The first line that a repetition wrote differently.
-struct Difference {
+pub struct Difference {
     /// Where the recorded line ends in the transcript.
     end: usize,
     input: String,
     recorded: String,
     repeated: Vec<u8>,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let (input, recorded, repeated) = (&self.input, &self.recorded, excerpt(&self.repeated));
+        writeln!(formatter, "got the same calls twice\n  after          {input}")?;
+        write!(formatter, "  it once wrote  {recorded}\n  and once       {repeated}")
+    }
 }
 
 pub fn check(program: &Program, transcripts: &[Transcript]) -> Checked {
@@ -47,22 +59,25 @@ pub fn check(program: &Program, transcripts: &[Transcript]) -> Checked {
 fn check_in_order<'a>(program: &Program, transcripts: impl Iterator<Item = &'a Transcript>) -> Checked {
     let mut process = Process::start(program, Stdio::null())?;
     for transcript in transcripts {
-        if let Some(difference) = repeat(program, &mut process, &transcript.lines) {
+        if let Some(difference) =
+            repeat(&mut process, &transcript.lines[..transcript.whole_calls], program.call_timeout)
+        {
             return Err(diagnose(program, transcript, &difference)?);
         }
     }
     Ok(())
 }
 
-fn repeat(program: &Program, process: &mut Process, lines: &[u8]) -> Option<Difference> {
+/// Sends the tester's lines of a transcript, and compares the program's.
+pub fn repeat(process: &mut Process, lines: &[u8], timeout: Duration) -> Option<Difference> {
     let (mut end, mut input): (usize, &[u8]) = (0, b"");
     for marked in lines.split_inclusive(|&byte| byte == b'\n') {
         let line = &marked[1..];
         end += marked.len();
         if marked[0] == TO_PROGRAM {
             input = line;
-            process.begin_call(program.call_timeout);
-            process.write_line(line);
+            process.begin_call(timeout);
+            process.send(line);
             continue;
         }
         let repeated = match process.read_line() {
@@ -82,14 +97,8 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 fn diagnose(program: &Program, transcript: &Transcript, difference: &Difference) -> Checked<Broken> {
-    let (Transcript { name, is_restart, lines }, Difference { end, input, recorded, repeated }) =
-        (transcript, difference);
-    let evidence = format!(
-        "{name} got the same calls twice. After  {input}\n  it once wrote  {recorded}\n  and once       {}",
-        excerpt(repeated)
-    );
-    let alone =
-        || Process::start(program, Stdio::null()).map(|mut process| repeat(program, &mut process, &lines[..*end]));
+    let (evidence, lines) = (format!("{} {difference}", transcript.name), &transcript.lines[..difference.end]);
+    let alone = || Process::start(program, Stdio::null()).map(|mut it| repeat(&mut it, lines, program.call_timeout));
     let first = alone()?;
     for _ in 1..REPETITIONS {
         let agrees = match (&first, &alone()?) {
@@ -102,7 +111,7 @@ fn diagnose(program: &Program, transcript: &Transcript, difference: &Difference)
             return Ok(broken("REPLAY", format!("the program is not deterministic:\n{evidence}\n{advice}")));
         }
     }
-    let cause = match is_restart {
+    let cause = match transcript.is_restart {
         true => "keeps state across a simulated crash, or shares it between nodes",
         false => "shares state between nodes, or keeps it after a node has stopped",
     };

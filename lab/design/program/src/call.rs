@@ -6,11 +6,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::failure::{broken, excerpt};
-use crate::process::Process;
 
 /// In a transcript, the first byte of a line that the tester wrote, and of one that the program wrote.
 pub const TO_PROGRAM: u8 = b'>';
 pub const FROM_PROGRAM: u8 = b'<';
+
+/// The program's side of a call.
+pub trait Peer {
+    fn send(&mut self, line: &[u8]);
+    /// The line that follows `transcript`.
+    fn receive(&mut self, transcript: &[u8]) -> Checked<&[u8]>;
+}
 
 /// What follows from one of the program's lines.
 pub enum Effect {
@@ -47,32 +53,27 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 
 /// Sends `call`, and gives each of the program's lines to `handle` until one is the `return`, whose value this returns.
 pub fn perform<Line: DeserializeOwned>(
-    process: &mut Process,
+    peer: &mut impl Peer,
     call: &[u8],
     transcript: &mut Vec<u8>,
     mut handle: impl FnMut(Line) -> Effect,
 ) -> Checked<Option<u64>> {
-    let mut record = |direction, line: &[u8]| {
-        transcript.push(direction);
-        transcript.extend_from_slice(line);
-    };
-    record(TO_PROGRAM, call);
-    process.write_line(call);
+    peer.send(record(transcript, TO_PROGRAM, call));
     loop {
-        let line = process.read_line()?;
-        record(FROM_PROGRAM, line);
+        let line = peer.receive(transcript)?;
+        record(transcript, FROM_PROGRAM, line);
         match handle(serde_json::from_slice(line).map_err(|error| invalid(line, &error))?) {
             Effect::Done => {}
-            Effect::Respond(response) => {
-                record(TO_PROGRAM, &response);
-                process.write_line(&response);
-            }
-            Effect::Return(value) => {
-                process.end_call();
-                return Ok(value);
-            }
+            Effect::Respond(response) => peer.send(record(transcript, TO_PROGRAM, &response)),
+            Effect::Return(value) => return Ok(value),
         }
     }
+}
+
+fn record<'a>(transcript: &mut Vec<u8>, direction: u8, line: &'a [u8]) -> &'a [u8] {
+    transcript.push(direction);
+    transcript.extend_from_slice(line);
+    line
 }
 
 /// Adds the call during which a failure occurred.

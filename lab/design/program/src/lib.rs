@@ -7,6 +7,7 @@
 //! | `session` | the processes and nodes of one test |
 //! | `call` | one call: its lines, and what is wrong with them |
 //! | `audit` | finds nondeterminism, and state outside the nodes |
+//! | `cache` | the lines that a search has seen before |
 //! | `process`, `watchdog`, `stderr` | one process, its time limit, and what it prints |
 //!
 //! Invariant: whatever a program does, its test ends with a report, and leaves no process in the program's group.
@@ -14,6 +15,7 @@
 #![deny(missing_docs)]
 
 mod audit;
+mod cache;
 mod call;
 mod failure;
 mod process;

@@ -49,6 +49,7 @@ impl Process {
         if version.map_err(|broken| call::during(broken, "the program", &hello))? != Some(VERSION) {
             return Err(broken("P-PROTOCOL", format!("`hello` must return the version of the protocol, {VERSION}")));
         }
+        process.end_call();
         Ok(process)
     }
 
@@ -60,11 +61,6 @@ impl Process {
 
     pub fn end_call(&mut self) {
         self.watchdog.disarm();
-    }
-
-    /// A write fails only if the program has closed its input. The next read reports why, after what it printed.
-    pub fn write_line(&mut self, line: &[u8]) {
-        let _ = self.child.stdin.as_mut().map(|input| input.write_all(line));
     }
 
     /// The next line, with its line feed.
@@ -95,6 +91,17 @@ impl Process {
     pub fn close(mut self) {
         self.watchdog.arm(EXIT_TIMEOUT);
         let _ = self.child.wait();
+    }
+}
+
+impl call::Peer for Process {
+    /// A write fails only if the program has closed its input. The next read reports why, after what it printed.
+    fn send(&mut self, line: &[u8]) {
+        let _ = self.child.stdin.as_mut().map(|input| input.write_all(line));
+    }
+
+    fn receive(&mut self, _: &[u8]) -> Checked<&[u8]> {
+        self.read_line()
     }
 }
 

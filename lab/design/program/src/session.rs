@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use crate::Program;
 use crate::audit::{self, Transcript};
+use crate::cache::{Cache, Cached, Position};
 use crate::call::{self, Effect};
 use crate::failure::{broken, with_stderr};
 use crate::process::Process;
@@ -35,6 +36,7 @@ struct Session {
     program: Program,
     processes: [Option<Process>; 2],
     stderr: Option<Stderr>,
+    cache: Cache,
     last_handle: u64,
     has_hung: bool,
     run: Run,
@@ -42,7 +44,10 @@ struct Session {
 
 #[derive(Default)]
 struct Run {
+    /// Both have an element for each start of a node.
     transcripts: Vec<Transcript>,
+    positions: Vec<Position>,
+    uses_cache: bool,
     recorded_bytes: usize,
     /// Stays set if a call fails or the host panics. The program then gets no further call.
     is_in_call: bool,
@@ -52,8 +57,8 @@ struct Run {
 }
 
 pub fn run<T>(program: Program, test: impl FnOnce() -> T) -> T {
-    let (processes, run) = Default::default();
-    SESSION.set(Some(Session { program, processes, stderr: None, last_handle: 0, has_hung: false, run }));
+    let (processes, cache, run) = Default::default();
+    SESSION.set(Some(Session { program, processes, stderr: None, cache, last_handle: 0, has_hung: false, run }));
     SUPERVISOR.set(Some(&Hooks));
     let result = test();
     with_session(Session::stop_processes);
@@ -67,18 +72,15 @@ fn with_session<T>(work: impl FnOnce(&mut Session) -> T) -> T {
 }
 
 impl Session {
-    fn process(&mut self, number: usize) -> Checked<&mut Process> {
-        match &mut self.processes[number] {
-            Some(process) => Ok(process),
-            vacant => {
-                let stderr = self.stderr.take().map_or_else(|| Stderr::new(self.program.shows_stderr), Ok)?;
-                Ok(vacant.insert(Process::start(&self.program, self.stderr.insert(stderr).writer()?)?))
-            }
-        }
+    fn start_process(&mut self, number: usize) -> Checked {
+        let stderr = self.stderr.take().map_or_else(|| Stderr::new(self.program.shows_stderr), Ok)?;
+        self.processes[number] = Some(Process::start(&self.program, self.stderr.insert(stderr).writer()?)?);
+        Ok(())
     }
 
     /// Returns the end of their standard error.
     fn stop_processes(&mut self) -> Vec<String> {
+        self.cache = Cache::default();
         let processes = std::mem::take(&mut self.processes).into_iter().flatten();
         processes.filter(|_| !self.run.is_in_call).for_each(Process::close);
         self.stderr.take().map(Stderr::finish).unwrap_or_default()
@@ -93,20 +95,36 @@ impl Session {
         if let Some(failure) = &self.run.failure {
             return Err(failure.clone());
         }
-        let (call, mut lines) = (call::encode(&Addressed { call, node: node.handle }), Vec::with_capacity(1024));
-        let timeout = self.program.call_timeout.min(if self.has_hung { TIMEOUT_AFTER_HANG } else { Duration::MAX });
         self.run.is_in_call = true;
-        let outcome = self.process(node.process).and_then(|process| {
-            process.begin_call(timeout);
-            call::perform(process, &call, &mut lines, handle).map_err(|it| call::during(it, &node.name, &call))
-        });
-        let value = outcome.map_err(|broken| self.fail(broken))?;
-        self.run.is_in_call = false;
-        self.run.recorded_bytes += lines.len();
-        // The size of a node may differ between processes.
-        if self.run.recorded_bytes <= RECORDED_BYTES && self.run.measured.is_none() {
-            self.run.transcripts[node.transcript].lines.append(&mut lines);
+        if self.processes[node.process].is_none() {
+            self.start_process(node.process).map_err(|broken| self.fail(broken))?;
         }
+        let process = self.processes[node.process].as_mut().expect("invariant: the process has been started");
+        let timeout = self.program.call_timeout.min(if self.has_hung { TIMEOUT_AFTER_HANG } else { Duration::MAX });
+        let (call, lines) = (node.encode(call), &mut self.run.transcripts[node.number].lines);
+        let length = lines.len();
+        process.begin_call(timeout);
+        let outcome = if self.run.uses_cache {
+            let (cache, position) = (&mut self.cache, &mut self.run.positions[node.number]);
+            call::perform(
+                &mut Cached { cache, position, process, address: &node.address, timeout },
+                &call,
+                lines,
+                handle,
+            )
+        } else {
+            call::perform(process, &call, lines, handle)
+        };
+        process.end_call();
+        self.run.recorded_bytes += lines.len() - length;
+        let is_full = self.run.recorded_bytes > RECORDED_BYTES && !self.run.uses_cache;
+        // The size of a node may differ between processes.
+        if outcome.is_err() || is_full || self.run.measured.is_some() {
+            lines.truncate(length);
+        }
+        self.run.transcripts[node.number].whole_calls = lines.len();
+        let value = outcome.map_err(|broken| self.fail(call::during(broken, &node.name, &call)))?;
+        self.run.is_in_call = false;
         Ok(value)
     }
 
@@ -122,15 +140,15 @@ impl Session {
             let bytes = bytes.ok_or_else(|| self.fail(broken("P-PROTOCOL", "`measure` must return a number")))?;
             self.run.measured = Some(total.saturating_add(bytes));
         }
-        self.call(node, &Lifecycle::Stop, call::no_host_calls).map(drop)
+        if self.run.uses_cache && self.run.positions[node.number].performed == 0 {
+            return Ok(());
+        }
+        // The process must forget the node, and need not catch up for that.
+        let uses_cache = std::mem::take(&mut self.run.uses_cache);
+        let outcome = self.call(node, &Lifecycle::Stop, call::no_host_calls);
+        self.run.uses_cache = uses_cache;
+        outcome.map(drop)
     }
-}
-
-#[derive(Serialize)]
-struct Addressed<'a, Call> {
-    #[serde(flatten)]
-    call: &'a Call,
-    node: u64,
 }
 
 #[derive(Serialize)]
@@ -143,9 +161,11 @@ enum Lifecycle {
 /// A node inside the program. Dropping it stops the node.
 pub struct Remote {
     name: String,
-    handle: u64,
+    /// The end of each call's line, with the node's handle.
+    address: Vec<u8>,
     process: usize,
-    transcript: usize,
+    /// Its place in the run's transcripts.
+    number: usize,
 }
 
 impl Remote {
@@ -154,10 +174,24 @@ impl Remote {
         with_session(|session| {
             let transcripts = &mut session.run.transcripts;
             let crashes = transcripts.iter().filter(|earlier| can_restart && earlier.name == name).count();
-            transcripts.push(Transcript { name: name.clone(), is_restart: crashes > 0, lines: Vec::new() });
+            transcripts.push(Transcript {
+                name: name.clone(),
+                is_restart: crashes > 0,
+                lines: Vec::new(),
+                whole_calls: 0,
+            });
+            session.run.positions.push(Position::default());
             session.last_handle += 1;
-            Self { name, handle: session.last_handle, process: crashes % 2, transcript: transcripts.len() - 1 }
+            let address = format!(",\"node\":{}}}\n", session.last_handle).into_bytes();
+            Self { name, address, process: crashes % 2, number: transcripts.len() - 1 }
         })
+    }
+
+    fn encode(&self, call: &impl Serialize) -> Vec<u8> {
+        let mut line = call::encode(call);
+        line.truncate(line.len() - "}\n".len());
+        line.extend_from_slice(&self.address);
+        line
     }
 
     /// Calls the node, and returns its result. Unwinds if the program fails.
@@ -181,12 +215,12 @@ impl Drop for Remote {
 struct Hooks;
 
 impl Supervisor for Hooks {
-    fn begin_run(&self) {
+    fn begin_run(&self, is_search: bool) {
         with_session(|session| {
             if session.run.is_in_call {
                 session.stop_processes();
             }
-            session.run = Run::default();
+            session.run = Run { uses_cache: is_search, ..Run::default() };
         });
     }
 

@@ -31,7 +31,7 @@ Example:
 
 /// Run the graded tests of the RPC and Raft design projects on a program in any language.
 #[derive(Parser)]
-#[command(version, after_help = ENVIRONMENT)]
+#[command(name = "tinykv-tester", after_help = ENVIRONMENT)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -72,7 +72,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    run(Arguments::parse().command).unwrap_or_else(|error| {
+    let Arguments { command } = tinykv_program::parse_flags!();
+    run(command).unwrap_or_else(|error| {
         eprintln!("error: {error}");
         ExitCode::FAILURE
     })

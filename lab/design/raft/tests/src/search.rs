@@ -97,7 +97,7 @@ impl Search<'_> {
         let Some((origin, path)) = self.paths.get(case).cloned() else { return Ok(false) };
         let Origin { milestone, prefix, actions } = self.origins[origin];
         let mut story = vec!["the shortest failing run that the search found:".to_owned()];
-        SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run());
+        SUPERVISOR.get().inspect(|supervisor| supervisor.begin_run(true));
         let outcome = catching(|| {
             let mut run = Run::new(world, self.start, milestone, &mut story)?;
             prefix.iter().try_for_each(|&next| run.perform(next))?;

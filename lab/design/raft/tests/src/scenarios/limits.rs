@@ -29,9 +29,6 @@ fn load(mut cluster: Cluster, milestone: u64) -> Checked {
         (0..BURST).try_for_each(|_| cluster.must_propose(leader).map(drop))?;
         leader = cluster.replicate(&connected, 1)?;
     }
-    if cluster.propose_data(leader, (0..=u8::MAX).cycle().take(LARGEST_COMMAND).collect())?.is_none() {
-        return Err(cluster.stuck("L-COMMIT", format!("the leader, node {leader}, rejected the large command")));
-    }
     for _ in 0..BURSTS {
         let index = (0..BURST).try_fold(0, |_, _| cluster.must_propose(leader))?;
         cluster.await_applied(&connected, index)?;
@@ -41,6 +38,13 @@ fn load(mut cluster: Cluster, milestone: u64) -> Checked {
             let contexts = (0..BURST).map(|_| cluster.read(id)).collect::<Checked<Vec<_>>>()?;
             contexts.iter().try_for_each(|context| cluster.await_read(id, context))?;
         }
+    }
+    // After the bursts: a leader may resend it with each request, which is gigabytes for a solution behind a pipe.
+    if cluster.propose_data(leader, (0..=u8::MAX).cycle().take(LARGEST_COMMAND).collect())?.is_none() {
+        return Err(cluster.stuck("L-COMMIT", format!("the leader, node {leader}, rejected the large command")));
+    }
+    cluster.replicate(&connected, 2)?;
+    if milestone >= 7 {
         connected.iter().try_for_each(|&id| cluster.crash(id))?;
     }
     cluster.recover_and_serve(milestone)
