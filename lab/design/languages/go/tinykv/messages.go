@@ -54,7 +54,7 @@ type Entry struct {
 	Index     uint64    `json:"index,omitempty"`
 	// Data is the command of an EntryNormal.
 	Data []byte `json:"data,omitempty"`
-	// Change takes the place of Data in an EntryConfChange, and is nil otherwise. The tester does the protobuf encoding.
+	// Change takes the place of Data in an EntryConfChange, and is nil otherwise.
 	Change *ConfChange `json:"change,omitempty"`
 }
 

@@ -43,7 +43,7 @@ func solutionFrames() string {
 	for {
 		frame, more := frames.Next()
 		pkg, _, _ := strings.Cut(frame.Function, ".")
-		if pkg != "runtime" && pkg != "lab/tinykv" && frame.Function != "main.main" {
+		if pkg != "runtime" && pkg != "lab/tinykv" && !strings.HasPrefix(frame.Function, "main.main") {
 			fmt.Fprintf(&text, "  %s:%d in %s\n", frame.File, frame.Line, frame.Function)
 		}
 		if !more {

@@ -1,0 +1,11 @@
+module tinykv.test/etcd
+
+go 1.26
+
+require (
+	go.etcd.io/raft/v3 v3.7.0
+	google.golang.org/protobuf v1.36.11
+	lab v0.0.0
+)
+
+replace lab => ../languages/go
