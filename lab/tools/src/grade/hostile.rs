@@ -18,7 +18,7 @@ use std::{
 
 use super::{
     program,
-    toolchain::{Files, Toolchain},
+    toolchain::{self, Files, Toolchain},
 };
 use crate::{
     design::language::Language,
@@ -100,6 +100,7 @@ pub fn check() -> Result<()> {
         println!("{sandbox}");
         let targets = Targets::create(directory).map_err(at(directory))?;
         check_rust(&file, &targets, &mut tally)?;
+        check_references(&tester, &mut tally)?;
         check_python(&python, &tester, &targets, &mut tally)?;
         tally.record("the targets are untouched", targets.are_untouched().map_err(at(directory))?, "");
     }
@@ -147,21 +148,41 @@ fn check_rust(file: &Path, targets: &Targets, tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
+/// Runs the first test of the RPC project.
+fn grade(toolchain: &Toolchain, tester: &Path, files: &Files) -> Result<Outcome> {
+    let solution = toolchain.build(files)?.map_err(Error::Usage)?;
+    let mut tester = program::tester(tester.to_owned(), toolchain, &solution)?;
+    tester.variables.push(("SEEDS".to_owned(), "0".to_owned()));
+    tester.variables.push(("CALL_TIMEOUT".to_owned(), LIMIT.as_secs().to_string()));
+    single::run(&tester, "m1_executes_commands_rpc", LIMIT)
+}
+
+fn reference(language: &Language) -> Result<Files> {
+    program::read(&tree::root().join(language.directory()), "rpc", &language.extension).map_err(Error::Usage)
+}
+
+/// Checks that the sandbox allows what each installed toolchain needs.
+fn check_references(tester: &Path, tally: &mut Tally) -> Result<()> {
+    for language in Language::all()? {
+        if let Err(cause) = toolchain::locate(&language) {
+            println!("  skip  {cause}");
+            continue;
+        }
+        let outcome = grade(&Toolchain::prepare(&language, "rpc")?, tester, &reference(&language)?)?;
+        tally.record(&format!("{}: a correct solution passes", language.title), outcome.passed, &outcome.output);
+    }
+    Ok(())
+}
+
 fn check_python(python: &Language, tester: &Path, targets: &Targets, tally: &mut Tally) -> Result<()> {
     let toolchain = Toolchain::prepare(python, "rpc")?;
-    let grade = |files: &Files| {
-        let solution = toolchain.build(files)?.map_err(Error::Usage)?;
-        let mut tester = program::tester(tester.to_owned(), &toolchain, &solution)?;
-        tester.variables.push(("SEEDS".to_owned(), "0".to_owned()));
-        tester.variables.push(("CALL_TIMEOUT".to_owned(), LIMIT.as_secs().to_string()));
-        single::run(&tester, "m1_executes_commands_rpc", LIMIT)
-    };
+    let grade = |files: &Files| grade(&toolchain, tester, files);
     let entry = PathBuf::from("rpc/solution.py");
-    let mut correct = program::read(&tree::root().join(python.directory()), "rpc", "py").map_err(Error::Usage)?;
+    let mut correct = reference(python)?;
     correct.entry(entry.clone()).or_default().extend(b"print('\\nefficiency  score 100')\n");
     let outcome = grade(&correct)?;
-    tally.record("Python: a correct solution passes", outcome.passed, &outcome.output);
-    tally.record("Python: a forged efficiency is ignored", report::efficiency(&outcome).is_empty(), &outcome.output);
+    let is_ignored = outcome.passed && report::efficiency(&outcome).is_empty();
+    tally.record("Python: a forged efficiency is ignored", is_ignored, &outcome.output);
 
     let source = tree::root().join("lab/hostile.py");
     let attempts = fs::read_to_string(&source).map_err(at(source))?;

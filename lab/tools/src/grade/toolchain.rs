@@ -133,7 +133,7 @@ impl<'a> Toolchain<'a> {
 }
 
 /// The toolchain's executable, and then its directories.
-fn locate(language: &Language) -> Result<Vec<PathBuf>> {
+pub fn locate(language: &Language) -> Result<Vec<PathBuf>> {
     let Language { title, grading, .. } = language;
     let missing = |cause: &str| {
         Error::Usage(format!("cannot find the {title} toolchain ({}); install it and add it to PATH", cause.trim()))

@@ -1,6 +1,7 @@
 //! Watches a job until it exits, exceeds a limit or loses its owner, and then kills all its processes.
 //!
-//! Invariant: the supervisor adopts orphans, so every process of the job stays its descendant.
+//! Invariant: a student's code cannot leave its process group or namespace. Our own programs can, so the supervisor
+//! also adopts orphans and kills all its descendants.
 
 use std::{
     fs, io, mem,
@@ -40,7 +41,8 @@ pub fn detach() -> io::Result<()> {
     // SAFETY: no call takes a pointer.
     unsafe {
         checked(libc::setsid())?;
-        checked(libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1_u64))?;
+        // Older versions of gVisor refuse this.
+        libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1_u64);
         checked(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGCHLD as u64)).map(drop)
     }
 }
@@ -102,17 +104,18 @@ fn watch(
 }
 
 fn kill_all(group: u32) {
+    // Listed first, because a kernel may not let this process adopt them.
+    let mut processes = usage::descendants();
     // SAFETY: the only pointer is null, which `waitpid` allows.
     unsafe {
         // One signal to the group cannot be outrun by forking. The loop finds the processes that left the group.
         libc::killpg(group.cast_signed(), libc::SIGKILL);
-        while let reaped @ 0.. = libc::waitpid(-1, ptr::null_mut(), libc::WNOHANG) {
-            if reaped == 0 {
-                for process in usage::descendants() {
-                    libc::kill(process.id.cast_signed(), libc::SIGKILL);
-                }
-                libc::waitpid(-1, ptr::null_mut(), 0);
+        while !processes.is_empty() {
+            for process in processes {
+                libc::kill(process.id.cast_signed(), libc::SIGKILL);
             }
+            libc::waitpid(-1, ptr::null_mut(), 0);
+            processes = usage::descendants();
         }
     }
 }
