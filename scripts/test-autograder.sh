@@ -15,7 +15,8 @@ submission=$root/submission
 
 # Builds the image as Gradescope does. The arguments are those of `make autograder`.
 set_up() {
-  rm -rf "$scratch"
+  # The dependencies of the grader and the tester are the same in every bundle, so their builds stay.
+  rm -rf "$scratch/bundle" "$submission" "$root"/source/{tinykv,environment.sh,target/grade,target/sandbox}
   make --no-print-directory autograder OUT="$scratch/bundle" SEEDS=5000..5002 "$@"
   python3 -m zipfile --extract "$scratch/bundle/autograder.zip" "$root/source"
   install "$root/source/run_autograder" "$root"
@@ -66,6 +67,7 @@ test_rust() {
   echo 'not an archive' >"$submission/work.zip"
   grade "a damaged archive" 'rejected("work.zip cannot be unpacked")'
   grade "an empty upload" 'rejected("found no ")'
+  rm "$root/source/target/quick/xtask" # a hard link to cargo's own copy
   printf '#!/bin/sh\nkill -KILL $$\n' | install /dev/stdin "$root/source/target/quick/xtask"
   grade "a grader that is killed" '.score == 0 and (.output | contains("was killed"))'
 }

@@ -295,6 +295,10 @@ impl Desk {
     fn run(&self, edition: Edition, project: &Project, theirs: &Project) -> Result<Verdict> {
         let copy = &self.tree(edition);
         let run = match graded(&Runner::of_copy(copy, &self.build(edition)).locked_in(), theirs, project.limit()) {
+            Err(Error::DoesNotCompile { errors }) if errors.is_empty() => {
+                let reason = "the compiler stopped without a message, perhaps for lack of memory; tell your instructor";
+                return Ok(Err(reason.to_owned()));
+            }
             Err(Error::DoesNotCompile { errors }) => {
                 return Ok(Err(format!("the submission does not compile\n{errors}")));
             }

@@ -19,7 +19,7 @@ const MOST_ENTRIES: usize = 200_000;
 const LONGEST_PATH: usize = 1024;
 
 /// Directories that tools fill. Hidden ones, such as `.git`, are skipped too.
-const GENERATED: [&str; 4] = ["__MACOSX", "__pycache__", "node_modules", "site-packages"];
+const GENERATED: [&str; 5] = ["__MACOSX", "__pycache__", "node_modules", "site-packages", "venv"];
 
 /// The extensions of archives, longer ones first. Some are only recognised in order to be rejected with a reason.
 const ARCHIVES: [&str; 12] =
