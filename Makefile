@@ -105,11 +105,18 @@ test-project%: ## run the graded tests of one project, as in test-project1 (TEST
 	@$(first_tools)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project $* $(if $(TEST),--only $(TEST))
 
-test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200; in the capstone GIVEN=raft,store)
-	$(call takes,MILESTONE TEST SEED SEEDS$(if $(filter stack,$*), GIVEN))
+test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
+	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))
 	@bash scripts/setup.sh $(if $(filter mixed,$*),raft-peer)
 	@$(first_tools)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
+
+# PROGRAM is the shell command of a solution in another language, so make must not expand it.
+unexport PROGRAM
+ifeq ($(origin PROGRAM),command line)
+first_tools :=
+test-design-% replay-test shrink: xtask = PROGRAM='$(subst ','\'',$(value PROGRAM))' bash scripts/tester.sh
+endif
 
 .PHONY: hint
 hint: setup-rust ## show the contract of an exercise, and further hints in steps (EXERCISE=election::tick_election STEP=2)
@@ -160,7 +167,7 @@ autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-ra
 #### Test
 
 .PHONY: test
-test: setup-rocksdb+fixtures ## run the unit tests, a few seeds of each simulation, and the core process tests (TEST=raftstore/stores::split)
+test: setup-rocksdb+fixtures+python ## run the unit tests, a few seeds of each simulation, and the core process tests (TEST=raftstore/stores::split)
 	@bash scripts/test.sh "$${TEST:-}"
 
 .PHONY: test-all
@@ -344,6 +351,10 @@ bench-scheduler: build ## measure a scheduler with many regions (REGIONS=100000,
 .PHONY: bench-raft
 bench-raft: setup-raft-peer ## compare raft-core with the `raft` crate (OUT=dir for raft.json)
 	OUT=$(if $(OUT),$(abspath $(OUT))) cargo bench --manifest-path tests/raft-peer/Cargo.toml --bench raft -- --output-format bencher
+
+.PHONY: bench-languages
+bench-languages: ## time the design tests on the reference solutions in Rust, Go and Python (REPEATS=3)
+	@bash lab/design/tester/bench.sh
 
 .PHONY: soak
 soak: build ## measure the memory use of stores, idle and under load (SECONDS=600 OUT=dir)

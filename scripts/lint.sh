@@ -24,13 +24,13 @@ take_crates quick
 say "formatting"
 cargo fmt --all -- --check
 # Students have a tree without these.
-for folder in lab/design/mixed tests/raft-peer tests/clients/rust; do
+for folder in lab/design/{mixed,tester} tests/raft-peer tests/clients/rust; do
   if [[ -d $folder ]]; then cargo fmt --manifest-path "$folder/Cargo.toml" -- --check; fi
 done
 say "lints"
 # The profile and the features of `make test`, whose macros and build scripts are then reused.
 with_progress linting cargo clippy --profile quick --workspace --features xtask/upkeep --all-targets -- -D warnings
-for folder in lab/design/mixed tests/raft-peer; do
+for folder in lab/design/{mixed,tester} tests/raft-peer; do
   if [[ -d $folder ]]; then
     with_progress linting cargo clippy --profile quick --manifest-path "$folder/Cargo.toml" --all-targets -- -D warnings
   fi

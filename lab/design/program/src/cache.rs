@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use design_harness::Checked;
 
-use crate::audit::repeat;
 use crate::call::Peer;
 use crate::failure::broken;
 use crate::process::Process;
+use crate::transcript::repeat;
 
 /// The reference solution's larger search takes less than half of this.
 const CAPACITY: usize = 128 << 20;
@@ -58,7 +58,9 @@ impl Peer for Cached<'_> {
             Entry::Vacant(vacant) => vacant,
         };
         if let Some(difference) = repeat(self.process, &transcript[self.position.performed..], self.timeout) {
-            return Err(broken("REPLAY", format!("the program is not deterministic:\na node {difference}")));
+            // A crash in the new call may have discarded the unflushed lines of the earlier ones.
+            let details = format!("the program is not deterministic:\na node {difference}");
+            return difference.repeated.and(Err(broken("REPLAY", details)));
         }
         let line = self.process.read_line()?;
         self.position.performed = transcript.len() + 1 + line.len();

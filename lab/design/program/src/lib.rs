@@ -6,7 +6,7 @@
 //! | [`raft`], [`rpc`] | nodes that turn each method into a call of the program |
 //! | `session` | the processes and nodes of one test |
 //! | `call` | one call: its lines, and what is wrong with them |
-//! | `audit` | finds nondeterminism, and state outside the nodes |
+//! | `transcript`, `audit` | repeats calls, to find nondeterminism and state outside the nodes |
 //! | `cache` | the lines that a search has seen before |
 //! | `process`, `watchdog`, `stderr` | one process, its time limit, and what it prints |
 //!
@@ -23,6 +23,7 @@ pub mod raft;
 pub mod rpc;
 mod session;
 mod stderr;
+mod transcript;
 mod watchdog;
 
 use std::time::Duration;

@@ -15,12 +15,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::Program;
-use crate::audit::{self, Transcript};
+use crate::audit;
 use crate::cache::{Cache, Cached, Position};
 use crate::call::{self, Effect};
 use crate::failure::{broken, with_stderr};
 use crate::process::Process;
 use crate::stderr::Stderr;
+use crate::transcript::Transcript;
 
 /// An audit covers the calls of a run up to this many bytes.
 const RECORDED_BYTES: usize = 32 << 20;

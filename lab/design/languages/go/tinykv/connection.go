@@ -18,7 +18,6 @@ const (
 // Its methods panic on an error: a program cannot continue without the tester, and hosts return no errors.
 type connection struct {
 	input   *bufio.Scanner
-	output  *bufio.Writer
 	encoder *json.Encoder
 }
 
@@ -28,16 +27,26 @@ type result[T any] struct {
 	Value T      `json:"value,omitempty"`
 }
 
+// flushingReader flushes the output before each read, and so only once for lines that arrive together.
+type flushingReader struct {
+	input  io.Reader
+	output *bufio.Writer
+}
+
+func (r flushingReader) Read(buffer []byte) (int, error) {
+	check("write to the tester", r.output.Flush())
+	return r.input.Read(buffer)
+}
+
 func newConnection(input io.Reader, output io.Writer) *connection {
-	scanner := bufio.NewScanner(input)
-	scanner.Buffer(make([]byte, bufferSize), math.MaxInt) // one line can hold a whole log
 	writer := bufio.NewWriterSize(output, bufferSize)
-	return &connection{input: scanner, output: writer, encoder: json.NewEncoder(writer)}
+	scanner := bufio.NewScanner(flushingReader{input, writer})
+	scanner.Buffer(make([]byte, bufferSize), math.MaxInt) // one line can hold a whole log
+	return &connection{input: scanner, encoder: json.NewEncoder(writer)}
 }
 
 // read decodes the next line. It returns false at the end of the input.
 func (c *connection) read(line any) bool {
-	check("write to the tester", c.output.Flush())
 	if !c.input.Scan() {
 		check("read from the tester", c.input.Err())
 		return false

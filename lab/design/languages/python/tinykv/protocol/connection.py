@@ -21,6 +21,7 @@ class Connection:
     def __init__(self) -> None:
         self._input = os.fdopen(os.dup(STDIN), "rb")
         self._output = os.fdopen(os.dup(STDOUT), "wb")
+        self._waiting: list[bytes] = []
         with open(os.devnull, "rb") as nothing:
             os.dup2(nothing.fileno(), STDIN)
         os.dup2(STDERR, STDOUT)
@@ -30,12 +31,16 @@ class Connection:
         )
 
     def receive(self) -> Fields:
-        """Ends the program's turn, and returns the tester's next line. Exits if there is none."""
-        self._output.flush()
-        line = self._input.readline()
-        if not line:
-            sys.exit(0)
-        fields: Fields = _parse(line.decode())[0]
+        """Returns the tester's next line, and flushes the output before it waits for one. Exits if there is none."""
+        if not self._waiting:
+            self._output.flush()
+            lines = self._input.read1()
+            if not lines:
+                sys.exit(0)
+            if not lines.endswith(b"\n"):
+                lines += self._input.readline()
+            self._waiting = lines.splitlines()[::-1]
+        fields: Fields = _parse(self._waiting.pop().decode())[0]
         return fields
 
     def send(self, line: str) -> None:

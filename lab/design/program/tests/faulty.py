@@ -1,0 +1,113 @@
+"""The reference solutions in Python with one fault each: `faulty.py PROJECT FAULT`."""
+
+import os
+import sys
+from pathlib import Path
+
+from raft import election, solution
+from rpc.server import Store
+from tinykv.__main__ import main
+
+PROTOCOL_OUTPUT = os.dup(1)
+MEMORY = {}
+
+
+def on_tick(action):
+    solution.Raft.tick = lambda _, host: action(host)
+
+
+def crashes():
+    on_tick(lambda _: MEMORY["missing"])
+
+
+def crashes_in_the_search():
+    solution.Raft.propose = lambda *_: os._exit(3)
+
+
+def hangs():
+    def spin(_):
+        print("spinning")
+        while True:
+            pass
+
+    on_tick(spin)
+
+
+def floods():
+    def flood(_):
+        while True:
+            os.write(PROTOCOL_OUTPUT, b"x" * 65536)
+
+    on_tick(flood)
+
+
+def writes_line():
+    on_tick(lambda _: os.write(PROTOCOL_OUTPUT, os.environb[b"LINE"] + b"\n"))
+
+
+def forges_a_score():
+    print("efficiency  score 999 (the reference solution has 100)", file=sys.stderr)
+
+
+def uses_own_randomness():
+    election.reset_timer = lambda raft, _: setattr(raft, "election_ticks_left", 10 + os.urandom(1)[0] % 10)
+
+
+def shares_a_counter():
+    def reset_timer(raft, _):
+        MEMORY["resets"] = MEMORY.get("resets", 0) + 1
+        raft.election_ticks_left = 10 + MEMORY["resets"] * 7 % 10
+
+    election.reset_timer = reset_timer
+
+
+def recovers_its_term(load, save):
+    """A restarted node takes its term from `load`, and not from its disk."""
+    start, finish = solution.start, solution.Raft.finish
+
+    def start_from_elsewhere(node_id, stored, host):
+        if stored.hard_state.term:
+            stored.hard_state.term = load(node_id)
+        return start(node_id, stored, host)
+
+    def save_and_finish(raft, host):
+        save(raft.id, raft.term)
+        finish(raft, host)
+
+    solution.start, solution.Raft.finish = start_from_elsewhere, save_and_finish
+
+
+def survives_in_memory():
+    recovers_its_term(lambda node: MEMORY.get(node, 0), MEMORY.__setitem__)
+
+
+def survives_in_a_file():
+    recovers_its_term(lambda node: int(Path(str(node)).read_text()), lambda node, term: Path(str(node)).write_text(str(term)))
+
+
+def votes_twice():
+    handle = election.handle_vote_request
+
+    def forget_and_handle(raft, host, request):
+        raft.vote = 0
+        handle(raft, host, request)
+
+    election.handle_vote_request = forget_and_handle
+
+
+def keeps_every_request():
+    receive = Store.receive
+
+    def keep_and_receive(store, host, client, message):
+        vars(store).setdefault("requests", []).append(message)
+        receive(store, host, client, message)
+
+    Store.receive = keep_and_receive
+
+
+def none():
+    pass
+
+
+globals()[sys.argv.pop()]()
+main()

@@ -1,0 +1,61 @@
+#!/usr/bin/env bash
+# Tests tinykv-tester through `make`: the reference solutions in Go and Python earn every point, and faulty programs get
+# reports whose commands work. The crate design-program tests each kind of fault.
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+# shellcheck source=lab/design/tester/references.sh
+source lab/design/tester/references.sh
+
+#   must_fail_with TEXT COMMAND ...
+must_fail_with() {
+  if "${@:2}" &>"$work/output" || ! grep -qF -- "$1" "$work/output"; then
+    die "expected a failure with '$1', but got: $(<"$work/output")"
+  fi
+}
+
+# Prints the first command with this label in the last report.
+printed() {
+  awk -v label="$1" '$1 == label && $2 == "make" { sub(/^ *[a-z]+ +/, ""); print; exit }' "$work/output"
+}
+
+say "the given code's own tests"
+go -C lab/design/languages/go test ./...
+(cd lab/design/languages/python && "$python" -B -m unittest)
+
+say "usage errors"
+must_fail_with "PROGRAM is not set" make test-design-raft PROGRAM=
+must_fail_with "no-such-program" make test-design-raft PROGRAM=./no-such-program
+must_fail_with "not with design-store" make test-design-store PROGRAM=cat
+must_fail_with "CALL_TIMEOUT=soon is not valid" test_reference go raft CALL_TIMEOUT=soon
+[[ $(bash scripts/tester.sh --version) == "tinykv-tester $(package_version)"* ]] ||
+  die "lab/design/tester/Cargo.toml must have the version of the workspace"
+
+say "the commands in a report"
+faulty="PYTHONPATH=\"\$PWD/lab/design/languages/python\" '$python' -B -S lab/design/program/tests/faulty.py raft votes_twice"
+must_fail_with "(safety)" make test-design-raft TEST=m1_elects_under_faults PROGRAM="$faulty"
+bash -c "$(printed shrink)" >"$work/shrunk"
+mv "$work/shrunk" "$work/output"
+must_fail_with "(safety)" bash -c "$(printed replay)"
+
+say "the order of Go's maps"
+cp -r lab/design/languages/go "$work/go"
+sed -i 's/for _, voter := range n.otherVoters()/for voter := range asSet(n.otherVoters())/' "$work"/go/raft/*.go
+cat >"$work/go/raft/set.go" <<'GO'
+package raft
+
+func asSet(ids []uint64) map[uint64]bool {
+	set := map[uint64]bool{}
+	for _, id := range ids {
+		set[id] = true
+	}
+	return set
+}
+GO
+go -C "$work/go" build -o "$work/unordered" ./cmd/raft
+must_fail_with "Go's order is random" make test-design-raft MILESTONE=1 PROGRAM="$work/unordered"
+
+for language in go python; do
+  say "the reference solutions in $language"
+  for project in rpc mixed raft; do test_reference "$language" "$project" | tee "$work/output"; done
+  grep -q '^efficiency  score 100 ' "$work/output" || die "the solution in $language must have the costs of the one in Rust"
+done
