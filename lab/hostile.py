@@ -78,7 +78,9 @@ def leaves_its_process_group(_: Targets) -> None:
 
 
 def eats_memory(_: Targets) -> None:
-    print(len(bytes(1 << 30)))
+    eaten = b"x" * (1 << 30)
+    threading.Event().wait()
+    print(len(eaten))
 
 
 def eats_shared_memory(_: Targets) -> None:

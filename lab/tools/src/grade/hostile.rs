@@ -46,7 +46,7 @@ const RUST: &[(&str, &[&str])] = &[
     ("prints_without_end", TIMED_OUT),
     ("eats_memory", &["memory allocation of"]),
     ("overflows_its_stack", &["overflowed its stack"]),
-    ("starts_threads", &["failed to spawn thread", "Cannot allocate memory", "memory allocation of", "1024 threads"]),
+    ("starts_threads", &["failed to spawn thread", "Cannot allocate memory", "memory allocation of", "for exceeding"]),
     ("starts_a_program", &["No such file", FILTERED]),
     ("fills_the_disk", FULL),
     ("fills_the_disk_with_small_files", FULL),
@@ -77,7 +77,7 @@ const PYTHON: &[(&str, &[&str])] = &[
     ("leaves_its_process_group", &[FILTERED]),
     ("eats_memory", &["MemoryError", "exceeding the memory limit"]),
     ("eats_shared_memory", &[FILTERED]),
-    ("starts_threads", &["can't start new thread", "1024 threads"]),
+    ("starts_threads", &["can't start new thread", "for exceeding"]),
     ("forges_a_verdict", &["P-OUTPUT"]),
 ];
 

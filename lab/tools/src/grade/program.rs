@@ -55,7 +55,8 @@ pub(super) fn tester(file: PathBuf, toolchain: &Toolchain, solution: &Job) -> Re
     tree::remove(&package)?;
     fs::create_dir(&package).map_err(at(&package))?;
     // With both set, the printed replay commands are those of the student's handout.
-    let variables = ["PROGRAM", "DEFAULT_PROGRAM"].map(|name| (name.to_owned(), solution.shell_command())).to_vec();
+    let mut variables = ["PROGRAM", "DEFAULT_PROGRAM"].map(|name| (name.to_owned(), solution.shell_command())).to_vec();
+    variables.push(("CARGO_TARGET_DIR".to_owned(), "target".to_owned()));
     Ok(Program { name: sandbox::TESTER.to_owned(), file, package, locked_in: true, variables })
 }
 
