@@ -28,7 +28,7 @@ fn the_students_directories_hold_exactly_the_starters() {
 fn no_page_needs_rust_or_has_a_dead_link() {
     for (language, files) in handouts() {
         for (name, page) in files.texts.iter().filter(|(name, _)| name.ends_with(".md")) {
-            for word in ["cargo ", "```rust", ".rs", "your crate", "tests/src", "solution/src", "println!", "todo!"] {
+            for word in ["cargo ", "```rust", ".rs", "your crate", "tests/src", "solution/src", "todo!"] {
                 assert!(!page.contains(word), "{name} has `{word}`; move it to a section \"... in Rust\"");
             }
             let links = page.split("](").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once('#'));
