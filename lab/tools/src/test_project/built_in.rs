@@ -51,7 +51,5 @@ pub fn shrink(name: &str) -> Result<()> {
 fn this_program() -> Result<Program> {
     settings::check()?;
     let (file, package) = (env::current_exe().map_err(at("the tester"))?, env::current_dir().map_err(at("."))?);
-    let traces = package.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
-    let variables = vec![("CARGO_TARGET_DIR".to_owned(), traces.to_string_lossy().into_owned())];
-    Ok(Program { name: "tinykv-tester".to_owned(), file, package, locked_in: false, variables })
+    Ok(Program { name: "tinykv-tester".to_owned(), file, package, locked_in: false, variables: Vec::new() })
 }
