@@ -116,6 +116,8 @@ unexport PROGRAM
 ifeq ($(origin PROGRAM),command line)
 first_tools :=
 test-design-% replay-test shrink: xtask = PROGRAM='$(subst ','\'',$(value PROGRAM))' bash scripts/tester.sh
+else ifdef PROGRAM
+$(warning PROGRAM is ignored in the environment; put it after the target)
 endif
 
 .PHONY: hint

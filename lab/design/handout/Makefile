@@ -13,6 +13,8 @@ unexport PROGRAM
 ifeq ($(origin PROGRAM),command line)
 xtask := PROGRAM='$(subst ','\'',$(value PROGRAM))' tinykv-tester
 setup = command -v tinykv-tester >/dev/null || { echo "error: PROGRAM needs tinykv-tester on your PATH; install the tinykv tarball or Debian package, or ask your instructor for it" >&2; exit 1; }
+else ifdef PROGRAM
+$(warning PROGRAM is ignored in the environment; put it after the target)
 endif
 
 # Warns of command-line variables that a target does not take, which make would ignore: $(call takes,TEST SEED).

@@ -18,6 +18,7 @@ takes = $(foreach name,$(filter-out $(1) CALL_TIMEOUT,$(given_variables)),$(warn
 # PROGRAM replaces both commands. It is for the shell, so make must not expand it.
 unexport PROGRAM
 other_program = $(if $(call is_given,PROGRAM),$(value PROGRAM))
+$(if $(filter environment,$(origin PROGRAM)),$(warning PROGRAM is ignored in the environment; put it after the target))
 
 # Compiles the program $(1), and starts the tester on it.
 tester = $(if $(other_program),,$(if $(build),mkdir -p $(out) && $(build) &&)) \

@@ -110,8 +110,11 @@ impl Test {
             audit().map_err(|broken| self.report(run, &world, broken, only))?;
         }
         let broken = match outcome {
-            Ok(value) if !twice || run.perform(0, only).0.trace.digest() == world.trace.digest() => return Ok(value),
-            Ok(_) => return Err(self.report(run, &world, nondeterministic(None), only)),
+            Ok(value) if !twice => return Ok(value),
+            Ok(value) => match run.perform(0, only) {
+                (again, Ok(_)) if again.trace.digest() == world.trace.digest() => return Ok(value),
+                (_, second) => return Err(self.report(run, &world, nondeterministic(second.err()), only)),
+            },
             Err(broken) => broken,
         };
         if !settings.shrink {
@@ -176,10 +179,10 @@ fn audit() -> Checked {
     SUPERVISOR.get().map_or(Ok(()), Supervisor::audit)
 }
 
-/// Explains why the last run differed from the first, which may have failed.
-fn nondeterministic(first: Option<Broken>) -> Broken {
-    let details = "two runs of this seed differed. Iterate over no map or set whose order is random (in Rust, use BTreeMap \
-                   instead of HashMap), and take time and randomness only from the interface";
-    let first = first.map_or_else(String::new, |it| format!("\nthe first run failed with {}: {}", it.id, it.details));
-    audit().err().unwrap_or_else(|| Broken::contract("REPLAY", format!("{details}{first}")))
+/// Explains why the last run differed from the one before it. One of them may have failed.
+fn nondeterministic(failure: Option<Broken>) -> Broken {
+    let details = "two runs of this seed differed. Keep no state in global variables, take time and randomness only from \
+                   the interface, and iterate over no unordered map or set (in Rust, replace HashMap with BTreeMap)";
+    let failure = failure.map_or_else(String::new, |it| format!("\none run failed with {}: {}", it.id, it.details));
+    audit().err().unwrap_or_else(|| Broken::contract("REPLAY", format!("{details}{failure}")))
 }

@@ -31,7 +31,11 @@ fn check_in_order<'a>(program: &Program, transcripts: impl Iterator<Item = &'a T
         if let Some(difference) =
             repeat(&mut process, &transcript.lines[..transcript.whole_calls], program.call_timeout)
         {
-            return Err(diagnose(program, transcript, &difference)?);
+            return Err(match difference.repeated {
+                // A stalled machine is no evidence of shared state.
+                Err(hang) if hang.id == "P-HANG" => hang,
+                _ => diagnose(program, transcript, &difference)?,
+            });
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ pub fn cannot_start(error: std::io::Error) -> Broken {
 
 pub fn with_stderr(mut broken: Broken, lines: &[String]) -> Broken {
     if !lines.is_empty() {
-        broken.details += &format!("\nthe end of its standard error:\n{}", lines.join("\n"));
+        broken.details += &format!("\nfrom its standard error:\n{}", lines.join("\n"));
     }
     broken
 }

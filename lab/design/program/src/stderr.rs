@@ -16,6 +16,9 @@ use crate::failure::{cannot_start, excerpt, printable};
 /// Enough for a stack trace, and few enough for a screen.
 const KEPT_LINES: usize = 24;
 
+/// How Go and Java begin the report of a crash. It can have thousands of lines, of which the first ones matter.
+const CRASH_REPORTS: [&[u8]; 2] = [b"fatal error: ", b"Exception in thread "];
+
 /// A longer line is split.
 const LONGEST_LINE: u64 = 64 << 10;
 
@@ -35,10 +38,13 @@ impl Stderr {
         let (sender, last_lines) = channel();
         thread::spawn(move || {
             let (mut reader, mut line, mut kept) = (BufReader::new(reader), Vec::new(), VecDeque::new());
+            let mut has_crashed = false;
             while let Ok(1..) = reader.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut line) {
                 if is_shown {
                     println!("| {}", printable(line.trim_ascii_end()));
-                } else {
+                } else if !has_crashed && CRASH_REPORTS.iter().any(|start| line.starts_with(start)) {
+                    (kept, has_crashed) = ([line.clone()].into(), true);
+                } else if !has_crashed || kept.len() < KEPT_LINES {
                     kept.push_back(line.clone());
                     kept.drain(..kept.len().saturating_sub(KEPT_LINES));
                 }

@@ -64,7 +64,10 @@ pub fn repeat(process: &mut Process, lines: &[u8], timeout: Duration) -> Option<
         let line = &marked[1..];
         end += marked.len();
         if marked[0] == TO_PROGRAM {
-            process.begin_call(timeout);
+            // The result of a host call continues a call, whose limits keep running.
+            if !line.starts_with(br#"{"op":"return""#) {
+                process.begin_call(timeout);
+            }
             if bytes_ahead == 0 {
                 let mut batch = Vec::new();
                 while let Some(next) = unsent.next_if(|next| batch.is_empty() || batch.len() + next.len() <= SENT_AHEAD)

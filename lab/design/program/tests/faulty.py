@@ -33,6 +33,28 @@ def hangs():
     on_tick(spin)
 
 
+def hangs_in_the_search():
+    def draw_forever(_raft, host, _data):
+        while True:
+            host.random(10)
+
+    solution.Raft.propose = draw_forever
+
+
+def overflows_its_stack():
+    on_tick(lambda _: sys.exit("fatal error: stack overflow\n" + "a frame\n" * 1000))
+
+
+def remembers_earlier_runs():
+    start = solution.start
+
+    def start_once(node_id, stored, host):
+        assert MEMORY.setdefault(node_id, stored) is stored, "started twice"
+        return start(node_id, stored, host)
+
+    solution.start = start_once
+
+
 def floods():
     def flood(_):
         while True:

@@ -85,6 +85,8 @@ fn the_largest_inputs_and_any_text_reach_the_program() {
 fn a_crash_shows_the_call_and_the_traceback() {
     let expected = ["  P-EXIT  ", "exit status: 1", r#"{"op":"tick""#, "| KeyError: 'missing'", "  trace   "];
     report(ELECTION, "crashes", &[], &expected);
+    report(ELECTION, "overflows_its_stack", &[], &["| fatal error: stack overflow"]);
+    report(ELECTION, "remembers_earlier_runs", &[], &["global variables", "AssertionError: started twice"]);
 }
 
 #[test]
@@ -96,6 +98,11 @@ fn a_crash_in_a_search_shows_the_run_that_led_to_it() {
 #[test]
 fn a_hang_is_reported() {
     report(ELECTION, "hangs", &[("IMPATIENT", "1")], &["  P-HANG  ", "a loop that does not end", "| spinning"]);
+}
+
+#[test]
+fn host_calls_do_not_extend_the_time_of_a_call() {
+    report("m3_survives_the_search_raft", "hangs_in_the_search", &[("IMPATIENT", "1")], &["  P-HANG  "]);
 }
 
 #[test]
@@ -122,6 +129,7 @@ fn an_invalid_line_is_quoted_with_its_fault() {
         (r#"{"op":"send","message":{"msg_type":"MsgAppend","trem":1}}"#, "  P-PROTOCOL  ", "unknown field `trem`"),
         (r#"{"op":"send","message":{"msg_type":"MsgApp"}}"#, "  P-PROTOCOL  ", "there is no MessageType `MsgApp`"),
         (r#"{"op":"apply","entry":{"data":"a b"}}"#, "  P-PROTOCOL  ", "must be base64"),
+        (r#"{"op":"apply","entry":{"entry_type":"EntryConfChange"}}"#, "  P-PROTOCOL  ", "with `change`"),
         (r#"{"op":"sync","token":-1}"#, "  P-PROTOCOL  ", "`-1`"),
         (r#"{"op":"random","bound":0}"#, "  P-PROTOCOL  ", "nonzero"),
     ] {

@@ -73,7 +73,8 @@ enum Command {
 
 fn main() -> ExitCode {
     // Without it, traces would go into the tree in which the tester was built.
-    let target = env::current_dir().unwrap_or_default().join(env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
+    let target =
+        env::current_dir().unwrap_or_default().join(env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()));
     // SAFETY: no other thread has started.
     unsafe { env::set_var("CARGO_TARGET_DIR", target) };
     let Arguments { command } = tinykv_program::parse_flags!();

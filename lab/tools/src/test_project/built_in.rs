@@ -30,7 +30,7 @@ pub fn run(project: &Project, only: &str, milestone: Option<u32>) -> Result<()> 
     println!("project {}: {}\n", project.id, project.title);
     let waiting = tests.iter().map(|test| (program.clone(), test.name.clone())).collect();
     let limit = super::limit_of(project).saturating_mul(SLOWDOWN);
-    let limit = if env::var_os("CALL_TIMEOUT").is_some() { Duration::MAX } else { limit };
+    let limit = if env::var_os("CALL_TIMEOUT").is_some_and(|it| !it.is_empty()) { Duration::MAX } else { limit };
     let mut run = Run::default();
     run_each(waiting, limit, |_, path, outcome| record(project, tests.len() > 1, &mut run, path, outcome))?;
     report::print(project, &tests, &run)

@@ -10,8 +10,8 @@ from tinykv.protocol.connection import Connection
 def serve(project: str) -> None:
     # First, because the solution may print while it is imported.
     connection = Connection()
-    connection.greet(project)
     solution = import_module(f"{project}.solution")
+    connection.greet(project)
     # The tester starts many processes, so each imports only what its project needs.
     if project == "raft":
         from tinykv.protocol import raft_loop

@@ -35,7 +35,7 @@ enum Line {
     Apply { entry: wire::Entry },
     Snapshot {},
     Restore { snapshot: wire::Snapshot },
-    ReadReady { context: Base64, index: u64 },
+    ReadReady { context: Option<Base64>, index: u64 },
     Random { bound: NonZeroU64 },
     Return { value: Option<u64> },
 }
@@ -55,7 +55,7 @@ fn call(node: &Remote, host: &mut dyn Host, call: &Call) -> Option<u64> {
             Line::Sync { token } => host.sync(token),
             Line::Apply { entry } => host.apply(entry.into()),
             Line::Restore { snapshot } => host.restore(snapshot.into()),
-            Line::ReadReady { context, index } => host.read_ready(context.0, index),
+            Line::ReadReady { context, index } => host.read_ready(context.unwrap_or_default().0, index),
             Line::Snapshot {} => return Effect::respond(wire::Snapshot::from(host.snapshot())),
             Line::Random { bound } => return Effect::respond(host.random(bound.get())),
             Line::Return { value } => return Effect::Return(value),

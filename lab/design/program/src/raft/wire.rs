@@ -28,7 +28,7 @@ objects! {
         to: u64, from: u64, term: u64, log_term: u64, index: u64, commit: u64, reject: bool, reject_hint: u64,
         context: Base64, snapshot: Option<Snapshot>, entries: Vec<Entry>
     }
-    Entry { ; entry_type: Name<EntryType>, term: u64, index: u64, data: Base64, change: Option<ConfChange> }
+    EntryFields { ; entry_type: Name<EntryType>, term: u64, index: u64, data: Base64, change: Option<ConfChange> }
     ConfChange { change_type: Name<ConfChangeType>; node_id: u64, id: u64, context: Base64 }
     HardState { ; term: u64, vote: u64, commit: u64 }
     Snapshot { metadata: SnapshotMetadata; data: Base64 }
@@ -36,6 +36,25 @@ objects! {
     ConfState { ; voters: Vec<u64> }
     /// A `Stored` or a `Write`.
     Disk { ; hard_state: Option<HardState>, snapshot: Option<Snapshot>, entries: Vec<Entry> }
+}
+
+/// An entry whose type agrees with its contents.
+#[derive(PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "EntryFields")]
+pub struct Entry(EntryFields);
+
+impl TryFrom<EntryFields> for Entry {
+    type Error = &'static str;
+
+    fn try_from(entry: EntryFields) -> Result<Self, Self::Error> {
+        match (entry.entry_type.0, &entry.change) {
+            (EntryType::EntryNormal, None) => Ok(Self(entry)),
+            (EntryType::EntryConfChange, Some(_)) if entry.data.0.is_empty() => Ok(Self(entry)),
+            _ => Err(
+                "an entry is either an EntryNormal without `change`, or an EntryConfChange with `change` and no `data`",
+            ),
+        }
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -120,12 +139,12 @@ impl From<eraftpb::Entry> for Entry {
         let is_change = entry_type.0 == EntryType::EntryConfChange;
         let change = is_change.then(|| eraftpb::ConfChange::decode(entry.data.clone()).ok()).flatten();
         let data = if change.is_some() { Base64::default() } else { Base64(entry.data) };
-        Self { entry_type, term: entry.term, index: entry.index, data, change: change.map(Into::into) }
+        Self(EntryFields { entry_type, term: entry.term, index: entry.index, data, change: change.map(Into::into) })
     }
 }
 
 impl From<Entry> for eraftpb::Entry {
-    fn from(Entry { entry_type, term, index, data, change }: Entry) -> Self {
+    fn from(Entry(EntryFields { entry_type, term, index, data, change }): Entry) -> Self {
         let data = change.map_or(data.0, |change| eraftpb::ConfChange::from(change).encode_to_vec().into());
         Self { entry_type: entry_type.0.into(), term, index, data, ..Self::default() }
     }
