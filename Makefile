@@ -154,12 +154,12 @@ export TINYKV_SANDBOX := $(SANDBOX)
 endif
 
 .PHONY: grade
-grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 SANDBOX=restricted)
-	@$(seeds_if_asked) $(grader) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
+grade: setup-grading ## grade one submission, a directory or an archive (SUBMISSION=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
+	@$(seeds_if_asked) $(grader) grade $(call quoted,$(or $(SUBMISSION),$(error SUBMISSION is required. Example: make grade SUBMISSION=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade SUBMISSION=dir OUT=dir)))
 
 .PHONY: grade-class
-grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 SANDBOX=restricted)
-	@$(seeds_if_asked) $(grader) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
+grade-class: setup-grading ## grade a directory with one submission per student; resumes an interrupted run (DIR=dir OUT=dir PROJECTS=2aa,2ab SEEDS=5000..5010 EDITION=2 LANGUAGE=go SANDBOX=restricted)
+	@$(seeds_if_asked) $(grader) grade --class $(call quoted,$(or $(DIR),$(error DIR is required. Example: make grade-class DIR=dir OUT=dir))) $(if $(PROJECTS),--projects $(PROJECTS)) $(if $(EDITION),--edition $(call quoted,$(EDITION))) $(if $(filter command,$(origin LANGUAGE)),--language $(call quoted,$(LANGUAGE))) --out $(call quoted,$(or $(OUT),$(error OUT is required. Example: make grade-class DIR=dir OUT=dir)))
 
 .PHONY: autograder
 autograder: setup-rust ## write an autograder for Gradescope (PROJECTS=design-raft OUT=dir SEEDS=5000..5050 EDITION=2 LANGUAGE=go MINUTES=10)

@@ -21,6 +21,7 @@
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
 #   python      Python 3, for the check of the grading sandbox
+#   go          Go 1.22 or later, for solutions in Go
 #   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -141,9 +142,9 @@ missing_packages() {
         if [[ $task == lint-shell && -z $(conda_client) ]] && ! has shellcheck; then echo shellcheck; fi
         if [[ $task == lint-javascript ]] && ! has npm; then echo npm; fi
         ;;
-      book | s3) ;; # see install_mdbook and install_rclone
+      book | go | s3) ;; # see install_mdbook, install_go and install_rclone
       etcd) if ! has etcd; then echo etcd-server; fi ;;
-      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading python lint-{shell,javascript,go,python,deployment}" ;;
+      *) die "unknown setup task '$task'; valid tasks: rocksdb cluster raft-peer etcd-client etcd book fixtures browser monitoring s3 api notices dist dist-test chaos grading go python lint-{shell,javascript,go,python,deployment}" ;;
     esac
   done | sort -u
 }
@@ -222,12 +223,30 @@ install_rclone() {
   has_s3_server || die "the installed rclone has no S3 server; install rclone 1.65 or later from https://rclone.org"
 }
 
+has_go() {
+  has go && printf '%s\n' go1.22 "$(go env GOVERSION)" | sort -V -C
+}
+
+# The default Go of Ubuntu 22.04 is too old. It has a later one outside PATH.
+install_go() {
+  if grep -qsx 'UBUNTU_CODENAME=jammy' /etc/os-release; then
+    install_packages golang-1.22-go
+    mkdir -p "$HOME/.cargo/bin"
+    ln -sf /usr/lib/go-1.22/bin/go "$HOME/.cargo/bin/go"
+  else
+    install_packages golang-go
+  fi
+  hash -r
+  has_go || die "the installed Go is too old; install Go 1.22 or later from https://go.dev/dl"
+}
+
 wanted=$(missing_packages "$@")
 # shellcheck disable=SC2086 # names of packages are words
 if [[ -n $wanted ]]; then install_packages $wanted; fi
 check_cargo_runs
 if ! has_rust; then install_rust; fi
 if [[ " $* " == *" book "* ]] && ! has mdbook; then install_mdbook; fi
+if [[ " $* " == *" go "* ]] && ! has_go; then install_go; fi
 if [[ " $* " == *" s3 "* ]] && ! has_s3_server; then install_rclone; fi
 if [[ " $*" == *" lint-"* ]]; then
   # shellcheck source=scripts/linters/install.sh

@@ -13,24 +13,13 @@ chmod 700 .
 
 export HOME=${HOME:-$(getent passwd "$(id -u)" | cut -d: -f6)}
 export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
-export PATH=$CARGO_HOME/bin:$PATH CARGO_TARGET_DIR=$bundle/target
+export PATH=$HOME/.cargo/bin:$CARGO_HOME/bin:$PATH CARGO_TARGET_DIR=$bundle/target
 # A container shows all of its host's processors, but does not have the memory to compile on them.
 export CARGO_BUILD_JOBS=2
 
-install_package() {
-  apt-get update -q
-  DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends "$1"
-}
-
 cd tinykv
+if [[ $language != rust ]]; then tasks+=("$language"); fi
 bash scripts/setup.sh "${tasks[@]}"
-if [[ $language == go ]] && ! { echo go1.22 && go env GOVERSION 2>/dev/null; } | sort -V -C; then
-  # Ubuntu 22.04's default version is too old.
-  install_package golang-1.22-go
-  PATH=/usr/lib/go-1.22/bin:$PATH
-elif [[ $language == python ]] && ! command -v python3 >/dev/null; then
-  install_package python3
-fi
 
 # The grader lists its files with git, and reads edition 1 from that edition's commit.
 git -c init.defaultBranch=main init --quiet

@@ -75,6 +75,9 @@ pub enum Command {
         /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial (default: that of each submission).
         #[arg(long)]
         edition: Option<String>,
+        /// The only language that is accepted, such as rust, go or python (default: that of each submission).
+        #[arg(long)]
+        language: Option<String>,
         /// The directory for the results.
         #[arg(long)]
         out: PathBuf,
@@ -158,11 +161,12 @@ pub fn run(command: Command) -> Result<()> {
                 (Track::Design, Some(language)) => design::language_handout::run(&out, &language),
             }
         }
-        Command::Grade { submission, class: true, projects, edition, out } => {
-            grade::class::all(&submission, projects, edition.as_deref(), &out).map(drop)
-        }
-        Command::Grade { submission, projects, edition, out, .. } => {
-            grade::class::one(&submission, projects, edition.as_deref(), &out)
+        Command::Grade { submission, class, projects, edition, language, out } => {
+            let selection = grade::desk::Selection { projects, edition, language };
+            match class {
+                true => grade::class::all(&submission, &selection, &out).map(drop),
+                false => grade::class::one(&submission, &selection, &out),
+            }
         }
         Command::Launch { job, arguments } => crate::sandbox::launch(&job, arguments),
         #[cfg(feature = "archives")]

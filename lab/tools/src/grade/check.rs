@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::{
     class,
+    desk::Selection,
     edition::{Course, Edition, Editions},
     sheet::Graded,
 };
@@ -27,7 +28,7 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     for (name, edition) in students {
         hand_in(editions.course(edition)?, &Pieces::new(), &class.join(name))?;
     }
-    for (sheet, (_, edition)) in class::all(&class, ids.clone(), None, &grades)?.iter().zip(students) {
+    for (sheet, (_, edition)) in class::all(&class, &Selection::new(ids.clone(), None), &grades)?.iter().zip(students) {
         let title = editions.title(edition);
         if sheet.points == 0 || sheet.points != sheet.possible || sheet.edition.as_ref() != Some(&title) {
             return Err(Error::TestsFailed(format!("expected all points in edition {title}:\n{sheet}")));
@@ -36,7 +37,7 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
 
     let (course, class) = (editions.course(Edition::Full)?, scratch.join("mistaken"));
     hand_in(course, &plain::with_mistakes(&course.markers)?, &class.join("mistakes"))?;
-    let grade = |edition| class::all(&class, ids.clone(), Some(edition), &grades.join(edition));
+    let grade = |edition| class::all(&class, &Selection::new(ids.clone(), Some(edition)), &grades.join(edition));
     let (full, partial) = (grade("2-full")?.remove(0), grade("2-partial")?.remove(0));
     let points = |project: &Graded| project.tests.iter().map(|test| test.points).collect::<Vec<_>>();
     let is_detected = |project: &Graded| project.refusal.is_none() && project.points < project.possible;

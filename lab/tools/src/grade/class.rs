@@ -30,17 +30,17 @@ struct Student {
 }
 
 /// Grades a directory or an archive, and writes `grade.json` and `report.txt` into `out`.
-pub fn one(upload: &Path, ids: Vec<String>, edition: Option<&str>, out: &Path) -> Result<()> {
+pub fn one(upload: &Path, selection: &Selection, out: &Path) -> Result<()> {
     let upload = upload.canonicalize().map_err(at(upload))?;
     let student = Student { name: name_of(&upload), upload, warning: None };
-    print!("{}", grade(&mut Desk::new(&Selection::new(ids, edition))?, &student, out)?);
+    print!("{}", grade(&mut Desk::new(selection)?, &student, out)?);
     Ok(())
 }
 
 /// Grades each directory and archive in `uploads`, and writes a directory for each into `out`, and a table. A student who
 /// already has a grade keeps it.
-pub fn all(uploads: &Path, ids: Vec<String>, edition: Option<&str>, out: &Path) -> Result<Vec<Sheet>> {
-    let mut desk = Desk::new(&Selection::new(ids, edition))?;
+pub fn all(uploads: &Path, selection: &Selection, out: &Path) -> Result<Vec<Sheet>> {
+    let mut desk = Desk::new(selection)?;
     let (mut class, mut ungraded, mut reasons) = (Vec::new(), Vec::new(), String::new());
     for student in students(uploads, out)? {
         let results = out.join(&student.name);

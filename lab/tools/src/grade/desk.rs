@@ -50,13 +50,13 @@ struct Guided {
 pub struct Selection {
     /// The projects to grade, separated by commas.
     #[arg(long, value_delimiter = ',')]
-    pub(super) projects: Vec<String>,
+    pub(crate) projects: Vec<String>,
     /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial.
     #[arg(long)]
-    pub(super) edition: Option<String>,
+    pub(crate) edition: Option<String>,
     /// The language of the submissions, such as rust, go or python.
     #[arg(long)]
-    pub(super) language: Option<String>,
+    pub(crate) language: Option<String>,
 }
 
 impl Selection {

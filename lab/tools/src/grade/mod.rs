@@ -19,7 +19,7 @@ pub mod check;
 #[cfg(feature = "full")]
 pub mod class;
 #[cfg(feature = "full")]
-mod desk;
+pub mod desk;
 #[cfg(feature = "full")]
 mod diagnostics;
 #[cfg(feature = "full")]

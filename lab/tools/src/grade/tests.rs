@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use super::{
     class,
-    desk::marks,
+    desk::{Selection, marks},
     edition::{Edition, Editions},
     scope::Scope,
     sheet::Sheet,
@@ -100,7 +100,7 @@ fn the_stamp_does_not_decide_which_projects_count() {
     let [class, out] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     begin_4a(&class.path().join("ada"));
     Stamp::write(&class.path().join("ada"), Some("2ac")).unwrap();
-    let sheets = class::all(class.path(), Vec::new(), Some("2-full"), out.path()).unwrap();
+    let sheets = class::all(class.path(), &Selection::new(Vec::new(), Some("2-full")), out.path()).unwrap();
     assert_eq!(Vec::from_iter(sheets[0].projects.iter().map(|it| &it.id)), ["4a"]);
     assert_eq!(sheets[0].edition.as_deref(), Some("2"));
 }
@@ -112,7 +112,7 @@ fn a_resumed_class_shows_editions_and_warnings_and_rejects_a_grade_from_an_exclu
     let (edition, warnings) = (Some(editions(None).title(Edition::First)), vec!["why".to_owned()]);
     let sheet = Sheet { edition, warnings, ..Sheet::new("ada".to_owned(), Vec::new()) };
     tree::write(&out.path().join("ada/grade.json"), &serde_json::to_string(&sheet).unwrap()).unwrap();
-    let resume = |choice| class::all(class.path(), Vec::new(), choice, out.path());
+    let resume = |choice| class::all(class.path(), &Selection::new(Vec::new(), choice), out.path());
     assert!(resume(None).unwrap()[0].to_string().contains("edition 1 (commit aacd2bc2)\n  warning: why\n"));
     let table = fs::read_to_string(out.path().join("class.csv")).unwrap();
     assert_eq!(table, "student,points,possible,edition,warnings\n\"ada\",0,0,1 (commit aacd2bc2),1\n");

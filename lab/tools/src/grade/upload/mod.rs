@@ -35,7 +35,7 @@ use crate::{
         Solution,
         language::{Language, solution_directory},
     },
-    error::{Result, at},
+    error::{Error, Result, at},
     labs::{Labs, Project},
     markers::Markers,
     snapshot::Snapshot,
@@ -107,6 +107,13 @@ impl Layout {
         }
         given.retain(|path| path.contains('/') && slots.iter().all(|slot| !path.starts_with(&slot.directory)));
         if let Some(only) = language.map(Language::named).transpose()? {
+            let are_named = chosen.len() < labs.all().count();
+            if let Some(project) =
+                chosen.iter().find(|it| are_named && only.is_some() && solution_directory(&it.id).is_none())
+            {
+                let remedy = "name other PROJECTS, or omit LANGUAGE";
+                return Err(Error::Usage(format!("project {} can only be solved in Rust; {remedy}", project.id)));
+            }
             slots.retain(|slot| slot.language.as_ref().map(|it| &it.name) == only.as_ref().map(|it| &it.name));
         }
         let packages = chosen.iter().flat_map(|project| project.packages()).cloned().collect();

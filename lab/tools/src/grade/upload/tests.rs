@@ -9,7 +9,10 @@ use std::{
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::*;
-use crate::{grade::class, markers::blank};
+use crate::{
+    grade::{class, desk::Selection},
+    markers::blank,
+};
 
 const RAFT: &str = "lab/design/raft/solution";
 const LIB: &str = "// Größe\nuse raft_interface::Node;\nmod target;\n";
@@ -139,6 +142,11 @@ fn each_languages_solution_is_found_in_its_handout_and_as_loose_files() {
             assert!(own.len() > 2, "{}", language.name);
             assert_eq!(clean_directory(handout.join(project)), (own, String::new()));
         }
+        let (labs, root) = (Labs::load().unwrap(), tempfile::tempdir().unwrap());
+        for (accepted, found) in [("rust", 0), (&language.name, 2)] {
+            let layout = Layout::new(&labs, &Vec::from_iter(labs.all()), None, Some(accepted)).unwrap();
+            assert_eq!(layout.clean(&handout, root.path()).unwrap().begun.len(), found);
+        }
     }
 }
 
@@ -210,7 +218,7 @@ fn every_student_of_a_class_gets_a_row_and_a_reason() {
     ];
     let (uploads, out) = (directory(&uploads.concat()), directory(&file("cy/grade.json", "{")));
     let ids = ["1", "design-rpc"].map(str::to_owned).into();
-    let error = class::all(uploads.path(), ids, Some("2-full"), out.path()).unwrap_err().to_string();
+    let error = class::all(uploads.path(), &Selection::new(ids, Some("2-full")), out.path()).unwrap_err().to_string();
     assert!(error.contains("cy was not graded: cannot parse"), "{error}");
     let read = |name: &str| fs::read_to_string(out.path().join(name)).unwrap();
     for (student, reason) in [
