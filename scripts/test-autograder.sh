@@ -89,8 +89,8 @@ test_guided() {
   cp -r raft-core/src "$submission"
   grade "correct exercises" full
   check_compiled_only raft_core
-  cp raft-core/src/election.rs "$submission"
-  grade "one file of several" 'partial("not yet implemented") and (.output | contains("is not in the upload"))'
+  cp raft-core/src/{election.rs,log/mod.rs,quorum/majority.rs} "$submission"
+  grade "three of four files, without directories" 'partial("not yet implemented") and (.output | contains("is not in the upload"))'
   sed '/lab:begin 2AA/a misspelt();' raft-core/src/election.rs >"$submission/election.rs"
   grade "a compile error" 'rejected("misspelt\\(\\);")'
 }

@@ -22,7 +22,7 @@ use super::{
     upload::{Layout, Upload},
 };
 use crate::{
-    design::Solution,
+    design::{Solution, language::Language},
     error::{Error, Result, at},
     labs::{Labs, Project, Test},
     markers::{Region, blank, tag_of},
@@ -105,9 +105,12 @@ impl Desk {
         self.editions.excludes(title)
     }
 
-    /// Compiles the tests of the chosen projects with the reference solution in Rust, in each accepted edition.
-    #[cfg(feature = "archives")]
-    pub fn prepare(&self) -> Result<()> {
+    /// Compiles all that does not depend on a submission in `language`, in each accepted edition.
+    #[cfg_attr(not(feature = "archives"), allow(dead_code))]
+    pub fn prepare(&self, language: Option<&str>) -> Result<()> {
+        if let Some(language) = Language::named(language.unwrap_or("rust"))? {
+            return program::prepare(&language);
+        }
         for project in self.chosen(&self.labs.projects) {
             for &edition in self.editions.accepted() {
                 self.compile_solution(edition, self.editions.course(edition)?.labs.project(&project.id)?)?;

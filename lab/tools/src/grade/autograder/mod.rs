@@ -18,9 +18,8 @@ use clap::{Subcommand, value_parser};
 use super::{
     class::write_atomically,
     desk::{Desk, Selection},
-    program,
 };
-use crate::{design::language::Language, error::Result, sandbox::Limits};
+use crate::{error::Result, sandbox::Limits};
 
 /// The MiB of a container's memory that the grader and Gradescope's own programs need.
 const RESERVED_MEMORY: u64 = 192;
@@ -65,10 +64,7 @@ pub enum Command {
 pub fn run(command: Command) -> Result<()> {
     match command {
         Command::Autograder { selection, minutes, out } => bundle::write(&selection, minutes, &out),
-        Command::Prepare(selection) => match Language::named(selection.language.as_deref().unwrap_or("rust"))? {
-            Some(language) => program::prepare(&language),
-            None => Desk::new(&selection)?.prepare(),
-        },
+        Command::Prepare(selection) => Desk::new(&selection)?.prepare(selection.language.as_deref()),
         Command::Run { selection, seconds, jobs, memory, upload, results } => {
             let (start, memory) = (Instant::now(), memory.saturating_sub(RESERVED_MEMORY) << 20);
             let limits = Limits {
