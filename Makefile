@@ -365,7 +365,7 @@ soak: build ## measure the memory use of stores, idle and under load (SECONDS=60
 #### Develop
 
 .PHONY: setup
-setup: setup-cluster+raft-peer+fixtures ## install the build and test dependencies on Debian or Ubuntu; each target also installs what it needs
+setup: setup-cluster+raft-peer+fixtures+python ## install the build and test dependencies on Debian or Ubuntu; each target also installs what it needs
 
 # setup-rust, or what scripts/setup.sh lists, joined by a plus sign.
 setup-%:

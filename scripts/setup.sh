@@ -20,7 +20,7 @@
 #   dist-test   lintian, systemd-analyze, zsh, curl and PyYAML, which check the packages and the container files
 #   chaos       for root: mkfs.ext4 and mount, which give each process a disk of its own
 #   grading     bwrap, in which the code of students runs, and bzip2 and xz for their uploads
-#   python      Python 3, for the check of the grading sandbox
+#   python      Python 3, for solutions in Python and the tests that run them
 #   go          Go 1.22 or later, for solutions in Go
 #   lint-GROUP  the linters for shell, javascript, go, python or deployment: see scripts/linters/install.sh
 set -euo pipefail
@@ -227,14 +227,15 @@ has_go() {
   has go && printf '%s\n' go1.22 "$(go env GOVERSION)" | sort -V -C
 }
 
-# The default Go of Ubuntu 22.04 is too old. It has a later one outside PATH.
+# A distribution's default Go may be too old. Ubuntu 22.04 has a later one outside PATH, and the linters bring theirs.
 install_go() {
+  mkdir -p "$HOME/.cargo/bin"
   if grep -qsx 'UBUNTU_CODENAME=jammy' /etc/os-release; then
     install_packages golang-1.22-go
-    mkdir -p "$HOME/.cargo/bin"
     ln -sf /usr/lib/go-1.22/bin/go "$HOME/.cargo/bin/go"
   else
-    install_packages golang-go
+    bash scripts/setup.sh lint-go
+    ln -sf "$(linters_folder)/bin/go" "$HOME/.cargo/bin/go"
   fi
   hash -r
   has_go || die "the installed Go is too old; install Go 1.22 or later from https://go.dev/dl"

@@ -21,7 +21,8 @@ if [[ -z $programs ]]; then
   say "building the release programs"
   with_progress building cargo build --release --locked "${PROGRAM_PACKAGES[@]}" --bins
   programs=$(target_folder)/release
-  tester=$(bash scripts/tester.sh)
+  # Only the tester needs protoc. Where that cannot be installed, the other programs still can.
+  if bash scripts/setup.sh raft-peer; then tester=$(bash scripts/tester.sh); else tester=$programs/tinykv-tester; fi
 else
   bash scripts/setup.sh notices
   tester=$programs/tinykv-tester

@@ -1,4 +1,4 @@
-//! What the four programs share: their version, the parsing of flags and sizes, and their manual pages.
+//! What the programs share: their version, the parsing of flags and sizes, and their manual pages.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 

@@ -26,7 +26,7 @@ help: ## list the targets
 	@awk -F ':.* ## ' '/^[a-z][a-z%-]*:.* ## /{printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 test-design-%: ## run the graded tests of one design project, as in test-design-raft (MILESTONE=2 TEST=snapshot SEED=7 SEEDS=0..200 PROGRAM=command; in the capstone GIVEN=raft,store)
-	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM$(if $(filter stack,$*), GIVEN))
+	$(call takes,MILESTONE TEST SEED SEEDS PROGRAM CALL_TIMEOUT$(if $(filter stack,$*), GIVEN))
 	@$(call setup,$(if $(filter mixed,$*),raft-peer))
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) test-project design-$* $(if $(TEST),--only $(TEST)) $(if $(MILESTONE),--milestone $(MILESTONE))
 

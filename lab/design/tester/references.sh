@@ -3,6 +3,7 @@
 
 # shellcheck source=scripts/lib.sh
 source scripts/lib.sh
+export PATH="$HOME/.cargo/bin:$PATH"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 bash scripts/setup.sh go python

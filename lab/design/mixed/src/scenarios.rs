@@ -71,8 +71,8 @@ pub fn snapshots_cross(world: &mut World<Event>, start: Start) -> Checked {
         transfer(&mut cluster, leader)?;
         cluster.crash(lagging)?;
         cluster.replicate(&cluster.voters_except(lagging), 5)?;
-        cluster.compact(leader)?;
         cluster.snapshots_to_lose = 1;
+        cluster.compact(leader)?;
         cluster.recover()?;
         if cluster.snapshots_to_lose > 0 {
             return Err(cluster.stuck("L-SNAPSHOT", format!("node {lagging} caught up without a snapshot")));

@@ -47,8 +47,8 @@ fn diagnose(program: &Program, transcript: &Transcript, difference: &Difference)
     let first = alone()?;
     for _ in 1..REPETITIONS {
         if alone()? != first {
-            let advice = "sort the keys of a map or set before you iterate over it (Go's order is random), and use no \
-                          clock, thread, file or random numbers of your own";
+            let advice = "take random numbers only from the host's `random`, and use no clock, thread or file\n\
+                          sort the keys of a map or set before you iterate over it (Go's order is random)";
             return Ok(broken("REPLAY", format!("the program is not deterministic:\n{evidence}\n{advice}")));
         }
     }

@@ -68,7 +68,8 @@ impl Process {
         self.line.clear();
         let outcome = self.output.by_ref().take(self.bytes_left).read_until(b'\n', &mut self.line);
         self.bytes_left -= self.line.len() as u64;
-        if outcome.is_ok() && self.line.ends_with(b"\n") { Ok(&self.line) } else { Err(self.why_output_ended()) }
+        let is_whole = outcome.is_ok() && self.line.ends_with(b"\n");
+        if is_whole && !self.watchdog.has_expired() { Ok(&self.line) } else { Err(self.why_output_ended()) }
     }
 
     fn why_output_ended(&mut self) -> Broken {
@@ -80,7 +81,7 @@ impl Process {
         if !self.watchdog.has_expired() {
             return broken("P-EXIT", format!("the program crashed or exited ({status})"));
         }
-        let advice = match self.line.is_empty() {
+        let advice = match self.line.is_empty() || self.line.ends_with(b"\n") {
             true => "look for a loop that does not end, a blocking operation, or output that is not flushed",
             false => "its last line has no line feed",
         };

@@ -232,7 +232,12 @@ impl Supervisor for Hooks {
             (Some(unwound), Some(own)) if unwound.id == "PANIC" => Err(Broken { id: own.id, ..unwound }),
             (Some(broken), _) | (None, Some(broken)) => {
                 session.stop_processes().iter().for_each(|line| println!("{line}"));
-                Err(broken)
+                // The host has panicked in this call, for example at too many outputs.
+                let unfinished = session.run.transcripts.iter().find_map(|it| Some((&it.name, it.unfinished_call()?)));
+                Err(match unfinished {
+                    Some((name, line)) => call::during(broken, name, line),
+                    None => broken,
+                })
             }
         })
     }

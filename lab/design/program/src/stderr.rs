@@ -16,8 +16,8 @@ use crate::failure::{cannot_start, excerpt, printable};
 /// Enough for a stack trace, and few enough for a screen.
 const KEPT_LINES: usize = 24;
 
-/// How Go and Java begin the report of a crash. It can have thousands of lines, of which the first ones matter.
-const CRASH_REPORTS: [&[u8]; 2] = [b"fatal error: ", b"Exception in thread "];
+/// How Go and Java begin the report of a crash or a hang. Of its many lines, the first ones matter.
+const CRASH_REPORTS: [&[u8]; 3] = [b"fatal error: ", b"SIGQUIT: ", b"Exception in thread "];
 
 /// A longer line is split.
 const LONGEST_LINE: u64 = 64 << 10;

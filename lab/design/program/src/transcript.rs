@@ -24,6 +24,12 @@ pub struct Transcript {
     pub whole_calls: usize,
 }
 
+impl Transcript {
+    pub fn unfinished_call(&self) -> Option<&[u8]> {
+        self.lines.get(self.whole_calls + 1..)?.split(|&byte| byte == b'\n').next()
+    }
+}
+
 /// The first line that a repetition wrote differently.
 pub struct Difference {
     /// Where the recorded line ends in the transcript.

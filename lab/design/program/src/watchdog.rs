@@ -3,7 +3,7 @@
 //! The group's leader is a shell that kills the group when a pipe from the tester closes. The kernel closes that pipe
 //! even after SIGKILL, so a program in an endless loop cannot outlive its test.
 
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -15,6 +15,10 @@ use std::time::Duration;
 /// Time is counted in periods, so a call needs no system call, and a suspended tester does not time out.
 const PERIOD: Duration = Duration::from_millis(50);
 
+/// A line on the pipe sends SIGQUIT, on which Go and the Python starter print their stacks.
+const LEADER: &str = "trap '' QUIT; while read -r line; do kill -s QUIT 0; done; kill -s KILL 0";
+const STACK_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub struct Watchdog {
     leader: Child,
     periods_left: Arc<AtomicU64>,
@@ -25,13 +29,16 @@ pub struct Watchdog {
 impl Watchdog {
     pub fn start() -> io::Result<Self> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", "read -r line; kill -s KILL 0"]).process_group(0);
+        shell.args(["-c", LEADER]).process_group(0);
         let mut leader = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let (pipe, (alive, dropped)) = (leader.stdin.take(), channel());
+        let (mut pipe, (alive, dropped)) = (leader.stdin.take().expect("invariant: stdin is piped"), channel());
         let periods_left = Arc::new(AtomicU64::new(u64::MAX));
         let left = Arc::clone(&periods_left);
         thread::spawn(move || {
             while dropped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) && left.fetch_sub(1, Relaxed) > 1 {}
+            if left.load(Relaxed) == 0 && pipe.write_all(b"\n").is_ok() {
+                let _ = dropped.recv_timeout(STACK_TIMEOUT);
+            }
             drop(pipe);
         });
         Ok(Self { leader, periods_left, alive: Some(alive) })

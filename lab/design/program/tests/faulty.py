@@ -55,6 +55,10 @@ def remembers_earlier_runs():
     solution.start = start_once
 
 
+def syncs_forever():
+    on_tick(lambda host: [host.sync(token) for token in range(10**9)])
+
+
 def floods():
     def flood(_):
         while True:

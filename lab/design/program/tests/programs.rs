@@ -97,7 +97,12 @@ fn a_crash_in_a_search_shows_the_run_that_led_to_it() {
 
 #[test]
 fn a_hang_is_reported() {
-    report(ELECTION, "hangs", &[("IMPATIENT", "1")], &["  P-HANG  ", "a loop that does not end", "| spinning"]);
+    report(
+        ELECTION,
+        "hangs",
+        &[("IMPATIENT", "1")],
+        &["  P-HANG  ", "a loop that does not end", "| spinning", " in spin"],
+    );
 }
 
 #[test]
@@ -135,6 +140,7 @@ fn an_invalid_line_is_quoted_with_its_fault() {
     ] {
         report(ELECTION, "writes_line", &[("LINE", line)], &[id, reason]);
     }
+    report(ELECTION, "syncs_forever", &[], &["100,000 outputs", "during this call of node"]);
     report(ELECTION, "floods", &[], &["  P-PROTOCOL  ", "128 MiB in one call"]);
 }
 

@@ -2,7 +2,11 @@
 //!
 //! Such a program runs each test by starting itself with the arguments of a libtest program. It needs no source tree.
 
-use std::{env, time::Duration};
+use std::{
+    env,
+    io::{IsTerminal, stderr},
+    time::Duration,
+};
 
 use super::{Program, Run, chosen, record, report, run_each, settings, show_replay, show_shrunk};
 use crate::{
@@ -32,7 +36,13 @@ pub fn run(project: &Project, only: &str, milestone: Option<u32>) -> Result<()> 
     let limit = super::limit_of(project).saturating_mul(SLOWDOWN);
     let limit = if env::var_os("CALL_TIMEOUT").is_some_and(|it| !it.is_empty()) { Duration::MAX } else { limit };
     let mut run = Run::default();
-    run_each(waiting, limit, |_, path, outcome| record(project, tests.len() > 1, &mut run, path, outcome))?;
+    run_each(waiting, limit, |_, path, outcome| {
+        // A whole project takes minutes, and a student may stop it early.
+        if stderr().is_terminal() {
+            eprintln!("    {} {path}", if outcome.passed { "pass" } else { "FAIL" });
+        }
+        record(project, tests.len() > 1, &mut run, path, outcome);
+    })?;
     report::print(project, &tests, &run)
 }
 

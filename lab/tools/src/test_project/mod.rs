@@ -74,7 +74,7 @@ fn chosen<'a>(project: &'a Project, only: &str, milestone: Option<u32>) -> Resul
     let tests =
         Vec::from_iter(project.tests.iter().filter(|it| it.name.starts_with(&prefix) && it.name.contains(only)));
     let (id, pattern, target) = (&project.id, format!("{prefix}*{only}*").replace("**", "*"), project.make_target());
-    let none = format!("no test of project {id} matches `{pattern}`; `make {target}` lists them all");
+    let none = format!("no test of project {id} matches `{pattern}`; `make {target}` runs and lists them all");
     if tests.is_empty() { Err(Error::Usage(none)) } else { Ok(tests) }
 }
 

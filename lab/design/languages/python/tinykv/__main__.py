@@ -1,6 +1,8 @@
 """The program that the tester starts: `python3 -m tinykv rpc` or `python3 -m tinykv raft`."""
 
+import faulthandler
 import os
+import signal
 import sys
 from importlib import import_module
 
@@ -10,6 +12,8 @@ from tinykv.protocol.connection import Connection
 def serve(project: str) -> None:
     # First, because the solution may print while it is imported.
     connection = Connection()
+    # The tester sends this signal when a call hangs.
+    faulthandler.register(signal.SIGQUIT)
     solution = import_module(f"{project}.solution")
     connection.greet(project)
     # The tester starts many processes, so each imports only what its project needs.

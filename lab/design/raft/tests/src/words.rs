@@ -51,7 +51,7 @@ pub fn write(write: &Write) -> String {
         write.hard_state.map(|state| format!("term {}, vote {}, commit {}", state.term, state.vote, state.commit));
     let snapshot = write.snapshot.as_ref().map(|snapshot| format!("a snapshot at index {}", position(snapshot).0));
     let ends = write.entries.first().zip(write.entries.last());
-    let entries = ends.map(|(first, last)| format!("entries {}..={}", first.index, last.index));
+    let entries = ends.map(|(first, last)| format!("entries {} to {}", first.index, last.index));
     format!("writes {}", Vec::from_iter([hard_state, snapshot, entries].into_iter().flatten()).join("; "))
 }
 

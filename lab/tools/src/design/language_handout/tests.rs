@@ -45,7 +45,7 @@ fn no_page_needs_rust_or_has_a_dead_link() {
 }
 
 /// What `make` prints in a handout whose own tester does not run, and whose installed one prints what it was given.
-fn make(arguments: &[&str]) -> String {
+fn make_with(environment: &[(&str, &str)], arguments: &[&str]) -> String {
     let (out, mut language) = (tempfile::tempdir().unwrap(), Language::named("python").unwrap().unwrap());
     language.build = ["echo", "it's  $built #", "{project}"].map(str::to_owned).into();
     language.run = vec!["{out}/{project}".to_owned()];
@@ -56,9 +56,19 @@ fn make(arguments: &[&str]) -> String {
     fs::set_permissions(installed, fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", out.path().display(), env::var("PATH").unwrap());
     let mut make = Command::new("make");
-    make.current_dir(&out).env_clear().env("PATH", path).env("PROGRAM", "unrelated");
+    make.current_dir(&out).env_clear().env("PATH", path).envs(environment.iter().copied());
     let output = make.args(arguments).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+fn make(arguments: &[&str]) -> String {
+    make_with(&[], arguments)
+}
+
+#[test]
+fn make_warns_of_a_program_in_the_environment() {
+    let printed = make_with(&[("PROGRAM", "unrelated")], &["test-design-rpc"]);
+    assert!(printed.contains("PROGRAM is ignored") && !printed.contains("unrelated"), "{printed}");
 }
 
 #[test]

@@ -72,7 +72,9 @@ pub fn leader_commits_safely(world: &mut World<Event>, start: Start) -> Checked 
 
 pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
     let mut script = Script::new(world, start, &[1, 2, 3])?;
-    script.replicate(Peer::new(2, 10, &[10; 99]).append(0, 99, 0), &[99], "for new entries")?;
+    // Node 3 has six entries of term 9. So its hint is 6, even when it rejects index 6.
+    let terms = [&[9; 5][..], &[10; 94]].concat();
+    script.replicate(Peer::new(2, 10, &terms).append(0, 99, 0), &[99], "for new entries")?;
     script.elect(&[3])?;
     let is_append = |sent: &Message| sent.msg_type() == MsgAppend && sent.to == 3;
     for _ in 0..10 {
@@ -89,9 +91,9 @@ pub fn leader_follows_hints(world: &mut World<Event>, start: Start) -> Checked {
             return script.commit_with(&[3], 100);
         }
         let response = message(MsgAppendResponse, 3, script.term);
-        script.send(Message { reject: true, index: append.index, reject_hint: 5, log_term: 10, ..response });
+        script.send(Message { reject: true, index: append.index, reject_hint: 6, log_term: 9, ..response });
     }
-    Err(script.failure("continue at or before the `reject_hint` of a rejection; it needed more than ten attempts"))
+    Err(script.failure("continue at most at `reject_hint`, and below the rejected `index`; ten attempts failed"))
 }
 
 pub fn replicates_commands(world: &mut World<Event>, start: Start) -> Checked {

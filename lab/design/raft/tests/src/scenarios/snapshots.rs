@@ -3,7 +3,7 @@
 use design_harness::{Checked, World};
 use raft_interface::Start;
 
-use crate::cluster::{Cluster, Event};
+use crate::cluster::{Cluster, Event, TICK};
 use crate::script::{NODE, Peer, Script, vote_request};
 use crate::workload::{ALL_FAULTS, Request};
 
@@ -48,6 +48,8 @@ pub fn catches_up_by_snapshot(world: &mut World<Event>, start: Start) -> Checked
         if lost > 0 {
             // After a restart, these nodes have only their disks to serve the lagging node from.
             others.iter().try_for_each(|&id| cluster.crash(id))?;
+            // A snapshot that is still on its way must not reach the node after its restart.
+            cluster.run_for(TICK)?;
         }
         cluster.snapshots_to_lose = lost;
         cluster.recover()?;
