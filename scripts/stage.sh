@@ -44,6 +44,7 @@ mkdir -p "$stage"/{bin,lib/systemd/system,lib/sysusers.d,share/doc/tinykv,share/
 for program in "${PROGRAMS[@]}"; do stage_program "$programs/$program"; done
 if [[ -e $tester ]]; then
   stage_program "$tester"
+  install -m 644 docs/lab/design/protocol.md "$stage/share/doc/tinykv/tester-protocol.md"
   bash scripts/notices.sh tester >"$stage/share/doc/tinykv/THIRD-PARTY-NOTICES.tester"
 else
   say "leaving out the lab's tester, because there is no $tester; scripts/tester.sh builds it"

@@ -27,7 +27,9 @@ Environment:
   CALL_TIMEOUT  The seconds that one call of your program may take; 10 by default
 
 Example:
-  PROGRAM='python3 -m tinykv raft' tinykv-tester test-project design-raft --milestone 1";
+  PROGRAM='python3 -m tinykv raft' tinykv-tester test-project design-raft --milestone 1
+
+The protocol is in docs/lab/design/protocol.md, which the packages install as share/doc/tinykv/tester-protocol.md.";
 
 /// Run the graded tests of the RPC and Raft design projects on a program in any language.
 #[derive(Parser)]

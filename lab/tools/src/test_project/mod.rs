@@ -6,6 +6,9 @@
 //! A student waits for this after every edit. So only the stages with a chosen test are compiled, the cheaper one first, and the first
 //! failure of a long run is printed at once.
 
+#[cfg(feature = "tester")]
+#[cfg(target_os = "linux")]
+mod affinity;
 #[cfg(feature = "guided")]
 mod assertion;
 #[cfg(feature = "tester")]

@@ -85,6 +85,9 @@ pub fn run_each(
         for _ in 0..workers {
             let (waiting, sender) = (&waiting, sender.clone());
             scope.spawn(move || {
+                #[cfg(feature = "tester")]
+                #[cfg(target_os = "linux")]
+                super::affinity::pin_worker(workers);
                 let next = || waiting.lock().expect("invariant: the test queue's lock is not poisoned").next();
                 while let Some((program, path)) = next() {
                     let outcome = single::run(&program, &path, limit);

@@ -38,14 +38,23 @@ fn load(mut cluster: Cluster, milestone: u64) -> Checked {
             let contexts = (0..BURST).map(|_| cluster.read(id)).collect::<Checked<Vec<_>>>()?;
             contexts.iter().try_for_each(|context| cluster.await_read(id, context))?;
         }
+        connected.iter().try_for_each(|&id| cluster.crash(id))?;
     }
-    // After the bursts: a leader may resend it with each request, which is gigabytes for a solution behind a pipe.
+    replicate_largest_command(&mut cluster, milestone)?;
+    cluster.recover_and_serve(milestone)
+}
+
+/// The logs agree first. A leader may resend the command with each request and each rejection, which would be gigabytes
+/// for a solution behind a pipe.
+fn replicate_largest_command(cluster: &mut Cluster, milestone: u64) -> Checked {
+    let (leader, mut connected) = (cluster.recover()?, cluster.voters());
+    if let [lagging, _, ..] = cluster.voters_except(leader)[..] {
+        cluster.isolate(lagging);
+        connected.retain(|&id| id != lagging);
+    }
     if cluster.propose_data(leader, (0..=u8::MAX).cycle().take(LARGEST_COMMAND).collect())?.is_none() {
         return Err(cluster.stuck("L-COMMIT", format!("the leader, node {leader}, rejected the large command")));
     }
     cluster.replicate(&connected, 2)?;
-    if milestone >= 7 {
-        connected.iter().try_for_each(|&id| cluster.crash(id))?;
-    }
-    cluster.recover_and_serve(milestone)
+    connected.iter().filter(|_| milestone >= 7).try_for_each(|&id| cluster.crash(id))
 }
