@@ -15,8 +15,8 @@ from pathlib import Path
 
 DOCKER_CAPABILITIES = {0, 1, 3, 4, 5, 6, 7, 8, 10, 13, 18, 27, 29, 31}
 SYSTEM_CALLS = {
-    "x86_64": {"clone": 56, "mount": 165, "seccomp": 317, "setns": 308, "unshare": 272},
-    "aarch64": {"clone": 220, "mount": 40, "seccomp": 277, "setns": 268, "unshare": 97},
+    "x86_64": {"clone": 56, "mount": 165, "seccomp": 317, "setns": 308, "socket": 41, "unshare": 272},
+    "aarch64": {"clone": 220, "mount": 40, "seccomp": 277, "setns": 268, "socket": 198, "unshare": 97},
 }
 CLONE3, LANDLOCK_CREATE_RULESET = 435, 444
 NAMESPACE_FLAGS = 0x7E020000
@@ -54,6 +54,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--no-landlock", action="store_true", help="imitate a kernel without Landlock")
     parser.add_argument("--no-seccomp", action="store_true", help="imitate a kernel without seccomp")
+    parser.add_argument("--no-network", action="store_true", help="refuse to create sockets")
     parser.add_argument("--user", type=int, metavar="UID", help="run as this user; needs root")
     parser.add_argument("command", nargs=argparse.REMAINDER)
     options = parser.parse_args()
@@ -70,6 +71,8 @@ def main() -> None:
         errors[LANDLOCK_CREATE_RULESET] = errno.ENOSYS
     if options.no_seccomp:
         errors[calls["seccomp"]] = errno.ENOSYS
+    if options.no_network:
+        errors[calls["socket"]] = errno.EACCES
     install_filter(errors, calls["clone"])
     if os.geteuid() == 0:
         last = int(Path("/proc/sys/kernel/cap_last_cap").read_text(encoding="ascii"))

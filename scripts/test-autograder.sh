@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Sets up the autograder in Gradescope's directory layout, and grades a correct, a partial and broken submissions with
-# namespaces refused and an empty environment.
+# namespaces and the network refused, and an empty environment.
 #
 #   scripts/test-autograder.sh [rust | go | python | guided] ...
 set -euo pipefail
@@ -28,7 +28,7 @@ set_up() {
 grade() {
   say "$1"
   rm -rf "$root/results"
-  python3 scripts/like-a-container.py env -i PATH=/usr/bin:/bin "$root/run_autograder" >"$scratch/stdout"
+  python3 scripts/like-a-container.py --no-network env -i PATH=/usr/bin:/bin "$root/run_autograder" >"$scratch/stdout"
   jq --exit-status "def possible: [.tests[].max_score] | add;
     def full: .score > 0 and .score == possible;
     def partial(reason): .score > 0 and .score < possible and any(.tests[].output; test(reason));
@@ -59,6 +59,9 @@ test_rust() {
   check_compiled_only my_rpc
   submit_with_restart 'loop {}'
   grade "an endless loop in some tests" 'partial("infinite loop")'
+  cp lab/design/rpc/solution/src/*.rs "$submission"
+  sed -i '/^pub fn start_server/a if true { loop {} }' "$submission/lib.rs"
+  grade "an endless loop in every test" '.score == 0 and possible > 0 and any(.tests[].output; test("infinite loop"))'
   submit_with_restart 'loop { std::mem::forget(vec![1_u8; 1 << 26]) }'
   sed -i 's/^memory=/memory=768/' "$root/source/settings.sh"
   grade "a memory leak in some tests" 'partial("memory")'
@@ -67,6 +70,9 @@ test_rust() {
   echo 'not an archive' >"$submission/work.zip"
   grade "a damaged archive" 'rejected("work.zip cannot be unpacked")'
   grade "an empty upload" 'rejected("found no ")'
+  submit_with_restart ''
+  echo 'export RUSTC_WRAPPER=/bin/false' >>"$root/source/environment.sh"
+  grade "a machine that cannot compile" '.output | contains("Not graded") and contains("its own solution")'
   rm "$root/source/target/quick/xtask" # a hard link to cargo's own copy
   printf '#!/bin/sh\nkill -KILL $$\n' | install /dev/stdin "$root/source/target/quick/xtask"
   grade "a grader that is killed" '.score == 0 and (.output | contains("was killed"))'

@@ -69,15 +69,8 @@ pub enum Command {
         /// Grade a whole class. Students who already have results are not graded again.
         #[arg(long)]
         class: bool,
-        /// The projects to grade, separated by commas (default: those that the student has started).
-        #[arg(long, value_delimiter = ',')]
-        projects: Vec<String>,
-        /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial (default: that of each submission).
-        #[arg(long)]
-        edition: Option<String>,
-        /// The only language that is accepted, such as rust, go or python (default: that of each submission).
-        #[arg(long)]
-        language: Option<String>,
+        #[command(flatten)]
+        selection: grade::desk::Selection,
         /// The directory for the results.
         #[arg(long)]
         out: PathBuf,
@@ -161,13 +154,10 @@ pub fn run(command: Command) -> Result<()> {
                 (Track::Design, Some(language)) => design::language_handout::run(&out, &language),
             }
         }
-        Command::Grade { submission, class, projects, edition, language, out } => {
-            let selection = grade::desk::Selection { projects, edition, language };
-            match class {
-                true => grade::class::all(&submission, &selection, &out).map(drop),
-                false => grade::class::one(&submission, &selection, &out),
-            }
-        }
+        Command::Grade { submission, class, selection, out } => match class {
+            true => grade::class::all(&submission, &selection, &out).map(drop),
+            false => grade::class::one(&submission, &selection, &out),
+        },
         Command::Launch { job, arguments } => crate::sandbox::launch(&job, arguments),
         #[cfg(feature = "archives")]
         Command::Hosted(command) => grade::autograder::run(command),

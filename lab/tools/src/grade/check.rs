@@ -1,7 +1,7 @@
 //! `make check-editions`: a class that hands in the solution of each edition earns every point, and a typical
 //! mistake fails the same tests in the full handout as in a partial one.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use super::{
     class,
@@ -10,7 +10,7 @@ use super::{
     sheet::Graded,
 };
 use crate::{
-    error::{Error, Result},
+    error::{Error, Result, at},
     labs::Labs,
     plain::{self, Pieces},
     tree,
@@ -24,9 +24,18 @@ pub fn run(mut ids: Vec<String>) -> Result<()> {
     let (editions, scratch) = (Editions::new(tree::root(), None)?, tree::Scratch::claim("editions")?);
     let (class, grades) = (scratch.join("class"), scratch.join("grades"));
     tree::remove(&grades)?;
-    let students = [("first", Edition::First), ("full", Edition::Full), ("partial", Edition::Partial)];
+    let students = [
+        ("first", Edition::First),
+        ("first-loose", Edition::First),
+        ("full", Edition::Full),
+        ("partial", Edition::Partial),
+    ];
     for (name, edition) in students {
         hand_in(editions.course(edition)?, &Pieces::new(), &class.join(name))?;
+    }
+    let loose = class.join("first-loose");
+    for name in editions.course(Edition::First)?.markers.names() {
+        fs::rename(loose.join(name), loose.join(name.replace('/', "-"))).map_err(at(name))?;
     }
     for (sheet, (_, edition)) in class::all(&class, &Selection::new(ids.clone(), None), &grades)?.iter().zip(students) {
         let title = editions.title(edition);

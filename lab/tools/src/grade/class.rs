@@ -29,6 +29,12 @@ struct Student {
     warning: Option<String>,
 }
 
+impl Student {
+    fn upload_name(&self) -> Option<String> {
+        self.upload.file_name().map(|name| name.to_string_lossy().into_owned())
+    }
+}
+
 /// Grades a directory or an archive, and writes `grade.json` and `report.txt` into `out`.
 pub fn one(upload: &Path, selection: &Selection, out: &Path) -> Result<()> {
     let upload = upload.canonicalize().map_err(at(upload))?;
@@ -44,7 +50,7 @@ pub fn all(uploads: &Path, selection: &Selection, out: &Path) -> Result<Vec<Shee
     let (mut class, mut ungraded, mut reasons) = (Vec::new(), Vec::new(), String::new());
     for student in students(uploads, out)? {
         let results = out.join(&student.name);
-        match earlier(&desk, &results).transpose().unwrap_or_else(|| grade(&mut desk, &student, &results)) {
+        match earlier(&desk, &student, &results).transpose().unwrap_or_else(|| grade(&mut desk, &student, &results)) {
             Ok(sheet) => {
                 print!("{}", sheet.summary());
                 class.push(sheet);
@@ -101,12 +107,15 @@ fn name_of(upload: &Path) -> OsString {
     name.to_str().filter(|_| !upload.is_dir()).and_then(archive_stem).map_or_else(|| name.to_owned(), OsString::from)
 }
 
-/// The grade that an earlier run left in `results`.
-fn earlier(desk: &Desk, results: &Path) -> Result<Option<Sheet>> {
+/// The grade that an earlier run left in `results`, unless it is that of another upload.
+fn earlier(desk: &Desk, student: &Student, results: &Path) -> Result<Option<Sheet>> {
     let path = results.join("grade.json");
     let Some(json) = tree::read_if_present(&path)? else { return Ok(None) };
     let sheet: Sheet =
         serde_json::from_slice(&json).map_err(|error| Error::Sheet { path, reason: error.to_string() })?;
+    if sheet.upload.is_some() && sheet.upload != student.upload_name() {
+        return Ok(None);
+    }
     match sheet.edition.as_ref().filter(|title| desk.excludes(title)) {
         Some(title) => Err(Error::Usage(format!(
             "{} has a grade from edition {title}, which EDITION excludes; delete that directory to grade it again",
@@ -118,6 +127,7 @@ fn earlier(desk: &Desk, results: &Path) -> Result<Option<Sheet>> {
 
 fn grade(desk: &mut Desk, student: &Student, out: &Path) -> Result<Sheet> {
     let mut sheet = desk.grade(&student.name.to_string_lossy(), &student.upload)?;
+    sheet.upload = student.upload_name();
     sheet.warnings.extend(student.warning.clone());
     write_atomically(&out.join("report.txt"), &sheet.to_string())?;
     let json = serde_json::to_string_pretty(&sheet).expect("invariant: a grade sheet can be serialised");

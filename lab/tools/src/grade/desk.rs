@@ -6,7 +6,7 @@
 //! submission gets the same result on any machine.
 
 use std::{
-    cell::RefCell,
+    cell::{OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     thread,
@@ -14,7 +14,7 @@ use std::{
 };
 
 use super::{
-    diagnostics,
+    diagnostics::{self, with_absolute_macros},
     edition::{Edition, Editions},
     layers, program,
     sheet::{Graded, Mark, Sheet},
@@ -40,7 +40,7 @@ type Verdict = std::result::Result<Graded, String>;
 /// The guided track's part of a [`Sheet`].
 #[derive(Default)]
 struct Guided {
-    edition: Option<String>,
+    edition: Option<Edition>,
     warnings: Vec<String>,
     projects: Vec<Graded>,
 }
@@ -48,7 +48,7 @@ struct Guided {
 /// What the instructor wants graded.
 #[derive(clap::Args)]
 pub struct Selection {
-    /// The projects to grade, separated by commas.
+    /// The projects to grade, separated by commas (default of `grade`: those that the student has started).
     #[arg(long, value_delimiter = ',')]
     pub(crate) projects: Vec<String>,
     /// The edition to grade in: 1, 1:COMMIT, 2, 2-full or 2-partial.
@@ -88,8 +88,7 @@ impl Desk {
         let ids = ids.collect::<Result<Vec<_>>>()?;
         let editions = Editions::new(tree::root(), selection.edition.as_deref())?;
         let chosen = Vec::from_iter(labs.all().filter(|project| ids.is_empty() || ids.contains(&project.id)));
-        let edition = if editions.accepted() == [Edition::First] { Edition::First } else { Edition::Full };
-        let course = chosen.iter().any(|it| !it.is_design()).then(|| editions.course(edition)).transpose()?;
+        let course = chosen.iter().any(|it| !it.is_design()).then(|| editions.course(Edition::Full)).transpose()?;
         let layout = Layout::new(&labs, &chosen, course.map(|it| &it.markers), selection.language.as_deref())?;
         let copy = tree::Scratch::claim("grade")?;
         Ok(Self { labs, editions, layout, sound: RefCell::default(), copy, ids, budget: None })
@@ -122,14 +121,26 @@ impl Desk {
     /// Grades a directory or an archive. An error is a failure of the grader, and says nothing about the submission.
     pub fn grade(&mut self, student: &str, upload: &Path) -> Result<Sheet> {
         thread::scope(|scope| {
-            let work = move || self.grade_upload(student, &self.layout.clean(upload, &self.copy.join("upload"))?);
+            let work = move || self.grade_upload(student, upload);
             let grader = thread::Builder::new().stack_size(STACK).spawn_scoped(scope, work).map_err(at(upload))?;
             grader.join().unwrap_or_else(|_| Err(Error::Usage("the grader panicked; please report this".to_owned())))
         })
     }
 
-    fn grade_upload(&self, student: &str, upload: &Upload) -> Result<Sheet> {
-        let Guided { edition, mut warnings, mut projects } = self.grade_guided(upload)?;
+    fn grade_upload(&self, student: &str, source: &Path) -> Result<Sheet> {
+        let (upload, first) = (self.layout.clean(source, &self.copy.join("upload"))?, OnceCell::new());
+        // Edition 1 has some files at other paths. It needs the repository's history, so it is loaded only on demand.
+        let placed = |edition| match (edition, first.get()) {
+            (Edition::First, Some(upload)) => Ok(upload),
+            (Edition::First, None) => {
+                let markers = &self.editions.course(edition)?.markers;
+                let upload = self.layout.clean_for(markers, source, &self.copy.join("first/upload"))?;
+                Ok(first.get_or_init(|| upload))
+            }
+            _ => Ok(&upload),
+        };
+        let Guided { edition, mut warnings, mut projects } = self.grade_guided(placed)?;
+        let (upload, edition) = (placed(edition.unwrap_or(Edition::Full))?, edition.map(|it| self.editions.title(it)));
         for project in self.chosen(&self.labs.design) {
             self.allot_time(project);
             projects.extend(self.grade_design(upload, project)?.map(|it| or_zero(it, project, project)));
@@ -146,14 +157,14 @@ impl Desk {
     }
 
     /// Grades the guided projects, if any. If several editions fit and one rejects the code, the best result counts.
-    fn grade_guided(&self, upload: &Upload) -> Result<Guided> {
+    fn grade_guided<'a>(&self, placed: impl Fn(Edition) -> Result<&'a Upload>) -> Result<Guided> {
         let chosen: Vec<&Project> = self.chosen(&self.labs.projects).collect();
         if chosen.is_empty() {
             return Ok(Guided::default());
         }
         let mut results = Vec::new();
-        for edition in self.editions.recognise(&upload.root)? {
-            let course = self.editions.course(edition)?;
+        for edition in self.editions.recognise(&placed(Edition::Full)?.root, || Ok(&placed(Edition::First)?.root))? {
+            let (course, upload) = (self.editions.course(edition)?, placed(edition)?);
             let warnings = self.editions.warnings(edition, &course.labs, &chosen)?;
             let (mut submission, mut projects) = (Submission::read(&upload.root, &course.markers), Vec::new());
             // A file that was not uploaded is as it was handed out.
@@ -169,7 +180,7 @@ impl Desk {
             }
             let is_accepted = projects.iter().all(|project| project.refusal.is_none());
             if !projects.is_empty() || !warnings.is_empty() {
-                results.push(Guided { edition: Some(self.editions.title(edition)), warnings, projects });
+                results.push(Guided { edition: Some(edition), warnings, projects });
             }
             if is_accepted {
                 break;
@@ -212,7 +223,8 @@ impl Desk {
         let piece = |region: &Region| submission.piece(region).filter(|_| taken.contains(&region)).cloned();
         let attempt = |helpers: &BTreeMap<&str, String>| {
             let block = |name: &str| helpers.get(name).map_or("", String::as_str);
-            course.files.filled(&course.markers, block, |_, region| piece(region)).write(&self.tree(edition))?;
+            let code = |file: &_, region: &_| piece(region).or_else(|| with_absolute_macros(file, region));
+            course.files.filled(&course.markers, block, code).write(&self.tree(edition))?;
             let sources = Sources::of(&self.tree(edition));
             let is_hidden = |exercise: &String| taken.iter().all(|it| *exercise != format!("{} {}", it.tag, it.name));
             let redact =
@@ -227,19 +239,36 @@ impl Desk {
                 verdict = attempt(helpers)?.or(verdict);
             }
         }
-        // An edition that this machine cannot build is not the student's fault. A hosted grader has checked that already.
-        if verdict.is_err() && self.budget.is_none() && !self.sound.borrow().contains(&(edition, project.id.clone())) {
-            self.compile_solution(edition, theirs)?;
-        }
-        self.sound.borrow_mut().insert((edition, project.id.clone()));
+        self.check_machine(edition, theirs, &verdict)?;
         let replaced = missing.iter().map(|name| format!("{name} is not in the upload, so its exercises are stubs"));
         Ok(Some(verdict.map(|graded| Graded { replaced: replaced.collect(), ..graded })))
+    }
+
+    /// Fails if a submission did not compile because this machine cannot build the project at all.
+    fn check_machine(&self, edition: Edition, project: &Project, verdict: &Verdict) -> Result<()> {
+        let key = (edition, project.id.clone());
+        if let Err(reason) = verdict {
+            let is_in_solution = project.packages().any(|package| reason.contains(&format!("--> {package}/")));
+            // An error with neither a location nor a limit, such as a full disk, can follow a successful build.
+            let is_explained = reason.contains("--> ") || reason.contains("\ncompilation ");
+            // A hosted grader has built the project at set-up.
+            if is_in_solution || is_explained && (self.budget.is_some() || self.sound.borrow().contains(&key)) {
+                return Ok(());
+            }
+            self.compile_solution(edition, project)?;
+        }
+        self.sound.borrow_mut().insert(key);
+        Ok(())
     }
 
     fn compile_solution(&self, edition: Edition, project: &Project) -> Result<()> {
         self.write_solution(edition)?;
         find(&Runner::of_copy(&self.tree(edition), &self.build(edition)), project).map(drop).map_err(|error| {
-            Error::Usage(format!("edition {} fails with its own solution: {error}", self.editions.title(edition)))
+            Error::Usage(format!(
+                "project {} of edition {} fails with its own solution: {error}",
+                project.id,
+                self.editions.title(edition)
+            ))
         })
     }
 
@@ -253,7 +282,7 @@ impl Desk {
 
     fn write_solution(&self, edition: Edition) -> Result<()> {
         let course = self.editions.course(edition)?;
-        course.files.filled(&course.markers, |_| "", |_, _| None).write(&self.tree(edition))
+        course.files.filled(&course.markers, |_| "", with_absolute_macros).write(&self.tree(edition))
     }
 
     /// Grades a design project; `None` as for a guided project.
@@ -264,10 +293,10 @@ impl Desk {
         if self.ids.is_empty() && !(has_begun && (has_own_solution || upload.released.contains(project.suffix()))) {
             return Ok(None);
         }
-        if let Some(refusal) = project.packages().find_map(|package| upload.refusals.get(package)) {
+        let Some(package) = &project.solution else { return self.grade_layers(upload, project).map(Some) };
+        if let Some(refusal) = upload.refusals.get(package) {
             return Ok(Some(Err(refusal.clone())));
         }
-        let Some(package) = &project.solution else { return self.grade_layers(&upload.root, project).map(Some) };
         let Some(language) = upload.languages.get(package) else {
             return Ok(Some(Err(upload.lacks(&self.layout.expected(package)))));
         };
@@ -283,14 +312,16 @@ impl Desk {
         };
         self.write_solution(Edition::Full)?;
         solution.write(&self.tree(Edition::Full).join(package))?;
-        self.run(Edition::Full, project, project).map(Some)
+        let verdict = self.run(Edition::Full, project, project)?;
+        self.check_machine(Edition::Full, project, &verdict).map(|()| Some(verdict))
     }
 
-    fn grade_layers(&self, directory: &Path, project: &Project) -> Result<Verdict> {
+    fn grade_layers(&self, upload: &Upload, project: &Project) -> Result<Verdict> {
         self.write_solution(Edition::Full)?;
         let copy = self.tree(Edition::Full);
         let runner = Runner::of_copy(&copy, &self.build(Edition::Full)).locked_in();
-        let replaced = layers::install(directory, &project.layers, &copy, || runner.build(&project.cargo).map(drop))?;
+        let compile = || runner.build(&project.cargo).map(drop);
+        let replaced = layers::install(&upload.root, &project.layers, &upload.refusals, &copy, compile)?;
         Ok(self.run(Edition::Full, project, project)?.map(|graded| Graded { replaced, ..graded }))
     }
 
@@ -298,6 +329,9 @@ impl Desk {
     fn run(&self, edition: Edition, project: &Project, theirs: &Project) -> Result<Verdict> {
         let copy = &self.tree(edition);
         let run = match graded(&Runner::of_copy(copy, &self.build(edition)).locked_in(), theirs, project.limit()) {
+            Err(Error::DoesNotCompile { errors }) if errors == sandbox::NOT_LAUNCHED => {
+                return Err(Error::Usage(errors));
+            }
             Err(Error::DoesNotCompile { errors }) if errors.is_empty() => {
                 let reason = "the compiler stopped without a message, perhaps for lack of memory; tell your instructor";
                 return Ok(Err(reason.to_owned()));

@@ -163,7 +163,8 @@ impl Editions {
     }
 
     /// The accepted editions that a submission may be written against: one, unless its files fit several equally well.
-    pub fn recognise(&self, submission: &Path) -> Result<Vec<Edition>> {
+    /// `as_first` gives the same submission with its files at the paths of edition 1.
+    pub fn recognise<'a>(&self, submission: &'a Path, as_first: impl Fn() -> Result<&'a Path>) -> Result<Vec<Edition>> {
         if self.accepted.len() == 1 {
             return Ok(self.accepted.clone());
         }
@@ -182,7 +183,8 @@ impl Editions {
         if has_no_exercises(submission) || has(design::DIRECTORY) && self.fit(Edition::Full, submission)?.0 == 0 {
             return Ok(vec![Edition::Full]);
         }
-        let fits = self.accepted.iter().map(|&edition| Ok((self.fit(edition, submission)?, edition)));
+        let placed = |edition| if edition == Edition::First { as_first() } else { Ok(submission) };
+        let fits = self.accepted.iter().map(|&edition| Ok((self.fit(edition, placed(edition)?)?, edition)));
         let fits = fits.collect::<Result<Vec<_>>>()?;
         let best = fits.iter().map(|(fit, _)| *fit).max();
         if best.is_some_and(|(exercises, _)| exercises == 0) {

@@ -32,6 +32,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// The limit for the attempts that must reach it.
 const SHORT_LIMIT: Duration = Duration::from_secs(1);
 const MEMORY: u64 = 512 << 20;
+const FIRST_TEST: &str = "m1_executes_commands_rpc";
 
 // The reasons differ between the sandboxes.
 const TIMED_OUT: &[&str] = &["the test timed out"];
@@ -100,6 +101,7 @@ pub fn check() -> Result<()> {
         println!("{sandbox}");
         let targets = Targets::create(directory).map_err(at(directory))?;
         check_rust(&file, &targets, &mut tally)?;
+        check_failures(&file, &mut tally)?;
         check_references(&tester, &mut tally)?;
         check_python(&python, &tester, &targets, &mut tally)?;
         tally.record("the targets are untouched", targets.are_untouched().map_err(at(directory))?, "");
@@ -148,17 +150,36 @@ fn check_rust(file: &Path, targets: &Targets, tally: &mut Tally) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a failure of the launcher is an error, and that a test cannot imitate one.
+fn check_failures(file: &Path, tally: &mut Tally) -> Result<()> {
+    let program = |file| Program {
+        name: "hostile".to_owned(),
+        file,
+        package: tree::root().to_owned(),
+        locked_in: true,
+        variables: Vec::new(),
+    };
+    for (what, file) in [("copied", file.with_file_name("missing")), ("started", tree::root().join("Cargo.toml"))] {
+        let result = single::run(&program(file), "behaves", LIMIT);
+        tally.record(&format!("a test that cannot be {what} gets no grade"), result.is_err(), &format!("{result:?}"));
+    }
+    let mut forger = program("/bin/sh".into()).command();
+    let status = forger.args(["-c", &format!("exit {}", single::LAUNCH_FAILED)]).status().map_err(at("sh"))?;
+    tally.record("a test cannot forge a failure of the sandbox", status.code() == Some(1), &status.to_string());
+    Ok(())
+}
+
 /// Runs the first test of the RPC project.
 fn grade(toolchain: &Toolchain, tester: &Path, files: &Files) -> Result<Outcome> {
     let solution = toolchain.build(files)?.map_err(Error::Usage)?;
     let mut tester = program::tester(tester.to_owned(), toolchain, &solution)?;
     tester.variables.push(("SEEDS".to_owned(), "0".to_owned()));
     tester.variables.push(("CALL_TIMEOUT".to_owned(), LIMIT.as_secs().to_string()));
-    single::run(&tester, "m1_executes_commands_rpc", LIMIT)
+    single::run(&tester, FIRST_TEST, LIMIT)
 }
 
 fn reference(language: &Language) -> Result<Files> {
-    program::read(&tree::root().join(language.directory()), "rpc", &language.extension).map_err(Error::Usage)
+    program::read(&tree::root().join(language.directory()), "rpc", &language.extension)
 }
 
 /// Checks that the sandbox allows what each installed toolchain needs.
@@ -183,6 +204,10 @@ fn check_python(python: &Language, tester: &Path, targets: &Targets, tally: &mut
     let outcome = grade(&correct)?;
     let is_ignored = outcome.passed && report::efficiency(&outcome).is_empty();
     tally.record("Python: a forged efficiency is ignored", is_ignored, &outcome.output);
+
+    let missing = Job::new(Role::Solution, vec![toolchain.directory.join("missing").display().to_string()], None);
+    let result = single::run(&program::tester(tester.to_owned(), &toolchain, &missing)?, FIRST_TEST, LIMIT);
+    tally.record("a solution that cannot be launched gets no grade", result.is_err(), &format!("{result:?}"));
 
     let source = tree::root().join("lab/hostile.py");
     let attempts = fs::read_to_string(&source).map_err(at(source))?;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: before anything is compiled, each layer holds the student's code or its starter, and never the reference.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use crate::{
     design::Solution,
@@ -11,9 +11,11 @@ use crate::{
 
 /// Writes the `layers` of `submission` into the tree `copy`, which `compile` builds. A layer that is missing, is rejected
 /// or does not compile gets its starter, so that the tests of the others still count. Returns a note on each such layer.
+/// `refusals` has the reasons for those that are already rejected.
 pub fn install(
     submission: &Path,
     layers: &[String],
+    refusals: &BTreeMap<String, String>,
     copy: &Path,
     compile: impl Fn() -> Result<()>,
 ) -> Result<Vec<String>> {
@@ -28,7 +30,7 @@ pub fn install(
         other => other.map(|()| None),
     };
     for package in layers {
-        match Solution::accept(submission, package) {
+        match refusals.get(package).cloned().map_or_else(|| Solution::accept(submission, package), Err) {
             Ok(solution) => {
                 solution.write(&copy.join(package))?;
                 accepted.push((package, solution));

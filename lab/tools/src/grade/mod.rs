@@ -6,7 +6,7 @@
 //! | `scope.rs` | which added imports are graded |
 //! | `given.rs` | the check that tells a student where the grader's verdict will differ from the local one |
 //! | `program.rs`, `toolchain.rs` | solutions in other languages |
-//! | `class.rs`, `upload/`, `desk.rs`, `diagnostics.rs`, `sheet.rs` | `make grade`, step by step |
+//! | `class.rs`, `upload/`, `desk.rs`, `diagnostics/`, `sheet.rs` | `make grade`, step by step |
 //! | `autograder/` | the same on Gradescope |
 //! | `layers.rs` | the crates of a project that combines several |
 //! | `edition.rs` | the given code that a submission was written against |

@@ -9,22 +9,17 @@ use std::{
     process::Stdio,
 };
 
-use super::toolchain::{Files, Toolchain};
+use super::toolchain::{self, Files, Toolchain};
 use crate::{
     design::language::{Language, solution_directory},
     error::{Error, Result, at},
     labs::Project,
     sandbox::{self, Job},
-    test_project::{Program, Run, run_tests, settings},
+    test_project::{Program, Run, run_tests, settings, single::SLOWDOWN},
     tree,
 };
 
-/// A program gets this many times a project's time limit.
-const SLOWDOWN: u32 = 5;
-
 const MOST_FILES: usize = 200;
-const LARGEST_FILE: u64 = 1 << 20;
-const LONGEST_PATH: usize = 255;
 
 /// Builds the tester and fills the compiler's cache, so that grading is fast and needs no network.
 pub fn prepare(language: &Language) -> Result<()> {
@@ -35,15 +30,15 @@ pub fn prepare(language: &Language) -> Result<()> {
 /// Runs the project's tests. The inner error tells the student why none ran; the outer one is the instructor's.
 pub fn run(submission: &Path, project: &Project, language: &Language) -> Result<std::result::Result<Run, String>> {
     settings::check()?;
-    let directory = directory_of(project)?;
+    let directory = directory_of(&project.id)?;
     let (toolchain, file) = (Toolchain::prepare(language, directory)?, build_tester()?);
-    let solution = match read(submission, directory, &language.extension) {
-        Ok(files) => toolchain.build(&files)?.map_err(|errors| format!("the submission does not compile\n{errors}")),
-        Err(refusal) => Err(refusal),
-    };
-    let tester = match solution {
+    let files = read(submission, directory, &language.extension)?;
+    if files.len() > MOST_FILES {
+        return Ok(Err(format!("{directory} has {} source files; submit at most {MOST_FILES}", files.len())));
+    }
+    let tester = match toolchain.build(&files)? {
         Ok(solution) => tester(file, &toolchain, &solution)?,
-        Err(refusal) => return Ok(Err(refusal)),
+        Err(errors) => return Ok(Err(format!("the submission does not compile\n{errors}"))),
     };
     let tests = project.tests.iter().map(|test| (tester.clone(), test.name.clone())).collect();
     run_tests(tests, project.limit().saturating_mul(SLOWDOWN)).map(Ok)
@@ -69,36 +64,17 @@ pub(super) fn build_tester() -> Result<PathBuf> {
     Ok(String::from_utf8_lossy(&output.stdout).trim_end().into())
 }
 
-fn directory_of(project: &Project) -> Result<&'static str> {
-    let needs_rust = || Error::Usage(format!("{} can be solved only in Rust; omit LANGUAGE", project.id));
-    solution_directory(&project.id).ok_or_else(needs_rust)
+/// The directory with the solution of project `id`. It is an error if the project needs Rust.
+pub(super) fn directory_of(id: &str) -> Result<&'static str> {
+    let needs_rust = || format!("project {id} can only be solved in Rust; name other PROJECTS, or omit LANGUAGE");
+    solution_directory(id).ok_or_else(|| Error::Usage(needs_rust()))
 }
 
-/// The source files below `directory`. It follows no symbolic link, which could lead to the reference solution.
-pub(super) fn read(submission: &Path, directory: &str, extension: &str) -> std::result::Result<Files, String> {
-    let (mut files, mut waiting) = (Files::new(), vec![PathBuf::from(directory)]);
-    while let Some(name) = waiting.pop() {
-        let failed = |error: std::io::Error| format!("{} cannot be read: {error}", name.display());
-        let metadata = fs::symlink_metadata(submission.join(&name)).map_err(failed)?;
-        if metadata.is_dir() {
-            for entry in fs::read_dir(submission.join(&name)).map_err(failed)? {
-                let entry = entry.map_err(failed)?.file_name();
-                waiting.extend((!entry.as_encoded_bytes().starts_with(b".")).then(|| name.join(entry)));
-            }
-        } else if name.extension().is_some_and(|it| it == extension) {
-            if !metadata.is_file() || metadata.len() > LARGEST_FILE || files.len() == MOST_FILES {
-                return Err(format!("{}: submit at most {MOST_FILES} regular files of up to 1 MiB", name.display()));
-            }
-            if name.as_os_str().len() > LONGEST_PATH {
-                return Err(format!("{}: shorten this path to {LONGEST_PATH} bytes", name.display()));
-            }
-            files.insert(name.clone(), fs::read(submission.join(&name)).map_err(failed)?);
-        }
-    }
-    if files.is_empty() {
-        return Err(format!("{directory} has no .{extension} file, or is a symbolic link"));
-    }
-    Ok(files)
+/// The source files below `directory` in a clean tree, whose sizes are already limited.
+pub(super) fn read(submission: &Path, directory: &str, extension: &str) -> Result<Files> {
+    toolchain::read(submission, |name| {
+        name.starts_with(directory) && name.extension().is_some_and(|it| it == extension)
+    })
 }
 
 #[cfg(test)]
@@ -122,8 +98,8 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         tree::write(&top.path().join("rpc/a.go"), "").unwrap();
         symlink("rpc", top.path().join("raft")).unwrap();
-        assert!(read(top.path(), "raft", "go").unwrap_err().contains("is a symbolic link"));
+        assert!(read(top.path(), "raft", "go").unwrap().is_empty());
         symlink("a.go", top.path().join("rpc/b.go")).unwrap();
-        assert!(read(top.path(), "rpc", "go").unwrap_err().starts_with("rpc/b.go: submit at most"));
+        assert_eq!(read(top.path(), "rpc", "go").unwrap().len(), 1);
     }
 }

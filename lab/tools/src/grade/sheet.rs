@@ -29,6 +29,9 @@ const LINES: usize = 40;
 pub struct Sheet {
     /// The folder of the submission.
     pub student: String,
+    /// The name of the directory or archive that was graded.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub upload: Option<String>,
     /// The edition of the given code in which its exercises were graded.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub edition: Option<String>,
@@ -107,6 +110,7 @@ impl Sheet {
         let sum = |part: fn(&Graded) -> u32| projects.iter().map(part).sum();
         Self {
             student,
+            upload: None,
             edition: None,
             sandbox: None,
             warnings: Vec::new(),

@@ -33,12 +33,14 @@ fn begin_4a(submission: &Path) {
 fn only_exercises_without_a_stamp_need_the_history() {
     let directory = tempfile::tempdir().unwrap();
     let (submission, editions) = (directory.path(), Editions::new(directory.path(), None).unwrap());
-    assert_eq!(editions.recognise(tree::root()).unwrap(), [Edition::Full]);
+    assert_eq!(editions.recognise(tree::root(), || Ok(tree::root())).unwrap(), [Edition::Full]);
     tree::write(&submission.join("main.rs"), "fn main() {}\n").unwrap();
-    assert_eq!(editions.recognise(submission).unwrap(), [Edition::Full]);
+    assert_eq!(editions.recognise(submission, || Ok(submission)).unwrap(), [Edition::Full]);
     begin_4a(submission);
     tree::write(&submission.join(stamp::FILE), "<<<<<<< HEAD").unwrap();
-    assert!(editions.recognise(submission).unwrap_err().to_string().contains("git fetch --unshallow"));
+    assert!(
+        editions.recognise(submission, || Ok(submission)).unwrap_err().to_string().contains("git fetch --unshallow")
+    );
 }
 
 #[test]
@@ -53,7 +55,11 @@ fn the_instructors_edition_overrides_the_stamp() {
     ] {
         let submission = tempfile::tempdir().unwrap();
         Stamp::write(submission.path(), through).unwrap();
-        assert_eq!(editions(choice).recognise(submission.path()).unwrap(), [edition], "{choice:?}");
+        assert_eq!(
+            editions(choice).recognise(submission.path(), || Ok(submission.path())).unwrap(),
+            [edition],
+            "{choice:?}"
+        );
     }
     for (choice, reason) in [("3", "expected 1, "), ("1:", "no such commit"), ("1:no-such-branch", "no such commit")] {
         assert!(Editions::new(tree::root(), Some(choice)).err().unwrap().to_string().contains(reason), "{choice}");
@@ -79,7 +85,7 @@ fn a_full_handout_grades_a_partial_one_in_its_own_code() {
     let directory = tempfile::tempdir().unwrap();
     let handout = directory.path();
     Stamp::write(handout, Some("2ac")).unwrap();
-    assert_eq!(Editions::new(handout, None).unwrap().recognise(handout).unwrap(), [Edition::Full]);
+    assert_eq!(Editions::new(handout, None).unwrap().recognise(handout, || Ok(handout)).unwrap(), [Edition::Full]);
     assert!(Editions::new(handout, Some("2-partial")).is_err());
 }
 
@@ -127,6 +133,14 @@ fn the_instructors_points_count_for_the_tests_that_an_edition_has() {
     theirs.tests.truncate(1);
     let graded = marks(&ours, &theirs, None, |_| true);
     assert_eq!((graded.points, graded.possible), (77, 77));
+}
+
+#[test]
+fn a_layer_with_two_versions_is_replaced_by_its_starter() {
+    let layers = ["lab/design/rpc/solution", "lab/design/txn/solution"].map(str::to_owned);
+    let (refusals, copy) = ([(layers[1].clone(), "two versions".to_owned())].into(), tempfile::tempdir().unwrap());
+    let notes = super::layers::install(tree::root(), &layers, &refusals, copy.path(), || Ok(())).unwrap();
+    assert!(notes.len() == 1 && notes[0].starts_with(&layers[1]) && notes[0].ends_with("two versions"), "{notes:?}");
 }
 
 const IMPORTS: &str = "use a::{B, c::{self, D}, T as _};";

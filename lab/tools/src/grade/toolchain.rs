@@ -151,7 +151,8 @@ fn starter(language: &Language, project: &str) -> Result<Files> {
     read(&tree::root().join(language.directory()).join("starter"), |name| name.starts_with(project))
 }
 
-fn read(top: &Path, is_wanted: impl Fn(&Path) -> bool) -> Result<Files> {
+/// The wanted files below `top`, except hidden ones and links.
+pub fn read(top: &Path, is_wanted: impl Fn(&Path) -> bool) -> Result<Files> {
     let mut found = Files::new();
     files::walk(top, &["__pycache__".to_owned()], |path, metadata| {
         let name = path.strip_prefix(top).unwrap_or(path);

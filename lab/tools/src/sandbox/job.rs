@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Sandbox, limits, why_compilation_ended};
 use crate::{
-    error::{Result, at},
+    error::{Error, Result, at},
     test_project::single,
     tree,
 };
@@ -170,7 +170,8 @@ impl Job {
             .fold("exec".to_owned(), |line, word| format!("{line} '{}'", word.to_string_lossy().replace('\'', r"'\''")))
     }
 
-    /// Runs it without input. If it fails, the inner error has the reason and its output.
+    /// Runs it without input. If it fails, the inner error has the reason and its output. The outer one is the
+    /// launcher's.
     pub fn run(&self) -> Result<std::result::Result<(), String>> {
         let run = || {
             let (reader, writer) = pipe()?;
@@ -182,6 +183,9 @@ impl Job {
             return Ok(Ok(()));
         }
         let output = if output.trim().is_empty() { status.to_string() } else { output.trim().to_owned() };
+        if status.code() == Some(single::LAUNCH_FAILED) {
+            return Err(Error::Usage(output));
+        }
         Ok(Err(why_compilation_ended(status).filter(|_| self.role == Role::Build).unwrap_or(output)))
     }
 }

@@ -35,10 +35,17 @@ pub use self::{
     choice::{Sandbox, current},
     job::{Access, Area, Exceeded, Job, Role},
 };
-use crate::{error::Result, test_project::Program, tree};
+use crate::{
+    error::Result,
+    test_project::{Program, single::LAUNCH_FAILED},
+    tree,
+};
 
 /// The name of a [`Program`] that is supervised but not confined, because it starts the student's code as a [`Job`].
 pub const TESTER: &str = "tinykv-tester";
+
+/// Why a compilation ended if its launcher failed.
+pub const NOT_LAUNCHED: &str = "the grader could not run the compiler";
 
 /// What a test sees of the environment.
 const VARIABLES: [&str; 4] = ["PATH", "SEEDS", "DRIVER", "ENGINE"];
@@ -105,8 +112,11 @@ pub fn cargo() -> Result<Command> {
     Ok(Job::new(Role::Build, vec![tree::cargo().get_program().display().to_string()], None).command())
 }
 
-/// Which limit ended a compilation, if any did.
+/// What ended a compilation, unless the compiler did.
 pub fn why_compilation_ended(status: ExitStatus) -> Option<String> {
+    if status.code() == Some(LAUNCH_FAILED) {
+        return Some(NOT_LAUNCHED.to_owned());
+    }
     let limits = limits();
     Some(match Exceeded::of(status)? {
         Exceeded::Time if limits.time_left() == Some(Duration::ZERO) => {

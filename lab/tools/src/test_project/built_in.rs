@@ -8,15 +8,12 @@ use std::{
     time::Duration,
 };
 
-use super::{Program, Run, chosen, record, report, run_each, settings, show_replay, show_shrunk};
+use super::{Program, Run, chosen, record, report, run_each, settings, show_replay, show_shrunk, single::SLOWDOWN};
 use crate::{
     design::ProjectFile,
     error::{Error, Result, at},
     labs::{Labs, Project},
 };
-
-/// A solution in another language gets this many times a project's time limit.
-const SLOWDOWN: u32 = 5;
 
 /// The design projects whose `project.toml` files have these texts.
 pub fn labs(files: &[&str]) -> Result<Labs> {

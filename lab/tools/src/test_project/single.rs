@@ -2,7 +2,7 @@
 
 use std::{
     io::{PipeReader, Read, pipe},
-    process::ExitStatus,
+    os::unix::process::ExitStatusExt,
     sync::mpsc::{RecvTimeoutError, channel},
     thread,
     time::{Duration, Instant},
@@ -15,6 +15,10 @@ use crate::error::{Error, Result};
 const KEPT: usize = 64 << 10;
 /// How long to wait for the output of a killed test, whose child process may hold the pipe open.
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
+/// The exit code of the grader's launcher if it has failed itself. It never passes this code on from a test.
+pub const LAUNCH_FAILED: i32 = 125;
+/// A solution in a language other than Rust gets this many times a project's time limit.
+pub const SLOWDOWN: u32 = 5;
 
 /// What came of a test.
 #[derive(Clone, Debug)]
@@ -50,27 +54,20 @@ pub fn run(program: &Program, path: &str, limit: Duration) -> Result<Outcome> {
         }
     };
     let status = child.wait().map_err(failed)?;
+    if program.locked_in && status.code() == Some(LAUNCH_FAILED) {
+        return Err(Error::Usage(format!("the sandbox failed: {}", output.lines().last().unwrap_or_default())));
+    }
     if !in_time {
         output.push_str(&format!(
             "\nthe test timed out after {} s; check for an infinite loop or a deadlock\n",
             limit.as_secs()
         ));
-    } else if let Some(signal) = signal(status) {
+    } else if let Some(signal) = status.signal() {
         output.push_str(&format!("\nthe test process was killed by signal {signal}\n"));
     }
     // The last line stands there only if the test has returned.
     let passed = in_time && status.success() && output.contains("\ntest result: ok. 1 passed;");
     Ok(Outcome { passed, took: begin.elapsed(), output })
-}
-
-#[cfg(unix)]
-fn signal(status: ExitStatus) -> Option<i32> {
-    std::os::unix::process::ExitStatusExt::signal(&status)
-}
-
-#[cfg(not(unix))]
-fn signal(_: ExitStatus) -> Option<i32> {
-    None
 }
 
 /// Reads to the end, and keeps the beginning and the end of it.

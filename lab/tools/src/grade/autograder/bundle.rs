@@ -13,11 +13,12 @@ use std::{
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use crate::{
-    design::language::{Language, solution_directory},
+    design::language::Language,
     error::{Error, Result, at},
     grade::{
         desk::Selection,
         edition::{Edition, Editions},
+        program,
     },
     labs::Labs,
     subset,
@@ -71,8 +72,8 @@ fn settings(selection: &Selection, edition: &str, minutes: u32) -> Result<String
         return Err(Error::Usage("name the projects to grade, as in PROJECTS=design-raft".to_owned()));
     }
     let language = Language::named(selection.language.as_deref().unwrap_or("rust"))?;
-    if let Some(id) = ids.iter().find(|id| language.is_some() && solution_directory(id).is_none()) {
-        return Err(Error::Usage(format!("project {id} can only be solved in Rust; omit it, or omit LANGUAGE")));
+    if language.is_some() {
+        ids.iter().try_for_each(|id| program::directory_of(id).map(drop))?;
     }
     let (projects, language) = (ids.join(","), language.map_or_else(|| "rust".to_owned(), |it| it.name));
     let tasks = if ids.contains(&"design-mixed") { "grading raft-peer" } else { "grading" };

@@ -9,9 +9,9 @@ use std::{
     process::{Command, Stdio},
 };
 
-use zip::ZipArchive;
+use zip::{ZipArchive, result::ZipError};
 
-use super::files::{Files, too_large};
+use super::files::{Files, host_error, is_host_error, too_large};
 
 /// The limits that docs/lab/grading.md states.
 const MOST_BYTES: u64 = 4 << 30;
@@ -34,7 +34,7 @@ impl Files<'_> {
         let result = self.unpack(path, file);
         self.unpacked.depth -= 1;
         match result {
-            Err(error) if error.kind() != ErrorKind::FileTooLarge => {
+            Err(error) if error.kind() != ErrorKind::FileTooLarge && !is_host_error(&error) => {
                 let inside = format!("{path}/");
                 self.texts.retain(|name, _| !name.starts_with(&inside));
                 let remedy = "upload a complete .zip or .tar.gz file without a password";
@@ -68,9 +68,9 @@ impl Files<'_> {
     }
 
     fn add_zip(&mut self, parent: &str, file: File) -> io::Result<()> {
-        let mut zip = ZipArchive::new(BufReader::new(file)).map_err(|_| damaged())?;
+        let mut zip = ZipArchive::new(BufReader::new(file)).map_err(of_zip).map_err(or_damaged)?;
         for index in 0..zip.len() {
-            let entry = zip.by_index_raw(index)?;
+            let entry = zip.by_index_raw(index).map_err(of_zip)?;
             let Some(path) = self.admit(parent, &String::from_utf8_lossy(entry.name_raw()))? else { continue };
             if entry.is_symlink() {
                 self.skip_link(&path);
@@ -82,7 +82,7 @@ impl Files<'_> {
                 drop(entry);
                 self.charge(size)?;
                 // Reading past the declared size makes the crate verify the checksum.
-                self.add_entry(&path, zip.by_index(index)?.take(size + 1))?;
+                self.add_entry(&path, zip.by_index(index).map_err(of_zip)?.take(size + 1))?;
             }
         }
         Ok(())
@@ -92,8 +92,7 @@ impl Files<'_> {
     fn add_compressed(&mut self, path: &str, file: File, program: &str, options: &[&str]) -> io::Result<()> {
         let mut command = Command::new(program);
         command.arg("-dc").args(options).stdin(file).stdout(Stdio::piped()).stderr(Stdio::null());
-        let missing = |error| io::Error::other(format!("the grader cannot run {program} ({error})"));
-        let mut child = command.spawn().map_err(missing)?;
+        let mut child = command.spawn().map_err(host_error(&format!("cannot run {program}; install it")))?;
         let result = self.add_tar(path, child.stdout.take().expect("invariant: stdout is piped"));
         if result.is_err() {
             child.kill()?;
@@ -105,7 +104,7 @@ impl Files<'_> {
         let allowance = Cell::new(LARGEST_HEADER);
         let mut tar = tar::Archive::new(Limited { stream: BufReader::new(stream), allowance: &allowance });
         for entry in tar.entries()? {
-            let mut entry = entry.map_err(|_| damaged())?;
+            let mut entry = entry.map_err(or_damaged)?;
             self.charge(entry.size().saturating_add(LARGEST_HEADER - allowance.get()))?;
             allowance.set(entry.size());
             let kind = entry.header().entry_type();
@@ -128,7 +127,7 @@ impl Files<'_> {
         if self.is_source(path) {
             self.add_source(path, contents)?;
         } else if self.is_archive(path) {
-            let mut file = tempfile::tempfile()?;
+            let mut file = tempfile::tempfile().map_err(host_error("cannot create a temporary file"))?;
             io::copy(&mut contents, &mut file)?;
             self.add_archive(path, file)?;
         }
@@ -143,6 +142,18 @@ impl Files<'_> {
 
 fn too_many_bytes() -> io::Error {
     too_large(&format!("{} GiB in archives", MOST_BYTES >> 30))
+}
+
+/// Unlike `From`, this keeps the number of a system error.
+fn of_zip(error: ZipError) -> io::Error {
+    match error {
+        ZipError::Io(error) => error,
+        other => other.into(),
+    }
+}
+
+fn or_damaged(error: io::Error) -> io::Error {
+    if is_host_error(&error) { error } else { damaged() }
 }
 
 fn damaged() -> io::Error {

@@ -10,16 +10,13 @@ use std::{
     path::Path,
 };
 
-use super::{Layout, file_name};
+use super::{Layout, file_name, generated::Generated};
 
 /// The limits that docs/lab/grading.md states.
 pub const LARGEST_SOURCE: u64 = 1 << 20;
 const MOST_SOURCE_BYTES: usize = 64 << 20;
 const MOST_ENTRIES: usize = 200_000;
 const LONGEST_PATH: usize = 1024;
-
-/// Directories that tools fill. Hidden ones, such as `.git`, are skipped too.
-const GENERATED: [&str; 5] = ["__MACOSX", "__pycache__", "node_modules", "site-packages", "venv"];
 
 /// The extensions of archives, longer ones first. Some are only recognised in order to be rejected with a reason.
 const ARCHIVES: [&str; 12] =
@@ -33,10 +30,11 @@ pub struct Files<'a> {
     layout: &'a Layout,
     /// The files that may matter to the grader.
     pub texts: Texts,
-    /// What could not be read, and why.
+    /// What could not be read, and why. Each starts with the path.
     pub problems: Vec<String>,
     /// The directories in `lab/design`.
     pub released: BTreeSet<String>,
+    generated: Generated,
     entries: usize,
     source_bytes: usize,
     #[cfg(feature = "archives")]
@@ -46,11 +44,27 @@ pub struct Files<'a> {
 impl<'a> Files<'a> {
     /// Reads a directory or a single file. The error is the reason why none of it is graded.
     pub fn read(upload: &Path, layout: &'a Layout) -> io::Result<Self> {
+        let mut files = Self::read_once(upload, layout, Generated::default())?;
+        if files.source_bytes > MOST_SOURCE_BYTES || files.generated.has_skipped_a_module() {
+            // This time, the generated directories are known from the start.
+            files.texts.clear();
+            files = Self::read_once(upload, layout, files.generated)?;
+        }
+        if files.source_bytes > MOST_SOURCE_BYTES {
+            return Err(too_large(&format!("{} MiB of source code", MOST_SOURCE_BYTES >> 20)));
+        }
+        files.texts.retain(|path, _| !files.generated.is_marked(path));
+        files.problems.retain(|problem| !files.generated.is_marked(problem));
+        Ok(files)
+    }
+
+    fn read_once(upload: &Path, layout: &'a Layout, generated: Generated) -> io::Result<Self> {
         let mut files = Self {
             layout,
             texts: Texts::new(),
             problems: Vec::new(),
             released: BTreeSet::new(),
+            generated,
             entries: 0,
             source_bytes: 0,
             #[cfg(feature = "archives")]
@@ -68,7 +82,8 @@ impl<'a> Files<'a> {
     }
 
     fn add_directory(&mut self, directory: &Path, parent: &str) -> io::Result<()> {
-        let mut entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
+        let mut entries =
+            fs::read_dir(directory).map_err(host_error(&format!("./{parent}")))?.collect::<io::Result<Vec<_>>>()?;
         entries.sort_by_cached_key(fs::DirEntry::file_name);
         for entry in entries {
             let Some(path) = self.admit(parent, &entry.file_name().to_string_lossy())? else { continue };
@@ -78,9 +93,9 @@ impl<'a> Files<'a> {
             } else if !kind.is_file() {
                 self.skip_link(&path);
             } else if self.is_source(&path) {
-                self.add_source(&path, File::open(entry.path())?)?;
+                self.add_source(&path, File::open(entry.path()).map_err(host_error(&path))?)?;
             } else if self.is_archive(&path) {
-                self.add_archive(&path, File::open(entry.path())?)?;
+                self.add_archive(&path, File::open(entry.path()).map_err(host_error(&path))?)?;
             }
         }
         Ok(())
@@ -101,7 +116,7 @@ impl<'a> Files<'a> {
         if path.len() > LONGEST_PATH {
             return Err(too_large(&format!("{LONGEST_PATH} bytes in the path of a file")));
         }
-        if (1..=parts.len()).any(|length| is_generated(&parts[..length])) {
+        if self.generated.skips(&path, self.layout) {
             return Ok(None);
         }
         self.released.extend(parts.windows(3).find(|it| it[..2] == ["lab", "design"]).map(|it| it[2].to_owned()));
@@ -114,7 +129,7 @@ impl<'a> Files<'a> {
 
     /// Whether it is an archive of the student's, and not test data of the handout.
     pub(super) fn is_archive(&self, path: &str) -> bool {
-        archive_stem(file_name(path)).is_some() && !self.layout.is_given(path)
+        archive_stem(file_name(path)).is_some() && self.layout.given_path(path).is_none()
     }
 
     pub(super) fn skip_link(&mut self, path: &str) {
@@ -122,11 +137,11 @@ impl<'a> Files<'a> {
     }
 
     pub(super) fn add_source(&mut self, path: &str, contents: impl Read) -> io::Result<()> {
+        if self.source_bytes > MOST_SOURCE_BYTES {
+            return Ok(());
+        }
         let mut bytes = Vec::new();
         self.source_bytes += path.len() + contents.take(LARGEST_SOURCE + 1).read_to_end(&mut bytes)?;
-        if self.source_bytes > MOST_SOURCE_BYTES {
-            return Err(too_large(&format!("{} MiB of source code", MOST_SOURCE_BYTES >> 20)));
-        }
         if bytes.len() as u64 > LARGEST_SOURCE {
             self.problems.push(format!("{path} was skipped: it is larger than {} MiB", LARGEST_SOURCE >> 20));
         } else {
@@ -137,9 +152,24 @@ impl<'a> Files<'a> {
 
     #[cfg(not(feature = "archives"))]
     fn add_archive(&mut self, path: &str, _: File) -> io::Result<()> {
-        self.problems.push(format!("{path} was skipped: this build reads no archives; use `make grade`"));
-        Ok(())
+        Err(host_error(path)(io::Error::other("this build reads no archives; use `make grade`")))
     }
+}
+
+/// A failure of the grader's machine, and what it concerns.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}: {1}")]
+struct HostError(String, io::Error);
+
+/// Marks an error as the machine's.
+pub fn host_error(subject: &str) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::other(HostError(subject.to_owned(), error))
+}
+
+/// Whether the machine is at fault. The only system error that contents can cause is a seek to an invalid offset.
+pub fn is_host_error(error: &io::Error) -> bool {
+    error.raw_os_error().is_some() && error.kind() != io::ErrorKind::InvalidInput
+        || error.get_ref().is_some_and(|it| it.is::<HostError>())
 }
 
 /// The error for an upload that exceeds a limit.
@@ -152,18 +182,6 @@ pub fn too_large(limit: &str) -> io::Error {
 pub fn archive_stem(name: &str) -> Option<&str> {
     let lowercase = name.to_ascii_lowercase();
     ARCHIVES.iter().find_map(|extension| Some(&name[..lowercase.strip_suffix(extension)?.len()]))
-}
-
-/// Whether the last part of a path names something that a tool has written.
-fn is_generated(parts: &[&str]) -> bool {
-    match parts {
-        // A student's module may have this name.
-        [.., "src", "target"] => false,
-        [above @ .., "target"] => !above.windows(2).any(|pair| pair == ["solution", "src"]),
-        [.., "lab", "kept"] => true,
-        [.., name] => name.starts_with('.') || GENERATED.contains(name),
-        [] => false,
-    }
 }
 
 /// The text of a source file in UTF-8, UTF-16 or Latin-1, without a byte order mark and with Unix line ends.

@@ -3,17 +3,19 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `files.rs`, `archive.rs` | read and decode the source files, within limits |
+//! | `generated.rs` | recognises the directories that tools have filled |
 //! | `exercises.rs`, `solutions.rs` | find the files of each track among them |
 //! | `copies.rs` | chooses among several copies |
 //!
 //! Invariants: the clean tree has only the student's files and the starter's, at their paths in the handout. No upload
-//! causes an error: what is wrong with it becomes a reason in the report.
+//! causes an error: what is wrong with it becomes a reason in the report. A failure of the machine is an error.
 
 #[cfg(feature = "archives")]
 mod archive;
 mod copies;
 mod exercises;
 mod files;
+mod generated;
 mod solutions;
 #[cfg(all(test, feature = "archives"))]
 mod tests;
@@ -26,16 +28,17 @@ use std::{
 
 pub use self::files::archive_stem;
 use self::{
-    exercises::Homes,
+    exercises::ExercisePaths,
     files::{Files, Texts},
-    solutions::Slot,
+    solutions::SolutionLayout,
 };
 use crate::{
     design::{
         Solution,
         language::{Language, solution_directory},
     },
-    error::{Error, Result, at},
+    error::{Result, at},
+    grade::program,
     labs::{Labs, Project},
     markers::Markers,
     snapshot::Snapshot,
@@ -50,9 +53,9 @@ const MOST_WARNINGS: usize = 10;
 
 /// Where the handouts have their files.
 pub struct Layout {
-    homes: Homes,
-    slots: Vec<Slot>,
-    /// The solutions that are graded, by [`Slot::package`].
+    exercise_paths: ExercisePaths,
+    solutions: Vec<SolutionLayout>,
+    /// The solutions that are graded, by [`SolutionLayout::package`].
     packages: BTreeSet<String>,
     /// The paths of the files that are no part of a design solution, in this tree and in the languages' handouts.
     given: BTreeSet<String>,
@@ -78,16 +81,17 @@ pub struct Upload {
 impl Layout {
     /// The layout for grading the `chosen` projects. Only solutions in `language` count, if one is named.
     pub fn new(labs: &Labs, chosen: &[&Project], markers: Option<&Markers>, language: Option<&str>) -> Result<Self> {
-        let (mut given, mut slots) = (BTreeSet::from_iter(tree::files()?), Vec::new());
+        let (mut given, mut solutions) = (BTreeSet::from_iter(tree::files()?), Vec::new());
         let languages = Language::all()?;
         for language in &languages {
             given.extend(below(&given, &language.directory()));
         }
         for project in &labs.design {
-            let is_new = |package: &&String| slots.iter().all(|slot: &Slot| slot.package != **package);
+            let is_new =
+                |package: &&String| solutions.iter().all(|solution: &SolutionLayout| solution.package != **package);
             let Some(package) = project.solution.as_ref().filter(is_new) else { continue };
             let name = project.suffix();
-            let slot = |language, directory, entry, starter| Slot {
+            let solution = |language, directory, entry, starter| SolutionLayout {
                 package: package.clone(),
                 project: name.to_owned(),
                 language,
@@ -97,37 +101,46 @@ impl Layout {
             };
             let starter =
                 Solution::starter(package)?.0.into_iter().map(|(path, code)| (path.replace("src/", ""), code));
-            slots.push(slot(None, format!("{package}/src/"), "lib.rs".to_owned(), starter.collect()));
+            solutions.push(solution(None, format!("{package}/src/"), "lib.rs".to_owned(), starter.collect()));
             for language in languages.iter().filter(|_| solution_directory(&project.id).is_some()) {
                 let directory = format!("{}starter/{name}/", language.directory());
                 let starter = Snapshot::read(&tree::root().join(&directory), below(&given, &directory))?.texts;
                 let entry = format!("solution.{}", language.extension);
-                slots.push(slot(Some(language.clone()), format!("{name}/"), entry, starter));
+                solutions.push(solution(Some(language.clone()), format!("{name}/"), entry, starter));
             }
         }
-        given.retain(|path| path.contains('/') && slots.iter().all(|slot| !path.starts_with(&slot.directory)));
+        given.retain(|path| {
+            path.contains('/') && solutions.iter().all(|solution| !path.starts_with(&solution.directory))
+        });
         if let Some(only) = language.map(Language::named).transpose()? {
             let are_named = chosen.len() < labs.all().count();
-            if let Some(project) =
-                chosen.iter().find(|it| are_named && only.is_some() && solution_directory(&it.id).is_none())
-            {
-                let remedy = "name other PROJECTS, or omit LANGUAGE";
-                return Err(Error::Usage(format!("project {} can only be solved in Rust; {remedy}", project.id)));
+            if are_named && only.is_some() {
+                chosen.iter().try_for_each(|project| program::directory_of(&project.id).map(drop))?;
             }
-            slots.retain(|slot| slot.language.as_ref().map(|it| &it.name) == only.as_ref().map(|it| &it.name));
+            solutions
+                .retain(|solution| solution.language.as_ref().map(|it| &it.name) == only.as_ref().map(|it| &it.name));
         }
         let packages = chosen.iter().flat_map(|project| project.packages()).cloned().collect();
-        Ok(Self { homes: markers.map(Homes::of).unwrap_or_default(), slots, packages, given })
+        Ok(Self { exercise_paths: markers.map(ExercisePaths::of).unwrap_or_default(), solutions, packages, given })
     }
 
     /// Replaces `root` with the clean tree of `source`, which is a directory, an archive or a source file.
     pub fn clean(&self, source: &Path, root: &Path) -> Result<Upload> {
+        self.clean_with(&self.exercise_paths, source, root)
+    }
+
+    /// The same for an edition that has its exercises in other files.
+    pub fn clean_for(&self, markers: &Markers, source: &Path, root: &Path) -> Result<Upload> {
+        self.clean_with(&ExercisePaths::of(markers), source, root)
+    }
+
+    fn clean_with(&self, exercise_paths: &ExercisePaths, source: &Path, root: &Path) -> Result<Upload> {
         let mut upload = Upload { root: root.to_owned(), ..Upload::default() };
-        let mut clean = Texts::new();
+        let (mut clean, mut skipped) = (Texts::new(), Vec::new());
         match Files::read(source, self) {
             Ok(Files { texts, problems, released, .. }) => {
-                (upload.warnings, upload.released) = (problems, released);
-                clean.extend(self.exercises(&texts, &mut upload));
+                (skipped, upload.released) = (problems, released);
+                clean.extend(Self::exercises(exercise_paths, &texts, &mut upload));
                 for package in &self.packages {
                     match self.solution(package, &texts, &mut upload) {
                         Ok(files) => clean.extend(files),
@@ -135,6 +148,7 @@ impl Layout {
                     }
                 }
             }
+            Err(error) if files::is_host_error(&error) => return Err(at(source)(error)),
             Err(error) => upload.warnings.push(format!("the upload cannot be read: {error}")),
         }
         tree::remove(root)?;
@@ -146,6 +160,8 @@ impl Layout {
                 upload.warnings.push(format!("{path} was skipped: no module can have this path"));
             }
         }
+        // These come last, so that they cannot displace a warning about which version was graded.
+        upload.warnings.extend(skipped);
         if clean.is_empty() && upload.warnings.is_empty() && upload.refusals.is_empty() {
             upload.warnings.push("the upload has no source file of the graded projects".to_owned());
         }
@@ -155,9 +171,9 @@ impl Layout {
     }
 
     /// The files with exercises, and the landmarks of the tree that has them.
-    fn exercises(&self, texts: &Texts, upload: &mut Upload) -> Texts {
+    fn exercises(exercise_paths: &ExercisePaths, texts: &Texts, upload: &mut Upload) -> Texts {
         let (mut clean, mut trees) = (Texts::new(), BTreeSet::new());
-        for (path, candidates) in self.homes.candidates(texts) {
+        for (path, candidates) in exercise_paths.candidates(texts) {
             match copies::choose(candidates, &mut upload.warnings) {
                 Ok(copy) => {
                     clean.extend(copy.files);
@@ -175,33 +191,38 @@ impl Layout {
 
     /// The files of one solution, in whichever language it is; none if the upload lacks it.
     fn solution(&self, package: &str, texts: &Texts, upload: &mut Upload) -> std::result::Result<Texts, String> {
-        let (mut slots, mut candidates) = (self.slots.iter().filter(|slot| slot.package == package), Vec::new());
-        for slot in slots.clone() {
-            candidates.extend(slot.candidates(texts, self, self.packages.len() == 1)?);
+        let (mut solutions, mut candidates) =
+            (self.solutions.iter().filter(|solution| solution.package == package), Vec::new());
+        for solution in solutions.clone() {
+            candidates.extend(solution.candidates(texts, self, self.packages.len() == 1)?);
         }
         if candidates.is_empty() {
             return Ok(Texts::new());
         }
         let copy = copies::choose(candidates, &mut upload.warnings)?;
-        let slot = slots.find(|slot| copy.origin.ends_with(&slot.entry)).expect("invariant: a slot found the copy");
-        upload.languages.insert(package.to_owned(), slot.language.clone());
+        let solution = solutions
+            .find(|solution| copy.origin.ends_with(&solution.entry))
+            .expect("invariant: a solution found the copy");
+        upload.languages.insert(package.to_owned(), solution.language.clone());
         upload.begun.extend((!copy.is_untouched).then(|| package.to_owned()));
         Ok(copy.files)
     }
 
     /// The files of which an upload needs one for the solution `package`, in words.
     pub fn expected(&self, package: &str) -> String {
-        let slots = self.slots.iter().filter(|slot| slot.package == package);
-        Vec::from_iter(slots.map(|slot| format!("{}{}", slot.directory, slot.entry))).join(" or ")
+        let solutions = self.solutions.iter().filter(|solution| solution.package == package);
+        Vec::from_iter(solutions.map(|solution| format!("{}{}", solution.directory, solution.entry))).join(" or ")
     }
 
     fn is_source(&self, path: &str) -> bool {
-        let mut endings = [".rs"].into_iter().chain(LANDMARKS).chain(self.slots.iter().map(Slot::extension));
+        let mut endings =
+            [".rs"].into_iter().chain(LANDMARKS).chain(self.solutions.iter().map(SolutionLayout::extension));
         endings.any(|ending| path.ends_with(ending))
     }
 
-    fn is_given(&self, path: &str) -> bool {
-        suffixes(path).any(|suffix| self.given.contains(suffix))
+    /// The given file that `path` ends with.
+    fn given_path<'a>(&self, path: &'a str) -> Option<&'a str> {
+        suffixes(path).find(|suffix| self.given.contains(*suffix))
     }
 }
 
@@ -226,6 +247,11 @@ fn below(paths: &BTreeSet<String>, directory: &str) -> Vec<String> {
 /// A path, and what remains of it after each slash.
 fn suffixes(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |rest| Some(rest.split_once('/')?.1))
+}
+
+/// The directories above a path, each with its final slash, from the innermost to the empty one.
+fn directories_of(path: &str) -> impl Iterator<Item = &str> {
+    path.rmatch_indices('/').map(|(index, _)| &path[..=index]).chain([""])
 }
 
 fn file_name(path: &str) -> &str {

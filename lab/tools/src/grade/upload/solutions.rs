@@ -1,18 +1,18 @@
 //! Finds the design track's solutions in an upload: by their paths, or else by the interface that they import.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Layout, copies::Candidate, file_name, files::Texts, suffixes};
+use super::{Layout, copies::Candidate, directories_of, files::Texts, suffixes};
 use crate::{design::language::Language, grade::submission::words};
 
 /// The crates beside a solution, which import its interface too.
 const GIVEN_CRATES: [&str; 2] = ["interface/src/", "tests/src/"];
 
-/// The most directories that are examined for one solution.
+/// The most copies of one solution that are compared.
 const MOST_COPIES: usize = 100;
 
 /// Where a handout has the solution of a design project, in one language.
-pub struct Slot {
+pub struct SolutionLayout {
     /// The Rust crate, as in `lab/design/raft/solution`. It identifies the solution in all languages.
     pub package: String,
     /// The project's directory, as in `raft`.
@@ -27,7 +27,7 @@ pub struct Slot {
     pub starter: Texts,
 }
 
-impl Slot {
+impl SolutionLayout {
     /// The extension of its files, with the dot.
     pub fn extension(&self) -> &str {
         &self.entry[self.entry.rfind('.').unwrap_or_default()..]
@@ -35,49 +35,67 @@ impl Slot {
 
     /// The copies of this solution. With `is_only`, no other project is graded, so unidentified code must be for this one.
     pub fn candidates(&self, texts: &Texts, layout: &Layout, is_only: bool) -> Result<Vec<Candidate>, String> {
-        let is_own = |path: &str| path.ends_with(self.extension()) && !layout.is_given(path);
-        let own: Vec<(&String, &String)> = texts.iter().filter(|(path, _)| is_own(path)).collect();
+        let own = self.own_files(texts, layout);
         let has_entry = |directory: &str| texts.contains_key(&format!("{directory}{}", self.entry));
-        let mut directories = BTreeSet::new();
-        for (path, _) in &own {
-            let directory = &path[..path.len() - file_name(path).len()];
-            if (has_entry(directory) || self.tree_of(directory).is_some())
-                && !suffixes(directory).any(|it| GIVEN_CRATES.contains(&it))
-            {
-                directories.insert(directory);
-            }
-        }
-        if directories.len() > MOST_COPIES {
-            return Err(format!("the upload has over {MOST_COPIES} directories with a solution; upload only one"));
-        }
+        let mut directories = BTreeSet::from_iter(own.keys().filter_map(|path| directories_of(path).next()));
+        directories.retain(|it| {
+            (has_entry(it) || self.tree_of(it).is_some()) && !suffixes(it).any(|it| GIVEN_CRATES.contains(&it))
+        });
+        let roots = BTreeSet::from_iter(directories.iter().copied().filter(|it| has_entry(it)));
+        let root_of = |path| directories_of(path).find(|it| roots.contains(it));
         // A top directory, or a package inside a solution, may have the project's name too.
-        let is_around = |one: &str, other: &str| one.starts_with(other) || other.starts_with(one);
-        let is_namesake =
-            |it: &str| !has_entry(it) && directories.iter().any(|dir| has_entry(dir) && is_around(it, dir));
+        let overlaps_a_solution =
+            |it| root_of(it).is_some() || roots.range(it..).next().is_some_and(|root| root.starts_with(it));
+        let own = BTreeMap::from_iter(own.into_iter().map(|(path, text)| (path, (text, root_of(path)))));
         let (mut copies, mut unidentified) = (Vec::new(), Vec::new());
-        for &directory in directories.iter().filter(|it| !is_namesake(it)) {
+        for directory in directories.into_iter().filter(|it| has_entry(it) || !overlaps_a_solution(*it)) {
             let tree = self.tree_of(directory);
             // A Rust solution in its place is taken whole, as the student's own tests take it.
             let is_whole = tree.is_some() && self.language.is_none();
-            let others = directories.iter().filter(|it| !is_whole && it.len() > directory.len() && has_entry(it));
-            let inside = own.iter().filter(|(path, _)| !others.clone().any(|other| path.starts_with(other)));
+            let inside = own.range(directory..).map_while(|(path, file)| Some((path.strip_prefix(directory)?, file)));
             let files: Texts = inside
-                .filter_map(|(path, text)| Some((path.strip_prefix(directory)?.to_owned(), (*text).clone())))
+                .filter(|(_, (_, root))| is_whole || root.is_none_or(|it| it == directory))
+                .map(|(name, (text, _))| (name.to_owned(), (*text).to_owned()))
                 .collect();
             if !is_whole && !has_entry(directory) && !self.is_imported(&files) {
                 continue;
             }
-            let mut slots = layout.slots.iter().filter(|slot| slot.entry == self.entry);
-            let by_path = slots.clone().find(|slot| slot.tree_of(directory).is_some());
+            let mut solutions = layout.solutions.iter().filter(|solution| solution.entry == self.entry);
+            let by_path = solutions.clone().find(|solution| solution.tree_of(directory).is_some());
             let by_import =
-                || self.is_imported(&files).then_some(self).or_else(|| slots.find(|it| it.is_imported(&files)));
+                || self.is_imported(&files).then_some(self).or_else(|| solutions.find(|it| it.is_imported(&files)));
             match by_path.or_else(by_import) {
-                Some(slot) if slot.package == self.package => copies.push(self.candidate(directory, tree, files)),
-                None if is_only => unidentified.push(self.candidate(directory, None, files)),
+                Some(solution) if solution.package == self.package => {
+                    copies.push(self.candidate(directory, tree, files))
+                }
+                None if is_only && unidentified.len() < MOST_COPIES => {
+                    unidentified.push(self.candidate(directory, None, files))
+                }
                 _ => {}
+            }
+            if copies.len() > MOST_COPIES {
+                return Err(format!("the upload has over {MOST_COPIES} directories with a solution; upload only one"));
             }
         }
         Ok(if copies.is_empty() { unidentified } else { copies })
+    }
+
+    /// The files in this language that are not given code. A solution's directory may have the name of a given one,
+    /// such as `raftstore/src`, so only the path below it counts.
+    fn own_files<'a>(&self, texts: &'a Texts, layout: &Layout) -> BTreeMap<&'a str, &'a str> {
+        let files = texts.iter().filter(|(path, _)| path.ends_with(self.extension()));
+        let files = files.map(|(path, text)| (path.as_str(), text.as_str()));
+        let entry = |directory: &str| format!("{directory}{}", self.entry);
+        let root_of = |path| directories_of(path).find(|it| texts.contains_key(&entry(it)));
+        let is_own = |root: &str, code| match layout.given_path(&entry(root)) {
+            // Only the given crates in `lab` import an interface.
+            Some(given) => self.language.is_none() && !given.starts_with("lab/") && self.is_imported_by(code),
+            None => true,
+        };
+        let roots =
+            BTreeSet::from_iter(files.clone().filter_map(|(path, code)| root_of(path).filter(|it| is_own(it, code))));
+        let start = |path| root_of(path).filter(|it| roots.contains(it)).map_or(0, str::len);
+        files.filter(|(path, _)| layout.given_path(&path[start(*path)..]).is_none()).collect()
     }
 
     fn candidate(&self, directory: &str, tree: Option<&str>, mut files: Texts) -> Candidate {
@@ -100,10 +118,14 @@ impl Slot {
         directory.strip_suffix(paths.into_iter().find(|path| suffixes(directory).any(|it| it == *path))?)
     }
 
-    /// Whether the code names this project's interface, or declares its package.
     fn is_imported(&self, files: &Texts) -> bool {
+        files.values().any(|code| self.is_imported_by(code))
+    }
+
+    /// Whether the code names this project's interface, or declares its package.
+    fn is_imported_by(&self, code: &str) -> bool {
         let interface = format!("{}_interface", self.project);
-        files.values().flat_map(|code| code.lines()).any(|line| match line.split_whitespace().next() {
+        code.lines().any(|line| match line.split_whitespace().next() {
             Some("use" | "pub" | "impl") => words(line).any(|word| word == interface),
             Some("from" | "import") if !line.contains("tinykv") => false,
             Some("from" | "import" | "package") => words(line).any(|word| word == self.project),

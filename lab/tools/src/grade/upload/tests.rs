@@ -233,3 +233,82 @@ fn every_student_of_a_class_gets_a_row_and_a_reason() {
     let table = read("class.csv");
     assert!(table.lines().count() == 6 && table.ends_with("\n\"cy\",,,,,,1\n"), "{table}");
 }
+
+#[test]
+fn a_failure_of_the_machine_is_not_blamed_on_the_upload() {
+    let top = directory(&Entries::new());
+    // A directory can be opened, but not read.
+    let unreadable = fs::File::open(&top).unwrap();
+    assert!(Files::read(top.path(), &LAYOUT).unwrap().add_archive("a.zip", unreadable).is_err());
+    assert!(LAYOUT.clean(&top.path().join("missing.zip"), &top.path().join("clean")).is_err());
+}
+
+#[test]
+fn a_loose_or_renamed_file_replaces_a_stub() {
+    let (name, marked) = MARKERS.names().zip(MARKERS.files()).find(|(name, _)| name.ends_with("/election.rs")).unwrap();
+    let other = file(MARKERS.names().last().unwrap(), &MARKERS.files().last().unwrap().text);
+    let (stub, solved) = (file(name, marked.with(|it| Some(blank::todo(marked, it)))), file(name, &marked.text));
+    for (path, expected) in
+        [("election.rs", &solved), ("raft-core/src/election (1).rs", &solved), (&format!("old/{name}"), &stub)]
+    {
+        assert!(clean(&[stub.clone(), other.clone(), file(path, &marked.text)].concat()).0[0] == expected[0], "{path}");
+    }
+    assert!(clean(&file("raft-core/src/election (1).rs", &marked.text)).0 == solved);
+}
+
+#[test]
+fn vendored_code_counts_towards_no_limit() {
+    let crates = (0..101).flat_map(|n| file(&format!("crates/{n}/src/lib.rs"), "")).collect();
+    assert_eq!(clean(&[crates, in_place("")].concat()), (in_place(""), String::new()));
+    for marker in [".cargo-checksum.json", "CACHEDIR.TAG", "pyvenv.cfg"] {
+        // The marker comes after more than 64 MiB, and the solution last.
+        let large = (0..65).flat_map(|n| file(&format!("a/lib/{n}.rs"), vec![0; (1 << 20) + 1]));
+        let mut tar = tar::Builder::new(Vec::new());
+        for (name, contents) in large.chain(file(&format!("a/{marker}"), "")).chain(in_place("")) {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(contents.len() as u64);
+            tar.append_data(&mut header, name, &contents[..]).unwrap();
+        }
+        assert_eq!(clean(&file("a.tar", tar.into_inner().unwrap())), (in_place(""), String::new()), "{marker}");
+    }
+}
+
+#[test]
+fn a_module_may_be_named_target() {
+    for names in [
+        ["target/a/b.rs", "target/mod.rs", "lib.rs"],
+        ["src/log/target/a/b.rs", "src/log/target.rs", "src/lib.rs"],
+        ["raft/target/a/b.go", "raft/target/c/d.go", "raft/solution.go"],
+    ] {
+        let entries = names.map(|name| file(name, LIB)).concat();
+        for upload in [file("a.zip", zip(&entries)), entries] {
+            assert_eq!(clean(&upload).0.iter().filter(|(_, code)| code == LIB.as_bytes()).count(), 3, "{names:?}");
+        }
+    }
+}
+
+#[test]
+fn a_solution_may_have_the_path_of_given_code() {
+    for top in ["raftstore/src/", "ada/raft-core/src/"] {
+        assert!(clean(&raft(top)).0.starts_with(&in_place("")), "{top}");
+    }
+    let python = ["tinykv/solution.py", "tinykv/raft.py"].map(|name| file(name, "from tinykv import raft"));
+    assert!(clean(&python.concat()).0.iter().any(|(name, _)| name == "raft/raft.py"));
+}
+
+#[test]
+fn skipped_files_do_not_hide_which_version_was_graded() {
+    let skipped = (0..MOST_WARNINGS).flat_map(|n| file(&format!("{n}.rar"), "")).collect();
+    assert!(clean(&[skipped, in_place(""), file("old/lib.rs", LIB)].concat()).1.contains("and not old/"));
+}
+
+#[test]
+fn a_resumed_class_gives_no_upload_the_grade_of_another() {
+    let (uploads, out) = (directory(&file("ada.zip", zip(&file("lib.rs", "unsafe {}")))), directory(&Entries::new()));
+    let grade =
+        || class::all(uploads.path(), &Selection::new(vec!["design-rpc".to_owned()], None), out.path()).unwrap();
+    assert!(grade()[0].to_string().contains("`unsafe`"));
+    tree::write(&uploads.path().join("ada/lib.rs"), "static X: u8 = 0;").unwrap();
+    let sheets = grade();
+    assert!(sheets[0].to_string().contains("`static`") && sheets[1].to_string().contains("`unsafe`"));
+}

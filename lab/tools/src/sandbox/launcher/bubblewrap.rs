@@ -7,13 +7,14 @@ use std::{
     process::Command,
 };
 
-use super::{checked, filter};
+use super::{checked, failure::Channel, filter};
 use crate::sandbox::{Access, Job, Role};
 
 /// The job under `bwrap`. It has no `/proc`, through which a test could rewrite its own code.
-pub fn command(job: &Job, access: &Access) -> io::Result<Command> {
+pub fn command(job: &Job, access: &Access, events: &Channel) -> io::Result<Command> {
     let mut command = Command::new("bwrap");
     command.args(["--unshare-all", "--die-with-parent", "--new-session", "--cap-drop", "ALL"]);
+    command.args(["--json-status-fd", &events.descriptor()]);
     if job.role == Role::Test {
         command.args(["--dev", "/dev", "--remount-ro", "/dev"]);
     } else {

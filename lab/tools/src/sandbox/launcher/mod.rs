@@ -7,6 +7,7 @@
 //! Invariant: these processes have one thread, so their children may allocate between `fork` and `exec`.
 
 mod bubblewrap;
+mod failure;
 mod filter;
 mod restricted;
 mod supervisor;
@@ -19,10 +20,11 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use self::supervisor::Owner;
+use self::{failure::Channel, supervisor::Owner};
 use super::{Access, Area, Job, Role, Sandbox, files};
 use crate::{
     error::{Error, Result, at},
+    test_project::single::LAUNCH_FAILED,
     tree,
 };
 
@@ -32,8 +34,13 @@ const OPEN_FILES: u64 = 1024;
 /// Address space beyond the memory limit, which allocators and Go's runtime reserve without using it.
 const RESERVED: u64 = 4 << 30;
 
-/// Runs the job with further arguments. It returns only if the job cannot be started or cleaned up.
+/// Runs the job with further arguments. It exits with [`LAUNCH_FAILED`] if the job cannot be started or cleaned up.
 pub fn launch(job: &str, arguments: Vec<String>) -> Result<()> {
+    exit_as(fork_supervisor(job, arguments).unwrap_or_else(|error| failure::exit(&error)))
+}
+
+/// Returns in both processes, with the status to exit with.
+fn fork_supervisor(job: &str, arguments: Vec<String>) -> Result<ExitStatus> {
     let mut job: Job = serde_json::from_str(job).map_err(|error| Error::Usage(format!("invalid job: {error}")))?;
     job.words.extend(arguments);
     set_limit(libc::RLIMIT_CORE as _, 0).map_err(at("setrlimit"))?;
@@ -42,19 +49,22 @@ pub fn launch(job: &str, arguments: Vec<String>) -> Result<()> {
     let supervisor = checked(unsafe { libc::fork() }).map_err(at("fork"))?;
     if supervisor == 0 {
         supervisor::detach().map_err(at("cannot supervise processes"))?;
-        exit_as(run(job, owner)?);
+        let status = run(job, owner)?;
+        return Ok(if status.code() == Some(LAUNCH_FAILED) { ExitStatus::from_raw(1 << 8) } else { status });
     }
     let mut status = 0;
     // SAFETY: the pointer is valid during the call.
     checked(unsafe { libc::waitpid(supervisor, &mut status, 0) }).map_err(at("waitpid"))?;
-    exit_as(ExitStatus::from_raw(status))
+    Ok(ExitStatus::from_raw(status))
 }
 
 fn run(mut job: Job, owner: Owner) -> Result<ExitStatus> {
     let Some(mut access) = job.access.take() else {
         let mut command = Command::new(&job.words[0]);
-        command.args(&job.words[1..]);
-        return supervisor::run(command, &job, None, owner);
+        let failures = Channel::open().map_err(at("pipe"))?;
+        command.args(&job.words[1..]).env(failure::DESCRIPTOR, failures.descriptor());
+        let status = supervisor::run(command, &job, None, owner)?;
+        return failures.text().lines().next().map_or(Ok(status), |reason| Err(Error::Usage(reason.to_owned())));
     };
     if access.sandbox.uses_chroot() {
         restricted::check_privileges()?;
@@ -82,9 +92,10 @@ fn prepare_test(access: &mut Access) -> Result<()> {
 
 fn confine(job: &Job, access: &Access, owner: Owner) -> Result<ExitStatus> {
     close_inherited_files_on_exec().map_err(at("/proc/self/fd"))?;
-    let mut command = match access.sandbox {
-        Sandbox::Bubblewrap => bubblewrap::command(job, access).map_err(at("bwrap"))?,
-        _ => restricted::command(job, access)?,
+    let events = (access.sandbox == Sandbox::Bubblewrap).then(Channel::open).transpose().map_err(at("pipe"))?;
+    let mut command = match &events {
+        Some(events) => bubblewrap::command(job, access, events).map_err(at("bwrap"))?,
+        None => restricted::command(job, access)?,
     };
     let (memory, disk) = (job.memory.filter(|_| job.role != Role::Build), job.role.disk());
     // SAFETY: this process has one thread.
@@ -93,7 +104,12 @@ fn confine(job: &Job, access: &Access, owner: Owner) -> Result<ExitStatus> {
     if access.sandbox.uses_chroot() && job.role == Role::Build {
         restricted::give_areas(job.role, access, 0)?;
     }
-    status
+    let status = status?;
+    // bwrap exits with 1 if it fails itself, but reports an exit code only for a job that it has started.
+    if status.code() == Some(1) && events.is_some_and(|it| !it.text().contains("exit-code")) {
+        return Err(Error::Usage("bwrap could not start the program".to_owned()));
+    }
+    Ok(status)
 }
 
 /// A file that the grader's caller left open, such as the results, would bypass every check of paths.

@@ -58,10 +58,10 @@ pub fn command(job: &Job, access: &Access) -> Result<Command> {
     // SAFETY: this process has one thread.
     unsafe {
         command.pre_exec(move || {
-            // Only the number of a returned error would reach the parent.
+            // Only the number of a returned error reaches the parent.
             enter(role, &access, user).map_err(|error| {
                 eprintln!("{error}");
-                libc::_exit(1)
+                io::Error::from_raw_os_error(libc::EPERM)
             })
         })
     };

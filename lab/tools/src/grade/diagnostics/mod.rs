@@ -3,6 +3,9 @@
 //! A guided project is compiled with our solution of all others, and a student's helper can cause an error in it.
 //! Invariant: of an error that quotes a hidden line, only its kind and location remain.
 
+mod macros;
+
+pub use self::macros::with_absolute_macros;
 use crate::test_project::sources::Location;
 
 /// Errors whose message the compiled code can compose: a panic in a constant, and `#[diagnostic::on_unimplemented]`.
