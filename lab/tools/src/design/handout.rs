@@ -32,7 +32,7 @@ const TRIMMED: [&str; 7] = [
 ];
 
 /// The features of those crates whose code is removed.
-const FEATURES_OFF: [&str; 6] = ["full", "grpc", "grpc-client", "grpc-server", "guided", "upkeep"];
+const FEATURES_OFF: [&str; 7] = ["full", "grpc", "grpc-client", "grpc-server", "guided", "tester", "upkeep"];
 
 /// Text by path.
 type Files = BTreeMap<String, String>;
