@@ -37,6 +37,9 @@ bash -c "$(printed shrink)" >"$work/shrunk"
 mv "$work/shrunk" "$work/output"
 must_fail_with "(safety)" bash -c "$(printed replay)"
 
+say "the limit on a run's traffic"
+must_fail_with P-TRAFFIC make test-design-raft TEST=m1_elects_a_leader PROGRAM="${faulty/votes_twice/writes_gigabytes}"
+
 say "the order of Go's maps"
 cp -r lab/design/languages/go "$work/go"
 sed -i 's/for _, voter := range n.otherVoters()/for voter := range asSet(n.otherVoters())/' "$work"/go/raft/*.go

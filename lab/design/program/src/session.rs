@@ -26,6 +26,9 @@ use crate::transcript::Transcript;
 /// An audit covers the calls of a run up to this many bytes.
 const RECORDED_BYTES: usize = 32 << 20;
 
+/// A storm of large messages would take a program hours to reach the simulator's limit on steps.
+const RUN_BYTES: usize = 1 << 30;
+
 /// A failed run is repeated for its trace, and many times for shrinking. A known hang is then cut short.
 const TIMEOUT_AFTER_HANG: Duration = Duration::from_secs(2);
 
@@ -70,6 +73,12 @@ pub fn run<T>(program: Program, test: impl FnOnce() -> T) -> T {
 
 fn with_session<T>(work: impl FnOnce(&mut Session) -> T) -> T {
     SESSION.with_borrow_mut(|session| work(session.as_mut().expect("start nodes only inside `Program::supervise`")))
+}
+
+fn check_traffic(bytes: usize) -> Checked {
+    let advice =
+        "look for messages that multiply, as when a leader resends its log after every duplicate of a rejection";
+    if bytes <= RUN_BYTES { Ok(()) } else { Err(broken("P-TRAFFIC", advice)) }
 }
 
 impl Session {
@@ -124,6 +133,7 @@ impl Session {
             lines.truncate(length);
         }
         self.run.transcripts[node.number].whole_calls = lines.len();
+        let outcome = outcome.and_then(|value| check_traffic(self.run.recorded_bytes).map(|()| value));
         let value = outcome.map_err(|broken| self.fail(call::during(broken, &node.name, &call)))?;
         self.run.is_in_call = false;
         Ok(value)

@@ -59,6 +59,10 @@ def syncs_forever():
     on_tick(lambda host: [host.sync(token) for token in range(10**9)])
 
 
+def writes_gigabytes():
+    on_tick(lambda _: os.write(PROTOCOL_OUTPUT, b" " * (64 << 20)))
+
+
 def floods():
     def flood(_):
         while True:
@@ -108,7 +112,9 @@ def survives_in_memory():
 
 
 def survives_in_a_file():
-    recovers_its_term(lambda node: int(Path(str(node)).read_text()), lambda node, term: Path(str(node)).write_text(str(term)))
+    recovers_its_term(
+        lambda node: int(Path(str(node)).read_text()), lambda node, term: Path(str(node)).write_text(str(term))
+    )
 
 
 def votes_twice():

@@ -43,12 +43,12 @@ pub fn one(upload: &Path, selection: &Selection, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Grades each directory and archive in `uploads`, and writes a directory for each into `out`, and a table. A student who
-/// already has a grade keeps it.
+/// Grades each directory, archive and source file in `uploads`, and writes a directory for each into `out`, and a
+/// table. A student who already has a grade keeps it.
 pub fn all(uploads: &Path, selection: &Selection, out: &Path) -> Result<Vec<Sheet>> {
     let mut desk = Desk::new(selection)?;
     let (mut class, mut ungraded, mut reasons) = (Vec::new(), Vec::new(), String::new());
-    for student in students(uploads, out)? {
+    for student in students(uploads, out, |name| desk.is_source(name))? {
         let results = out.join(&student.name);
         match earlier(&desk, &student, &results).transpose().unwrap_or_else(|| grade(&mut desk, &student, &results)) {
             Ok(sheet) => {
@@ -71,7 +71,7 @@ pub fn all(uploads: &Path, selection: &Selection, out: &Path) -> Result<Vec<Shee
     }
 }
 
-fn students(directory: &Path, out: &Path) -> Result<Vec<Student>> {
+fn students(directory: &Path, out: &Path, is_source: impl Fn(&str) -> bool) -> Result<Vec<Student>> {
     let (mut uploads, out) = (Vec::new(), out.canonicalize().ok());
     for entry in fs::read_dir(directory).map_err(at(directory))? {
         let path = entry.map_err(at(directory))?.path();
@@ -79,10 +79,10 @@ fn students(directory: &Path, out: &Path) -> Result<Vec<Student>> {
         if name.starts_with('.') || name == "__MACOSX" || out.is_some() && path.canonicalize().ok() == out {
             continue;
         }
-        if path.is_dir() || path.is_file() && archive_stem(&name).is_some() {
+        if path.is_dir() || path.is_file() && (archive_stem(&name).is_some() || is_source(&name)) {
             uploads.push(path);
         } else {
-            eprintln!("warning: {} was skipped: it is neither a directory nor an archive", sheet::one_line(&name));
+            eprintln!("warning: {} was skipped: it is no directory, archive or source file", sheet::one_line(&name));
         }
     }
     uploads.sort();

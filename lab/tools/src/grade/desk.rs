@@ -118,6 +118,11 @@ impl Desk {
         self.chosen(&self.labs.design).try_for_each(|project| self.compile_solution(Edition::Full, project))
     }
 
+    /// Whether a file with this name can hold a student's code.
+    pub fn is_source(&self, name: &str) -> bool {
+        self.layout.is_source(name)
+    }
+
     /// Grades a directory or an archive. An error is a failure of the grader, and says nothing about the submission.
     pub fn grade(&mut self, student: &str, upload: &Path) -> Result<Sheet> {
         thread::scope(|scope| {

@@ -58,7 +58,14 @@ pub fn write(selection: &Selection, minutes: u32, out: &Path) -> Result<()> {
     }
     write_zip(&files, &out.join(ZIP)).map_err(at(out.join(ZIP)))?;
     println!("{}: upload it to Gradescope, and keep it private: it contains the solution", out.join(ZIP).display());
-    println!("set the timeout to {minutes} minutes or more; docs/lab/gradescope.md gives the container size");
+    let seeds = match env::var("SEEDS") {
+        Ok(seeds) if seeds.contains("..") => format!("the seeds {seeds}"),
+        Ok(seed) => format!("only the seed {seed}"),
+        Err(_) => "the seeds that students run".to_owned(),
+    };
+    let (projects, language) = (selection.projects.join(", "), selection.language.as_deref().unwrap_or("rust"));
+    println!("it grades {projects} in {language} with {seeds}, and needs a timeout of {minutes} minutes");
+    println!("docs/lab/gradescope.md recommends a container size and MINUTES for each kind of assignment");
     Ok(())
 }
 

@@ -20,7 +20,7 @@ pub fn of_sheet(sheet: &Sheet) -> Value {
     for project in &sheet.projects {
         let Graded { id, title, points, possible, .. } = project;
         output.push_str(&format!("\nproject {id}: {title}, {points} of {possible} points\n"));
-        let refusal = project.refusal.iter().map(|reason| format!("not graded: {reason}"));
+        let refusal = project.refusal.iter().map(|reason| format!("no test ran: {reason}"));
         let notes = [project.replaced.clone(), suspects::describe(&project.suspects), project.efficiency.clone()];
         output.extend(refusal.chain(notes.concat()).map(|note| shown(&note)));
         tests.extend(project.tests.iter().map(|mark| test(project, mark)));

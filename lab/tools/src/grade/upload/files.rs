@@ -74,7 +74,9 @@ impl<'a> Files<'a> {
         if upload.is_dir() {
             files.add_directory(upload, "")?;
         } else if layout.is_source(&name) {
-            files.add_source(&name, File::open(upload)?)?;
+            // A learning platform puts the student's name before that of a single file.
+            let entry = layout.solutions.iter().map(|it| it.entry.as_str()).find(|entry| name.ends_with(entry));
+            files.add_source(entry.unwrap_or(&name), File::open(upload)?)?;
         } else {
             files.add_archive(&name, File::open(upload)?)?;
         }

@@ -214,7 +214,7 @@ impl Layout {
         Vec::from_iter(solutions.map(|solution| format!("{}{}", solution.directory, solution.entry))).join(" or ")
     }
 
-    fn is_source(&self, path: &str) -> bool {
+    pub fn is_source(&self, path: &str) -> bool {
         let mut endings =
             [".rs"].into_iter().chain(LANDMARKS).chain(self.solutions.iter().map(SolutionLayout::extension));
         endings.any(|ending| path.ends_with(ending))

@@ -214,6 +214,7 @@ fn every_student_of_a_class_gets_a_row_and_a_reason() {
         file("ben.rar", "Rar!"),
         file("cy.zip", zip(&rejected)),
         file(&format!("dee/{name}"), nested),
+        file("eve_17_lib.rs", "extern crate a;"),
         file("__MACOSX/._ada.zip", ""),
     ];
     let (uploads, out) = (directory(&uploads.concat()), directory(&file("cy/grade.json", "{")));
@@ -227,11 +228,12 @@ fn every_student_of_a_class_gets_a_row_and_a_reason() {
         ("ada.zip", "`unsafe`"),
         ("ben", "not supported"),
         ("dee", "forbidden word `unsafe`"),
+        ("eve_17_lib.rs", "`extern`"),
     ] {
         assert!(read(&format!("{student}/report.txt")).contains(reason), "{student}: {reason}");
     }
     let table = read("class.csv");
-    assert!(table.lines().count() == 6 && table.ends_with("\n\"cy\",,,,,,1\n"), "{table}");
+    assert!(table.lines().count() == 7 && table.ends_with("\n\"cy\",,,,,,1\n"), "{table}");
 }
 
 #[test]
