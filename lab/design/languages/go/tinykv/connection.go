@@ -18,6 +18,7 @@ const (
 // Its methods panic on an error: a program cannot continue without the tester, and hosts return no errors.
 type connection struct {
 	input   *bufio.Scanner
+	output  *bufio.Writer
 	encoder *json.Encoder
 }
 
@@ -42,7 +43,7 @@ func newConnection(input io.Reader, output io.Writer) *connection {
 	writer := bufio.NewWriterSize(output, bufferSize)
 	scanner := bufio.NewScanner(flushingReader{input, writer})
 	scanner.Buffer(make([]byte, bufferSize), math.MaxInt) // one line can hold a whole log
-	return &connection{input: scanner, encoder: json.NewEncoder(writer)}
+	return &connection{input: scanner, output: writer, encoder: json.NewEncoder(writer)}
 }
 
 // read decodes the next line. It returns false at the end of the input.
@@ -87,7 +88,13 @@ func serve[Call any](c *connection, project string, handle func(*Call) any) {
 		if !c.read(&call) {
 			return
 		}
-		c.write(result[any]{"return", handle(&call)})
+		if value := handle(&call); value != nil {
+			c.write(result[any]{"return", value})
+		} else {
+			// Most calls end with this line, so it bypasses the encoder.
+			_, err := c.output.WriteString(`{"op":"return"}` + "\n")
+			check("write to the tester", err)
+		}
 	}
 }
 

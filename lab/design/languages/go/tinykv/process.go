@@ -26,6 +26,7 @@ func init() {
 func run(session func(*connection)) {
 	runtime.GOMAXPROCS(1) // the two sides take turns, so further threads would only cost wake-ups
 	debug.SetMaxStack(maxStackBytes)
+	debug.SetGCPercent(400) // the heap is small, and nearly all garbage
 	defer func() {
 		if cause := recover(); cause != nil {
 			fmt.Fprintf(os.Stderr, "panic: %v\n%s", cause, solutionFrames())
