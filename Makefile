@@ -125,7 +125,7 @@ hint: setup-rust ## show the contract of an exercise, and further hints in steps
 	@$(xtask) hint $(or $(EXERCISE),$(error EXERCISE is required. Example: make hint EXERCISE=election::tick_election)) $(if $(STEP),--step $(STEP))
 
 .PHONY: replay-test
-replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,... GIVEN=raft)
+replay-test: setup-rust ## rerun one graded test with a given seed, and show all its output (TEST=basic_2b SEED=7 SEEDS=0..9; in a design project ONLY=fault:3,... GIVEN=raft PROGRAM=command)
 	@$(if $(SEED),SEEDS=$(SEED)) $(xtask) replay-test $(or $(TEST),$(error TEST is required. Example: make replay-test TEST=basic_2b SEED=7))
 
 .PHONY: check-contract
@@ -200,7 +200,7 @@ replay: setup-rust ## replay one simulated seed, and check that it is determinis
 	cargo run -p test-raftstore --bin sim -- --replay $(or $(SEED),$(error SEED is required. Example: make replay SEED=7)) $(if $(ONLY),--only $(ONLY)) $(if $(TRACE),--trace $(TRACE))
 
 .PHONY: shrink
-shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7; TEST=name GIVEN=raft for a design project's test)
+shrink: setup-rust ## reduce a failing seed to the faults and operations that it needs to fail (SEED=7; TEST=name GIVEN=raft PROGRAM=command for a design project's test)
 	$(if $(SEED),,$(error SEED is required. Example: make shrink SEED=7))
 	$(if $(TEST),@SEEDS=$(SEED) $(xtask) shrink-test $(TEST),cargo run -p test-raftstore --bin sim -- --shrink $(SEED))
 

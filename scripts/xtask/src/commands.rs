@@ -95,7 +95,7 @@ fn targets(makefile: &str, labs: &Labs) -> Targets {
 
 /// What a shell would make of the first command of a line, without what stands for something: brackets around what may be left out, dots, and names in capital letters.
 fn words(line: &str) -> Vec<String> {
-    let first = [" #", " | ", " && "].iter().fold(line, |line, end| line.split(end).next().unwrap_or_default());
+    let first = [" #", " | ", " && ", " 2>", " > ", " < "].iter().fold(line, |line, end| line.split(end).next().unwrap_or_default());
     // What is quoted is one word.
     let quoted = first
         .split('"')
@@ -186,6 +186,8 @@ mod tests {
             "make",
             "make sim SEEDS=0..9   # comment",
             "SEEDS=1 make sim | head",
+            "make sim 2>&1 | head",
+            "make sim > log",
             "make sim SEEDS=\"0..9 20..30\"",
             "make test-project2aa TEST=vote",
             "ls SEEDS=1",
