@@ -95,7 +95,9 @@ fn targets(makefile: &str, labs: &Labs) -> Targets {
 
 /// What a shell would make of the first command of a line, without what stands for something: brackets around what may be left out, dots, and names in capital letters.
 fn words(line: &str) -> Vec<String> {
-    let first = [" #", " | ", " && ", " 2>", " > ", " < "].iter().fold(line, |line, end| line.split(end).next().unwrap_or_default());
+    let first = [" #", " | ", " && ", " 2>", " > ", " < "]
+        .iter()
+        .fold(line, |line, end| line.split(end).next().unwrap_or_default());
     // What is quoted is one word.
     let quoted = first
         .split('"')
