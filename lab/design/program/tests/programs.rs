@@ -162,6 +162,17 @@ fn nondeterminism_is_told_from_shared_state() {
     report(ELECTION, "shares_a_counter", &[], &["  P-STATE  ", "shares state between nodes"]);
 }
 
+/// In the runs that are not audited, only this keeps a node from recovering out of a global variable.
+#[test]
+fn a_node_restarts_in_another_process() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let record = format!("case $line in *start_server*) echo $$ >>'{}';; esac", file.path().display());
+    let command = format!(r#"while read -r line; do {record}; echo '{{"op":"return","value":1}}'; done"#);
+    Program::new(command, "rpc").supervise(|| (0..3).for_each(|_| drop(rpc::start_server(Default::default()))));
+    let processes = Vec::from_iter(BufReader::new(file).lines().map(Result::unwrap));
+    assert!(processes.len() == 3 && processes.windows(2).all(|pair| pair[0] != pair[1]), "{processes:?}");
+}
+
 #[test]
 fn state_that_survives_a_crash_in_memory_is_reported() {
     report("m3_survives_power_failures_raft", "survives_in_memory", &[], &["  P-STATE  ", "across a simulated crash"]);
