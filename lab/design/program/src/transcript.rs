@@ -51,7 +51,8 @@ impl PartialEq for Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
-        writeln!(formatter, "got the same calls twice\n  after          {}", self.input)?;
+        writeln!(formatter, "got the same calls twice (\"node\" in a call is a handle, not an id)")?;
+        writeln!(formatter, "  after          {}", self.input)?;
         writeln!(formatter, "  it once wrote  {}", self.recorded)?;
         match &self.repeated {
             Ok(line) => write!(formatter, "  and once       {}", excerpt(line)),

@@ -1,7 +1,7 @@
 //! `tinykv-tester`: runs the graded tests of RPC, Raft and Raft's finale on a program in any language.
 //!
 //! The tests, their points and the trace viewer are built in, so students need neither Rust nor this tree. The tester
-//! exits with 0 if all chosen tests pass, with 1 otherwise, and with 2 on a usage error.
+//! exits with 0 if all chosen tests pass, with 1 otherwise, and with 2 if it cannot parse its arguments.
 
 use std::env;
 use std::error::Error;

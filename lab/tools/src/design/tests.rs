@@ -6,7 +6,7 @@ use std::{
     sync::LazyLock,
 };
 
-use super::{Solution, Track, handout, language::Language, language_handout::pages};
+use super::{Solution, Track, handout, language::Language};
 use crate::{error::Error, grade::layers, handout::threes_of, labs::Labs, snapshot::Snapshot, tree};
 
 fn rejection(code: &str) -> Option<String> {
@@ -76,7 +76,8 @@ fn each_part_comes_with_its_release_and_stays() {
     assert_eq!(["raft-core/", "tests/chaos/", "tests/chaos/preload"].map(first_with), [Some(2), Some(3), None]);
     let languages = Language::all().unwrap();
     for name in tree::files().unwrap().iter().filter(|name| name.starts_with("docs/lab/design/")) {
-        let is_for_a_language = languages.iter().any(|it| pages::is_handed_out(name, it));
+        let page = name.trim_start_matches("docs/lab/design/").trim_end_matches(".md");
+        let is_for_a_language = page == "protocol" || languages.iter().any(|language| language.name == page);
         assert!(first_with(name).is_some() || is_for_a_language, "no release has {name}; add it to track.toml");
     }
     for pair in RELEASES.windows(2) {

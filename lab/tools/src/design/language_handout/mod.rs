@@ -5,7 +5,7 @@
 //!
 //! Invariant: it has no reference solution, and nothing in it needs Rust.
 
-pub(super) mod pages;
+mod pages;
 #[cfg(test)]
 mod tests;
 
