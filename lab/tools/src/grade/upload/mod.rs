@@ -76,6 +76,8 @@ pub struct Upload {
     pub released: BTreeSet<String>,
     /// The language of each solution that was found, by package; `None` is Rust.
     pub languages: BTreeMap<String, Option<Language>>,
+    /// Whether none of it was read. The only warning then says why.
+    is_unreadable: bool,
 }
 
 impl Layout {
@@ -149,7 +151,10 @@ impl Layout {
                 }
             }
             Err(error) if files::is_host_error(&error) => return Err(at(source)(error)),
-            Err(error) => upload.warnings.push(format!("the upload cannot be read: {error}")),
+            Err(error) => {
+                upload.warnings.push(format!("the upload cannot be read: {error}"));
+                upload.is_unreadable = true;
+            }
         }
         tree::remove(root)?;
         fs::create_dir_all(root).map_err(at(root))?;
@@ -229,7 +234,8 @@ impl Layout {
 impl Upload {
     /// Why a project is not graded when its files, `expected`, are missing. What was skipped may be the cause.
     pub fn lacks(&self, expected: &str) -> String {
-        [&[format!("found no {expected} in the upload")], &self.warnings[..]].concat().join("\n")
+        let missing = (!self.is_unreadable).then(|| format!("found no {expected} in the upload"));
+        Vec::from_iter(missing.into_iter().chain(self.warnings.iter().cloned())).join("\n")
     }
 }
 

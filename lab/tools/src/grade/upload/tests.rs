@@ -73,6 +73,14 @@ fn clean(entries: &Entries) -> (Entries, String) {
 }
 
 #[test]
+fn an_oversized_upload_is_not_said_to_lack_its_files() {
+    let large = (0..65).flat_map(|n| file(&format!("{n}.rs"), vec![b' '; 1 << 20]));
+    let (source, root) = (directory(&large.chain(raft("")).collect()), tempfile::tempdir().unwrap());
+    let reason = LAYOUT.clean(source.as_ref(), root.path()).unwrap().lacks("lib.rs");
+    assert!(reason.starts_with("the upload cannot be read: it is too large"), "{reason}");
+}
+
+#[test]
 fn a_solution_is_found_however_it_is_wrapped() {
     let tops = ["", "src/", "a/b c/src/", "solution/src/", "rpc/"].map(raft);
     let trees = ["", "ada/lab-main/", "raft/"].map(in_place);
