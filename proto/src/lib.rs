@@ -43,6 +43,21 @@ pub const RESTORE_MARKER_PREFIX: &str = "/tinykv/restore/";
 /// The prefix of the receipts that finished restores leave. It sorts after all markers, and so ends their range.
 pub const RESTORE_RECEIPT_PREFIX: &str = "/tinykv/restore/~finished/";
 
+/// The prefix of the etcd keys that record the last good backups. `scheduled/` or `manual/` follows it, and then
+/// `cluster`, `v1` or `keyspace/ID`. The value is the time of the snapshot in Unix seconds, as a decimal number.
+pub const BACKUP_RECORD_PREFIX: &str = "/tinykv/backup/";
+
+/// The prefix of the etcd keys in which stores announce transactional range deletions. `v1` or a keyspace's id follows
+/// it.
+pub const RANGE_DELETION_PREFIX: &str = "/tinykv/range-deletion/";
+
+/// Whether an etcd key is one of the cluster's own records. They are exempt from the quota, and no backup has them.
+pub fn is_reserved_etcd_key(key: &[u8]) -> bool {
+    [RESTORE_MARKER_PREFIX, BACKUP_RECORD_PREFIX, RANGE_DELETION_PREFIX]
+        .iter()
+        .any(|prefix| key.starts_with(prefix.as_bytes()))
+}
+
 /// The user agent of a connection whose requests a scheduler follower forwards to its leader.
 pub const FORWARDING_USER_AGENT: &str = "tinykv-forwarding";
 

@@ -39,8 +39,30 @@ pub struct RemoveResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::pdpb::ResponseHeader>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransferLeaderRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::RequestHeader>,
+    /// The new leader.
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransferLeaderResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::pdpb::ResponseHeader>,
+}
 #[cfg(feature = "grpc-client")]
-crate::codec::travels!(Piece, JoinRequest, RemoveRequest, Done, JoinResponse, RemoveResponse);
+crate::codec::travels!(
+    Piece,
+    JoinRequest,
+    RemoveRequest,
+    TransferLeaderRequest,
+    Done,
+    JoinResponse,
+    RemoveResponse,
+    TransferLeaderResponse
+);
 /// The client of `memberpb.Members`.
 #[cfg(feature = "grpc-client")]
 pub mod members_client {
@@ -126,6 +148,13 @@ pub mod members_client {
         ) -> Result<tonic::Response<super::RemoveResponse>, tonic::Status> {
             crate::client::unary(&mut self.0, "/memberpb.Members/Remove", request.into_request()).await
         }
+        /// Calls `TransferLeader`.
+        pub async fn transfer_leader(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
+        ) -> Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status> {
+            crate::client::unary(&mut self.0, "/memberpb.Members/TransferLeader", request.into_request()).await
+        }
     }
 }
 /// The server of `memberpb.Members`.
@@ -159,6 +188,14 @@ pub mod members_server {
             &self,
             request: tonic::Request<super::RemoveRequest>,
         ) -> Result<tonic::Response<super::RemoveResponse>, tonic::Status>;
+        /// Answers `TransferLeader`.
+        async fn transfer_leader(
+            &self,
+            request: tonic::Request<super::TransferLeaderRequest>,
+        ) -> Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status> {
+            let _ = request;
+            Err(crate::server::unimplemented("/memberpb.Members/TransferLeader"))
+        }
     }
     /// Serves the service with a `T`. Clones share it.
     #[derive(Debug)]
@@ -230,6 +267,9 @@ pub mod members_server {
                 "/memberpb.Members/Raft" => call.client_streaming(|request| async move { service.raft(request).await }),
                 "/memberpb.Members/Join" => call.unary(|request| async move { service.join(request).await }),
                 "/memberpb.Members/Remove" => call.unary(|request| async move { service.remove(request).await }),
+                "/memberpb.Members/TransferLeader" => {
+                    call.unary(|request| async move { service.transfer_leader(request).await })
+                }
                 _ => call.unknown(),
             }
         }
