@@ -1,23 +1,32 @@
-//! Decides whether the backslashes of a file that is not an untouched export are text or escapes.
+//! Decides whether the backslashes of a file are text or escapes.
 //!
-//! One meaning holds for the whole file. `C:\Users` can only be text, `Zo\xc3\xab` is almost certainly escaped, and
-//! `\\server` or `D:\x64` could be either.
+//! One meaning holds for the whole file. `C:\Users` can only be text, while `\\server` and `D:\x86` could be either.
+//! Invariant: without a flag, escapes are decoded only if the file shows that an export wrote them. Sorted keys under
+//! the header `key,value` do not show that, because other programs write those too.
 
 use kv_types::text::unescape;
 
 use super::options::Backslashes;
+use super::origin::Origin;
 use super::rows::Syntax;
 use super::source::Source;
 use super::{excerpt, spelling};
 use crate::error::Result;
+
+const REMEDY: &str = "pass --backslashes literal to keep backslashes as text, or --backslashes escapes to read \\xNN \
+                      as a byte and \\\\ as one backslash, as in a file from `tinykv export`";
 
 /// What a field with a backslash says about its file.
 #[derive(Clone, Copy)]
 enum Evidence {
     /// It is not valid as escaped text.
     Text,
-    /// It is escaped in a way that ordinary text is not.
-    Escaped,
+    /// It is a cell that an export has protected from spreadsheets.
+    Protected,
+    /// It has escapes for a control character or for consecutive bytes, which ordinary text does not.
+    Binary,
+    /// It has such escapes, but in a notation that other programs store as text.
+    Foreign,
     /// It is valid as escaped text, but has an escape that no export writes.
     Needless,
     /// An export and a person could both have written it.
@@ -26,53 +35,67 @@ enum Evidence {
 
 fn evidence(text: &str) -> Evidence {
     let Some(bytes) = unescape(text) else { return Evidence::Text };
-    let readable = spelling::readable(&bytes);
-    if text != readable && text == spelling::cell(&bytes) {
-        return Evidence::Escaped;
+    let (mut has_printable, mut has_binary) = (false, false);
+    for part in text.split("\\\\") {
+        let mut follows_escape = false;
+        for rest in part.split("\\x").skip(1) {
+            let Some(byte) = rest.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok()) else { continue };
+            has_printable |= (b' '..=b'~').contains(&byte);
+            // One high byte is not enough: `\x86` is a common directory name.
+            has_binary |= byte.is_ascii_control() || follows_escape;
+            follows_escape = rest.len() == 2;
+        }
     }
-    // Every byte that is escaped, in order.
-    let escaped: Vec<u8> = text
-        .split("\\\\")
-        .flat_map(|part| part.split("\\x").skip(1))
-        .filter_map(|rest| u8::from_str_radix(rest.get(..2)?, 16).ok())
-        .collect();
-    if escaped.iter().any(|byte| (b' '..=b'~').contains(byte)) {
-        Evidence::Needless
-    } else if escaped.len() > 1 || escaped.iter().any(u8::is_ascii_control) {
-        Evidence::Escaped
-    } else {
-        // One high byte is not enough: `\x86` is a common directory name.
-        Evidence::Either
+    match (has_printable, has_binary) {
+        (false, false) => Evidence::Either,
+        (true, _) if text != spelling::cell(&bytes) => Evidence::Needless,
+        _ if is_foreign_notation(text) => Evidence::Foreign,
+        (true, _) => Evidence::Protected,
+        (false, true) => Evidence::Binary,
     }
 }
 
-/// Reads all rows. Adds a note if it decides for escapes, and fails if the file does not decide.
+/// PostgreSQL's `bytea`, a string literal, a character class, a terminal's colour code, or an escaped space or quote.
+fn is_foreign_notation(text: &str) -> bool {
+    text.strip_prefix("\\x").is_some_and(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))
+        || ["b'", "b\"", r"\x20", r"\x27"].iter().any(|start| text.starts_with(start))
+        || [r"'\x", "\"\\x", r"[\x", r"[^\x", r"-\x", r"\x1b["].iter().any(|part| text.contains(part))
+}
+
+/// Whether an exported row has backslashes, but nothing that shows them to be escapes.
+pub fn is_ambiguous(fields: [&str; 2]) -> bool {
+    fields.iter().any(|text| text.contains('\\'))
+        && !fields.iter().any(|text| matches!(evidence(text), Evidence::Protected | Evidence::Binary))
+}
+
+/// Adds a note if it infers escapes, and fails if the file does not decide.
 pub fn detect(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Result<Backslashes> {
+    if syntax.origin == Origin::MarkedExport {
+        return Ok(Backslashes::Escapes);
+    }
     // The line and the text of the first field with each kind of evidence.
-    let mut first: [Option<(u64, String)>; 4] = Default::default();
+    let mut first: [Option<(u64, String)>; 6] = Default::default();
     let mut rows = syntax.rows(source);
     while let Some(row) = rows.read()? {
         for text in row.texts().filter(|text| text.contains('\\')) {
             first[evidence(text) as usize].get_or_insert_with(|| (row.line, excerpt(text)));
         }
     }
-    let remedy = "pass --backslashes literal to keep backslashes as text, or --backslashes escapes to read \\xNN as a \
-                  byte and \\\\ as one backslash";
-    match first {
-        [Some((line, text)), Some((other_line, escaped)), _, _] => Err(source
-            .error(line, format!("{text} is not escaped, but {escaped} on line {other_line} seems to be; {remedy}"))),
-        [Some(_), None, _, _] | [None, None, None, None] => Ok(Backslashes::Literal),
-        [None, _, Some((line, text)), _] | [None, None, None, Some((line, text))] => {
-            Err(source.error(line, format!("{text} could be plain or escaped text; {remedy}")))
-        }
-        [None, Some((line, text)), None, _] => {
-            notes.push(note(line, &text));
-            Ok(Backslashes::Escapes)
-        }
+    let [plain, protected, binary, foreign, needless, either] = first.each_ref().map(Option::as_ref);
+    if let Some((line, text)) = plain {
+        let Some((other_line, escaped)) = protected.or(binary).or(foreign) else { return Ok(Backslashes::Literal) };
+        let reason = format!("{text} is not escaped, but {escaped} on line {other_line} seems to be");
+        return Err(source.error(*line, format!("{reason}; {REMEDY}")));
     }
-}
-
-/// Tells the user that the field `excerpt` is not imported as it stands.
-pub fn note(line: u64, excerpt: &str) -> String {
-    format!("line {line}: decoding the escapes in {excerpt} and elsewhere; --backslashes literal keeps them as text")
+    let exported = protected.or(binary.filter(|_| syntax.origin == Origin::LikeExport));
+    if let (Some((line, text)), None) = (exported, needless) {
+        notes.push(format!(
+            "line {line}: decoding the escapes in {text} and elsewhere; --backslashes literal keeps them as text"
+        ));
+        return Ok(Backslashes::Escapes);
+    }
+    match needless.or([binary, foreign, either].into_iter().flatten().min()) {
+        Some((line, text)) => Err(source.error(*line, format!("{text} could be plain or escaped text; {REMEDY}"))),
+        None => Ok(Backslashes::Literal),
+    }
 }

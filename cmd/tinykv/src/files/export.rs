@@ -1,6 +1,7 @@
 //! `tinykv export`: writes a key range to a new file or to standard output.
 //!
 //! Transactional pairs all come from one snapshot, also across an interruption. A safe-point hold protects it from GC.
+//! Nothing protects it from a range deletion, so the export checks for one before it reports success.
 
 use std::io::Write;
 use std::ops::Bound;
@@ -21,6 +22,8 @@ use crate::error::{Error, Result};
 
 /// How long the snapshot of a killed export is kept for resuming.
 const HOLD_TTL: Duration = Duration::from_secs(10 * 60);
+const TORN: &str = "a range deletion (KvDeleteRange or UnsafeDestroyRange) ran during the export. It removes all \
+                    versions of its keys, so the snapshot may be incomplete";
 
 #[derive(Args, Debug)]
 pub struct Export {
@@ -49,12 +52,7 @@ impl Export {
                 let name = self.file.display();
                 Error::Usage(format!("{name}: the file name must end in .csv, .tsv or .jsonl; or pass --format"))
             })?;
-        let key = |text: &str| {
-            unescape(text).map(Vec::from).ok_or_else(|| {
-                Error::Usage(format!("invalid key `{text}`: a backslash must be followed by xNN or another backslash"))
-            })
-        };
-        let (from, to) = (key(&self.from)?, self.to.as_deref().map(key).transpose()?);
+        let (from, to) = key_range(&self.from, self.to.as_deref())?;
         let job = Job { dataset: Dataset::of(client, self.raw), format, from, to };
         if is_stream { ignore_closed_pipe(self.print(client, &job).await) } else { self.save(client, &job).await }
     }
@@ -72,8 +70,14 @@ impl Export {
             write(entries.iter().map(|entry| spelling.line(entry)).collect())
         })
         .await;
+        let timestamp = hold.as_ref().map(SafePointHold::ts);
         release(hold).await;
-        scanned.map(|()| eprintln!("exported {}", pair_count(count)))
+        scanned?;
+        if is_torn(client, timestamp).await? {
+            return Err(Error::Usage(format!("{TORN}. Discard the output, and run the command again")));
+        }
+        eprintln!("exported {}", pair_count(count));
+        Ok(())
     }
 
     async fn save(&self, client: &Client, job: &Job) -> Result<()> {
@@ -90,12 +94,44 @@ impl Export {
             Ok(())
         })
         .await?;
+        if is_torn(client, part.content.timestamp).await? {
+            release(hold).await;
+            part.discard()?;
+            let name = self.file.display();
+            return Err(Error::Usage(format!("{TORN}. {name} was not written; run the command again to start over")));
+        }
         let count = part.content.pairs;
         part.finish(&self.file)?;
         release(hold).await;
         bar.finish_and_clear();
         println!("exported {} to {}", pair_count(count), self.file.display());
         Ok(())
+    }
+}
+
+/// The bounds that `--from` and `--to` give. A range that can hold no key is a mistake, not an empty export.
+pub(super) fn key_range(from: &str, to: Option<&str>) -> Result<(Vec<u8>, Option<Vec<u8>>)> {
+    let key = |text: &str| {
+        unescape(text).map(Vec::from).ok_or_else(|| {
+            Error::Usage(format!("invalid key `{text}`: a backslash must be followed by xNN or another backslash"))
+        })
+    };
+    match (key(from)?, to.map(key).transpose()?) {
+        (_, Some(to)) if to.is_empty() => {
+            Err(Error::Usage("--to is empty; omit it to export up to the last key".to_owned()))
+        }
+        (from, Some(to)) if from >= to => {
+            Err(Error::Usage("the key range is empty: --from must be less than --to, which is exclusive".to_owned()))
+        }
+        range => Ok(range),
+    }
+}
+
+/// Whether a range deletion may have removed pairs from the snapshot at `timestamp`. A raw export has none.
+async fn is_torn(client: &Client, timestamp: Option<u64>) -> Result<bool, CallError> {
+    match timestamp {
+        Some(timestamp) => client.has_range_deletion_since(timestamp).await,
+        None => Ok(false),
     }
 }
 
@@ -133,14 +169,21 @@ async fn scan(
     Ok(())
 }
 
-/// Holds the snapshot that `part` comes from. If there is none, or GC has passed it, starts over with a new one.
+/// Holds the snapshot that `part` comes from. If there is none, or it is no longer whole, starts over with a new one.
 async fn hold_snapshot_of(client: &Client, part: &mut Part) -> Result<SafePointHold> {
     if let Some(timestamp) = part.content.timestamp {
         match hold(client, timestamp).await {
             Err(CallError::Refused(_)) => {
                 eprintln!("note: the snapshot in {} has been garbage-collected; starting over", part.path.display());
             }
-            held => return Ok(held?),
+            Err(error) => return Err(error.into()),
+            Ok(hold) => {
+                if !client.has_range_deletion_since(timestamp).await? {
+                    return Ok(hold);
+                }
+                release(Some(hold)).await;
+                eprintln!("note: a range deletion ran after the snapshot in {}; starting over", part.path.display());
+            }
         }
     }
     part.clear()?;
@@ -150,6 +193,7 @@ async fn hold_snapshot_of(client: &Client, part: &mut Part) -> Result<SafePointH
 }
 
 async fn hold_new_snapshot(client: &Client) -> Result<SafePointHold, CallError> {
+    client.await_range_deletions().await?;
     hold(client, client.transactions().snapshot().await?.ts()).await
 }
 

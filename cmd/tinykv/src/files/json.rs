@@ -46,10 +46,16 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The row on a line, or `None` for a blank line, a comment or a skipped null.
+/// Whether a line starts with `//` or `#`, as no JSON does.
+pub fn is_comment(text: &str) -> bool {
+    let text = text.trim_start().trim_start_matches('\u{feff}');
+    text.starts_with("//") || text.starts_with('#')
+}
+
+/// The row on a line, or `None` for a blank line or a skipped null.
 pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>, String> {
     let text = text.trim().trim_start_matches('\u{feff}');
-    if text.is_empty() || text.starts_with("//") || text.starts_with('#') {
+    if text.is_empty() {
         return Ok(None);
     }
     if text.starts_with('[') {
@@ -82,6 +88,7 @@ pub fn parse(line: u64, text: &str, options: &ReadOptions) -> Result<Option<Row>
         is_document: !value.starts_with('"'),
         expiry: unquote(expiry)?,
         ignored_field: fields.0.into_iter().next().map(|(name, _)| name),
+        ..Row::default()
     }))
 }
 

@@ -48,15 +48,31 @@ pub struct Layout {
     pub expiry: Option<usize>,
     /// The number of columns. Text in a later field is an error.
     pub width: usize,
+    /// Whether the file is tab-separated, and has not shown that its quotes are syntax.
+    pub doubts_quotes: bool,
 }
 
 impl Layout {
     /// The layout that an export writes.
     pub fn of_export(delimiter: char, has_expiry: bool) -> Self {
-        let dialect =
-            Dialect { delimiter, has_quotes: true, has_comments: false, trims_start: false, trims_end: false };
+        let dialect = Dialect {
+            delimiter,
+            has_quotes: true,
+            has_comments: false,
+            has_hash_keys: false,
+            trims_start: false,
+            trims_end: false,
+        };
         let width = 2 + usize::from(has_expiry);
-        Self { dialect, header_line: 1, key: 0, value: 1, expiry: has_expiry.then_some(2), width }
+        Self {
+            dialect,
+            header_line: 1,
+            key: 0,
+            value: 1,
+            expiry: has_expiry.then_some(2),
+            width,
+            doubts_quotes: delimiter == '\t',
+        }
     }
 
     /// Detects what `options` leave open, and adds to `notes` what the user should know about the result.
@@ -74,14 +90,19 @@ impl Layout {
                 if let Some(error) = sample.error.take() {
                     return Err(error);
                 }
-                let has_names = [&options.key_column, &options.value_column].into_iter().flatten().any(|c| is_name(c));
-                let below_title = sample.rows.iter().position(|row| row.width() > 1 && !row.resembles_comment());
-                let header = below_title.filter(|_| options.header || has_names);
+                let header = sample.announced_header(source, options)?;
                 (sample, header)
             }
         };
-        let mut layout =
-            Self { dialect: sample.dialect, header_line: skipped, key: 0, value: 1, expiry: None, width: 2 };
+        let mut layout = Self {
+            dialect: sample.dialect,
+            header_line: skipped,
+            key: 0,
+            value: 1,
+            expiry: None,
+            width: 2,
+            doubts_quotes: false,
+        };
         match header {
             Some(header) => {
                 check_title(source, &sample.rows[..header], &sample.rows[header], notes)?;
@@ -89,6 +110,8 @@ impl Layout {
             }
             None => layout.use_positions(source, &sample.rows, options, notes)?,
         }
+        layout.doubts_quotes =
+            layout.dialect.delimiter == '\t' && !layout.dialect.trims_start && !sample.shows_quoting(header);
         if layout.key == layout.value {
             let column = layout.key + 1;
             let reason = format!("column {column} is both key and value; pass --key-column and --value-column");
@@ -138,10 +161,14 @@ impl Layout {
             notes.push(format!("line {}: ignoring the columns {}", header.line, unused.join(", ")));
         }
         // A header such as `key, value` shows that the file's author pads fields.
-        if !options.trim && names.iter().skip(1).any(|name| name.starts_with(' ')) {
+        if !options.trim && names.len() > 1 && names[1..].iter().all(|name| name.starts_with(' ')) {
             self.dialect.trims_start = true;
             self.dialect.trims_end = names[0].ends_with(' ');
-            notes.push(format!("line {}: the header is padded, so padding outside quotes is removed", header.line));
+            let line = header.line;
+            notes.push(format!(
+                "line {line}: the header is padded, so padding outside quotes is removed; --skip-lines {line} \
+                 --no-header keeps it"
+            ));
         }
         Ok(())
     }
@@ -163,17 +190,20 @@ impl Layout {
         self.key = key.unwrap_or(usize::from(value == Some(0)));
         self.value = value.unwrap_or(usize::from(self.key == 0));
         let Some(first) = rows.first() else { return Ok(()) };
-        if key.or(value).is_some() {
-            self.width = first.fields.len().max(self.key.max(self.value) + 1);
+        self.width = self.key.max(self.value) + 1;
+        if key.and(value).is_some() {
+            self.width = self.width.max(first.fields.len());
+        } else if key.or(value).is_some() && first.width() > 2 {
+            let reason = format!("the row has {} columns; pass both --key-column and --value-column", first.width());
+            return Err(source.error(first.line, reason));
         }
         if options.no_header {
             return Ok(());
         }
         let row = excerpt(&first.fields.join(&self.dialect.delimiter.to_string()));
-        let is_column_name = |field: &String| COLUMN_NAMES.iter().any(|name| is_same_name(field, name));
         // `k,v` is more often sample data than a header.
         let is_sample = first.fields.iter().all(|field| field.len() == 1);
-        if first.width() >= 2 && !is_sample && first.fields[..first.width()].iter().all(is_column_name) {
+        if !is_sample && has_usual_names(first) {
             let reason = format!("{row} may be a header; pass --header if it is, or --no-header if it is a pair");
             return Err(source.error(first.line, reason));
         }
@@ -202,6 +232,7 @@ impl Sample {
             delimiter,
             has_quotes: !options.no_quotes,
             has_comments: options.comments,
+            has_hash_keys: options.no_comments,
             trims_start: options.trim,
             trims_end: options.trim,
         };
@@ -210,7 +241,7 @@ impl Sample {
         while sample.rows.len() < SAMPLE_ROWS && bytes < SAMPLE_BYTES && sample.error.is_none() {
             match records::read(&mut lines, dialect) {
                 Ok(None) => break,
-                Ok(Some(record)) if record.is_filler() => {}
+                Ok(Some(record)) if record.is_blank() || record.is_comment() => {}
                 Ok(Some(record)) => {
                     bytes += record.fields.iter().map(|field| field.len() + size_of::<String>()).sum::<usize>();
                     sample.rows.push(record);
@@ -227,6 +258,37 @@ impl Sample {
             [options.key_column.as_deref().unwrap_or("key"), options.value_column.as_deref().unwrap_or("value")];
         let has_column = |row, name| is_name(name) && columns_named(row, name).next().is_some();
         self.rows.iter().position(|row| !options.no_header && names.iter().all(|name| has_column(row, *name)))
+    }
+
+    /// The header that the flags announce, if no row has the names of both columns.
+    fn announced_header(&self, source: &Source, options: &ReadOptions) -> Result<Option<usize>> {
+        let has_names = [&options.key_column, &options.value_column].into_iter().flatten().any(|name| is_name(name));
+        if options.no_header || !(options.header || has_names) || self.rows.is_empty() {
+            return Ok(None);
+        }
+        let index = self.rows.iter().position(|row| row.width() > 1 && !row.resembles_comment()).unwrap_or(0);
+        let header = &self.rows[index];
+        // If a row such as `id,` or `# id,name` is the header, then the row below it is a pair.
+        match self.rows[..index].iter().rfind(|row| row.fields.len() > 1) {
+            Some(row) if !has_names && !has_usual_names(header) => {
+                let (line, above) = (header.line, header.line - 1);
+                let remedy = format!(
+                    "pass --skip-lines {above} with --header if line {line} is, or with --no-header if line {line} is \
+                     a pair"
+                );
+                Err(source.error(row.line, format!("this row or line {line} could be the header; {remedy}")))
+            }
+            _ => Ok(Some(index)),
+        }
+    }
+
+    /// Whether the file's writer quotes fields: in the header, throughout the first row, or where a field needs it.
+    fn shows_quoting(&self, header: Option<usize>) -> bool {
+        let quotes_first_row = match header {
+            Some(header) => !self.rows[header].quoted.is_empty(),
+            None => self.rows.first().is_some_and(|row| row.quoted.len() == row.fields.len()),
+        };
+        quotes_first_row || self.rows.iter().any(Record::needs_quotes)
     }
 
     fn split_rows(&self) -> usize {
@@ -270,7 +332,10 @@ fn check_title(source: &Source, title: &[Record], header: &Record, notes: &mut V
         return Err(source.error(row.line, format!("{reason}; {remedy}")));
     }
     if let Some(row) = title.first() {
-        notes.push(format!("line {}: skipping the title above the header on line {}", row.line, header.line));
+        let (line, header) = (row.line, header.line);
+        notes.push(format!(
+            "line {line}: skipping the title above the header on line {header}; --no-header reads both as pairs"
+        ));
     }
     Ok(())
 }
@@ -284,6 +349,11 @@ pub fn delimiter_argument(delimiter: char) -> String {
 pub fn is_same_name(field: &str, name: &str) -> bool {
     let field = field.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\u{feff}'));
     field.chars().flat_map(char::to_lowercase).eq(name.chars().flat_map(char::to_lowercase))
+}
+
+fn has_usual_names(row: &Record) -> bool {
+    let is_usual = |field: &String| COLUMN_NAMES.iter().any(|name| is_same_name(field, name));
+    row.width() >= 2 && row.fields[..row.width()].iter().all(is_usual)
 }
 
 fn columns_named<'a>(row: &'a Record, name: &'a str) -> impl Iterator<Item = usize> + 'a {

@@ -1,18 +1,21 @@
 //! `tinykv import` and `tinykv export`: pairs in CSV and JSON Lines files.
 //!
-//! An import reads its input several times: `source` decodes it, `layout` and `backslashes` find out how to read it,
-//! `plan` checks every row, and only then `import` writes. Invariants:
+//! An import reads its input several times: `source` decodes it, `origin`, `layout` and `backslashes` find out how to
+//! read it, `plan` checks every row, and only then `import` writes. Invariants:
 //!
 //! - An ambiguous file is refused before the first write, with the line, the cause and the flag that decides it.
-//! - What any release has exported imports to the same bytes without a flag.
+//! - What any release has exported imports to the same bytes. It needs `--backslashes escapes` only if it has no
+//!   mark and could as well be another program's text.
 //! - Memory depends on the longest row, not on the number of rows.
 
 mod backslashes;
+mod expiry;
 mod export;
 mod import;
 mod json;
 mod layout;
 mod options;
+mod origin;
 mod part;
 mod plan;
 mod progress;

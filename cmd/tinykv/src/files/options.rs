@@ -38,12 +38,18 @@ pub struct ReadOptions {
     /// Remove the spaces around unquoted fields.
     #[arg(long)]
     pub(super) trim: bool,
+    /// Read double quotes around a field as CSV quoting, also in a tab-separated file.
+    #[arg(long, conflicts_with = "no_quotes")]
+    pub(super) quotes: bool,
     /// Read double quotes as ordinary characters.
     #[arg(long)]
     pub(super) no_quotes: bool,
     /// Skip every line that starts with #.
     #[arg(long)]
     pub(super) comments: bool,
+    /// Read every line that starts with # as a pair.
+    #[arg(long, conflicts_with = "comments")]
+    pub(super) no_comments: bool,
     /// What a JSON value of null means. By default it is refused.
     #[arg(long, value_enum, value_name = "MEANING")]
     pub(super) nulls: Option<Nulls>,
@@ -53,6 +59,23 @@ pub struct ReadOptions {
     /// Ignore expires_at: write every pair, and let none expire.
     #[arg(long)]
     pub(super) ignore_expiry: bool,
+}
+
+impl ReadOptions {
+    /// The flags that were passed, but mean nothing in `format`.
+    pub(super) fn unused_in(&self, format: Format) -> Vec<&'static str> {
+        let for_tables = [
+            ("--delimiter", self.delimiter.is_some()),
+            ("--header", self.header),
+            ("--no-header", self.no_header),
+            ("--trim", self.trim),
+            ("--quotes", self.quotes),
+            ("--no-quotes", self.no_quotes),
+        ];
+        let for_json = [("--nulls", self.nulls.is_some())];
+        let unused = if format == Format::Jsonl { &for_tables[..] } else { &for_json[..] };
+        unused.iter().filter(|(_, is_passed)| *is_passed).map(|(flag, _)| *flag).collect()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -12,8 +12,8 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::progress::{self, Dataset};
-use super::spelling::Spelling;
-use super::{Entry, Format, at};
+use super::spelling::{MARKED_LINE_END, Spelling};
+use super::{Entry, Format, at, backslashes};
 use crate::error::{Error, Result};
 
 /// What an export was asked to write.
@@ -42,6 +42,9 @@ pub struct Content {
     checksum: u64,
     has_expiry: bool,
     has_unicode: bool,
+    /// Whether an import could not tell that the backslashes of some row are escapes.
+    #[serde(default)]
+    needs_mark: bool,
 }
 
 /// An open and locked part.
@@ -105,7 +108,18 @@ impl Part {
     /// Appends pairs, and records the progress.
     pub fn append(&mut self, entries: &[Entry]) -> Result<()> {
         let Some(last) = entries.last() else { return Ok(()) };
-        let text: String = entries.iter().map(|entry| self.job.spelling().line(entry)).collect();
+        let (spelling, mut text, mut needs_mark) = (self.job.spelling(), String::new(), false);
+        for entry in entries {
+            let line = spelling.line(entry);
+            text.push_str(&line);
+            if line.contains('\\') && backslashes::is_ambiguous(spelling.fields(entry).each_ref().map(String::as_str)) {
+                needs_mark = true;
+                if spelling.format == Format::Jsonl {
+                    text.pop();
+                    text.push_str(MARKED_LINE_END);
+                }
+            }
+        }
         self.file.write_all(text.as_bytes()).map_err(at(&self.path))?;
         self.digest.write(text.as_bytes());
         let content = &mut self.content;
@@ -114,8 +128,15 @@ impl Part {
         content.length += text.len() as u64;
         content.checksum = self.digest.sum64();
         content.has_expiry |= entries.iter().any(|entry| entry.expires_at.is_some());
+        content.needs_mark |= needs_mark;
         content.has_unicode |= !text.is_ascii();
         progress::save(&self.record_path, &(&self.job, &self.content)).map_err(at(&self.record_path))
+    }
+
+    /// Removes the part, so that the next export starts from the beginning.
+    pub fn discard(self) -> Result<()> {
+        progress::remove(&self.record_path).map_err(at(&self.record_path))?;
+        fs::remove_file(&self.path).map_err(at(&self.path))
     }
 
     /// Creates `target` atomically, and removes the part.
@@ -139,7 +160,8 @@ impl Part {
     fn write_table(&self, table: &File) -> io::Result<()> {
         let spelling = Spelling { format: self.job.format, has_expiry: self.content.has_expiry };
         let (mut rows, mut out) = (BufReader::new(&self.file), BufWriter::new(table));
-        write!(out, "{}{}", if self.content.has_unicode { "\u{feff}" } else { "" }, spelling.header())?;
+        let header = if self.content.needs_mark { spelling.marked_header() } else { spelling.header() };
+        write!(out, "{}{header}", if self.content.has_unicode { "\u{feff}" } else { "" })?;
         rows.seek(SeekFrom::Start(0))?;
         if spelling.has_expiry == self.job.spelling().has_expiry {
             io::copy(&mut rows, &mut out)?;

@@ -2,9 +2,9 @@
 
 use super::layout::{Layout, is_same_name};
 use super::options::{Backslashes, ReadOptions};
+use super::origin::{Origin, export_syntax};
 use super::rows::{Row, Rows, Syntax};
 use super::source::Source;
-use super::spelling::Spelling;
 use super::{EXPIRES_AT, Entry, Format, backslashes, excerpt};
 use crate::error::Result;
 
@@ -41,24 +41,28 @@ impl Plan {
             Some(format) => format,
             None => guess_format(&source, options)?,
         };
-        let mut notes = Vec::new();
+        let (mut notes, unused) = (Vec::new(), options.unused_in(format));
+        if !unused.is_empty() {
+            let kind = if format == Format::Jsonl { "JSON Lines" } else { "a table" };
+            notes.push(format!("is read as {kind}, so {} has no effect; --format overrides that", unused.join(" ")));
+        }
         let syntax = match export_syntax(&source, format, options)? {
             Some(syntax) => syntax,
             None => {
                 let layout = (format != Format::Jsonl).then(|| Layout::detect(&source, format, options, &mut notes));
-                Syntax { layout: layout.transpose()?, options: options.clone(), is_export: false }
+                Syntax { layout: layout.transpose()?, options: options.clone(), origin: Origin::Other }
             }
         };
         let backslashes = match options.backslashes {
             Some(backslashes) => backslashes,
-            None if syntax.is_export => Backslashes::Escapes,
             None => backslashes::detect(&source, &syntax, &mut notes)?,
         };
         let mut plan = Self { source, syntax, backslashes, summary: Summary::default(), notes };
         let (summary, remarks) = plan.check_rows(is_raw)?;
         plan.source.check_unchanged()?;
         plan.summary = summary;
-        plan.notes.extend(remarks.into_iter().flatten());
+        let Remarks { comments, unquoted, padded, odd, ignored } = remarks;
+        plan.notes.extend([comments, unquoted, padded, odd, ignored].into_iter().flatten());
         Ok(plan)
     }
 
@@ -86,12 +90,16 @@ impl Plan {
                 summary.largest = (row.line, entry);
             }
         }
+        if let Some((line, count)) = rows.comments.filter(|_| !self.syntax.options.comments) {
+            let more = if count > 1 { format!(", and {} more", count - 1) } else { String::new() };
+            remarks.comments = Some(format!("line {line}: skipping a comment{more}; --no-comments refuses such lines"));
+        }
         summary.checksum = digest.sum64();
         Ok((summary, remarks))
     }
 
     fn check(&self, entry: Entry, is_raw: bool) -> Result<Entry, String> {
-        if entry.key.is_empty() && !self.syntax.is_export && !self.syntax.options.allow_empty_key {
+        if entry.key.is_empty() && !self.syntax.is_export() && !self.syntax.options.allow_empty_key {
             return Err("the key is empty; fill it in, or pass --allow-empty-key".to_owned());
         }
         if entry.expires_at.is_some() && !is_raw {
@@ -106,10 +114,10 @@ impl Plan {
     }
 
     /// Notes the first row of each kind that is valid, but perhaps not what its author meant.
-    fn remark(&self, row: &Row, [escaped, padded, odd, ignored]: &mut Remarks) {
+    fn remark(&self, row: &Row, Remarks { unquoted, padded, odd, ignored, .. }: &mut Remarks) {
         let (line, is_table) = (row.line, self.syntax.layout.is_some());
-        if escaped.is_none() && self.syntax.is_export && self.syntax.options.backslashes.is_none() {
-            *escaped = row.texts().find(|text| text.contains('\\')).map(|text| backslashes::note(line, &excerpt(text)));
+        if let (None, Some(field)) = (&unquoted, &row.unquoted_field) {
+            *unquoted = Some(format!("line {line}: removing the quotes of {field}; --no-quotes keeps them as text"));
         }
         if padded.is_none() && is_table && !self.syntax.options.trim {
             let text = row.texts().find(|text| text.starts_with(' ') || text.ends_with(' ')).map(excerpt);
@@ -118,7 +126,9 @@ impl Plan {
         if odd.is_none() && is_table {
             let is_header = is_same_name(&row.key, "key") && is_same_name(&row.value, "value");
             if is_header || row.key.is_empty() || row.key.starts_with("# ") {
-                *odd = Some(format!("line {line}: taking the row with the key {} as a pair", excerpt(&row.key)));
+                let remedy = if row.key.starts_with("# ") { "; --comments skips comments" } else { "" };
+                *odd =
+                    Some(format!("line {line}: taking the row with the key {} as a pair{remedy}", excerpt(&row.key)));
             }
         }
         if let (None, Some(name)) = (&ignored, &row.ignored_field) {
@@ -127,7 +137,15 @@ impl Plan {
     }
 }
 
-type Remarks = [Option<String>; 4];
+/// At most one note of each kind.
+#[derive(Default)]
+struct Remarks {
+    comments: Option<String>,
+    unquoted: Option<String>,
+    padded: Option<String>,
+    odd: Option<String>,
+    ignored: Option<String>,
+}
 
 /// One pass over the pairs.
 pub struct Entries<'a> {
@@ -148,7 +166,7 @@ fn guess_format(source: &Source, options: &ReadOptions) -> Result<Format> {
     let mut lines = source.lines(options.skip_lines);
     while let Some((_, line)) = lines.read()? {
         let line = line.trim();
-        if line.starts_with("key\tvalue") {
+        if line.starts_with("key\tvalue") || line.starts_with("key\t\"value\"") {
             return Ok(Format::Tsv);
         }
         if !line.is_empty() && !line.starts_with("//") && !line.starts_with('#') {
@@ -159,43 +177,4 @@ fn guess_format(source: &Source, options: &ReadOptions) -> Result<Format> {
         }
     }
     Ok(Format::Csv)
-}
-
-/// The syntax of an export, if `source` is exactly what some release writes: its header, its spelling of every pair,
-/// and keys in ascending order. Nothing in such a file is a title, a comment or padding.
-fn export_syntax(source: &Source, format: Format, options: &ReadOptions) -> Result<Option<Syntax>> {
-    let has_columns = options.key_column.is_some() || options.value_column.is_some();
-    let skips = options.skip_lines > 0 || options.comments || options.trim;
-    if has_columns || skips || options.no_header || options.no_quotes {
-        return Ok(None);
-    }
-    let mut lines = source.lines(0);
-    let first = lines.read()?.map_or("", |(_, line)| line);
-    let spellings = [false, true].map(|has_expiry| Spelling { format, has_expiry });
-    let Some(spelling) = spellings.into_iter().find(|spelling| first.starts_with(&spelling.header())) else {
-        return Ok(None);
-    };
-    if options.delimiter.is_some_and(|delimiter| delimiter != spelling.delimiter()) {
-        return Ok(None);
-    }
-    let layout = (format != Format::Jsonl).then(|| Layout::of_export(spelling.delimiter(), spelling.has_expiry));
-    let syntax = Syntax { layout, options: ReadOptions::default(), is_export: true };
-    Ok(is_export(source, &syntax, spelling).then(|| Syntax { options: options.clone(), ..syntax }))
-}
-
-/// Errors count as "no": the next pass reports them, with a layout that fits the file.
-fn is_export(source: &Source, syntax: &Syntax, spelling: Spelling) -> bool {
-    let (mut rows, mut previous) = (syntax.rows(source), None);
-    let header = spelling.header();
-    let (mut lines, mut length) = (source.lines(u64::from(!header.is_empty())), header.len() as u64);
-    while let Ok(Some(row)) = rows.read() {
-        let (Ok(entry), Ok(Some((_, line)))) = (row.to_entry(Backslashes::Escapes), lines.read()) else { return false };
-        let is_ascending = previous.as_ref().is_none_or(|previous| *previous < entry.key);
-        if !is_ascending || (line != spelling.line(&entry) && line != spelling.ascii_line(&entry)) {
-            return false;
-        }
-        length += line.len() as u64;
-        previous = Some(entry.key);
-    }
-    length == source.length()
 }

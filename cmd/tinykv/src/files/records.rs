@@ -17,6 +17,8 @@ pub struct Dialect {
     pub has_quotes: bool,
     /// Whether lines that start with `#` are skipped.
     pub has_comments: bool,
+    /// Whether a line that starts with `#` is known to be no comment.
+    pub has_hash_keys: bool,
     /// Whether spaces before a field are padding.
     pub trims_start: bool,
     /// Whether spaces after a field are padding.
@@ -29,7 +31,9 @@ pub struct Record {
     pub line: u64,
     /// At least one.
     pub fields: Vec<String>,
-    /// Whether it starts with a `#` outside quotes.
+    /// The indexes of the fields that were in quotes.
+    pub quoted: Vec<usize>,
+    /// Whether it starts with a `#` that may begin a comment.
     starts_with_hash: bool,
 }
 
@@ -44,9 +48,19 @@ impl Record {
         self.starts_with_hash && (self.fields.len() == 1 || self.fields[0].starts_with("# "))
     }
 
-    /// Whether it is an empty row or certainly a comment.
-    pub fn is_filler(&self) -> bool {
-        self.width() <= usize::from(self.resembles_comment())
+    /// Whether it starts with `#` and has no second field, so that it cannot be a pair.
+    pub fn is_comment(&self) -> bool {
+        self.starts_with_hash && self.fields.len() == 1
+    }
+
+    /// Whether it has nothing but delimiters, empty fields and white space outside quotes.
+    pub fn is_blank(&self) -> bool {
+        self.width() == 0 && self.quoted.iter().all(|column| self.fields[*column].is_empty())
+    }
+
+    /// Whether a quoted field has a tab, a line break or a doubled quote, which shows that quotes are syntax.
+    pub fn needs_quotes(&self) -> bool {
+        self.quoted.iter().any(|column| self.fields[*column].contains(['\t', '\r', '\n', '"']))
     }
 }
 
@@ -60,7 +74,8 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
             Some(line) => break line,
         }
     };
-    let mut record = Record { line, fields: Vec::new(), starts_with_hash: rest.starts_with('#') };
+    let starts_with_hash = !dialect.has_hash_keys && rest.starts_with('#');
+    let mut record = Record { line, fields: Vec::new(), quoted: Vec::new(), starts_with_hash };
     let is_padding = |c| c == ' ' && c != dialect.delimiter;
     while record.fields.len() < MAX_FIELDS {
         if dialect.trims_start {
@@ -68,6 +83,7 @@ pub fn read(lines: &mut Lines, dialect: Dialect) -> Result<Option<Record>> {
         }
         let mut field = String::new();
         if dialect.has_quotes && rest.starts_with('"') {
+            record.quoted.push(record.fields.len());
             rest = &rest[1..];
             loop {
                 if let Some((text, after)) = rest.split_once('"') {

@@ -1,15 +1,14 @@
 //! The rows of a table or of JSON lines as text, before backslashes are interpreted.
 
-use std::time::UNIX_EPOCH;
-
 use bytes::Bytes;
 use kv_types::text::unescape;
 
 use super::layout::{Layout, delimiter_argument};
 use super::options::{Backslashes, ReadOptions};
+use super::origin::Origin;
 use super::records::{self, Record};
 use super::source::{Lines, Source};
-use super::{EXPIRES_AT, Entry, excerpt, json};
+use super::{Entry, excerpt, expiry, json};
 use crate::error::Result;
 
 #[derive(Debug, Default)]
@@ -23,6 +22,8 @@ pub struct Row {
     pub expiry: String,
     /// A JSON field that is not imported.
     pub ignored_field: Option<String>,
+    /// A field that has lost quotes which could have been text.
+    pub unquoted_field: Option<String>,
 }
 
 impl Row {
@@ -42,19 +43,8 @@ impl Row {
             })
         };
         let (key, value) = (bytes(&self.key, false)?, bytes(&self.value, self.is_document)?);
-        Ok(Entry { key, value, expires_at: parse_expiry(self.expiry.trim())? })
+        Ok(Entry { key, value, expires_at: expiry::parse(self.expiry.trim())? })
     }
-}
-
-fn parse_expiry(text: &str) -> Result<Option<u64>, String> {
-    if text.is_empty() {
-        return Ok(None);
-    }
-    let time = humantime::parse_rfc3339(text).ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    time.map(|time| Some(time.as_secs())).ok_or_else(|| {
-        let reason = "is not a UTC time such as 2026-01-31T12:00:00Z; correct it, or pass --ignore-expiry";
-        format!("{EXPIRES_AT} {} {reason}", excerpt(text))
-    })
 }
 
 /// How to get rows from a source.
@@ -63,22 +53,54 @@ pub struct Syntax {
     /// `None` for JSON lines.
     pub layout: Option<Layout>,
     pub options: ReadOptions,
-    /// Whether every record is a pair, even one that looks like an empty row or a comment.
-    pub is_export: bool,
+    /// In an export every record is a pair, even one that looks like an empty row or a comment.
+    pub origin: Origin,
 }
 
 impl Syntax {
     pub fn rows<'a>(&'a self, source: &'a Source) -> Rows<'a> {
-        Rows { syntax: self, lines: source.lines(self.options.skip_lines) }
+        Rows { syntax: self, lines: source.lines(self.options.skip_lines), comments: None }
+    }
+
+    pub fn is_export(&self) -> bool {
+        self.origin != Origin::Other
+    }
+
+    /// Whether a record that is no comment holds a pair. Fails if it may or may not.
+    fn is_pair(&self, layout: &Layout, record: &Record) -> Result<bool, String> {
+        if self.is_export() {
+            return Ok(true);
+        }
+        if record.resembles_comment() {
+            let remedy = "pass --comments if it is, or --no-comments if it is a key";
+            return Err(format!("{} may be a comment; {remedy}", excerpt(&record.fields[0])));
+        }
+        if !record.is_blank() {
+            return Ok(true);
+        }
+        let (Some(key), Some(value)) = (record.fields.get(layout.key), record.fields.get(layout.value)) else {
+            return Ok(false);
+        };
+        if !self.options.trim && (!key.is_empty() || (self.options.allow_empty_key && !value.is_empty())) {
+            let remedy = "pass --trim if it is empty, or put its fields in double quotes if it is a pair";
+            return Err(format!("the row has only white space; {remedy}"));
+        }
+        Ok(false)
+    }
+
+    /// The key or value in its quotes, if those may be text: many programs write tab-separated files without quoting.
+    fn doubtful_field(&self, layout: &Layout, record: &Record) -> Option<String> {
+        if !layout.doubts_quotes || self.options.quotes || self.origin == Origin::MarkedExport || record.needs_quotes()
+        {
+            return None;
+        }
+        let column = record.quoted.iter().find(|column| [layout.key, layout.value].contains(*column))?;
+        Some(excerpt(&format!("\"{}\"", record.fields[*column])))
     }
 
     fn row_of(&self, layout: &Layout, mut record: Record) -> Result<Option<Row>, String> {
-        if record.line <= layout.header_line || (!self.is_export && record.is_filler()) {
+        if record.line <= layout.header_line || !self.is_pair(layout, &record)? {
             return Ok(None);
-        }
-        if !self.is_export && record.resembles_comment() {
-            let remedy = "pass --comments if it is, or put the key in double quotes";
-            return Err(format!("{} may be a comment; {remedy}", excerpt(&record.fields[0])));
         }
         let (needed, delimiter) = (layout.key.max(layout.value) + 1, layout.dialect.delimiter);
         if record.fields.len() < needed {
@@ -99,9 +121,14 @@ impl Syntax {
                 if is_padded { "--trim" } else { "--key-column and --value-column" }
             ));
         }
+        let unquoted_field = self.doubtful_field(layout, &record);
+        if let Some(field) = unquoted_field.as_ref().filter(|_| !self.is_export()) {
+            let remedy = "pass --no-quotes to keep them, or --quotes to remove them";
+            return Err(format!("the quotes of {field} may be text in a tab-separated file; {remedy}"));
+        }
         let mut take = |column: usize| record.fields.get_mut(column).map(std::mem::take).unwrap_or_default();
         let (key, value, expiry) = (take(layout.key), take(layout.value), layout.expiry.map(take).unwrap_or_default());
-        Ok(Some(Row { line: record.line, key, value, expiry, ..Row::default() }))
+        Ok(Some(Row { line: record.line, key, value, expiry, unquoted_field, ..Row::default() }))
     }
 }
 
@@ -109,6 +136,8 @@ impl Syntax {
 pub struct Rows<'a> {
     syntax: &'a Syntax,
     lines: Lines<'a>,
+    /// The line of the first comment that was skipped, and the number of all.
+    pub comments: Option<(u64, u64)>,
 }
 
 impl Rows<'_> {
@@ -117,10 +146,18 @@ impl Rows<'_> {
         loop {
             let (line, row) = match &self.syntax.layout {
                 Some(layout) => match records::read(&mut self.lines, layout.dialect)? {
+                    Some(record) if record.is_comment() => {
+                        self.comments.get_or_insert((record.line, 0)).1 += 1;
+                        continue;
+                    }
                     Some(record) => (record.line, self.syntax.row_of(layout, record)),
                     None => return Ok(None),
                 },
                 None => match self.lines.read()? {
+                    Some((line, text)) if !options.no_comments && json::is_comment(text) => {
+                        self.comments.get_or_insert((line, 0)).1 += 1;
+                        continue;
+                    }
                     Some((line, text)) => (line, json::parse(line, text, options)),
                     None => return Ok(None),
                 },

@@ -2,12 +2,19 @@
 //!
 //! A spreadsheet runs `=1+1` and turns `007` into 7, quoted or not. Escaping one character keeps such a field text.
 //! The usual apostrophe would not do: some spreadsheets drop it, and an import could not tell it from the user's own.
+//!
+//! A file whose backslashes could be taken for text gets a mark that CSV and JSON parsers do not see: quotes around
+//! `value` alone in a table's header, or a tab at the end of a JSON line. Standard output never has one.
 
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::{EXPIRES_AT, Entry, Format};
 
+/// What replaces the line feed of a marked JSON line.
+pub const MARKED_LINE_END: &str = "\t\n";
+/// Spreadsheets also split at semicolons outside quotes.
+const NEEDS_QUOTES: [char; 3] = [',', '"', ';'];
 const FORMULA_STARTS: [char; 4] = ['=', '+', '-', '@'];
 /// Spreadsheets write longer numbers in scientific notation, or round them.
 const MAX_PLAIN_DIGITS: usize = 11;
@@ -27,6 +34,7 @@ const MONTHS: [&str; 12] = [
     "november",
     "december",
 ];
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// The columns and syntax of an exported file.
 #[derive(Clone, Copy, Debug)]
@@ -47,10 +55,32 @@ impl Spelling {
         if self.format == Format::Jsonl { String::new() } else { names.join(&self.delimiter().to_string()) + "\n" }
     }
 
-    pub fn line(self, entry: &Entry) -> String {
+    /// The header with the mark. JSON Lines have neither.
+    pub fn marked_header(self) -> String {
+        self.header().replace("value", "\"value\"")
+    }
+
+    /// The key and the value, before the format's own quoting.
+    pub fn fields(self, entry: &Entry) -> [String; 2] {
         let spell = if self.format == Format::Jsonl { readable } else { cell };
-        // Spreadsheets also split at semicolons outside quotes.
-        self.join(&spell(&entry.key), &spell(&entry.value), entry.expires_at, &[',', '"', ';'])
+        [spell(&entry.key), spell(&entry.value)]
+    }
+
+    pub fn line(self, entry: &Entry) -> String {
+        let [key, value] = self.fields(entry);
+        self.join(&key, &value, entry.expires_at, &NEEDS_QUOTES)
+    }
+
+    /// Whether some release writes `entry` as `line`, which has the key and value `fields`.
+    pub fn could_write(self, line: &str, fields: [&String; 2], entry: &Entry) -> bool {
+        // Releases differ in which numbers and dates they protect.
+        let is_spelled = |index: usize, bytes: &[u8], current: &String| {
+            fields[index] == current || (is_convertible(fields[index]) && *fields[index] == readable(bytes))
+        };
+        let [key, value] = self.fields(entry);
+        let are_spelled = is_spelled(0, &entry.key, &key) && is_spelled(1, &entry.value, &value);
+        (are_spelled && line == self.join(fields[0], fields[1], entry.expires_at, &NEEDS_QUOTES))
+            || line == self.ascii_line(entry)
     }
 
     /// The line as the 0.1.0 releases wrote it: all ASCII, and unprotected against spreadsheets.
@@ -125,12 +155,19 @@ fn guard_position(text: &str) -> Option<usize> {
     if is_plain_number(text) {
         return None;
     }
-    let is_boolean = ["true", "false"].iter().any(|word| text.trim_end().eq_ignore_ascii_case(word));
     let starts_specially = text.starts_with(FORMULA_STARTS) || text.starts_with(['\'', ' ', '＝', '＋', '－', '＠']);
-    if starts_specially || is_boolean || text.starts_with("# ") {
+    if starts_specially || is_boolean(text) || text.starts_with("# ") {
         return Some(0);
     }
     resembles_number_or_date(text).then(|| text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len() - 1))
+}
+
+fn is_convertible(text: &str) -> bool {
+    is_boolean(text) || resembles_number_or_date(text)
+}
+
+fn is_boolean(text: &str) -> bool {
+    ["true", "false"].iter().any(|word| text.trim().eq_ignore_ascii_case(word))
 }
 
 /// Whether `text` is a number that a spreadsheet writes back unchanged, such as `42` or `-1.5`.
@@ -149,16 +186,29 @@ fn is_plain_number(text: &str) -> bool {
 
 /// Whether `text` has digits, and otherwise only the punctuation and words of numbers, dates and times.
 fn resembles_number_or_date(text: &str) -> bool {
-    let is_known_word = |word: &str| {
-        let is_month = |month: &&str| month.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    let is_digit = |c: char| matches!(c, '0'..='9' | '０'..='９');
+    let is_symbol = |c: char| is_digit(c) || c.is_whitespace() || ".,:/+-%()$€£¥".contains(c);
+    if !text.chars().all(|c| c.is_ascii_alphabetic() || is_symbol(c)) || !text.contains(is_digit) {
+        return false;
+    }
+    let abbreviates = |names: &[&str], word: &str| {
+        let is_start = |name: &&str| name.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+        word.len() >= 3 && names.iter().any(is_start)
+    };
+    let words = || text.split(|c: char| !c.is_ascii_alphabetic());
+    // A weekday counts only beside a date, so that a key such as `mon/1` stays as it is.
+    let has_date = || {
+        words().any(|word| abbreviates(&MONTHS, word))
+            || text.split(|c| !is_digit(c)).filter(|number| !number.is_empty()).count() > 1
+    };
+    words().all(|word| {
         ["", "am", "pm"].iter().any(|known| word.eq_ignore_ascii_case(known))
-            || (word.len() >= 3 && MONTHS.iter().any(is_month))
+            || abbreviates(&MONTHS, word)
+            || (abbreviates(&WEEKDAYS, word) && has_date())
             // An exponent, or the separator between a date and a time.
             || (matches!(word, "e" | "E" | "T") && !text.starts_with(word))
-    };
-    text.chars().all(|c| c.is_ascii_alphanumeric() || " .,:/+-%()$€£¥".contains(c))
-        && text.contains(|c: char| c.is_ascii_digit())
-        && text.split(|c: char| !c.is_ascii_alphabetic()).all(is_known_word)
+            || (word == "t" && text.contains(':') && text.starts_with(is_digit))
+    })
 }
 
 /// Control characters, line separators, bidirectional overrides, the byte order mark and noncharacters.

@@ -1,11 +1,14 @@
 //! Files as people save them, and exports that must come back unchanged.
 
+mod guesses;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use clap::Parser;
 use proptest::prelude::*;
 
+use super::export::key_range;
 use super::options::ReadOptions;
 use super::part::{Job, Part};
 use super::plan::Plan;
@@ -42,6 +45,28 @@ fn entry(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Entry {
     Entry { key: key.as_ref().to_vec().into(), value: value.as_ref().to_vec().into(), expires_at: None }
 }
 
+/// Reads an export without a mark, and passes the flag if the import asks for it.
+#[track_caller]
+fn read_unmarked(command: &str, content: impl AsRef<[u8]>) -> Vec<Entry> {
+    match plan(command, &content) {
+        Err(error) if error.to_string().contains("could be plain or escaped") => {
+            read(&format!("{command} --backslashes escapes"), content)
+        }
+        _ => read(command, content),
+    }
+}
+
+/// What an export writes to a file.
+fn export_file(format: Format, entries: &[Entry]) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let target = directory.path().join("export");
+    let mut part = Part::open(&target, Job { dataset: DATASET, format, from: vec![], to: None }).unwrap();
+    part.append(entries).unwrap();
+    part.finish(&target).unwrap();
+    std::fs::read_to_string(target).unwrap()
+}
+
+/// What an export writes to standard output.
 fn export(format: Format, entries: &[Entry]) -> String {
     let spelling = Spelling { format, has_expiry: entries.iter().any(|entry| entry.expires_at.is_some()) };
     entries.iter().fold(spelling.header(), |text, entry| text + &spelling.line(entry))
@@ -59,7 +84,7 @@ fn every_usual_way_to_save_a_table_gives_the_same_pairs() {
         "key , value\na   , 1  \nb   , Zoë\n",
         ",note,value,key,,\n0,x,1,a,,\n1,,Zoë,b,,\n",
         "Price list,\n,\nkey,value\na,1\n,\n  \n\nb,Zoë\n,,,\n",
-        "# saved today, by Ada\nkey,value\n#section\na,1\n# more,\nb,Zoë\n",
+        "# saved today, by Ada\nkey,value\n#section\na,1\n# more\nb,Zoë\n",
         "a,1,\nb,Zoë,\n",
     ];
     let encodings: [fn(&str) -> Vec<u8>; 5] = [
@@ -167,15 +192,21 @@ fn every_guess_is_reported() {
         ("fruit,colour\napple,red\n", "line 1: taking `fruit,colour` as a pair; pass --header"),
         ("Prices\nkey,value\na,1\n", "line 1: skipping the title"),
         ("key,value,ttl\na,1,5\n", "ignoring the columns `ttl`"),
-        ("key,value\nb,\\x00\na,1\n", "line 2: decoding the escapes"),
-        ("key,value\na,\\\\server\n", "line 2: decoding the escapes"),
+        ("key,value\nb,\\x3d1+1\na,1\n", "line 2: decoding the escapes"),
+        ("key,value\na,Zo\\xc3\\xab\n", "line 2: decoding the escapes"),
+        ("key,value\n#one\na,1\n# two\n", "line 2: skipping a comment, and 1 more"),
+        ("key\tvalue\na\t\"1,5\"\n", "line 2: removing the quotes of `\"1,5\"`; --no-quotes"),
+        ("key,value\n# of seats,\n", "`# of seats` as a pair; --comments"),
+        ("key, value\na, 1\n", "--skip-lines 1 --no-header keeps it"),
+        ("// one\n{\"key\":1,\"value\":1}\n", "line 1: skipping a comment;"),
         ("key,value\na, 1\n", "line 2: keeping the spaces"),
     ];
     for (content, note) in cases {
-        let notes = plan("a.csv", content).unwrap().notes;
+        let notes = plan("-", content).unwrap().notes;
         assert!(notes.len() == 1 && notes[0].contains(note), "{notes:?}");
     }
     assert!(plan("a.csv", "key,value\nb,1\na,2\n").unwrap().notes.is_empty());
+    assert!(plan("a.jsonl --trim", "").unwrap().notes[0].contains("--trim has no effect"));
 }
 
 #[test]
@@ -206,8 +237,16 @@ fn released_exports_import_to_the_same_bytes() {
         entry("price;1", "5"),
         entry("unc", r"\\server"),
     ];
-    assert_eq!(read("a.csv", include_bytes!("../../tests/files/released.csv")), expected);
-    assert_eq!(read("a.jsonl", include_bytes!("../../tests/files/released.jsonl")), expected);
+    assert_eq!(read("a.csv", include_bytes!("../../../tests/files/released.csv")), expected);
+    assert_eq!(read("a.jsonl", include_bytes!("../../../tests/files/released.jsonl")), expected);
+}
+
+/// Commit aacd2bc2 protected `007`, but not yet a date with a weekday.
+#[test]
+fn an_export_with_fewer_protected_cells_is_still_recognised() {
+    let table = "\u{feff}key,value\n,\na,00\\x37\nb,Mon Jan 5 2026\nc,5\u{a0}\nd,Zoë\\\\\n";
+    let pairs = [("", ""), ("a", "007"), ("b", "Mon Jan 5 2026"), ("c", "5\u{a0}"), ("d", "Zoë\\")];
+    assert_eq!(read("a.csv", table), pairs.map(|(key, value)| entry(key, value)));
 }
 
 #[test]
@@ -226,12 +265,16 @@ fn a_spreadsheet_neither_runs_nor_converts_an_exported_cell() {
         ("1e5", r"1\x655"),
         ("2026-01-31", r"2026\x2d01-31"),
         ("SEPT2", r"\x53EPT2"),
+        ("Mon 1/5/2026", r"\x4don 1/5/2026"),
+        ("2026-01-31t12:00:00", r"2026\x2d01-31t12:00:00"),
         ("true", r"\x74rue"),
+        ("\u{a0}true", r"\xc2\xa0true"),
+        ("5\u{202f}", r"5\xe2\x80\xaf"),
     ];
     for (text, expected) in guarded {
         assert_eq!(cell(text.as_bytes()), expected);
     }
-    for text in ["Zoë", "東京", "user/1", "42", "-5", "0", "1.5", "a=b", "#fff", "e5"] {
+    for text in ["Zoë", "東京", "user/1", "42", "-5", "0", "1.5", "a=b", "#fff", "e5", "mon/1", "5t"] {
         assert_eq!(cell(text.as_bytes()), text);
     }
 }
@@ -255,11 +298,12 @@ proptest! {
         for (name, format) in [("a.csv", Format::Csv), ("a.jsonl", Format::Jsonl)] {
             let spelling = Spelling { format, has_expiry: false };
             let released = entries.iter().fold(spelling.header(), |text, entry| text + &spelling.ascii_line(entry));
-            prop_assert_eq!(&read(name, released), &entries);
+            prop_assert_eq!(&read_unmarked(name, released), &entries);
         }
         entries.iter_mut().step_by(2).for_each(|entry| entry.expires_at = expires_at);
         for format in [Format::Csv, Format::Tsv, Format::Jsonl] {
-            prop_assert_eq!(&read("- --raw", export(format, &entries)), &entries);
+            prop_assert_eq!(&read_unmarked("- --raw", export(format, &entries)), &entries);
+            prop_assert_eq!(&read("- --raw", export_file(format, &entries)), &entries);
         }
     }
 
@@ -277,11 +321,7 @@ proptest! {
             writer.write_record(&record).unwrap();
         }
         let resaved = writer.into_inner().unwrap();
-        let flags = match plan("a.csv", &resaved) {
-            Err(error) if error.to_string().contains("--backslashes escapes") => "a.csv --backslashes escapes",
-            _ => "a.csv",
-        };
-        prop_assert_eq!(read(flags, resaved), entries);
+        prop_assert_eq!(read_unmarked("a.csv", resaved), entries);
     }
 
     #[test]
@@ -327,6 +367,60 @@ fn a_part_is_continued_only_by_the_same_job_and_with_the_same_content() {
     part.finish(&target).unwrap();
     assert_eq!(std::fs::read_to_string(&target).unwrap(), "\u{feff}key,value\na,1\nb,Zoë\n");
     assert_eq!(directory.path().read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn a_discarded_part_leaves_nothing_to_resume() {
+    let directory = tempfile::tempdir().unwrap();
+    let job = Job { dataset: DATASET, format: Format::Csv, from: vec![], to: None };
+    let mut part = Part::open(&directory.path().join("a.csv"), job).unwrap();
+    part.append(&[entry("a", "1")]).unwrap();
+    part.discard().unwrap();
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn an_export_refuses_a_range_that_can_hold_no_key() {
+    let cases = [("z", "a", "less than"), ("a", r"\x61", "less than"), ("", "", "omit it"), ("a", "", "omit it")];
+    for (from, to, remedy) in cases {
+        let message = key_range(from, Some(to)).unwrap_err().to_string();
+        assert!(message.contains(remedy), "{message}");
+    }
+    assert_eq!(key_range("a", Some(r"a\x00")).unwrap(), (b"a".to_vec(), Some(b"a\0".to_vec())));
+    assert_eq!(key_range("", None).unwrap(), (vec![], None));
+}
+
+#[test]
+fn dates_with_weekdays_and_numbers_beside_no_break_spaces_are_protected() {
+    let entries = read("a.jsonl", include_bytes!("../../../tests/files/export-spreadsheet-changes.jsonl"));
+    let rows = [r"k36,\xc2\xa05", r"k37,5\xc2\xa0", r"k44,\x4don Jan 5 2026", r#"k45,"\x4donday, January 5, 2026""#];
+    let table = export_file(Format::Csv, &entries);
+    assert_eq!(table, format!("key,value\n{}\n", rows.join("\n")));
+    assert_eq!(read("a.csv", table), entries);
+}
+
+#[test]
+fn an_expiry_can_have_any_offset() {
+    let noon = Some(1_925_380_800);
+    assert_eq!(
+        read("a.csv --raw", include_bytes!("../../../tests/files/import-expiry-offset.csv"))[0].expires_at,
+        noon
+    );
+    let table = |time| format!("key,value,expires_at\na,1,{time}\n");
+    let times = [
+        "2031-01-05t12:00:00z",
+        "2031-01-05T12:00:00-00:00",
+        "2031-01-05T08:30:00.25-03:30",
+        "2031-01-06T01:45:00+1345",
+        "2031-01-05 13:00:00+01",
+    ];
+    for time in times {
+        assert_eq!(read("a.csv --raw", table(time.to_owned()))[0].expires_at, noon, "{time}");
+    }
+    for zone in ["", "+", "+1", "+24:00", "+01:60", "+01:", "++1:00", "+0ë", "Z+01:00", "+01:00Z"] {
+        let message = plan("a.csv --raw", table(format!("2031-01-05T12:00:00{zone}"))).err().unwrap().to_string();
+        assert!(message.contains("line 2: expires_at") && message.contains("--ignore-expiry"), "{message}");
+    }
 }
 
 #[test]
