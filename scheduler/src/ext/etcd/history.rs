@@ -61,10 +61,19 @@ pub(super) type Position = (i64, u32);
 /// Bytes of memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sizes {
-    /// Of the keys as they are.
+    /// Of the applications' keys as they are.
     pub live: usize,
+    /// Of the cluster's own keys as they are; see [`proto::is_reserved_etcd_key`].
+    pub reserved: usize,
     /// Of what a compaction removes.
     pub past: usize,
+}
+
+impl Sizes {
+    /// The size that the current version of a key counts towards.
+    fn current(&mut self, key: &[u8]) -> &mut usize {
+        if proto::is_reserved_etcd_key(key) { &mut self.reserved } else { &mut self.live }
+    }
 }
 
 /// The multi-version key store.
@@ -127,9 +136,9 @@ impl History {
         self.sizes
     }
 
-    /// Whether the open changes have increased the size of the current keys.
-    pub(super) fn has_grown(&self) -> bool {
-        self.sizes.live > self.sealed_sizes.live
+    /// Whether the open changes have increased one of the sizes, and left it above `limit`.
+    pub(super) fn has_outgrown(&self, size: fn(Sizes) -> usize, limit: usize) -> bool {
+        size(self.sizes) > size(self.sealed_sizes).max(limit)
     }
 
     /// The key as it was at a revision.
@@ -174,10 +183,10 @@ impl History {
         self.changes.insert(version.position(), key.clone());
         let versions = self.versions.entry(key).or_default();
         if let Some(before) = versions.last().filter(|before| !before.is_deletion()) {
-            self.sizes.live -= before.bytes();
+            *self.sizes.current(&before.kv.key) -= before.bytes();
             self.sizes.past += before.bytes();
         }
-        let kept = if version.is_deletion() { &mut self.sizes.past } else { &mut self.sizes.live };
+        let kept = if version.is_deletion() { &mut self.sizes.past } else { self.sizes.current(&version.kv.key) };
         *kept += version.bytes();
         versions.push(version);
     }

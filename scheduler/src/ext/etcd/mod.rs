@@ -11,7 +11,8 @@
 //! - `serializable.rs`: serializable reads on any member.
 //!
 //! A change is made in memory, written, and then sealed as a revision; a failed write undoes it. Automatic compaction
-//! keeps memory and disk usage near [`MAX_BYTES`].
+//! keeps memory and disk usage near [`MAX_BYTES`]. The cluster's own keys have a separate limit, so that backups and
+//! restores work when applications have exhausted theirs.
 
 mod backlog;
 mod history;
@@ -44,8 +45,10 @@ pub use self::watch::{News, Watch};
 
 /// Most bytes of a request.
 pub const MAX_REQUEST_BYTES: usize = 3 << 19;
-/// The memory limit of the current keys. Old versions may take half as much again.
+/// The memory limit of the applications' current keys. Old versions may take half as much again.
 pub const MAX_BYTES: usize = 64 << 20;
+/// The memory limit of the reserved keys: 1 KiB for each of 65,536 keyspaces, which holds its three records.
+const MAX_RESERVED_BYTES: usize = 65_536 << 10;
 /// The longest time to live of a lease, in seconds.
 pub const MAX_TTL: i64 = 9_000_000_000;
 /// The shortest TTL. A shorter request is raised to it.
@@ -94,12 +97,22 @@ impl<E: Engine> Etcd<E> {
     /// The memory used by the keys and their old versions.
     pub fn bytes(&self) -> (usize, usize) {
         let sizes = self.history.sizes();
-        (sizes.live, sizes.past)
+        (sizes.live + sizes.reserved, sizes.past)
     }
 
     /// Reads keys.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
         Ok(transaction::range(&self.history, request, &mut self.largest_answer.clone())?)
+    }
+
+    /// The current keys that have this prefix, regardless of the memory limit of responses.
+    #[cfg(feature = "shell")]
+    pub(crate) fn keys_with_prefix(
+        &self,
+        prefix: &'static str,
+    ) -> impl Iterator<Item = &proto::etcdserverpb::KeyValue> {
+        let onwards = history::keys(&prefix.into(), &Bytes::from_static(&[0]));
+        self.history.range(onwards, i64::MAX).take_while(move |kv| kv.key.starts_with(prefix.as_bytes()))
     }
 
     /// Writes a key. Durable when it returns, as every change here.
@@ -160,7 +173,9 @@ impl<E: Engine> Etcd<E> {
 
     /// Makes the open changes durable.
     fn seal(&mut self, mut batch: WriteBatch) -> Result<()> {
-        if self.history.has_grown() && self.history.sizes().live > MAX_BYTES {
+        if self.history.has_outgrown(|sizes| sizes.live, MAX_BYTES)
+            || self.history.has_outgrown(|sizes| sizes.reserved, MAX_RESERVED_BYTES)
+        {
             return Err(Refusal::NoSpace.into());
         }
         for (version, _) in self.history.open_changes() {

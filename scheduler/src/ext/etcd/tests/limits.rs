@@ -2,10 +2,11 @@
 
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest};
+use proto::{BACKUP_RECORD_PREFIX, RANGE_DELETION_PREFIX, RESTORE_MARKER_PREFIX};
 use storage::{Cf, Cursor, Reader};
 
 use super::*;
-use crate::ext::etcd::{KEPT_REVISIONS, MAX_BYTES, MAX_REQUEST_BYTES, News, Watch};
+use crate::ext::etcd::{KEPT_REVISIONS, MAX_BYTES, MAX_REQUEST_BYTES, MAX_RESERVED_BYTES, News, Watch};
 
 #[test]
 fn old_revisions_go_by_themselves() {
@@ -51,6 +52,73 @@ fn large_keys_are_refused_when_there_are_too_many_and_deleting_helps() {
     assert_eq!(etcd.bytes().0, 0);
     etcd.put(&put("k/more", &value)).unwrap();
     assert_eq!(refusal(etcd.put(&put("k", &"v".repeat(MAX_REQUEST_BYTES)))), Refusal::TooLarge);
+}
+
+/// Writes keys under a prefix until not even an empty value fits, and returns them.
+fn fill(etcd: &mut Etcd<MemEngine>, prefix: &str) -> Vec<PutRequest> {
+    let (mut written, mut length) = (Vec::new(), 1 << 20);
+    loop {
+        assert!(written.len() < 200, "the keys under {prefix} have no limit");
+        let request = put(&format!("{prefix}{:03}", written.len()), &"v".repeat(length));
+        match etcd.put(&request) {
+            Ok(_) => written.push(request),
+            rejected => {
+                assert_eq!(refusal(rejected), Refusal::NoSpace);
+                if length == 0 {
+                    return written;
+                }
+                length /= 2;
+            }
+        }
+    }
+}
+
+#[test]
+fn reserved_keys_take_nothing_from_a_full_quota() {
+    let markers = [RESTORE_MARKER_PREFIX, BACKUP_RECORD_PREFIX, RANGE_DELETION_PREFIX];
+    let markers = markers.map(|prefix| put(&format!("{prefix}name"), &"v".repeat(1000)));
+    let mut source = new();
+    let backup = fill(&mut source, "/tinykv/restored/");
+    for marker in &markers {
+        source.put(marker).unwrap();
+    }
+
+    // A restore writes its marker first, and the scheduler may restart before the keys follow.
+    let engine = MemEngine::new();
+    for marker in &markers {
+        open(&engine).put(marker).unwrap();
+    }
+    let mut target = open(&engine);
+    for request in &backup {
+        target.put(request).unwrap();
+    }
+    assert_eq!(target.bytes(), source.bytes());
+    target.delete_range(&DeleteRangeRequest { key: markers[0].key.clone(), ..Default::default() }).unwrap();
+    assert_eq!(refusal(target.put(&put("/tinykv/restored/more", ""))), Refusal::NoSpace);
+}
+
+#[test]
+fn reserved_keys_have_a_limit_of_their_own() {
+    let mut etcd = new();
+    let written = fill(&mut etcd, RESTORE_MARKER_PREFIX);
+    assert!((MAX_RESERVED_BYTES - 1000..=MAX_RESERVED_BYTES).contains(&etcd.bytes().0), "{:?}", etcd.bytes());
+    let record = put(&format!("{BACKUP_RECORD_PREFIX}manual/cluster"), "1");
+    assert_eq!(refusal(etcd.put(&record)), Refusal::NoSpace);
+    etcd.put(&put("k", &"v".repeat(1 << 20))).unwrap();
+    etcd.put(&written[0]).unwrap();
+    etcd.delete_range(&DeleteRangeRequest { key: written[0].key.clone(), ..Default::default() }).unwrap();
+    etcd.put(&record).unwrap();
+}
+
+#[test]
+fn the_records_of_65536_keyspaces_fit() {
+    let (mut etcd, id, time) = (new(), (1 << 24) - 1, u64::MAX.to_string());
+    for kind in ["scheduled", "manual"] {
+        etcd.put(&put(&format!("{BACKUP_RECORD_PREFIX}{kind}/keyspace/{id}"), &time)).unwrap();
+    }
+    etcd.put(&put(&format!("{RANGE_DELETION_PREFIX}{id}"), &time)).unwrap();
+    let for_markers = 1 << 20;
+    assert!(65_536 * etcd.bytes().0 + for_markers <= MAX_RESERVED_BYTES, "{:?}", etcd.bytes());
 }
 
 #[test]
