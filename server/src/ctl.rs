@@ -5,6 +5,7 @@
 
 #[cfg(feature = "rocksdb")]
 mod aside;
+mod backups;
 mod certificates;
 mod check;
 mod error;
@@ -109,7 +110,7 @@ impl Ctl {
         Ok(Self { scheduler, security, client, opened_keyspace: None })
     }
 
-    /// Cluster, stores and regions on one page, with the certificates that expire soon and versions that differ.
+    /// Cluster, stores and regions on one page, with expiring certificates, mixed versions and the last backups.
     ///
     /// # Errors
     /// The scheduler.
@@ -124,7 +125,7 @@ impl Ctl {
     pub async fn status_with_health(&self) -> Result<(Output, HealthReport)> {
         let bootstrapped = self.scheduler.is_bootstrapped().await?;
         let (id, leader) = (self.scheduler.cluster_id(), self.scheduler.get_members().await?.1);
-        let url = leader.and_then(|leader| leader.client_urls.into_iter().next()).unwrap_or_default();
+        let url = leader.as_ref().and_then(|leader| leader.client_urls.first().cloned()).unwrap_or_default();
         let standing = if bootstrapped { "" } else { "not bootstrapped yet, waiting for more stores; " };
         let told = format!("cluster {id}: {standing}dashboard at {url}/");
         let facts = vec![("id", id.into()), ("bootstrapped", Cell::new("", bootstrapped)), ("page", url.into())];
@@ -144,6 +145,9 @@ impl Ctl {
         }
         if let Some(versions) = self.mixed_versions().await? {
             page.push(("versions", versions));
+        }
+        if bootstrapped && let Some(backups) = self.last_backups(leader.as_ref()).await {
+            page.push(("backups", backups));
         }
         Ok((Output::Page(page), health))
     }

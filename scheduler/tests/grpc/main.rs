@@ -2,6 +2,7 @@
 //!
 //! One test program for all of it: each one links and optimises tonic again.
 
+mod backup_records;
 mod certificates;
 mod client_calls;
 mod clocks;

@@ -17,6 +17,7 @@ use storage::mvcc::physical;
 use super::Shared;
 use crate::ext::gc::GcCaller;
 use crate::ext::health::{HealthProblem, Kind, Severity};
+use crate::shell::ext::etcd::backup_records::BackupRecord;
 use crate::shell::node::Cluster;
 
 /// What this process has done.
@@ -85,6 +86,10 @@ pub(super) async fn show<E: Engine>(State(site): Shared<E>) -> Response {
         add_safe_points(cluster, now_ms, &moment);
     });
     let leads = looked.is_ok();
+    // Unreadable etcd keys are among the problems already.
+    if leads && let Ok(records) = node.backup_records() {
+        add_backups(&records, &moment);
+    }
     let build = [(program::version(), 1)];
     moment.add("tinykv_build_info", "Always 1; the label is the program's version", "version", build);
     moment.add_one("tinykv_scheduler_leads", "1 if this scheduler is the leader", u64::from(leads));
@@ -185,6 +190,17 @@ fn add_region_health<E: Engine>(
         "Regions with fewer voters on live stores than max-replicas",
         under_replicated,
     );
+}
+
+/// A keyspace has series only if it is backed up separately, and then the alert must be able to name it.
+fn add_backups(records: &[BackupRecord], moment: &Moment) {
+    let help = "The snapshot time of the last good backup, in seconds since the Unix epoch";
+    let gauge = IntGaugeVec::new(Opts::new("tinykv_scheduler_last_backup_seconds", help), &["kind", "scope"])
+        .expect("invariant: metric names are constants");
+    for BackupRecord { kind, scope, seconds } in records {
+        gauge.with_label_values(&[kind.as_str(), scope.as_str()]).set(i64::try_from(*seconds).unwrap_or(i64::MAX));
+    }
+    register(&moment.0, gauge);
 }
 
 /// One series stands for all keyspaces, because there can be 65,536 of them.

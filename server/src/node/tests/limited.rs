@@ -290,3 +290,61 @@ async fn the_scheduler_denies_what_a_client_of_the_keyspaces_does_not_need() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limited_client_reaches_only_the_etcd_keys_of_its_own_backups() {
+    use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, TxnRequest};
+    use proto::{BACKUP_RECORD_PREFIX, RANGE_DELETION_PREFIX, RESTORE_MARKER_PREFIX};
+    const RANGE: &str = "/etcdserverpb.KV/Range";
+    const PUT: &str = "/etcdserverpb.KV/Put";
+    let (cluster, shop, bank) = start(&[]).await;
+    let (limited, admin) = (&cluster.channel(SHOP, &cluster.scheduler).await, cluster.admin.scheduler());
+
+    let read = |key: Bytes| RangeRequest { key, ..Default::default() };
+    let deletion = |scope: &str| Bytes::from(format!("{RANGE_DELETION_PREFIX}{scope}"));
+    let own = deletion(&shop.to_string());
+    admin.etcd_put(own.clone(), "announced".into()).await.unwrap();
+    let found = RangeResponse::decode(call(limited, RANGE, read(own.clone())).await.unwrap()).unwrap();
+    assert_eq!(found.kvs[0].value, "announced");
+    let other_ids = [bank.to_string(), "999".into(), format!("0{shop}"), format!("+{shop}"), format!("{shop}/")];
+    for scope in other_ids.iter().map(String::as_str).chain(["v1", ""]) {
+        assert_denied(call(limited, RANGE, read(deletion(scope))).await);
+    }
+    assert_denied(call(limited, RANGE, RangeRequest { range_end: "\0".into(), ..read(own.clone()) }).await);
+    let watch = proto::meta_storagepb::WatchRequest { key: own.clone(), ..Default::default() };
+    assert_denied(call(limited, "/meta_storagepb.MetaStorage/Watch", watch).await);
+
+    let record = |suffix: &str| PutRequest {
+        key: format!("{BACKUP_RECORD_PREFIX}{suffix}").into(),
+        value: "1700000000".into(),
+        ..Default::default()
+    };
+    let [scheduled, manual] = ["scheduled", "manual"].map(|kind| record(&format!("{kind}/keyspace/{shop}")));
+    let longest = PutRequest { value: u64::MAX.to_string().into(), ..manual };
+    for allowed in [&scheduled, &longest] {
+        call(limited, PUT, allowed.clone()).await.unwrap();
+        assert_eq!(admin.etcd_get(allowed.key.clone()).await.unwrap(), Some(allowed.value.clone()));
+    }
+    let mut denied = vec![
+        PutRequest { lease: 1, ..scheduled.clone() },
+        PutRequest { prev_kv: true, ..scheduled.clone() },
+        PutRequest { ignore_lease: true, ..scheduled.clone() },
+        PutRequest { ignore_value: true, ..scheduled.clone() },
+        PutRequest { key: own, ..scheduled.clone() },
+        PutRequest { key: format!("{RESTORE_MARKER_PREFIX}{shop}").into(), ..scheduled.clone() },
+    ];
+    let values = ["", "-1", "now", "000000000000000000001"];
+    denied.extend(values.map(|value| PutRequest { value: value.into(), ..scheduled.clone() }));
+    denied.extend(["scheduled/cluster", "manual/v1", &format!("hourly/keyspace/{shop}")].map(record));
+    denied.extend(other_ids.iter().map(|id| record(&format!("scheduled/keyspace/{id}"))));
+    let before = admin.etcd_snapshot().await.unwrap();
+    for request in denied {
+        assert_denied(call(limited, PUT, request).await);
+    }
+    assert_denied(call(limited, RANGE, read(scheduled.key.clone())).await);
+    let delete = DeleteRangeRequest { key: scheduled.key, ..Default::default() };
+    assert_denied(call(limited, "/etcdserverpb.KV/DeleteRange", delete).await);
+    assert_denied(call(limited, "/etcdserverpb.KV/Txn", TxnRequest::default()).await);
+    assert_eq!(admin.etcd_snapshot().await.unwrap(), before);
+    cluster.stop().await;
+}

@@ -8,17 +8,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use proto::keyspace;
+use proto::etcdserverpb::PutRequest;
 use proto::keyspacepb::{LoadKeyspaceByIdRequest, LoadKeyspaceRequest};
 use proto::metapb::Region;
 use proto::pdpb::{
     BatchScanRegionsResponse, GetRegionResponse, KeyspaceScope, QueryRegionResponse, RequestHeader, ScanRegionsResponse,
 };
+use proto::{RANGE_DELETION_PREFIX, keyspace};
 use security::limited::{Admission, Checks, Guard, denied};
 use storage::Engine;
 use tonic::Status;
 
 use crate::ext::keyspaces::has_own_gc;
+use crate::shell::ext::etcd::backup_records::{canonical_id, recorded_keyspace};
 use crate::shell::node::Node;
 use crate::state::Error;
 
@@ -123,9 +125,8 @@ impl<E: Engine> Caller<E> {
                 })
             }
 
-            ("/etcdserverpb.KV", "Range") => {
-                self.requests(|caller, EtcdRead { key, range_end }| caller.check_etcd_read(&key, &range_end))
-            }
+            ("/etcdserverpb.KV", "Range") => self.requests(Self::check_etcd_range),
+            ("/etcdserverpb.KV", "Put") => self.requests(Self::check_etcd_put),
             ("/meta_storagepb.MetaStorage", "Get" | "Watch") => {
                 self.requests(|caller, MetaRead { key, range_end }| caller.check_etcd_read(&key, &range_end))
             }
@@ -186,6 +187,25 @@ impl<E: Engine> Caller<E> {
                 "the keyspace has unified GC, whose state a certificate that is limited to keyspaces cannot change; use \
                  a keyspace with gc_management_type keyspace_level, or another certificate",
             )),
+        }
+    }
+
+    /// Also allows the key from which a backup learns of range deletions in its keyspace.
+    fn check_etcd_range(&self, EtcdRead { key, range_end }: EtcdRead) -> Verdict {
+        let id = str::from_utf8(&key).ok().and_then(|key| canonical_id(key.strip_prefix(RANGE_DELETION_PREFIX)?));
+        match id.filter(|_| range_end.is_empty()) {
+            Some(id) => self.check_id(Some(id)).map(drop),
+            None => self.check_etcd_read(&key, &range_end),
+        }
+    }
+
+    /// Allows only the records of a keyspace's backups: two short keys, so the caller cannot fill the reserved space.
+    fn check_etcd_put(&self, request: PutRequest) -> Verdict {
+        let PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
+        let is_plain = lease == 0 && !(prev_kv || ignore_value || ignore_lease);
+        match recorded_keyspace(&key, &value).filter(|_| is_plain) {
+            Some(id) => self.check_id(Some(id)).map(drop),
+            None => Err(denied(&self.names, "an etcd write other than the record of a keyspace's backup")),
         }
     }
 
