@@ -32,6 +32,7 @@ use storage::Engine;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -151,27 +152,36 @@ pub(super) async fn serve_with<E: Engine>(
     opener.send_replace(Some(Arc::new(services(&node, &options, stopped))));
     info!(logger, "serving"; "cluster_id" => node.cluster_id, "address" => &options.identity.advertise_addr);
 
-    tokio::spawn(health::tick(node.clone()));
-    tokio::spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
-    tokio::spawn(etcd::end_leases(node.clone()));
+    let mut periodic = JoinSet::new();
+    periodic.spawn(health::tick(node.clone()));
+    periodic.spawn(clocks::keep_comparing(node.clone(), options.security.clone()));
+    periodic.spawn(etcd::end_leases(node.clone()));
     let shutdown = async {
         shutdown.await;
         gate.set_stopping();
     };
-    tokio::select! {
-        () = &mut serving => return Ok(()),
-        result = members::stay_known(node.clone(), options.join, options.security.clone()) => return result,
+    let early_end = tokio::select! {
+        () = &mut serving => Some(Ok(())),
+        result = members::stay_known(node.clone(), options.join, options.security.clone()) => Some(result),
         error = node.replica.failed() => {
             stop.send_replace(true);
-            return Err(Error::State(error.into()));
+            Some(Err(Error::State(error.into())))
         }
-        () = hand_over_at(shutdown, &node, &logger) => {}
+        () = hand_over_at(shutdown, &node, &logger) => None,
+    };
+    if early_end.is_none() {
+        stop.send_replace(true);
+        if tokio::time::timeout(DRAIN, serving).await.is_err() {
+            warn!(logger, "some clients did not close their connections in time");
+        }
     }
-    stop.send_replace(true);
-    if tokio::time::timeout(DRAIN, serving).await.is_err() {
-        warn!(logger, "some clients did not close their connections in time");
-    }
+    // A task that is blocked in a call would panic at its next timer if the runtime had shut down by then. A wait for a
+    // lost quorum ends only while the ticker runs.
+    periodic.shutdown().await;
     drop(ticker);
+    if let Some(result) = early_end {
+        return result;
+    }
     // What was written without waiting is still to be applied.
     node.replica.drive(|_, _| ());
     engine.sync().map_err(state::Error::from)?;
