@@ -49,7 +49,9 @@ if [[ -e $tester ]]; then
 else
   say "leaving out the lab's tester, because there is no $tester; scripts/tester.sh builds it"
 fi
-install -m 644 deploy/systemd/*.service "$stage/lib/systemd/system"
+install -m 644 deploy/systemd/*.{service,timer} "$stage/lib/systemd/system"
+# Not in config, which is copied to /etc for everyone to read.
+install -m 644 deploy/systemd/backup.env "$stage/share/tinykv"
 install -m 644 deploy/systemd/sysusers.conf "$stage/lib/sysusers.d/tinykv.conf"
 install -m 644 deploy/config/*.toml "$stage/share/tinykv/config"
 cp -R deploy/monitoring "$stage/share/tinykv"

@@ -31,6 +31,9 @@ check_tarball() {
     done
   done
   [[ -s $scratch/tarball/share/man/man1/tinykv-ctl-store-list.1 ]] || die "the tarball lacks the man pages of subcommands"
+  for file in lib/systemd/system/tinykv-backup.{service,timer} share/tinykv/backup.env; do
+    [[ -s $scratch/tarball/$file ]] || die "the tarball lacks $file"
+  done
   for file in 'librocksdb-sys .*: rocksdb/LICENSE.leveldb' 'ring .*: LICENSE' 'tokio .*: LICENSE'; do
     grep -q "^======== $file" "$scratch/tarball/share/doc/tinykv/THIRD-PARTY-NOTICES" || die "the notices lack $file"
   done
@@ -70,6 +73,9 @@ check_debian_package() {
   lintian --fail-on error,warning --allow-root "$dist"/*.deb
   dpkg-deb --raw-extract "$dist"/*.deb "$scratch/deb"
   (cd "$scratch/deb" && md5sum --check --quiet DEBIAN/md5sums)
+  [[ -s $scratch/deb/usr/lib/systemd/system/tinykv-backup.timer ]] || die "the Debian package lacks the backup timer"
+  [[ -z $(find "$scratch/deb" -name '*.wants') ]] || die "the Debian package must not enable a unit"
+  [[ ! -e $scratch/deb/etc/tinykv/backup.env ]] || die "the Debian package must not install a readable file for credentials"
 }
 
 check_make_install() {
@@ -80,7 +86,7 @@ check_make_install() {
 
   make --silent install PREFIX="$prefix"
   # It exits with 0 after a mere warning, such as an unknown key.
-  complaints=$(MANPATH=$prefix/share/man systemd-analyze verify "$prefix"/lib/systemd/system/*.service 2>&1) ||
+  complaints=$(MANPATH=$prefix/share/man systemd-analyze verify "$prefix"/lib/systemd/system/*.{service,timer} 2>&1) ||
     die "systemd rejects the units: $complaints"
   if grep tinykv <<<"$complaints"; then die "systemd warns about the units"; fi
   touch "$prefix/bin/other"
@@ -97,7 +103,7 @@ check_reproducibility() {
 
 say "checksums and image tags"
 (cd "$dist" && sha256sum --check --quiet SHA256SUMS)
-for file in deploy/docker/{Dockerfile,compose.yaml} deploy/kubernetes/kustomization.yaml; do
+for file in deploy/docker/{Dockerfile,compose.yaml} deploy/kubernetes/{,backup/}kustomization.yaml; do
   grep -qE "(tinykv:|newTag: )$version\b" "$file" || die "$file does not name the image of version $version"
 done
 say "the tarball"

@@ -426,3 +426,55 @@ tests:
             exp_annotations:
               summary: "The cluster has the critical problem region-closed. Run tinykv-ctl health."
               manual: docs/operate/health.md#kinds-of-problems
+
+  # The clock starts at 0. 26 hours are 1560 minutes.
+  - interval: 1m
+    input_series:
+      # The schedule fails until minute 1620, and the scheduler leader changes meanwhile.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p1",kind="scheduled",scope="cluster"}'
+        values: 0x600 stale
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p2",kind="scheduled",scope="cluster"}'
+        values: _x601 0x1018 97200x30
+      # Another scope's backups do not help this one.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p1",kind="scheduled",scope="keyspace/1"}'
+        values: 0x1650
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p1",kind="manual",scope="keyspace/1"}'
+        values: 60x1650
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="bad",instance="p1",kind="scheduled",scope="keyspace/2"}'
+        values: 0x1439 86400x210
+      # A schedule that works.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="good",instance="p1",kind="scheduled",scope="cluster"}'
+        values: 0x1439 86400x210
+      # A one-off backup.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="good",instance="p1",kind="manual",scope="keyspace/1"}'
+        values: 0x1650
+      # A manual backup stands in for a failed run.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="good",instance="p1",kind="scheduled",scope="keyspace/2"}'
+        values: 0x1650
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="good",instance="p1",kind="manual",scope="keyspace/2"}'
+        values: _x1500 90000x150
+      # A retired schedule.
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="good",instance="p1",kind="scheduled",scope="v1"}'
+        values: 0x1500 stale
+      - series: 'tinykv_scheduler_last_backup_seconds{cluster="good",instance="p1",kind="manual",scope="v1"}'
+        values: 0x1650
+    alert_rule_test:
+      - { alertname: TinyKVBackupOverdue, eval_time: 26h, exp_alerts: [] }
+      - alertname: TinyKVBackupOverdue
+        eval_time: 26h10m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad, scope: cluster }
+            exp_annotations:
+              summary: "The last good backup of the scope cluster is more than 26 hours old."
+              manual: docs/operate/backup-timer.md#a-backup-is-overdue
+          - exp_labels: { severity: warning, cluster: bad, scope: keyspace/1 }
+            exp_annotations:
+              summary: "The last good backup of the scope keyspace/1 is more than 26 hours old."
+              manual: docs/operate/backup-timer.md#a-backup-is-overdue
+      - alertname: TinyKVBackupOverdue
+        eval_time: 27h10m
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: bad, scope: keyspace/1 }
+            exp_annotations:
+              summary: "The last good backup of the scope keyspace/1 is more than 26 hours old."
+              manual: docs/operate/backup-timer.md#a-backup-is-overdue

@@ -181,6 +181,17 @@ groups:
 
   - name: tinykv-upkeep
     rules:
+      # A manual backup counts as a good one, but only a scheduled one shows that another is due.
+      - alert: TinyKVBackupOverdue
+        expr: |
+          time() - max by (cluster, scope) (tinykv_scheduler_last_backup_seconds) > 26 * 3600
+          and on (cluster, scope) tinykv_scheduler_last_backup_seconds{kind="scheduled"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last good backup of the scope {{ $labels.scope }} is more than 26 hours old."
+          manual: docs/operate/backup-timer.md#a-backup-is-overdue
+
       - alert: TinyKVCertificateExpiring
         expr: tinykv_certificate_seconds_left < 30 * 86400
         for: 5m

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from backups import check_backup_job, systemd_job
 from processes import Cluster, Process, wait_until
 
 DEPLOY = Path(__file__).parent.parent
@@ -32,22 +33,26 @@ def compose_processes() -> list[Process]:
     return [Process(name, it["command"], [it["healthcheck"]["test"][1:]]) for name, it in services.items()]
 
 
-def pod(stateful_set: dict[str, Any], ordinal: int) -> Process:
-    name = f"{stateful_set['metadata']['name']}-{ordinal}"
-    fields = {"metadata.name": name, "metadata.namespace": "demo", "spec.nodeName": f"node-{ordinal}.example"}
-    [container] = stateful_set["spec"]["template"]["spec"]["containers"]
-    variables: dict[str, str] = {}
+def command_of(container: dict[str, Any], fields: dict[str, str], variables: dict[str, str]) -> list[str]:
+    """Expands a container's command, and adds its environment to `variables`."""
 
     def expand(text: str) -> str:
         return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
 
     for it in container["env"]:
         variables[it["name"]] = expand(it["value"]) if "value" in it else fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
+    return [expand(word) for word in container["command"]]
+
+
+def pod(stateful_set: dict[str, Any], ordinal: int) -> Process:
+    name = f"{stateful_set['metadata']['name']}-{ordinal}"
+    fields = {"metadata.name": name, "metadata.namespace": "demo", "spec.nodeName": f"node-{ordinal}.example"}
+    [container] = stateful_set["spec"]["template"]["spec"]["containers"]
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
     requests = [container[kind]["httpGet"] for kind in ("startupProbe", "livenessProbe", "readinessProbe")]
     probes = [http_probe(ports[request["port"]], request["path"]) for request in requests]
     host = f"{name}.{stateful_set['spec']['serviceName']}.demo.svc"
-    return Process(host, [expand(word) for word in container["command"]], probes)
+    return Process(host, command_of(container, fields, {}), probes)
 
 
 def kubernetes_processes() -> list[Process]:
@@ -63,6 +68,26 @@ def kubernetes_processes() -> list[Process]:
         assert service["selector"] == stateful_set["spec"]["template"]["metadata"]["labels"]
         processes += [pod(stateful_set, ordinal) for ordinal in range(stateful_set["spec"]["replicas"])]
     return processes
+
+
+def cron_job(directory: Path) -> tuple[list[str], dict[str, str], Path]:
+    """The backup CronJob's command and variables, and its key file. `directory` stands in for the Secrets and for S3."""
+    cron = yaml.safe_load((DEPLOY / "kubernetes/backup/cronjob.yaml").read_text())["spec"]
+    assert cron["concurrencyPolicy"] == "Forbid"
+    template = cron["jobTemplate"]["spec"]["template"]
+    # The policy must admit the pod, and no Service may send requests to it.
+    policy = yaml.safe_load((DEPLOY / "kubernetes/network-policy.yaml").read_text())["spec"]
+    assert policy["policyTypes"] == ["Ingress"] and {"from": [{"podSelector": {}}]} in policy["ingress"]
+    assert template["metadata"]["labels"]["app.kubernetes.io/component"] not in ("scheduler", "store")
+    [container] = template["spec"]["containers"]
+    [volume] = [it for it in template["spec"]["volumes"] if "secret" in it]
+    [mount] = [it["mountPath"] for it in container["volumeMounts"] if it["name"] == volume["name"]]
+    key = directory / volume["secret"]["items"][0]["path"]
+    subprocess.run(["tinykv", "backup-key", key], capture_output=True, timeout=60, check=True)
+    key.chmod(volume["secret"]["defaultMode"])
+    variables = {"BACKUP_DESTINATION": str(directory / "backups")}
+    command = command_of(container, {"metadata.namespace": "demo"}, variables)
+    return [word.replace(mount, str(directory)) for word in command], variables, key
 
 
 def write_and_restart(cluster: Cluster) -> None:
@@ -101,6 +126,7 @@ def test_systemd(root: Path, directory: Path) -> None:
         for child in cluster.running.values():
             child.send_signal(signal.SIGHUP)
         assert cluster.control("raw get hello") == "world\n"
+        check_backup_job(cluster, *systemd_job(root, directory))
         cluster.stop_all()
 
 
@@ -133,6 +159,7 @@ def test_kubernetes(directory: Path) -> None:
         assert cluster.control("raw get hello") == "world\n"
         names = [f"tinykv-scheduler-{ordinal}" for ordinal in range(3)]
         wait_until("three schedulers", lambda: all(it in cluster.control("scheduler member list") for it in names))
+        check_backup_job(cluster, *cron_job(directory))
         cluster.stop_all()
         check_json_logs(cluster)
 
