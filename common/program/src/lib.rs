@@ -1,13 +1,22 @@
-//! What the programs share: their version, the parsing of flags and sizes, and their manual pages.
+//! What the programs share: their version, the parsing of flags, sizes and durations, and their manual pages.
 //!
 //! Each `main` calls [`parse_flags!`] first. Invariant: [`version`] does not change after that.
 
+mod characters;
+mod duration;
 mod manual;
+mod sibling;
 mod size;
+mod target;
 
 use std::{env, sync::OnceLock};
 
+use clap::error::ErrorKind;
+
+pub use characters::is_invisible;
+pub use duration::{parse_duration, parse_seconds};
 pub use size::{Kilo, parse_size};
+pub use target::{ENVIRONMENT_HELP, Target};
 
 static VERSION: OnceLock<String> = OnceLock::new();
 
@@ -42,7 +51,14 @@ pub fn parse<P: clap::Parser>(commit: Option<&str>) -> P {
     if env::args_os().nth(1).is_some_and(|first| manual::is_flag(&first)) {
         manual::run(command);
     }
-    let mut matches = command.get_matches_mut();
+    let mut matches = command.try_get_matches_from_mut(env::args_os()).unwrap_or_else(|error| {
+        if error.kind() == ErrorKind::InvalidSubcommand
+            && let Some(message) = sibling::redirect(P::command(), env::args_os())
+        {
+            clap::Error::raw(ErrorKind::InvalidSubcommand, message + "\n").exit();
+        }
+        error.exit()
+    });
     P::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
