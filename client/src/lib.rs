@@ -153,6 +153,7 @@ mod region_heartbeats;
 mod safe_point_hold;
 mod safe_points;
 mod scheduler_client;
+mod scheduler_leader;
 mod store_links;
 mod store_stream;
 mod timestamps;

@@ -177,7 +177,7 @@ const TABLE: &[(&str, Role, &[&str])] = &[
     ("healthpb.Clocks", Role::Scheduler, &["ReportSchedulerClock"]),
     ("checkpb.Consistency", Role::Operator, &[]),
     ("memberpb.Members", Role::Scheduler, &["Raft", "Join"]),
-    ("memberpb.Members", Role::Operator, &["Remove"]),
+    ("memberpb.Members", Role::Operator, &["Remove", "TransferLeader"]),
     ("etcdserverpb.KV", Role::Client, &[]),
     ("etcdserverpb.Watch", Role::Client, &[]),
     ("etcdserverpb.Lease", Role::Client, &[]),

@@ -13,7 +13,7 @@ use super::member::Member;
 use crate::state::records::{MEMBERS, key_of, put_message};
 
 /// A learner that lacks no more entries than this gets a vote.
-const CAUGHT_UP: u64 = 64;
+pub(super) const CAUGHT_UP: u64 = 64;
 
 /// How far a change of the members is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

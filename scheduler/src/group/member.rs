@@ -86,7 +86,7 @@ pub struct Member<E: Engine> {
     /// What the disk has refused. Nothing else is begun before it is written.
     unwritten: Option<(Ready, Update)>,
     failure: Option<storage::Error>,
-    reach: Reach,
+    pub(super) reach: Reach,
     /// See [`Member::is_state_current`].
     is_state_current: bool,
     pub(super) logger: Logger,
@@ -257,7 +257,7 @@ impl<E: Engine> Member<E> {
         self.hand_over_to(to)
     }
 
-    fn hand_over_to(&mut self, to: u64) -> bool {
+    pub(super) fn hand_over_to(&mut self, to: u64) -> bool {
         // From now on the others may elect at any moment, so there is no lease in this term any more.
         self.handed_over_in = self.node.raft.term();
         self.end_session();

@@ -13,7 +13,8 @@
 //! - Timestamps must also increase, so a leader issues them only under a *lease*. It renews the lease with a quorum on
 //!   every tick, for a time in which that quorum elects no other leader.
 //!
-//! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`).
+//! A leader that fewer stores reach than another member transfers its leadership (`reach.rs`). An operator can
+//! request a transfer too (`transfer.rs`).
 //!
 //! Owner: whoever holds the [`Member`]. In the process that is a mutex (`shell::replica`), in the tests a simulation with a clock of its own.
 //!
@@ -27,6 +28,8 @@ mod log;
 mod member;
 mod reach;
 mod settings;
+#[cfg(any(feature = "shell", test))]
+pub(crate) mod transfer;
 
 pub use engine::{Proposer, Replicated, not_leading};
 pub use joining::{Progress, Refused};

@@ -57,6 +57,12 @@ impl Reach {
         self.reports.insert(member_id, Report { stores, at_ms: self.now_ms, ahead_since_ms });
     }
 
+    /// Whether a follower has responded to a recent heartbeat.
+    #[cfg(any(feature = "shell", test))]
+    pub(super) fn has_report(&self, member_id: u64) -> bool {
+        self.reports.contains_key(&member_id)
+    }
+
     /// Drops what has expired. `leader_id` is the current leader, or 0.
     pub(super) fn tick(&mut self, now_ms: u64, leader_id: u64) {
         self.now_ms = now_ms;

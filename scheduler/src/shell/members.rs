@@ -8,6 +8,7 @@ use client::{Endpoints, SchedulerClient};
 use prost::Message as _;
 use proto::memberpb::members_server::Members;
 use proto::memberpb::{Done, JoinRequest, JoinResponse, Piece, RemoveRequest, RemoveResponse};
+use proto::memberpb::{TransferLeaderRequest, TransferLeaderResponse};
 use proto::pdpb;
 use raft_core::eraftpb::{Message, MessageType};
 use security::Security;
@@ -20,10 +21,13 @@ use tonic::{Request, Response, Status, Streaming};
 use super::error::{Error, Result};
 use super::node::Node;
 use super::transport::check_sender;
-use crate::group::{Identity, Member, Progress, Refused};
+use crate::group::transfer::Obstacle;
+use crate::group::{Identity, Member, Progress, Refused, TICK_MS};
 
 /// A change of the members that takes longer is asked for again by whoever wants it. Less than a call of our clients may take.
 const PATIENCE: Duration = Duration::from_millis(2500);
+/// How long a leadership transfer waits for its target to respond and catch up, as after an election or a restart.
+const TRANSFER_WAIT: Duration = Duration::from_millis(1500);
 /// The pause between two attempts to join the group.
 const JOIN_RETRY: Duration = Duration::from_millis(250);
 /// How often a scheduler looks whether the others know it.
@@ -134,6 +138,25 @@ impl<E: Engine> Members for MemberService<E> {
         };
         self.change(remove).await?;
         Ok(Response::new(RemoveResponse { header: self.0.header(None) }))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<TransferLeaderRequest>,
+    ) -> std::result::Result<Response<TransferLeaderResponse>, Status> {
+        let TransferLeaderRequest { header, member_id } = request.into_inner();
+        self.0.check_cluster(header.as_ref())?;
+        let deadline = Instant::now() + TRANSFER_WAIT;
+        loop {
+            match self.0.replica.drive(|member, _| member.transfer_leadership(member_id)) {
+                Ok(()) => return Ok(Response::new(TransferLeaderResponse { header: self.0.header(None) })),
+                Err(obstacle @ Obstacle::NotLeading) => return Err(Status::unavailable(obstacle.to_string())),
+                Err(Obstacle::Unresponsive(_) | Obstacle::Lagging(_)) if Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
+                }
+                Err(obstacle) => return Err(Status::failed_precondition(obstacle.to_string())),
+            }
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The schedulers themselves: who they are, and who has to go.
+//! The schedulers themselves: their list, their removal, and the transfer of their leadership.
 
 use proto::healthpb::Problem;
 use proto::pdpb::Member;
@@ -45,17 +45,36 @@ impl Ctl {
     /// There is none, or more than one; the others refuse, because they would have no majority.
     pub async fn remove_scheduler(&self, who: &str) -> Result<Output> {
         let (members, _) = self.scheduler.get_members().await?;
-        let is_meant =
-            |member: &&Member| member.member_id.to_string() == who || member.name == who || address(member) == who;
-        let meant: Vec<&Member> = members.iter().filter(is_meant).collect();
-        let [member] = meant[..] else {
-            let matching = if meant.is_empty() { "no scheduler" } else { "more than one scheduler" };
-            let reason = format!("{matching} matches `{who}`; use an id from `tinykv-ctl scheduler member list`");
-            return Err(Error::Setting(reason));
-        };
+        let member = find(&members, who)?;
         self.scheduler.remove_scheduler(member.member_id).await?;
         Ok(Output::words(format!("removed scheduler {} at {}; its process will exit", member.name, address(member))))
     }
+
+    /// Makes a scheduler the leader, and waits until it serves; `who` is its id, its name or its address.
+    ///
+    /// # Errors
+    /// No scheduler matches, or more than one; it cannot lead, or did not take over.
+    pub async fn transfer_scheduler_leader(&self, who: &str) -> Result<Output> {
+        let (members, _) = self.scheduler.get_members().await?;
+        let member = find(&members, who)?;
+        self.scheduler.transfer_scheduler_leader(member.member_id).await?;
+        let (name, address) = (member.name.as_str(), address(member));
+        let facts = vec![("id", member.member_id.into()), ("name", name.into()), ("address", address.into())];
+        Ok(Output::Words(format!("scheduler {name} at {address} is the leader"), facts))
+    }
+}
+
+/// The only member with this id, name or address.
+fn find<'a>(members: &'a [Member], who: &str) -> Result<&'a Member> {
+    let is_meant =
+        |member: &&Member| member.member_id.to_string() == who || member.name == who || address(member) == who;
+    let meant: Vec<&Member> = members.iter().filter(is_meant).collect();
+    let [member] = meant[..] else {
+        let matching = if meant.is_empty() { "no scheduler" } else { "more than one scheduler" };
+        let reason = format!("{matching} matches `{who}`; use an id from `tinykv-ctl scheduler member list`");
+        return Err(Error::Setting(reason));
+    };
+    Ok(member)
 }
 
 fn state(member_id: u64, problems: &[Problem]) -> &'static str {

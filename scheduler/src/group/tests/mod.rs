@@ -6,4 +6,5 @@ mod etcd;
 mod faults;
 mod members;
 mod partitions;
+mod transfer;
 mod world;
