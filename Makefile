@@ -5,6 +5,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := overview
 export PATH := $(HOME)/.cargo/bin:$(PATH)
+# The targets work on clusters of their own, not on the one that the user's tools are set up for.
+unexport TINYKV_SCHEDULER TINYKV_CA_PATH TINYKV_CERT_PATH TINYKV_KEY_PATH
 
 # For cluster, status, stop and clean-data: DATA, STORES, SCHEDULERS, PD_PORT, STORE_PORT, TLS. Make hands them on.
 SEEDS ?= 0..200

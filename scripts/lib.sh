@@ -5,6 +5,9 @@
 # shellcheck disable=SC2034 # for the sourcing script
 readonly PROGRAM_PACKAGES=(-p server -p scheduler -p tinykv-ctl -p tinykv) PROGRAMS=(tinykv-server tinykv-scheduler tinykv-ctl tinykv)
 
+# The scripts work on clusters of their own, not on the one that the user's tools are set up for.
+unset TINYKV_SCHEDULER TINYKV_KEYSPACE TINYKV_CA_PATH TINYKV_CERT_PATH TINYKV_KEY_PATH
+
 # Prints one line on stderr and ends the script.
 die() {
   printf 'error: %s\n' "$*" >&2

@@ -6,6 +6,8 @@ use clap::{Args, Subcommand};
 use server::config::Millis;
 use server::ctl::{Cell, Ctl, Error, Output, Result, escape, unescape};
 
+use crate::durations;
+
 /// A smaller timestamp is in the first hours of 1970, so the number is a duration without its unit.
 const OLDEST_TIMESTAMP: u64 = 1 << 42;
 
@@ -17,11 +19,11 @@ pub enum Raw {
     Put {
         key: String,
         value: String,
-        /// The time to live; 0 means that the value never expires.
-        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+        /// The time to live, such as 90, 10m or 1d; 0 means that the value never expires.
+        #[arg(long, value_name = "TIME", default_value_t = 0, value_parser = program::parse_seconds)]
         ttl: u64,
     },
-    /// Deletes a key.
+    /// Deletes a key. For a prefix or a range, use `tinykv delete --raw`.
     Delete { key: String },
     /// Lists the key-value pairs of a range, in key order.
     Scan {
@@ -39,7 +41,8 @@ pub enum Txn {
     Get { key: String },
     /// Writes a value in its own transaction, and prints the commit timestamp.
     Put { key: String, value: String },
-    /// Deletes a key in its own transaction, and prints the commit timestamp.
+    /// Deletes a key in its own transaction, and prints the commit timestamp. For a prefix or a range, use
+    /// `tinykv delete`.
     Delete { key: String },
     /// Lists the key-value pairs of a range from one snapshot, in key order.
     Scan(Pairs),
@@ -79,7 +82,7 @@ pub enum Gc {
     /// The stores also do this periodically if gc.life-time is set.
     Run {
         /// How much history to keep: the safe point advances to this long ago.
-        #[arg(long, value_name = "TIME", default_value = "10m")]
+        #[arg(long, value_name = "TIME", default_value = "10m", value_parser = durations::millis)]
         keep: Millis,
     },
     /// Keeps GC from passing a timestamp for some time. Repeat the command to renew the hold.
@@ -87,7 +90,7 @@ pub enum Gc {
         /// The name under which `gc status` lists the hold, and `gc remove` removes it.
         name: String,
         /// How long the hold lasts.
-        #[arg(long, value_name = "TIME")]
+        #[arg(long, value_name = "TIME", value_parser = durations::millis)]
         ttl: Millis,
         /// The oldest timestamp to keep readable. By default, all history that is left is kept.
         #[arg(long, value_name = "TIMESTAMP")]
@@ -163,14 +166,14 @@ impl Txn {
             Self::Put { key, value } => Some(committed(ctl.txn_put(unescape(&key)?, unescape(&value)?).await?)),
             Self::Delete { key } => Some(committed(ctl.txn_delete(unescape(&key)?).await?)),
             Self::Flashback { to, start, end } => {
-                let version = match (to.parse::<u64>(), to.parse::<Millis>()) {
+                let version = match (to.parse::<u64>(), program::parse_duration(&to)) {
                     (Ok(..OLDEST_TIMESTAMP), _) => {
                         return Err(Error::Setting(format!(
                             "{to} is too small for a timestamp; add a unit, as in {to}m"
                         )));
                     }
                     (Ok(timestamp), _) => timestamp,
-                    (_, Ok(time)) => ctl.ago(time.duration()).await?,
+                    (_, Ok(time)) => ctl.ago(time).await?,
                     (_, Err(error)) => {
                         return Err(Error::Setting(format!("neither a timestamp nor a duration: {error}")));
                     }

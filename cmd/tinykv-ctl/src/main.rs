@@ -3,6 +3,7 @@
 //! This crate defines the command line; [`server::ctl`] implements the commands. Each group of commands has a file that
 //! declares its arguments and calls the implementation. Every command returns an [`Output`], which this file prints.
 
+mod durations;
 mod folders;
 mod keys;
 mod keyspaces;
@@ -17,17 +18,20 @@ use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use program::Target;
 use security::{CertificateFlags, Settings as SecuritySettings};
 use server::ctl::{self, Ctl, HealthReport, Output};
 
 /// Inspects and administers a tinykv cluster.
 ///
+/// For backups, imports, range deletions and everyday reads and writes, use `tinykv`.
+///
 /// Keys and values are plain text. Write an unprintable byte as \xNN.
 #[derive(Parser, Debug)]
-#[command(name = "tinykv-ctl", version)]
+#[command(name = "tinykv-ctl", version, after_help = program::ENVIRONMENT_HELP)]
 struct Flags {
-    /// Scheduler addresses, separated by commas.
-    #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = "127.0.0.1:2379")]
+    /// Scheduler addresses, separated by commas. The default is $TINYKV_SCHEDULER, or else 127.0.0.1:2379.
+    #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',')]
     scheduler: Vec<String>,
     /// Work in this keyspace (API V2): for raw, txn, gc, region list, find and split, and certificates. The default is
     /// $TINYKV_KEYSPACE, except for certificates; "" means the data outside all keyspaces.
@@ -36,13 +40,12 @@ struct Flags {
     /// Print JSON instead of a table.
     #[arg(long, global = true)]
     json: bool,
-    /// Repeat a read-only command at this interval [default: 2], until Ctrl-C.
-    #[arg(long, global = true, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", require_equals = true)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    /// Repeat a read-only command at this interval [default: 2s], until Ctrl-C.
+    #[arg(long, global = true, value_name = "TIME", num_args = 0..=1, default_missing_value = "2")]
+    #[arg(require_equals = true, value_parser = durations::interval)]
     watch: Option<u64>,
     /// How long to retry a read, a write or a split, for example while its region has no leader.
-    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 5)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, global = true, value_name = "TIME", default_value = "5s", value_parser = durations::timeout)]
     timeout: u64,
     #[command(flatten)]
     certificates: CertificateFlags,
@@ -176,12 +179,11 @@ fn main() -> ExitCode {
 
 /// Carries the command out, once or again and again, and prints what it comes to.
 async fn run(flags: Flags) -> ExitCode {
-    let mut settings = SecuritySettings::default();
-    flags.certificates.override_settings(&mut settings);
+    let CertificateFlags { ca_path, cert_path, key_path } = &flags.certificates;
     let mut cluster = Cluster {
-        addresses: flags.scheduler,
+        target: Target::new(&flags.scheduler, [ca_path, cert_path, key_path]),
         keyspace: flags.keyspace,
-        settings,
+        note: None,
         timeout: Duration::from_secs(flags.timeout),
         connected: None,
         has_failed: false,
@@ -191,6 +193,7 @@ async fn run(flags: Flags) -> ExitCode {
         let verdict = if std::mem::take(&mut cluster.has_failed) { ExitCode::FAILURE } else { ExitCode::SUCCESS };
         let (text, code) = match &found {
             Ok(Some(output)) if flags.json => (output.to_json(), verdict),
+            Ok(Some(output)) if io::stdout().is_terminal() => (output.to_terminal_text(), verdict),
             Ok(Some(output)) => (output.to_text(), verdict),
             Ok(None) => (if flags.json { "null\n" } else { "" }.to_owned(), ExitCode::FAILURE),
             Err(_) => (String::new(), ExitCode::FAILURE),
@@ -205,6 +208,9 @@ async fn run(flags: Flags) -> ExitCode {
         if let Err(error) = found {
             eprintln!("tinykv-ctl: {error}");
         }
+        if let Some(note) = cluster.note.take() {
+            eprintln!("{note}");
+        }
         let Some(seconds) = flags.watch else { return code };
         tokio::time::sleep(Duration::from_secs(seconds)).await;
     }
@@ -212,9 +218,10 @@ async fn run(flags: Flags) -> ExitCode {
 
 /// The cluster that the command line names. Some commands do without it.
 struct Cluster {
-    addresses: Vec<String>,
+    target: Target,
     keyspace: Option<String>,
-    settings: SecuritySettings,
+    /// Set by a failure to connect: where the addresses and certificates came from.
+    note: Option<String>,
     timeout: Duration,
     connected: Option<Ctl>,
     /// Set by a command whose output describes a failure, for the exit code.
@@ -224,7 +231,10 @@ struct Cluster {
 impl Cluster {
     async fn connect(&mut self) -> ctl::Result<&Ctl> {
         if self.connected.is_none() {
-            let ctl = Ctl::connect_with_timeout(self.addresses.clone(), &self.settings, self.timeout).await?;
+            let [ca_path, cert_path, key_path] = self.target.certificates.clone();
+            let settings = SecuritySettings { ca_path, cert_path, key_path, ..Default::default() };
+            let ctl = Ctl::connect_with_timeout(self.target.schedulers.clone(), &settings, self.timeout).await;
+            let ctl = ctl.inspect_err(|_| self.note = self.target.note())?;
             if let Some(notice) = ctl.certificate_notice() {
                 eprintln!("tinykv-ctl: {notice}");
             }

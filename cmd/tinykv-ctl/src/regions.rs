@@ -66,7 +66,7 @@ pub enum Command {
 }
 
 fn parse_rate(text: &str) -> std::result::Result<u64, String> {
-    match text.parse::<ByteSize>() {
+    match text.strip_suffix("/s").unwrap_or(text).parse::<ByteSize>() {
         Ok(ByteSize(rate @ MIN_CHECK_RATE..)) => Ok(rate),
         _ => Err(format!("the rate must be a size of at least {}, such as 32MiB", ByteSize(MIN_CHECK_RATE))),
     }
@@ -118,6 +118,6 @@ mod tests {
         for invalid in ["fast", "512KiB"] {
             assert_eq!(parse_rate(invalid).unwrap_err(), "the rate must be a size of at least 1MiB, such as 32MiB");
         }
-        assert_eq!(["1MiB", "32MiB"].map(parse_rate), [Ok(1 << 20), Ok(32 << 20)]);
+        assert_eq!(["1MiB", "32MiB/s"].map(parse_rate), [Ok(1 << 20), Ok(32 << 20)]);
     }
 }

@@ -20,6 +20,12 @@ pub enum Command {
     /// Lists and removes members of the schedulers' Raft group.
     #[command(subcommand)]
     Member(Member),
+    /// Makes a scheduler the leader, and waits until it serves requests.
+    TransferLeader {
+        /// The scheduler's id, name or address.
+        #[arg(value_name = "SCHEDULER")]
+        who: String,
+    },
     /// Rebuilds the scheduler's state from the stores, after the data of all schedulers is lost.
     Recover(Recover),
 }
@@ -55,7 +61,7 @@ pub struct Recover {
     stores: Vec<String>,
     /// How far new timestamps start ahead of this machine's clock and of the stores' latest timestamp. Raise it if a
     /// store is lost and the old scheduler's clock may have been ahead of this one.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = program::parse_seconds)]
     timestamp_margin: u64,
     /// Continue even if the stores' regions do not cover all keys. Use only when the other stores are lost.
     #[arg(long, alias = "with-holes")]
@@ -76,6 +82,7 @@ impl Command {
             Self::Set { name, value } => ctl.set_schedule(&name, &value).await,
             Self::Member(Member::List) => ctl.schedulers().await,
             Self::Member(Member::Remove { who }) => ctl.remove_scheduler(&who).await,
+            Self::TransferLeader { who } => ctl.transfer_scheduler_leader(&who).await,
             Self::Recover(recover) => recover.run().await,
         }
     }

@@ -3,7 +3,8 @@
 use std::process::Command;
 
 fn ctl(arguments: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_tinykv-ctl")).args(arguments).output().expect("run tinykv-ctl");
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_tinykv-ctl")).env_clear().args(arguments).output().expect("run tinykv-ctl");
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
@@ -14,7 +15,7 @@ fn it_says_what_is_wrong() {
     let (code, said) = ctl(&["regoin", "list"]);
     assert!(code == Some(2) && said.contains("'region'"), "{code:?} {said}");
     let (code, said) = ctl(&["--scheduler", "nowhere", "status", "--timeout", "0"]);
-    assert!(code == Some(2) && said.contains("1..=86400"), "{code:?} {said}");
+    assert!(code == Some(2) && said.contains("from 1s to 1d"), "{code:?} {said}");
 }
 
 #[test]

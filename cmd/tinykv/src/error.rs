@@ -14,6 +14,14 @@ pub enum Error {
     /// The certificates are of no use.
     #[error(transparent)]
     Security(#[from] security::Error),
+    /// Connecting has failed, with values that the command line does not show.
+    #[error("{cause}\n{note}")]
+    Connection {
+        /// The failure.
+        cause: Box<Error>,
+        /// Where the values came from.
+        note: String,
+    },
     /// A command has failed.
     #[error(transparent)]
     Call(#[from] client::CallError),

@@ -5,13 +5,17 @@ mod backup;
 mod bench;
 mod error;
 mod files;
+mod outcome;
 mod output;
 mod pairs;
+mod range_deletion;
+mod range_keys;
 mod resume;
 mod shell;
 mod text;
 mod time;
 mod up;
+mod value_file;
 mod watch;
 
 use std::ffi::OsString;
@@ -19,10 +23,11 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use client::{Client, Endpoints};
+use program::Target;
 use security::{CertificateFlags, Security, Settings};
 
 use crate::error::{Error, Result};
-use crate::pairs::{Keys, Operation, Put, Scan, WithApi};
+use crate::pairs::{Delete, Get, Operation, Put, Scan, WithApi};
 
 const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
 
@@ -31,12 +36,14 @@ const KEYSPACE_VARIABLE: &str = "TINYKV_KEYSPACE";
 
 /// Starts a local tinykv cluster, and reads, writes and backs up the data of any cluster.
 ///
+/// For a cluster's status and administration, use `tinykv-ctl`.
+///
 /// Keys and values are plain text. Write an unprintable byte as \xNN, and a backslash as \\.
 #[derive(Parser, Debug)]
-#[command(name = "tinykv", version)]
+#[command(name = "tinykv", version, after_help = program::ENVIRONMENT_HELP)]
 struct Flags {
-    /// Scheduler addresses, separated by commas.
-    #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', default_value = DEFAULT_SCHEDULER)]
+    /// Scheduler addresses, separated by commas. The default is $TINYKV_SCHEDULER, or else 127.0.0.1:2379.
+    #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',')]
     scheduler: Vec<String>,
     /// The keyspace to work in. The default is $TINYKV_KEYSPACE; without it, or with "", the data outside all keyspaces.
     #[arg(long, global = true, value_name = "NAME")]
@@ -52,13 +59,13 @@ enum Command {
     /// Runs a cluster on this machine, until Ctrl-C.
     Up(up::Up),
     /// Prints the values of keys. A single value is written to a pipe unescaped; if it is missing, the exit code is 1.
-    Get(WithApi<Keys>),
+    Get(WithApi<Get>),
     /// Writes a value.
     #[command(alias = "set")]
     Put(WithApi<Put>),
-    /// Deletes keys.
+    /// Deletes keys, or after a confirmation a prefix or a key range.
     #[command(alias = "del")]
-    Delete(WithApi<Keys>),
+    Delete(WithApi<Delete>),
     /// Prints the pairs of a key range or a prefix.
     Scan(WithApi<Scan>),
     /// Runs commands from the terminal or a pipe (the default). Piped input stops at the first error.
@@ -94,10 +101,10 @@ async fn run(mut flags: Flags) -> Result<()> {
             flags.reject_client_flags()?;
             up.run().await
         }
-        Command::Get(get) => get.run(&flags.connect().await?, Operation::Get).await,
-        Command::Put(put) => flags.write(async |client| put.run(client, Operation::Put).await).await,
-        Command::Delete(delete) => flags.write(async |client| delete.run(client, Operation::Delete).await).await,
-        Command::Scan(scan) => scan.run(&flags.connect().await?, Operation::Scan).await,
+        Command::Get(get) => get.run(&flags.connect().await?, |get| Ok(Operation::Get(get))).await,
+        Command::Put(put) => flags.write(async |client| put.run(client, Put::into_operation).await).await,
+        Command::Delete(delete) => flags.write(async |client| delete.delete(client, flags.keyspace()).await).await,
+        Command::Scan(scan) => scan.run(&flags.connect().await?, |scan| Ok(Operation::Scan(scan))).await,
         Command::Shell => flags.write(async |client| shell::run(client.clone(), flags.keyspace()).await).await,
         Command::Import(import) if !import.needs_cluster() => import.dry_run(),
         Command::Import(import) => flags.write(async |client| import.run(client).await).await,
@@ -114,17 +121,14 @@ impl Flags {
         chosen_keyspace(self.keyspace.clone(), std::env::var_os(KEYSPACE_VARIABLE))
     }
 
-    fn security_settings(&self) -> Settings {
-        let mut settings = Settings::default();
-        self.certificates.override_settings(&mut settings);
-        settings
-    }
-
     /// A client for the data outside all keyspaces.
     async fn connect_to_cluster(&self) -> Result<Client> {
-        let log = slog::Logger::root(slog::Discard, slog::o!());
-        let security = Security::open(&self.security_settings(), &log)?;
-        Ok(Client::connect(Endpoints::new(self.scheduler.clone(), security), log).await?)
+        let CertificateFlags { ca_path, cert_path, key_path } = &self.certificates;
+        let target = Target::new(&self.scheduler, [ca_path, cert_path, key_path]);
+        connect_to(&target).await.map_err(|cause| match target.note() {
+            Some(note) => Error::Connection { cause: Box::new(cause), note },
+            None => cause,
+        })
     }
 
     /// A client for the chosen keyspace.
@@ -146,14 +150,23 @@ impl Flags {
 
     /// `up` would ignore the global flags, and a user who passes certificates expects TLS.
     fn reject_client_flags(&self) -> Result<()> {
-        let has_certificates = self.security_settings() != Settings::default();
-        if self.scheduler == [DEFAULT_SCHEDULER] && self.keyspace.is_none() && !has_certificates {
+        let CertificateFlags { ca_path, cert_path, key_path } = &self.certificates;
+        let has_certificates = ca_path.is_some() || cert_path.is_some() || key_path.is_some();
+        let has_default_address = self.scheduler.is_empty() || self.scheduler == [DEFAULT_SCHEDULER];
+        if has_default_address && self.keyspace.is_none() && !has_certificates {
             return Ok(());
         }
         let cause =
             "`up` starts a cluster on 127.0.0.1 without TLS, and takes no --scheduler, --keyspace or certificates";
         Err(Error::Usage(format!("{cause}; choose its port with --port")))
     }
+}
+
+async fn connect_to(target: &Target) -> Result<Client> {
+    let log = slog::Logger::root(slog::Discard, slog::o!());
+    let [ca_path, cert_path, key_path] = target.certificates.clone();
+    let security = Security::open(&Settings { ca_path, cert_path, key_path, ..Default::default() }, &log)?;
+    Ok(Client::connect(Endpoints::new(target.schedulers.clone(), security), log).await?)
 }
 
 /// The flag overrides the variable, and an empty name means none. A variable that is not UTF-8 still names a keyspace,

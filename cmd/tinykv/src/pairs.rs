@@ -1,18 +1,20 @@
 //! `get`, `put`, `delete` and `scan`, for both the shell and the command line.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{IsTerminal, stdout};
-use std::ops::Bound;
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::Args;
-use client::{Client, Mode, Pair, Transaction};
+use client::{CallError, Client, Mode, Pair, Transaction};
 use futures_util::{Stream, StreamExt, TryStreamExt};
 
 use crate::error::{Error, Result};
+use crate::outcome::Outcome;
 use crate::output::print;
+use crate::range_deletion::{RangeDeletion, SELECTORS};
+use crate::range_keys::{self, Bounds};
 use crate::text::{bytes_of, range, readable, value_of};
+use crate::value_file;
 
 #[derive(Args, Debug)]
 pub struct Keys {
@@ -22,13 +24,36 @@ pub struct Keys {
 }
 
 #[derive(Args, Debug)]
+pub struct Get {
+    #[command(flatten)]
+    keys: Keys,
+    /// Print a JSON object on a line for each key.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct Delete {
+    /// One or more keys.
+    #[arg(value_name = "KEY", value_parser = bytes_of, allow_negative_numbers = true)]
+    #[arg(required_unless_present_any = SELECTORS, conflicts_with_all = SELECTORS)]
+    pub keys: Vec<Bytes>,
+    // Applies if there are no keys.
+    #[command(flatten)]
+    pub range: RangeDeletion,
+}
+
+#[derive(Args, Debug)]
 pub struct Put {
     /// The key.
     #[arg(value_parser = bytes_of, allow_negative_numbers = true)]
     pub key: Bytes,
     /// The value. A JSON object or array is stored as it is written.
-    #[arg(value_parser = value_of, allow_hyphen_values = true)]
-    pub value: Bytes,
+    #[arg(value_parser = value_of, allow_hyphen_values = true, required_unless_present = "value_file")]
+    pub value: Option<Bytes>,
+    /// Store the exact bytes of this file as the value; - is standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "value")]
+    pub value_file: Option<PathBuf>,
     /// Let a raw key expire after this time, such as 90, 10m or 1d.
     #[arg(long, value_name = "TIME", value_parser = seconds_of)]
     pub ttl: Option<u64>,
@@ -51,6 +76,15 @@ pub struct Scan {
     /// The maximum number of pairs to print.
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
+    /// Print only the keys.
+    #[arg(long)]
+    keys_only: bool,
+    /// Print only the number of keys in the whole range.
+    #[arg(long, conflicts_with_all = ["reverse", "limit", "keys_only"])]
+    count: bool,
+    /// Print a JSON object on a line for each key, or for the count.
+    #[arg(long)]
+    json: bool,
 }
 
 /// A command's arguments with the flag that replaces the shell's `use raw`.
@@ -70,44 +104,74 @@ pub enum Api {
     Txn,
 }
 
+impl Api {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Raw => "raw",
+            Self::Txn => "transactional",
+        }
+    }
+
+    pub fn other(self) -> Self {
+        match self {
+            Self::Raw => Self::Txn,
+            Self::Txn => Self::Raw,
+        }
+    }
+}
+
 /// A read or write of key-value pairs.
 pub enum Operation {
-    Get(Keys),
-    Put(Put),
+    Get(Get),
+    Put { key: Bytes, value: Bytes, ttl: Option<u64> },
     Delete(Keys),
     Scan(Scan),
     Lock(Keys),
 }
 
-/// The result of an [`Operation`].
-pub enum Outcome {
-    Written,
-    /// The requested keys in their order, each with its value.
-    Values(Vec<(Bytes, Option<Bytes>)>),
-    /// The first pairs of a range, and whether it has more.
-    Pairs(Vec<Pair>, bool),
-}
-
 fn seconds_of(text: &str) -> Result<u64, String> {
-    let seconds = text.parse().or_else(|_| humantime::parse_duration(text).map(|time| time.as_secs()));
+    // Released versions also accept `M` for months here, and drop a fraction of a second.
+    let seconds = program::parse_seconds(text).or_else(|_| humantime::parse_duration(text).map(|time| time.as_secs()));
     seconds
         .ok()
         .filter(|&seconds| seconds > 0)
         .ok_or_else(|| "expected at least a second, such as 90, 10m or 1d".into())
 }
 
+impl Put {
+    /// Reads the value's file, if there is one.
+    pub fn into_operation(self) -> Result<Operation> {
+        let value = match &self.value_file {
+            Some(path) => value_file::read(path)?,
+            None => self.value.unwrap_or_default(),
+        };
+        Ok(Operation::Put { key: self.key, value, ttl: self.ttl })
+    }
+}
+
 impl Scan {
-    fn range(&self) -> (Bound<Bytes>, Bound<Bytes>) {
+    fn range(&self) -> Bounds {
         match &self.prefix {
             Some(prefix) => range(prefix.clone(), end_of_prefix(prefix)),
             None => range(self.from.clone().unwrap_or_default(), self.to.clone()),
         }
     }
 
-    async fn read(&self, pairs: impl Stream<Item = Result<Pair, client::CallError>>) -> Result<Outcome> {
+    /// Whether the client's scan of keys alone suffices, which only goes forwards.
+    fn can_skip_values(&self) -> bool {
+        (self.keys_only || self.count) && !self.reverse
+    }
+
+    async fn read(&self, pairs: impl Stream<Item = Result<Pair, CallError>>) -> Result<Outcome> {
+        if self.count {
+            return Ok(Outcome::Count(range_keys::count(pairs).await?));
+        }
         let mut pairs: Vec<Pair> = pairs.take(self.limit.saturating_add(1)).try_collect().await?;
         let has_more = pairs.len() > self.limit;
         pairs.truncate(self.limit);
+        if self.keys_only {
+            return Ok(Outcome::Keys(pairs.into_iter().map(|(key, _)| key).collect(), has_more));
+        }
         Ok(Outcome::Pairs(pairs, has_more))
     }
 }
@@ -122,6 +186,12 @@ impl Operation {
     /// Runs on raw data, or in a transaction of its own.
     pub async fn run(&self, client: &Client, api: Api) -> Result<Outcome> {
         self.check(api)?;
+        if let Self::Scan(scan) = self
+            && scan.can_skip_values()
+        {
+            let keys = range_keys::list(client, api, scan.range()).await?;
+            return scan.read(keys.map_ok(|key| (key, Bytes::new()))).await;
+        }
         if api == Api::Raw {
             return self.run_raw(client).await;
         }
@@ -134,7 +204,7 @@ impl Operation {
     /// Rejects what this kind of data does not support.
     pub fn check(&self, api: Api) -> Result<()> {
         match (self, api) {
-            (Self::Put(Put { ttl: Some(_), .. }), Api::Txn) => {
+            (Self::Put { ttl: Some(_), .. }, Api::Txn) => {
                 Err(Error::Usage("only raw keys can expire; pass --raw, or run `use raw` in the shell".to_owned()))
             }
             (Self::Lock(_), Api::Raw) => Err(Error::Usage("the raw API has no locks; run `use txn` first".to_owned())),
@@ -145,12 +215,12 @@ impl Operation {
     async fn run_raw(&self, client: &Client) -> Result<Outcome> {
         let raw = client.raw();
         match self {
-            Self::Get(Keys { keys }) | Self::Lock(Keys { keys }) => {
+            Self::Get(Get { keys: Keys { keys }, .. }) | Self::Lock(Keys { keys }) => {
                 return Ok(Outcome::values(keys, &raw.batch_get(keys.clone()).await?.into_iter().collect()));
             }
             Self::Scan(scan) if scan.reverse => return scan.read(raw.scan_backwards(scan.range())).await,
             Self::Scan(scan) => return scan.read(raw.scan(scan.range())).await,
-            Self::Put(put) => raw.put_with_ttl(put.key.clone(), put.value.clone(), put.ttl.unwrap_or(0)).await?,
+            Self::Put { key, value, ttl } => raw.put_with_ttl(key.clone(), value.clone(), ttl.unwrap_or(0)).await?,
             Self::Delete(Keys { keys }) => raw.batch_delete(keys.clone()).await?,
         }
         Ok(Outcome::Written)
@@ -159,11 +229,13 @@ impl Operation {
     /// Runs in an open transaction. The caller has called [`check`](Self::check).
     pub async fn run_in(&self, txn: &mut Transaction) -> Result<Outcome> {
         match self {
-            Self::Get(Keys { keys }) => return Ok(Outcome::values(keys, &txn.batch_get(keys.clone()).await?)),
+            Self::Get(Get { keys: Keys { keys }, .. }) => {
+                return Ok(Outcome::values(keys, &txn.batch_get(keys.clone()).await?));
+            }
             Self::Lock(Keys { keys }) => return Ok(Outcome::values(keys, &txn.lock(keys.clone()).await?)),
             Self::Scan(scan) if scan.reverse => return scan.read(txn.scan_backwards(scan.range())).await,
             Self::Scan(scan) => return scan.read(txn.scan(scan.range())).await,
-            Self::Put(put) => txn.put(put.key.clone(), put.value.clone()).await?,
+            Self::Put { key, value, .. } => txn.put(key.clone(), value.clone()).await?,
             Self::Delete(Keys { keys }) => {
                 for key in keys {
                     txn.delete(key.clone()).await?;
@@ -175,65 +247,69 @@ impl Operation {
 
     /// Whether a read found nothing, but would find something in the other kind of data. A failure counts as no.
     pub async fn missed_other_api(&self, outcome: &Outcome, client: &Client, api: Api) -> bool {
-        let other = if api == Api::Raw { Api::Txn } else { Api::Raw };
-        matches!(self, Self::Get(_) | Self::Scan(_))
-            && outcome.is_empty()
-            && self.run(client, other).await.is_ok_and(|outcome| !outcome.is_empty())
-    }
-}
-
-impl Outcome {
-    fn values(keys: &[Bytes], found: &BTreeMap<Bytes, Bytes>) -> Self {
-        Self::Values(keys.iter().map(|key| (key.clone(), found.get(key).cloned())).collect())
-    }
-
-    fn is_empty(&self) -> bool {
         match self {
-            Self::Written => true,
-            Self::Values(values) => values.iter().all(|(_, value)| value.is_none()),
-            Self::Pairs(pairs, has_more) => pairs.is_empty() && !has_more,
+            _ if !outcome.is_empty() => false,
+            Self::Get(_) => self.run(client, api.other()).await.is_ok_and(|outcome| !outcome.is_empty()),
+            Self::Scan(scan) => range_keys::has_any(client, api.other(), scan.range()).await,
+            Self::Put { .. } | Self::Delete(_) | Self::Lock(_) => false,
         }
     }
 
-    /// One line for each key.
-    pub fn to_text(&self) -> String {
-        let value = |value: &Option<Bytes>| value.as_deref().map_or("(nothing)".to_owned(), readable);
-        let mut text = String::new();
-        let mut line = |key: &[u8], value: String| _ = writeln!(text, "{}\t{value}", readable(key));
-        match self {
-            Self::Written => {}
-            Self::Values(values) if values.len() == 1 => return value(&values[0].1) + "\n",
-            Self::Values(values) => values.iter().for_each(|(key, found)| line(key, value(found))),
-            Self::Pairs(pairs, _) => pairs.iter().for_each(|(key, value)| line(key, readable(value))),
-        }
-        text
+    fn wants_json(&self) -> bool {
+        matches!(self, Self::Get(Get { json: true, .. }) | Self::Scan(Scan { json: true, .. }))
     }
 
-    /// A line that says that a scan was cut short, if it was.
-    pub fn remark(&self) -> &'static str {
-        if matches!(self, Self::Pairs(_, true)) { "(more pairs follow; raise --limit to see them)\n" } else { "" }
+    /// The outcome in the requested format.
+    fn format(&self, outcome: &Outcome) -> String {
+        if self.wants_json() { outcome.to_json() } else { outcome.to_text() }
+    }
+
+    /// The output of the shell, where a remark follows the data unless it would corrupt JSON.
+    pub fn format_for_shell(&self, outcome: &Outcome) -> String {
+        if self.wants_json() {
+            eprint!("{}", outcome.remark());
+            return outcome.to_json();
+        }
+        outcome.to_text() + outcome.remark()
     }
 }
 
 impl<A: Args> WithApi<A> {
+    fn api(&self) -> Api {
+        if self.raw { Api::Raw } else { Api::Txn }
+    }
+
     /// Runs one operation from the command line. Standard output gets only data, so that scripts can use it.
-    pub async fn run(self, client: &Client, operation: fn(A) -> Operation) -> Result<()> {
-        let (operation, api) = (operation(self.arguments), if self.raw { Api::Raw } else { Api::Txn });
+    pub async fn run(self, client: &Client, operation: fn(A) -> Result<Operation>) -> Result<()> {
+        let api = self.api();
+        let operation = operation(self.arguments)?;
         let outcome = operation.run(client, api).await?;
         if operation.missed_other_api(&outcome, client, api).await {
-            let (kind, remedy) = if self.raw { ("transactional", "omit") } else { ("raw", "pass") };
+            let (kind, remedy) = (api.other().name(), if self.raw { "omit" } else { "pass" });
             eprintln!("hint: the {kind} data, which is separate, has a match; {remedy} --raw to read it");
         }
         match &outcome {
             Outcome::Values(values) if values.len() == 1 => match &values[0] {
                 (key, None) => return Err(Error::Usage(format!("the key {} does not exist", readable(key)))),
-                (_, Some(value)) if !stdout().is_terminal() => print([value, &b"\n"[..]].concat())?,
-                _ => print(outcome.to_text())?,
+                (_, Some(value)) if !operation.wants_json() && !stdout().is_terminal() => {
+                    print([value, &b"\n"[..]].concat())?;
+                }
+                _ => print(operation.format(&outcome))?,
             },
-            _ => print(outcome.to_text())?,
+            _ => print(operation.format(&outcome))?,
         }
         eprint!("{}", outcome.remark());
         Ok(())
+    }
+}
+
+impl WithApi<Delete> {
+    /// Deletes the keys or the range. `keyspace` is the name of the client's keyspace.
+    pub async fn delete(self, client: &Client, keyspace: Option<String>) -> Result<()> {
+        if self.arguments.keys.is_empty() {
+            return print(self.arguments.range.run(client, self.api(), keyspace.as_deref()).await?);
+        }
+        self.run(client, |delete| Ok(Operation::Delete(Keys { keys: delete.keys }))).await
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use kv_types::text::{escape, unescape};
+use program::is_invisible;
 
 /// Reads text in which `\xNN` is a byte and `\\` is a backslash.
 pub fn bytes_of(text: &str) -> Result<Bytes, String> {
@@ -41,12 +42,6 @@ pub fn readable(bytes: &[u8]) -> String {
         }
     }
     printed
-}
-
-fn is_invisible(character: char) -> bool {
-    let is_format = matches!(character, '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
-        || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}');
-    character.is_control() || character.is_whitespace() || is_format
 }
 
 /// The keys from `from` up to but excluding `to`; without `to`, all keys from `from` on.

@@ -3,6 +3,9 @@
 use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 
+/// The most that the physical part of a timestamp holds.
+const MAX_AGE_MILLIS: u128 = (1 << 46) - 1;
+
 /// When something is to begin or to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
@@ -20,16 +23,15 @@ impl FromStr for Moment {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let ago = |unit: char, seconds: u64| {
-            let count: u64 = text.strip_suffix(unit)?.parse().ok()?;
-            Some(Self::Ago(count.checked_mul(seconds * 1000)?))
+        let ago = || {
+            let age = program::parse_duration(text).ok()?;
+            Some(Self::Ago(age.as_millis().min(MAX_AGE_MILLIS) as u64))
         };
         let known = match text {
             "now" => Some(Self::Now),
             _ => text.parse().ok().map(Self::Timestamp),
         };
-        let known = known.or_else(|| ago('s', 1)).or_else(|| ago('m', 60)).or_else(|| ago('h', 3600));
-        known.or_else(|| parse(text).map(Self::At)).ok_or_else(|| {
+        known.or_else(ago).or_else(|| parse(text).map(Self::At)).ok_or_else(|| {
             "expected `now`, an age such as 30s, 5m or 2h, a UTC time such as 2026-01-31T12:00:00Z or \
              2026-01-31T12:00:00.250Z, or a cluster timestamp"
                 .to_owned()
@@ -73,12 +75,13 @@ mod tests {
         let at = |text: &str| text.parse::<Moment>();
         assert_eq!(at("now"), Ok(Moment::Now));
         assert_eq!(at("5m"), Ok(Moment::Ago(300_000)));
+        assert_eq!(at("1d12h"), Ok(Moment::Ago(36 * 3_600_000)));
         assert_eq!(at("463000000000000001"), Ok(Moment::Timestamp(463_000_000_000_000_001)));
         assert_eq!(at("1970-01-01T00:00:00Z"), Ok(Moment::At(0)));
         assert_eq!(at("2000-02-29T12:30:01Z"), Ok(Moment::At(951_827_401_000)));
         assert_eq!(at("2000-2-29T12:30:1Z"), Ok(Moment::At(951_827_401_000)));
         assert_eq!(at("2026-12-23T16:00:00Z"), Ok(Moment::At(1_798_041_600_000)));
-        for wrong in ["", "5d", "2026-02-29T00:00:00Z", "2026-13-01T00:00:00Z", "2026-00-01T00:00:00Z", "yesterday"] {
+        for wrong in ["", "5M", "2026-02-29T00:00:00Z", "2026-13-01T00:00:00Z", "2026-00-01T00:00:00Z", "yesterday"] {
             assert!(at(wrong).is_err(), "{wrong}");
         }
         assert_eq!(written(951_827_401_007), "2000-02-29T12:30:01.007Z");

@@ -1,5 +1,7 @@
 //! What a command has found, in the one form that all commands share: people get text, programs JSON.
 
+mod terminal;
+
 use comfy_table::{CellAlignment, Table, presets};
 use proto::kvrpcpb::KvPair;
 use proto::metapb::Region;

@@ -50,7 +50,10 @@ impl Setting<'_> {
                     _ => return Err(wrong("on or off")),
                 }
             }
-            Self::Seconds(number) => **number = value.parse().map_err(|_| wrong("a number of seconds"))?,
+            Self::Seconds(number) => {
+                **number = program::parse_seconds(value)
+                    .map_err(|_| wrong("a number of seconds, or a duration such as 30m"))?;
+            }
             Self::Count(number) => **number = value.parse().map_err(|_| wrong("a number"))?,
             Self::Amount(number, wanted) => **number = value.parse().map_err(|_| wrong(wanted))?,
         }

@@ -7,6 +7,7 @@
 //! | `files` | `tinykv import` and `export`: limits, resuming, expiry and pipes |
 //! | `change_feed` | what a subscriber puts together is what a reader finds, meanwhile |
 //! | `command_line` | the shell, single commands and the benchmark of `tinykv` |
+//! | `everyday_commands` | environment variables, range deletion, output formats, the scheduler's leadership transfer |
 //! | `up` | `tinykv up`: start, restart, signals and mistakes |
 //! | `backup` | online backup and restore, also under faults, and the client's bulk calls |
 //! | `sql` | what a SQL layer asks of the stores |
@@ -69,6 +70,7 @@ mod damaged_tables;
 mod dead_clients;
 mod disk_space;
 mod engine;
+mod everyday_commands;
 mod files;
 mod flashback;
 mod forgotten_store;

@@ -2,12 +2,12 @@
 
 use std::process::{Command, Output};
 
-use crate::process::program;
+use crate::process::command;
 use crate::{Cluster, TIMEOUT, limits};
 
 /// The tool, without a command. Unless [`limits`] are strict, it retries its requests for [`TIMEOUT`].
 pub fn tool() -> Command {
-    let mut tool = Command::new(program("tinykv-ctl"));
+    let mut tool = command("tinykv-ctl");
     if !limits::are_strict() {
         tool.args(["--timeout", &TIMEOUT.as_secs().to_string()]);
     }
@@ -16,7 +16,7 @@ pub fn tool() -> Command {
 
 /// Runs a command that may fail. One that must time out should bring its own `--timeout`.
 pub fn ctl(cluster: &Cluster, arguments: &[&str]) -> Output {
-    let mut tool = if arguments.contains(&"--timeout") { Command::new(program("tinykv-ctl")) } else { tool() };
+    let mut tool = if arguments.contains(&"--timeout") { command("tinykv-ctl") } else { tool() };
     tool.args(["--scheduler", &cluster.scheduler_addrs().join(",")]).args(arguments).output().expect("run tinykv-ctl")
 }
 

@@ -27,7 +27,7 @@ impl Process {
     pub fn spawn_with_env(name: &str, program: &Path, args: &[String], log: &Path, env: &[(&str, PathBuf)]) -> Self {
         let output = File::options().create(true).append(true).open(log).expect("open a log file");
         let errors = output.try_clone().expect("share a log file");
-        let child = Command::new(program)
+        let child = isolated(program)
             .args(args)
             .envs(env.iter().cloned())
             .stdin(Stdio::null())
@@ -131,6 +131,19 @@ pub fn program(name: &str) -> PathBuf {
         path.display()
     );
     path
+}
+
+/// A command for a [`program`] that does not inherit the developer's choice of cluster, certificates and keyspace.
+pub fn command(name: &str) -> Command {
+    isolated(&program(name))
+}
+
+fn isolated(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for name in ["SCHEDULER", "KEYSPACE", "CA_PATH", "CERT_PATH", "KEY_PATH"] {
+        command.env_remove(format!("TINYKV_{name}"));
+    }
+    command
 }
 
 /// The output directory of the running test's profile, such as `target/quick`. Cargo tells only the test's own crate.

@@ -41,11 +41,11 @@ pub struct Bench {
     /// The number of concurrent clients, each with one operation in flight.
     #[arg(long, default_value_t = 64)]
     clients: u64,
-    /// The duration of each workload, in seconds.
-    #[arg(long, default_value_t = 10)]
+    /// The duration of each workload, in seconds or with a unit, such as 2m.
+    #[arg(long, default_value_t = 10, value_parser = program::parse_seconds)]
     seconds: u64,
-    /// The size of each value, in bytes.
-    #[arg(long, default_value_t = 1000)]
+    /// The size of each value, in bytes or with a unit, such as 4KiB.
+    #[arg(long, default_value_t = 1000, value_parser = size_of_value)]
     value_size: usize,
     /// Run each operation as a transaction.
     #[arg(long)]
@@ -56,6 +56,11 @@ pub struct Bench {
     /// Leave the records in the cluster afterwards.
     #[arg(long)]
     keep: bool,
+}
+
+fn size_of_value(text: &str) -> Result<usize, &'static str> {
+    let bytes = program::parse_size(text, program::Kilo::Binary).and_then(|bytes| bytes.try_into().ok());
+    bytes.ok_or("expected a size, such as 100 or 4KiB")
 }
 
 /// What one client has done.

@@ -5,7 +5,8 @@ use client::{Client, Mode, Transaction};
 
 use super::words::{Words, split};
 use crate::error::{Error, Result};
-use crate::pairs::{Api, Keys, Operation, Put, Scan};
+use crate::pairs::{Api, Delete, Get, Keys, Operation, Put, Scan};
+use crate::value_file::is_standard_input;
 use crate::watch::Watch;
 
 /// A line of the shell.
@@ -13,14 +14,14 @@ use crate::watch::Watch;
 #[command(multicall = true, disable_help_flag = true, help_template = "{subcommands}", subcommand_help_heading = "")]
 pub enum Line {
     /// Prints the values of keys: get KEY ...
-    Get(Keys),
+    Get(Get),
     /// Writes a value, for a raw key optionally with --ttl 10m: put KEY VALUE
     #[command(alias = "set")]
     Put(Put),
-    /// Deletes keys: delete KEY ...
+    /// Deletes keys: delete KEY ..., delete --prefix PREFIX, or delete --from KEY --to KEY
     #[command(alias = "del")]
-    Delete(Keys),
-    /// Prints a key range, optionally with --reverse and --limit N: scan FROM TO, or scan --prefix PREFIX
+    Delete(Delete),
+    /// Prints a key range, optionally with --reverse, --limit N or --count: scan FROM TO, or scan --prefix PREFIX
     Scan(Scan),
     /// Begins a transaction: begin [--optimistic]
     Begin {
@@ -97,9 +98,19 @@ impl Session {
         let output = match line {
             Line::Quit => return Ok(None),
             Line::Watch(watch) => watch.run(&self.client).await.map(|()| String::new()),
-            Line::Get(keys) => self.operate(Operation::Get(keys)).await,
-            Line::Put(put) => self.operate(Operation::Put(put)).await,
-            Line::Delete(keys) => self.operate(Operation::Delete(keys)).await,
+            Line::Get(get) => self.operate(Operation::Get(get)).await,
+            Line::Put(put) if put.value_file.as_deref().is_some_and(is_standard_input) => {
+                Err(Error::Usage("the shell reads its commands from standard input; name a file instead".to_owned()))
+            }
+            Line::Put(put) => self.operate(put.into_operation()?).await,
+            Line::Delete(Delete { keys, .. }) if !keys.is_empty() => {
+                self.operate(Operation::Delete(Keys { keys })).await
+            }
+            Line::Delete(_) if self.txn.is_some() => Err(Error::Usage(
+                "a transaction is open, and a range deletion commits its own; run `commit` or `rollback` first"
+                    .to_owned(),
+            )),
+            Line::Delete(Delete { range, .. }) => range.run(&self.client, self.api, self.keyspace.as_deref()).await,
             Line::Scan(scan) => self.operate(Operation::Scan(scan)).await,
             Line::Lock(keys) => self.operate(Operation::Lock(keys)).await,
             Line::Begin { .. } | Line::Commit | Line::Rollback | Line::Use { .. } => self.steer(line).await,
@@ -154,6 +165,6 @@ impl Session {
             let (kind, name) = if self.api == Api::Raw { ("transactional", "txn") } else { ("raw", "raw") };
             eprintln!("hint: the {kind} data, which is separate, has a match; run `use {name}` to read it");
         }
-        Ok(outcome.to_text() + outcome.remark())
+        Ok(operation.format_for_shell(&outcome))
     }
 }

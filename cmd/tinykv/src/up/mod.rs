@@ -156,7 +156,9 @@ async fn is_serving(client: &Client, directory: &Directory) -> bool {
 
 fn summary(directory: &Directory, members: &[Member], store_ids: &BTreeMap<String, u64>, replicas: u32) -> String {
     let (layout, scheduler) = (directory.layout(), address(directory.layout().port));
-    let flag = if layout.port == DEFAULT_PORT { String::new() } else { format!(" --scheduler {scheduler}") };
+    let variables = program::Target::variables_in_effect();
+    let is_default = layout.port == DEFAULT_PORT && variables.is_empty();
+    let flag = if is_default { String::new() } else { format!(" --scheduler {scheduler}") };
     let mut lines = vec![format!("  scheduler  {scheduler}  pid {}", members[0].pid())];
     for (member, ports) in members[1..].iter().zip(&layout.stores) {
         let (grpc, status) = (address(ports.grpc), address(ports.status));
@@ -171,6 +173,9 @@ fn summary(directory: &Directory, members: &[Member], store_ids: &BTreeMap<Strin
         lines.push(format!(
             "For {wanted} replicas of each region: tinykv-ctl{flag} scheduler set max-replicas {wanted}"
         ));
+    }
+    if !variables.is_empty() {
+        lines.push(format!("This cluster ignores {}, but tinykv and tinykv-ctl do not.", variables.join(", ")));
     }
     lines.push(format!("The cluster is ready. Clients connect to {scheduler}; try: tinykv{flag} put hello world"));
     lines.join("\n") + "\nPress Ctrl-C to stop it.\n"
