@@ -106,6 +106,22 @@ impl SchedulerClient {
         }
     }
 
+    /// Writes an etcd key unless it has a greater value.
+    pub(crate) async fn etcd_raise(&self, key: Bytes, value: Bytes) -> Result<()> {
+        // A comparison with the value of a missing key fails.
+        let is_greater = Compare {
+            result: CompareResult::Greater.into(),
+            target: CompareTarget::Value.into(),
+            key: key.clone(),
+            target_union: Some(TargetUnion::Value(value.clone())),
+            range_end: Bytes::new(),
+        };
+        let put = request_op::Request::RequestPut(PutRequest { key, value, ..Default::default() });
+        let failure = vec![RequestOp { request: Some(put) }];
+        let request = TxnRequest { compare: vec![is_greater], success: Vec::new(), failure };
+        self.call_etcd("Txn", request, |mut kv, request| async move { kv.txn(request).await }).await.map(drop)
+    }
+
     /// Deletes an etcd key, if it exists.
     pub async fn etcd_delete(&self, key: Bytes) -> Result<()> {
         let request = DeleteRangeRequest { key, ..Default::default() };

@@ -149,6 +149,7 @@ mod keyspace_admin;
 mod maintenance;
 mod operators;
 mod pre_split;
+mod range_deletions;
 mod region_heartbeats;
 mod safe_point_hold;
 mod safe_points;
@@ -168,6 +169,8 @@ pub use cluster::{Client, RawClient, Snapshot, Stores, Transaction, TxnClient};
 pub use discovery::Endpoints;
 pub use error::{Error, Result};
 pub use maintenance::Maintenance;
+#[doc(hidden)]
+pub use range_deletions::RangeDeletionAnnouncer;
 pub use region_heartbeats::RegionHeartbeatSender;
 pub use safe_point_hold::SafePointHold;
 pub use scheduler_client::SchedulerClient;

@@ -290,7 +290,7 @@ async fn run<S: AnyStorage>(Message { raw, txn, .. }: &Message<S>, command: Requ
         Request::CheckSecondaryLocks(request) => Answer::CheckSecondaryLocks(txn.run(request, room).await),
         Request::ScanLock(request) => Answer::ScanLock(txn.run(request, room).await),
         Request::ResolveLock(request) => Answer::ResolveLock(txn.run(request, room).await),
-        Request::DeleteRange(request) => Answer::DeleteRange(txn.run(request, room).await),
+        Request::DeleteRange(request) => Answer::DeleteRange(Box::pin(txn.delete_range(request, room)).await),
         Request::Gc(request) => Answer::Gc(txn.run_on_region(request, room).await),
         Request::PrepareFlashbackToVersion(request) => {
             Answer::PrepareFlashbackToVersion(txn.run_on_region(request, room).await)

@@ -29,6 +29,7 @@ pub mod answers;
 pub mod batch;
 pub mod context;
 pub mod deadlock;
+mod delete_range;
 mod destroy;
 mod feedback;
 pub mod health;
@@ -139,8 +140,9 @@ impl<S: AnyStorage> TikvService<S> {
         Self { txn: self.txn.in_cluster(timestamps, waits), ..self }
     }
 
-    /// The same, with a client for `UnsafeDestroyRange`, which reaches all regions.
-    pub fn with_client(self, client: client::Client) -> Self {
+    /// The same, with a client for `UnsafeDestroyRange`, which reaches all regions, and to announce range deletions.
+    pub fn with_client(mut self, client: client::Client) -> Self {
+        self.txn.range_deletions = Some(Arc::new(client::RangeDeletionAnnouncer::new(client.clone())));
         Self { client: Some(client), ..self }
     }
 
@@ -378,7 +380,8 @@ impl<S: AnyStorage> Tikv for TikvService<S> {
     }
 
     async fn kv_delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
-        self.kv(request).await
+        let room = self.answers.room(request.remote_addr());
+        Ok(Response::new(self.txn.delete_range(request.into_inner(), &room).await))
     }
 
     async fn unsafe_destroy_range(

@@ -118,6 +118,8 @@ pub struct TxnCommands<S> {
     cluster_id: u64,
     walks: Walks,
     load_sink: Option<LoadSink>,
+    /// `None` outside a cluster.
+    pub(super) range_deletions: Option<Arc<client::RangeDeletionAnnouncer>>,
     metrics: Arc<Metrics>,
 }
 
@@ -125,7 +127,7 @@ impl<S: AnyStorage> TxnCommands<S> {
     /// Commands over `storage`. There must be no others for the same one: they keep each other's writes apart.
     pub fn new(storage: S, limits: Limits, cluster_id: u64, walks: Walks, metrics: Arc<Metrics>) -> Self {
         let store = TxnStore::new(storage, limits).with_waiting(Arc::new(SystemClock), LockWaits::default());
-        Self { store, cluster_id, walks, load_sink: None, metrics }
+        Self { store, cluster_id, walks, load_sink: None, range_deletions: None, metrics }
     }
 
     pub(super) fn with_load_sink(self, load_sink: Option<LoadSink>) -> Self {
