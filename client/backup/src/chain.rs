@@ -4,12 +4,14 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use crate::destination::Destination;
 use crate::error::{Error, Result};
+use crate::format::data_file::Records;
 use crate::format::names::{self, Role};
-use crate::format::{self, DataFile, Manifest};
+use crate::format::{DataFile, Decoded, Manifest};
 use crate::model::{Contents, Dataset, KeyRange, Scope};
 
 /// The most backups in one chain. It bounds the memory of a merge.
@@ -48,10 +50,14 @@ pub struct BackupInfo {
     pub files: u64,
     /// Their size in bytes.
     pub size: u64,
+    /// The path or URL of its chain.
+    pub location: String,
+    /// Whether its files are encrypted.
+    pub is_encrypted: bool,
 }
 
 impl Manifest {
-    pub(crate) fn info(&self) -> BackupInfo {
+    pub(crate) fn info(&self, destination: &Destination) -> BackupInfo {
         let sum = |field: fn(&DataFile) -> u64| self.files.iter().map(field).sum();
         BackupInfo {
             number: self.header.number,
@@ -65,6 +71,8 @@ impl Manifest {
             deletions: sum(|file| file.deletions),
             files: self.files.len() as u64,
             size: sum(|file| file.size),
+            location: destination.to_string(),
+            is_encrypted: self.is_encrypted,
         }
     }
 
@@ -79,8 +87,8 @@ impl Manifest {
     /// Reads the manifest of backup `number`, if there is one.
     pub(crate) async fn load(destination: &Destination, number: u32) -> Result<Option<Self>> {
         let path = names::manifest(number);
-        let Some(bytes) = destination.get(&path).await? else { return Ok(None) };
-        let manifest: Self = format::decode(&bytes, &destination.locate(&path))?;
+        let Some(Decoded { document, is_encrypted }) = destination.document(&path).await? else { return Ok(None) };
+        let manifest = Self { is_encrypted, ..document };
         if manifest.header.number != number {
             return Err(destination.damaged(&path, format!("belongs to backup {}", manifest.header.number)));
         }
@@ -100,6 +108,10 @@ pub(crate) struct Chain {
     pub(crate) destination: Destination,
     /// Oldest first.
     pub(crate) manifests: Vec<Manifest>,
+    /// The damaged files that a restore skips, each with the index of its manifest, which no longer lists it.
+    pub(crate) skipped: Vec<(usize, DataFile)>,
+    /// The paths of the files that [`records`](Self::records) has found intact.
+    intact: Mutex<BTreeSet<String>>,
 }
 
 /// What a destination holds.
@@ -114,15 +126,13 @@ pub(crate) struct Survey {
 impl Survey {
     /// Reads the manifests up to backup `until`, or all of them.
     pub(crate) async fn of(destination: &Destination, until: Option<u32>) -> Result<Self> {
-        let mut top = destination.top().await?;
-        // The root of a mounted file system is not empty.
-        top.retain(|name| name != "lost+found");
+        let top = destination.top().await?;
         let mut numbers: BTreeSet<u32> = top.iter().filter_map(|name| names::number_of(name)).collect();
         numbers.retain(|number| *number <= MAX_CHAIN);
         let foreign = top.into_iter().find(|name| !names::number_of(name).is_some_and(|n| numbers.contains(&n)));
         let newest = numbers.last().copied().unwrap_or(0);
 
-        let mut chain = Chain { destination: destination.clone(), manifests: Vec::new() };
+        let mut chain = Chain::empty(destination);
         for number in 1..=newest.min(until.unwrap_or(newest)) {
             match Manifest::load(destination, number).await? {
                 Some(manifest) => chain.push(manifest)?,
@@ -138,6 +148,10 @@ impl Survey {
 }
 
 impl Chain {
+    pub(crate) fn empty(destination: &Destination) -> Self {
+        Self { destination: destination.clone(), manifests: Vec::new(), skipped: Vec::new(), intact: Mutex::default() }
+    }
+
     /// The chain that ends with backup `number`, or with the newest one. It is never empty.
     pub(crate) async fn up_to(destination: &Destination, number: Option<u32>) -> Result<Self> {
         let Survey { chain, has_unfinished, foreign } = Survey::of(destination, number).await?;
@@ -168,9 +182,59 @@ impl Chain {
         self.manifests.len() as u32
     }
 
+    /// Whether the destination has a key, although these backups are not encrypted.
+    pub(crate) fn lacks_encryption(&self) -> bool {
+        self.destination.keys().is_some() && self.manifests.iter().any(|manifest| !manifest.is_encrypted)
+    }
+
     /// The files of all backups that may hold keys of a range.
     pub(crate) fn files_in(&self, dataset: Dataset, range: &KeyRange) -> Vec<&DataFile> {
         self.manifests.iter().flat_map(|manifest| &manifest.files[manifest.files_in(dataset, range)]).collect()
+    }
+
+    /// The files of all backups that have not been read yet.
+    pub(crate) fn unread_files(&self) -> Vec<DataFile> {
+        let (intact, files) = (self.intact(), self.manifests.iter().flat_map(|manifest| &manifest.files));
+        files.filter(|file| !intact.contains(&file.path)).cloned().collect()
+    }
+
+    /// Checks a data file's presence, size and checksum.
+    pub(crate) async fn check(&self, file: &DataFile) -> Result<()> {
+        self.destination.stored(file).await.map(drop).map_err(|error| self.with_key_range(error, file))
+    }
+
+    /// Reads and validates a data file.
+    pub(crate) async fn records(&self, file: &DataFile) -> Result<Records> {
+        let records = self.destination.records(file).await.map_err(|error| self.with_key_range(error, file))?;
+        self.intact().insert(file.path.clone());
+        Ok(records)
+    }
+
+    /// Names the key range of a file in a message.
+    pub(crate) fn describe(&self, file: &DataFile) -> String {
+        let keyspaces = self.manifests.iter().rev().flat_map(|manifest| &manifest.header.keyspaces);
+        let (first, last) = (file.first.escape_ascii(), file.last.escape_ascii());
+        format!("{} from \"{first}\" through \"{last}\"", file.dataset.describe(keyspaces))
+    }
+
+    /// Takes damaged files out of their manifests.
+    pub(crate) fn skip(&mut self, damaged: &[DataFile]) {
+        let paths: BTreeSet<&str> = damaged.iter().map(|file| file.path.as_str()).collect();
+        for (index, manifest) in self.manifests.iter_mut().enumerate() {
+            let files = manifest.files.extract_if(.., |file| paths.contains(file.path.as_str()));
+            self.skipped.extend(files.map(|file| (index, file)));
+        }
+    }
+
+    fn with_key_range(&self, error: Error, file: &DataFile) -> Error {
+        let Error::Damaged { file: path, problem } = error else { return error };
+        let problem =
+            format!("{problem}. It holds {}; `restore --skip-damaged` restores the rest", self.describe(file));
+        Error::Damaged { file: path, problem }
+    }
+
+    fn intact(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.intact.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn push(&mut self, manifest: Manifest) -> Result<()> {

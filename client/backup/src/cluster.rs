@@ -26,8 +26,42 @@ pub trait Source: Clone + Send + Sync + 'static {
     /// hold with the same name.
     fn hold(&self, name: &str, timestamp: u64) -> impl Future<Output = Result<Self::Hold>> + Send;
 
+    /// Like [`hold`](Self::hold), but it need only cover one keyspace.
+    fn hold_keyspace(
+        &self,
+        _keyspace: &Keyspace,
+        name: &str,
+        timestamp: u64,
+    ) -> impl Future<Output = Result<Self::Hold>> + Send {
+        self.hold(name, timestamp)
+    }
+
     /// All keyspaces, in any state.
     fn keyspaces(&self) -> impl Future<Output = Result<Vec<Keyspace>>> + Send;
+
+    /// The keyspace with this name, in any state.
+    fn keyspace(&self, name: &str) -> impl Future<Output = Result<Option<Keyspace>>> + Send {
+        async move { Ok(self.keyspaces().await?.into_iter().find(|keyspace| keyspace.name == name)) }
+    }
+
+    /// Waits briefly for the transactional range deletions in a keyspace, or outside all keyspaces, to end.
+    fn await_range_deletions(&self, _keyspace: Option<u32>) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
+
+    /// Whether such a deletion, which no hold prevents, may have removed versions since `timestamp`.
+    fn has_range_deletion_since(
+        &self,
+        _keyspace: Option<u32>,
+        _timestamp: u64,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        async { Ok(false) }
+    }
+
+    /// Records the time of a good backup's snapshot, for monitoring. [`proto::BACKUP_RECORD_PREFIX`] explains `name`.
+    fn record_backup(&self, _name: &str, _unix_seconds: u64) -> impl Future<Output = Result<()>> + Send {
+        async { Ok(()) }
+    }
 
     /// The keys at which the dataset's regions start, in ascending order.
     fn boundaries(&self, dataset: Dataset) -> impl Future<Output = Result<Vec<Bytes>>> + Send;
@@ -95,6 +129,17 @@ impl Retries {
     pub(crate) fn allow(&mut self, error: Error) -> Result<()> {
         self.0 += 1;
         if self.0 < TRIES && matches!(error, Error::Cluster { is_retryable: true, .. }) { Ok(()) } else { Err(error) }
+    }
+}
+
+/// Repeats a request while [`Retries`] allows.
+pub(crate) async fn retried<T, F: Future<Output = Result<T>>>(request: impl Fn() -> F) -> Result<T> {
+    let mut retries = Retries::default();
+    loop {
+        match request().await {
+            Ok(response) => return Ok(response),
+            Err(error) => retries.allow(error)?,
+        }
     }
 }
 

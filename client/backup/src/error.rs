@@ -48,6 +48,21 @@ pub enum Error {
         is_retryable: bool,
     },
     /// The operation failed after it had started to write, and can be resumed.
-    #[error("{0}. Run the same command again to resume")]
+    #[error("{0}. {advice}", advice = advice(.0))]
     Interrupted(Box<Error>),
+    /// Range deletions have removed versions of the snapshot in every attempt.
+    #[error(
+        "transactional range deletions (KvDeleteRange or UnsafeDestroyRange) keep removing data from the snapshot, so \
+         no backup was saved. Pause them, or pass --allow-range-deletions if the deleted data may be missing in part"
+    )]
+    RangeDeleted,
+}
+
+/// Only a transient failure of the cluster goes away without the user.
+fn advice(cause: &Error) -> &'static str {
+    match cause {
+        Error::Cluster { is_retryable: true, .. } => "Run the same command again to resume",
+        Error::Storage { .. } => "When the destination works, run the same command again to resume",
+        _ => "A retry alone cannot succeed; correct the cause, and then run the command again to resume",
+    }
 }

@@ -1,8 +1,8 @@
 //! Online backup and restore: the library of `tinykv backup` and `tinykv restore`.
 //!
 //! A [`Destination`] holds a chain: one full backup, then incremental ones. [`back_up`] adds a backup, [`verify`] checks
-//! the chain, and [`restore`] writes one of its backups to a cluster. `docs/reference/backup-format.md` describes the
-//! files.
+//! the chain, and [`restore`] writes one of its backups to a cluster. For a scheduled job, [`back_up_and_prune`] keeps a
+//! series of chains instead. `docs/reference/backup-format.md` describes the files.
 //!
 //! ```no_run
 //! # async fn example(client: client::Client) -> backup::Result<()> {
@@ -20,11 +20,13 @@ mod destination;
 mod error;
 mod format;
 mod join;
+mod keys;
 mod live;
 mod merge;
 mod model;
 mod restore;
 mod save;
+mod series;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -34,9 +36,11 @@ pub use chain::BackupInfo;
 pub use cluster::{Hold, Source, Target};
 pub use destination::{Destination, S3Options};
 pub use error::{Error, Result};
+pub use keys::Keys;
 pub use live::LiveCluster;
 pub use model::{Contents, Count, Dataset, Entry, KeyRange, Keyspace, Kind, Scope, State};
 pub use restore::{RestoreOptions, Restored, restore};
 pub use save::{BackupOptions, back_up};
+pub use series::{Pruned, Retention, Scheduled, back_up_and_prune};
 pub use verify::verify;
 pub use work::{Observer, Work};

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use client::{CallError, Client, SafePointHold};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use proto::RESTORE_MARKER_PREFIX as MARKER_PREFIX;
-use proto::keyspacepb::KeyspaceState;
+use proto::keyspacepb::{KeyspaceMeta, KeyspaceState};
+use proto::pdpb::ErrorType;
 
 use crate::cluster::{Hold, Source, Target};
 use crate::error::{Error, Result};
@@ -37,7 +38,7 @@ impl LiveCluster {
 
     async fn etcd_entries(self, range: KeyRange) -> Result<Vec<Entry>> {
         let (_revision, pairs) = self.client.scheduler().etcd_snapshot().await?;
-        let is_internal = |key: &[u8]| key.starts_with(MARKER_PREFIX.as_bytes()) || key.ends_with(SAVED_SAFE_POINT);
+        let is_internal = |key: &[u8]| proto::is_reserved_etcd_key(key) || key.ends_with(SAVED_SAFE_POINT);
         Ok(pairs.into_iter().filter(|(key, _)| range.contains(key) && !is_internal(key)).map(permanent).collect())
     }
 }
@@ -57,17 +58,36 @@ impl Source for LiveCluster {
         self.client.hold_safe_point(name, timestamp, HOLD_TTL).await.map_err(hold_error)
     }
 
+    async fn hold_keyspace(&self, keyspace: &Keyspace, name: &str, timestamp: u64) -> Result<SafePointHold> {
+        if keyspace.state != State::Enabled {
+            return self.hold(name, timestamp).await;
+        }
+        let client = self.client.in_keyspace_id(Some(keyspace.id));
+        client.hold_own_safe_point(name, timestamp, HOLD_TTL).await.map_err(hold_error)
+    }
+
     async fn keyspaces(&self) -> Result<Vec<Keyspace>> {
-        let all = self.client.scheduler().keyspaces().await?.into_iter().map(|meta| {
-            let state = match meta.state() {
-                KeyspaceState::Enabled => State::Enabled,
-                KeyspaceState::Disabled => State::Disabled,
-                KeyspaceState::Archived => State::Archived,
-                KeyspaceState::Tombstone => State::Tombstone,
-            };
-            Keyspace { id: meta.id, name: meta.name, state, config: meta.config }
-        });
-        Ok(all.collect())
+        Ok(self.client.scheduler().keyspaces().await?.into_iter().map(keyspace_of).collect())
+    }
+
+    async fn keyspace(&self, name: &str) -> Result<Option<Keyspace>> {
+        match self.client.scheduler().load_keyspace(name).await {
+            Err(client::Error::Refused { kind: ErrorType::EntryNotFound, .. }) => Ok(None),
+            loaded => Ok(Some(keyspace_of(loaded?))),
+        }
+    }
+
+    async fn await_range_deletions(&self, keyspace: Option<u32>) -> Result<()> {
+        Ok(self.client.in_keyspace_id(keyspace).await_range_deletions().await?)
+    }
+
+    async fn has_range_deletion_since(&self, keyspace: Option<u32>, timestamp: u64) -> Result<bool> {
+        Ok(self.client.in_keyspace_id(keyspace).has_range_deletion_since(timestamp).await?)
+    }
+
+    async fn record_backup(&self, name: &str, unix_seconds: u64) -> Result<()> {
+        let key = format!("{}{name}", proto::BACKUP_RECORD_PREFIX);
+        Ok(self.client.scheduler().etcd_put(key.into(), unix_seconds.to_string().into()).await?)
     }
 
     async fn unfinished_restores(&self) -> Result<Vec<String>> {
@@ -208,6 +228,16 @@ impl From<client::Error> for Error {
     fn from(error: client::Error) -> Self {
         Self::Cluster { reason: format!("scheduler: {error}"), is_retryable: error.is_retryable() }
     }
+}
+
+fn keyspace_of(meta: KeyspaceMeta) -> Keyspace {
+    let state = match meta.state() {
+        KeyspaceState::Enabled => State::Enabled,
+        KeyspaceState::Disabled => State::Disabled,
+        KeyspaceState::Archived => State::Archived,
+        KeyspaceState::Tombstone => State::Tombstone,
+    };
+    Keyspace { id: meta.id, name: meta.name, state, config: meta.config }
 }
 
 fn hold_error(error: CallError) -> Error {

@@ -1,6 +1,8 @@
 //! The state that a chain describes: a streaming merge of its backups, in which the newest record of a key wins.
 //!
-//! Invariant: at most one file of each backup is in memory, and only while the merge is inside its key range.
+//! Invariants:
+//! - At most one file of each backup is in memory, and only while the merge is inside its key range.
+//! - A skipped file hides all older records in its key range, because it may have changed or deleted any of them.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,6 +13,7 @@ use bytes::Bytes;
 
 use crate::chain::Chain;
 use crate::error::Result;
+use crate::format::DataFile;
 use crate::format::data_file::{Record, Records};
 use crate::model::{Dataset, Entry, KeyRange};
 use crate::work::MIB;
@@ -32,6 +35,8 @@ pub(crate) struct Merge {
     chain: Arc<Chain>,
     range: KeyRange,
     layers: Vec<Layer>,
+    /// The chain's skipped files that overlap the range.
+    skipped: Vec<(usize, DataFile)>,
     /// The next key and the index of every layer that has one: the least key first, and for equal keys the newest layer.
     queue: BinaryHeap<(Reverse<Bytes>, usize)>,
     /// The last key that was decided. It is a copy, so that it keeps no file in memory.
@@ -42,7 +47,10 @@ impl Merge {
     pub(crate) fn new(chain: &Arc<Chain>, dataset: Dataset, range: &KeyRange) -> Self {
         let layers = chain.manifests.iter().map(|backup| Layer { unread: backup.files_in(dataset, range), open: None });
         let (layers, queue) = (layers.collect(), BinaryHeap::new());
-        let mut merge = Self { chain: chain.clone(), range: range.clone(), layers, queue, decided: None };
+        let overlaps =
+            |file: &DataFile| file.dataset == dataset && range.start <= file.last && range.ends_after(&file.first);
+        let skipped = chain.skipped.iter().filter(|(_, file)| overlaps(file)).cloned().collect();
+        let mut merge = Self { chain: chain.clone(), range: range.clone(), layers, skipped, queue, decided: None };
         (0..merge.layers.len()).for_each(|index| merge.enqueue(index));
         merge
     }
@@ -64,7 +72,12 @@ impl Merge {
                     let decided = self.decided.get_or_insert_default();
                     decided.clear();
                     decided.extend_from_slice(&record.key);
-                    if let Some(entry) = record.into_entry() {
+                    let hides = |(newer, file): &(usize, DataFile)| {
+                        *newer > index && (&file.first..=&file.last).contains(&&record.key)
+                    };
+                    if !self.skipped.iter().any(hides)
+                        && let Some(entry) = record.into_entry()
+                    {
                         bytes += entry.size();
                         page.push(entry);
                     }
@@ -73,7 +86,7 @@ impl Merge {
                 let file = &self.chain.manifests[index].files[layer.unread.start];
                 layer.unread.start += 1;
                 if !(is_shadowed && file.first == file.last) {
-                    let mut records = self.chain.destination.records(file).await?;
+                    let mut records = self.chain.records(file).await?;
                     layer.open = records.next().map(|first| (first, records));
                 }
             }

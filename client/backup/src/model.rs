@@ -29,6 +29,21 @@ pub struct Dataset {
     pub keyspace: Option<u32>,
 }
 
+impl Dataset {
+    /// Names it in a message. Its keyspace is among `keyspaces`.
+    pub(crate) fn describe<'a>(self, keyspaces: impl IntoIterator<Item = &'a Keyspace>) -> String {
+        let kind = match self.kind {
+            Kind::Etcd => return "the scheduler's etcd keys".to_owned(),
+            Kind::Raw => "raw",
+            Kind::Transactional => "transactional",
+        };
+        match keyspaces.into_iter().find(|keyspace| Some(keyspace.id) == self.keyspace) {
+            Some(keyspace) => format!("the {kind} keys of keyspace {:?}", keyspace.name),
+            None => format!("the {kind} keys outside all keyspaces"),
+        }
+    }
+}
+
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {

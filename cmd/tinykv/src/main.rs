@@ -76,6 +76,8 @@ enum Command {
     Export(files::Export),
     /// Backs up the running cluster, or only --keyspace, to a directory or S3. Resumes an interrupted backup.
     Backup(backup::Backup),
+    /// Creates a key file for encrypted backups.
+    BackupKey(backup::BackupKey),
     /// Restores a backup, or only --keyspace, into an empty cluster. Resumes an interrupted restore.
     Restore(backup::Restore),
     /// Prints the changes under a key prefix as they are committed.
@@ -110,6 +112,7 @@ async fn run(mut flags: Flags) -> Result<()> {
         Command::Import(import) => flags.write(async |client| import.run(client).await).await,
         Command::Export(export) => export.run(&flags.connect().await?).await,
         Command::Backup(backup) => backup.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
+        Command::BackupKey(key) => key.run(),
         Command::Restore(restore) => restore.run(flags.keyspace.clone(), flags.connect_to_cluster()).await,
         Command::Watch(watch) => watch.run(&flags.connect().await?).await,
         Command::Bench(bench) => flags.write(async |client| bench.run(client).await).await,

@@ -139,7 +139,7 @@ async fn max_replicas_is_validated_applied_and_kept_across_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limited_certificate_inspects_and_exports_its_own_keyspace_only() {
+async fn a_limited_certificate_inspects_exports_and_backs_up_its_own_keyspace_only() {
     let cluster = Secured::start();
     let call = |certificate, line: &str| {
         let arguments: Vec<_> = ["--json"].into_iter().chain(line.split(' ')).collect();
@@ -167,6 +167,12 @@ async fn a_limited_certificate_inspects_and_exports_its_own_keyspace_only() {
     cluster.tinykv("keyspace-shop", &["--keyspace", "shop", "put", "cart", "apples"]).output();
     let export = cluster.tinykv("keyspace-shop", &["--keyspace", "shop", "export", "--format", "csv", "-"]);
     assert_eq!(export.output(), "key,value\ncart,apples\n");
+
+    let backups = tempfile::tempdir().expect("create a directory");
+    let backup = ["--keyspace", "shop", "backup", backups.path().to_str().expect("UTF-8"), "--keep", "1", "--json"];
+    let summary: Value = serde_json::from_str(&cluster.tinykv("keyspace-shop", &backup).output()).expect("JSON");
+    assert_eq!(summary["backup"]["contents"]["transactional"]["keys"], 1);
+    assert!(!summary["notes"].to_string().contains("Warning"), "{summary}");
 }
 
 #[test]

@@ -189,6 +189,10 @@ async fn the_dashboard_has_data_and_alerts_follow_failures() {
     let store_config = "[raftstore]\nstore-heartbeat = \"1s\"\nregion-heartbeat = \"2s\"\n[gc]\ninterval = \"1s\"\n";
     let options = Options::default().store_config(store_config).scheduler_args(vec![]);
     let mut cluster = Cluster::start_with(options).await;
+    let scheduler = cluster.scheduler_client().await;
+    let now = scheduler.cluster_time().await.expect("the time").as_secs();
+    let record = format!("{}scheduled/cluster", proto::BACKUP_RECORD_PREFIX);
+    scheduler.etcd_put(record.into(), now.to_string().into()).await.expect("record a backup");
     let prometheus = Prometheus::start(&cluster).await;
     let (raw, transactions) = (cluster.raw_client().await, cluster.txn_client().await);
     let load = async {

@@ -2,21 +2,32 @@
 //!
 //! Invariant: a file appears whole or not at all, and is durable when its write returns.
 
+mod bucket;
+mod directory;
+mod location;
 mod s3;
 mod store;
 
-use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
+use self::location::Location;
 pub use self::s3::S3Options;
 use self::store::Store;
 use crate::error::{Error, Result};
-use crate::format::DataFile;
 use crate::format::data_file::{self, Records};
-use crate::work::blocking;
+use crate::format::{self, DataFile, Decoded};
+use crate::keys::{self, Keys};
+use crate::work::{Observer, blocking};
+
+/// How long the first request may take before the user learns that it is being retried.
+const SILENT_WAIT: Duration = Duration::from_secs(3);
 
 /// The result of [`Files::create`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,13 +49,14 @@ pub(crate) trait Files: Send + Sync {
     /// Succeeds if the file does not exist.
     fn delete<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), String>>;
 
-    /// The names of the files and directories at the top.
-    fn top(&self) -> BoxFuture<'_, Result<Vec<String>, String>>;
+    /// The names of the files and directories in a directory, which is empty for the top.
+    fn names<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>>;
 
-    /// The paths and sizes of all files below a directory.
-    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>>;
+    /// The paths of all files below a directory.
+    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>>;
 
-    /// Removes what killed writers left in an attempt's directory that [`list`](Self::list) does not show.
+    /// Removes what killed writers left in a directory that [`list`](Self::list) does not show, and then the directory
+    /// if it is empty.
     fn remove_temporaries<'a>(&'a self, _directory: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }
@@ -55,6 +67,9 @@ pub(crate) trait Files: Send + Sync {
 pub struct Destination {
     name: Arc<str>,
     files: Arc<dyn Files>,
+    /// Its place among `files`: empty, or a path that ends with a slash.
+    prefix: Arc<str>,
+    keys: Option<Arc<Keys>>,
 }
 
 impl Destination {
@@ -71,30 +86,33 @@ impl Destination {
     }
 
     pub(crate) fn open_with(location: &str, s3: &S3Options, variables: Vec<(String, String)>) -> Result<Self> {
-        let scheme = location.split_once("://").map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest));
-        let store = match scheme.as_ref().map(|(scheme, rest)| (scheme.as_str(), *rest)) {
-            None => Store::directory(Path::new(location))?,
-            Some(("file", _)) => {
-                let url = reqwest::Url::parse(location).ok();
-                let url = url.filter(|url| url.query().is_none() && url.fragment().is_none());
-                let path = url.and_then(|url| url.to_file_path().ok()).ok_or_else(|| {
-                    Error::Refused("invalid file URL: write file:///absolute/path, or just the path".to_owned())
-                })?;
-                Store::directory(&path)?
-            }
-            Some(("s3", rest)) => s3::open(rest, s3, variables)?,
-            Some((other, _)) => {
-                return Err(Error::Refused(format!(
-                    "{other}:// is not supported: give a directory, file:///path or s3://bucket/prefix. The address of \
-                     an S3 server goes into --s3-endpoint"
-                )));
-            }
+        let store = match Location::parse(location, s3)? {
+            Location::Directory(path) => Store::directory(&path)?,
+            Location::S3(rest) => s3::open(rest, s3, variables)?,
         };
         Ok(Self::new(location, Arc::new(store)))
     }
 
     pub(crate) fn new(name: &str, files: Arc<dyn Files>) -> Self {
-        Self { name: name.into(), files }
+        Self { name: name.into(), files, prefix: "".into(), keys: None }
+    }
+
+    /// The same destination, which encrypts new backups and can read encrypted ones.
+    pub fn with_keys(self, keys: Keys) -> Self {
+        Self { keys: Some(Arc::new(keys)), ..self }
+    }
+
+    pub(crate) fn keys(&self) -> Option<&Keys> {
+        self.keys.as_deref()
+    }
+
+    /// A directory in this destination.
+    pub(crate) fn join(&self, name: &str) -> Self {
+        Self { name: self.locate(name).into(), prefix: format!("{}/", self.inside(name)).into(), ..self.clone() }
+    }
+
+    fn inside(&self, path: &str) -> String {
+        format!("{}{path}", self.prefix)
     }
 
     /// The full path or URL of a file, for messages.
@@ -111,51 +129,82 @@ impl Destination {
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
-        self.files.get(path).await.map_err(|reason| self.failed(path, reason))
+        self.files.get(&self.inside(path)).await.map_err(|reason| self.failed(path, reason))
     }
 
     pub(crate) async fn put(&self, path: &str, contents: Bytes) -> Result<()> {
-        self.files.put(path, contents).await.map_err(|reason| self.failed(path, reason))
+        self.files.put(&self.inside(path), contents).await.map_err(|reason| self.failed(path, reason))
     }
 
     pub(crate) async fn create(&self, path: &str, contents: Bytes) -> Result<Created> {
-        self.files.create(path, contents).await.map_err(|reason| self.failed(path, reason))
+        self.files.create(&self.inside(path), contents).await.map_err(|reason| self.failed(path, reason))
     }
 
     pub(crate) async fn delete(&self, path: &str) -> Result<()> {
-        self.files.delete(path).await.map_err(|reason| self.failed(path, reason))
+        self.files.delete(&self.inside(path)).await.map_err(|reason| self.failed(path, reason))
     }
 
+    /// The names of the files and directories in a directory.
+    pub(crate) async fn names(&self, directory: &str) -> Result<Vec<String>> {
+        self.files.names(&self.inside(directory)).await.map_err(|reason| self.failed(directory, reason))
+    }
+
+    /// The names at the top.
     pub(crate) async fn top(&self) -> Result<Vec<String>> {
-        self.files.top().await.map_err(|reason| self.failed("", reason))
+        let mut names = self.names("").await?;
+        // The root of a mounted file system is not empty.
+        names.retain(|name| name != "lost+found");
+        Ok(names)
     }
 
-    pub(crate) async fn list(&self, directory: &str) -> Result<Vec<(String, u64)>> {
-        self.files.list(directory).await.map_err(|reason| self.failed(directory, reason))
+    /// Like [`top`](Self::top), as an operation's first request. It reports a server that does not respond.
+    pub(crate) async fn reach(&self, observer: &dyn Observer) -> Result<Vec<String>> {
+        let mut top = pin!(self.top());
+        if let Ok(names) = tokio::time::timeout(SILENT_WAIT, &mut top).await {
+            return names;
+        }
+        let seconds = bucket::RETRY_TIME.as_secs();
+        observer.note(&format!("Waiting for {self}; failed requests are retried for {seconds} seconds"));
+        top.await
+    }
+
+    pub(crate) async fn list(&self, directory: &str) -> Result<Vec<String>> {
+        let files = self.files.list(&self.inside(directory)).await.map_err(|reason| self.failed(directory, reason))?;
+        Ok(files.iter().filter_map(|path| Some(path.strip_prefix(&*self.prefix)?.to_owned())).collect())
     }
 
     pub(crate) async fn remove_temporaries(&self, directory: &str) {
-        self.files.remove_temporaries(directory).await;
+        self.files.remove_temporaries(&self.inside(directory)).await;
     }
 
-    /// Checks a data file's presence, size and checksum.
-    pub(crate) async fn check(&self, file: &DataFile) -> Result<()> {
-        self.read(file, data_file::check).await
+    /// The contents of the file for a manifest, plan or checkpoint.
+    pub(crate) fn encode(&self, document: &impl Serialize) -> Bytes {
+        self.keys().map_or_else(|| format::encode(document), |keys| format::encode_encrypted(document, keys))
     }
 
-    /// Reads and validates a data file.
-    pub(crate) async fn records(&self, file: &DataFile) -> Result<Records> {
-        self.read(file, Records::open).await
+    /// Reads a manifest, plan or checkpoint, if it exists.
+    pub(crate) async fn document<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Decoded<T>>> {
+        self.get(path).await?.map(|bytes| format::decode(&bytes, &self.locate(path), self.keys())).transpose()
     }
 
-    async fn read<T: Send + 'static>(
-        &self,
-        file: &DataFile,
-        open: fn(&DataFile, &[u8]) -> Result<T, String>,
-    ) -> Result<T> {
+    /// Reads a data file, and checks its size and checksum.
+    pub(crate) async fn stored(&self, file: &DataFile) -> Result<Bytes> {
         let stored = self.get(&file.path).await?.ok_or_else(|| self.damaged(&file.path, "is missing"))?;
         let description = file.clone();
-        blocking(move || open(&description, &stored)).await.map_err(|problem| self.damaged(&file.path, problem))
+        let checked = blocking(move || data_file::check(&description, &stored).map(|()| stored));
+        checked.await.map_err(|problem| self.damaged(&file.path, problem))
+    }
+
+    /// Reads, decrypts and validates a data file.
+    pub(crate) async fn records(&self, file: &DataFile) -> Result<Records> {
+        let (mut frame, file, destination) = (self.stored(file).await?, file.clone(), self.clone());
+        blocking(move || {
+            if keys::is_encrypted(&frame) {
+                frame = keys::decrypt(destination.keys(), &frame, &destination.locate(&file.path))?.into();
+            }
+            Records::open(&file, &frame).map_err(|problem| destination.damaged(&file.path, problem))
+        })
+        .await
     }
 }
 

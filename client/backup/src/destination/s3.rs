@@ -7,6 +7,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::path::Path;
 use object_store::{Certificate, ClientConfigKey, ClientOptions};
 
+use super::bucket::Bucket;
 use super::store::Store;
 use crate::error::{Error, Result};
 
@@ -64,8 +65,8 @@ pub(super) fn open(location: &str, options: &S3Options, variables: Vec<(String, 
     // reqwest is built without a default provider. An error means that the process already has one.
     #[allow(deprecated, reason = "it has no post-quantum algorithms, but it is the provider that tonic uses")]
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-    let objects = builder.build().map_err(|error| refused(format!("invalid S3 configuration: {error}")))?;
-    Ok(Store::remote(objects, prefix, secrets))
+    Store::remote(Bucket::new(builder), prefix, secrets)
+        .map_err(|error| refused(format!("invalid S3 configuration: {error}")))
 }
 
 fn from_variables(mut variables: Vec<(String, String)>) -> Result<AmazonS3Builder> {

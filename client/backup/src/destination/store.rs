@@ -1,6 +1,7 @@
 //! [`Files`] on top of the `object_store` crate.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -9,22 +10,27 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
-use super::{Created, Files};
+use super::bucket::Bucket;
+use super::{Created, Files, directory};
 use crate::error::{Error, Result};
 use crate::work::blocking;
 
 pub(super) struct Store {
-    objects: Box<dyn ObjectStore>,
+    objects: Arc<dyn ObjectStore>,
     prefix: Path,
-    /// Set for a local directory.
-    directory: Option<PathBuf>,
+    backend: Backend,
     /// Removed from errors, because S3 servers quote the request in theirs.
     secrets: Vec<String>,
 }
 
+enum Backend {
+    Directory(PathBuf),
+    Bucket(Box<Bucket>),
+}
+
 impl Store {
-    pub(super) fn remote(objects: impl ObjectStore, prefix: Path, secrets: Vec<String>) -> Self {
-        Self { objects: Box::new(objects), prefix, directory: None, secrets }
+    pub(super) fn remote(bucket: Bucket, prefix: Path, secrets: Vec<String>) -> object_store::Result<Self> {
+        Ok(Self { objects: bucket.reader()?, prefix, backend: Backend::Bucket(Box::new(bucket)), secrets })
     }
 
     /// The first write creates the directory and its parents.
@@ -39,12 +45,24 @@ impl Store {
         directory.extend(absolute.components().skip(existing.components().count()));
         let prefix = Path::from_absolute_path(&directory).map_err(|error| invalid(error.to_string()))?;
         // Without this option, neither files nor directories are synced.
-        let objects = Box::new(LocalFileSystem::new().with_fsync(true));
-        Ok(Self { objects, prefix, directory: Some(directory), secrets: Vec::new() })
+        let objects = Arc::new(LocalFileSystem::new().with_fsync(true));
+        Ok(Self { objects, prefix, backend: Backend::Directory(directory), secrets: Vec::new() })
+    }
+
+    async fn write(&self, path: &str, contents: Bytes, mode: PutMode) -> object_store::Result<()> {
+        let file = match &self.backend {
+            Backend::Bucket(bucket) => return bucket.put(&self.absolute(path), contents, mode).await,
+            Backend::Directory(root) => root.join(path),
+        };
+        let failed = |error: std::io::Error| object_store::Error::Generic { store: "directory", source: error.into() };
+        let parent = file.parent().unwrap_or(&file).to_owned();
+        blocking(move || directory::create_private(&parent)).await.map_err(failed)?;
+        self.objects.put_opts(&self.absolute(path), contents.into(), mode.into()).await?;
+        blocking(move || directory::make_private(&file)).await.map_err(failed)
     }
 
     fn absolute(&self, path: &str) -> Path {
-        path.split('/').fold(self.prefix.clone(), Path::join)
+        path.split('/').filter(|part| !part.is_empty()).fold(self.prefix.clone(), Path::join)
     }
 
     fn relative(&self, path: &Path) -> String {
@@ -74,19 +92,15 @@ impl Files for Store {
     }
 
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(async move {
-            self.objects
-                .put(&self.absolute(path), contents.into())
-                .await
-                .map(drop)
-                .map_err(|error| self.describe(error))
-        })
+        Box::pin(
+            async move { self.write(path, contents, PutMode::Overwrite).await.map_err(|error| self.describe(error)) },
+        )
     }
 
     fn create<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<Created, String>> {
         Box::pin(async move {
-            match self.objects.put_opts(&self.absolute(path), contents.clone().into(), PutMode::Create.into()).await {
-                Ok(_) => Ok(Created::Written),
+            match self.write(path, contents.clone(), PutMode::Create).await {
+                Ok(()) => Ok(Created::Written),
                 Err(object_store::Error::AlreadyExists { .. }) => Ok(Created::AlreadyExists),
                 Err(error) if lacks_conditional_writes(&error) => {
                     self.put(path, contents).await.map(|()| Created::Written)
@@ -105,38 +119,30 @@ impl Files for Store {
         })
     }
 
-    fn top(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
+    fn names<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
-            let top =
-                self.objects.list_with_delimiter(Some(&self.prefix)).await.map_err(|error| self.describe(error))?;
+            let directory = self.absolute(directory);
+            let top = self.objects.list_with_delimiter(Some(&directory)).await.map_err(|error| self.describe(error))?;
             let paths = top.common_prefixes.iter().chain(top.objects.iter().map(|object| &object.location));
             // S3 consoles create a directory as an empty object with the directory's own name.
-            Ok(paths.map(|path| self.relative(path)).filter(|name| !name.is_empty()).collect())
+            Ok(paths.filter(|path| **path != directory).filter_map(|path| Some(path.filename()?.to_owned())).collect())
         })
     }
 
-    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
         Box::pin(async move {
             let objects = self.objects.list(Some(&self.absolute(directory)));
-            let files = objects.map_ok(|object| (self.relative(&object.location), object.size));
+            let files = objects.map_ok(|object| self.relative(&object.location));
             files.try_collect().await.map_err(|error| self.describe(error))
         })
     }
 
     fn remove_temporaries<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let Some(directory) = self.directory.as_ref().map(|root| root.join(directory)) else { return };
-            // Failures only waste space. `object_store` writes `NAME#1`, and then renames it.
-            blocking(move || {
-                for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
-                    let name = entry.file_name();
-                    if name.to_string_lossy().split_once('#').is_some_and(|(_, count)| count.parse::<u32>().is_ok()) {
-                        let _ = std::fs::remove_file(entry.path());
-                    }
-                }
-                let _fails_unless_empty = std::fs::remove_dir(&directory);
-            })
-            .await;
+            if let Backend::Directory(root) = &self.backend {
+                let path = root.join(directory);
+                blocking(move || directory::remove_temporaries(&path)).await;
+            }
         })
     }
 }
@@ -147,7 +153,7 @@ fn causes<'a>(
     std::iter::successors(Some(error), |error| (*error).source())
 }
 
-/// Whether conditional writes are switched off, or the file system has no hard links (as exFAT has not).
+/// Whether conditional writes are switched off or not implemented, or the file system has no hard links (as exFAT has not).
 fn lacks_conditional_writes(error: &object_store::Error) -> bool {
     use std::io::ErrorKind::{PermissionDenied, Unsupported};
     match error {

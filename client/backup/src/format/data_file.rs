@@ -1,4 +1,4 @@
-//! Data files: one zstd frame of records in ascending key order.
+//! Data files: one zstd frame of records in ascending key order, which age may then encrypt.
 //!
 //! A record is three varints (key length; value length plus one, or 0 for a deletion; expiry), the key and the value.
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 
 use super::{DataFile, checksum};
+use crate::keys::Keys;
 use crate::model::{Dataset, Entry};
 
 /// The fastest regular level: a backup competes with the cluster for CPU time.
@@ -70,8 +71,11 @@ impl Builder {
     }
 
     /// Compresses the records, and returns the file's description and contents.
-    pub(crate) fn finish(self, path: String, dataset: Dataset) -> (DataFile, Bytes) {
-        let stored = zstd::bulk::compress(&self.buffer, ZSTD_LEVEL).expect("invariant: zstd sizes its own output");
+    pub(crate) fn finish(self, path: String, dataset: Dataset, keys: Option<&Keys>) -> (DataFile, Bytes) {
+        let mut stored = zstd::bulk::compress(&self.buffer, ZSTD_LEVEL).expect("invariant: zstd sizes its own output");
+        if let Some(keys) = keys {
+            stored = keys.encrypt(&stored);
+        }
         let file = DataFile {
             path,
             dataset,
@@ -129,10 +133,9 @@ impl Parts {
 }
 
 impl Records {
-    /// Checks, decompresses and validates a whole file. The error is like that of [`check`].
-    pub(crate) fn open(file: &DataFile, stored: &[u8]) -> Result<Self, String> {
-        check(file, stored)?;
-        let buffer = zstd::bulk::decompress(stored, file.uncompressed_size.min(MAX_UNCOMPRESSED_SIZE) as usize)
+    /// Decompresses and validates a file's zstd frame. The error is like that of [`check`].
+    pub(crate) fn open(file: &DataFile, frame: &[u8]) -> Result<Self, String> {
+        let buffer = zstd::bulk::decompress(frame, file.uncompressed_size.min(MAX_UNCOMPRESSED_SIZE) as usize)
             .map_err(|error| format!("is corrupted (zstd: {error})"))?;
         Self::validate(file, &buffer).ok_or("is corrupted (its records do not match the manifest)")?;
         Ok(Self { buffer: buffer.into(), position: 0 })

@@ -1,6 +1,6 @@
-//! Backup format 1: the names and contents of the files. `docs/reference/backup-format.md` is its specification.
+//! The names and contents of the files. `docs/reference/backup-format.md` is their specification.
 //!
-//! Invariant: a change that an existing reader would misread raises [`FORMAT`], and older formats stay readable.
+//! Invariant: a change that an existing reader would misread gets a new format number, and older formats stay readable.
 
 pub(crate) mod data_file;
 pub(crate) mod names;
@@ -11,9 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::error::{Error, Result};
+use crate::keys::{self, Keys};
 use crate::model::{Contents, Dataset, KeyRange, Keyspace, Scope};
 
-pub(crate) const FORMAT: u64 = 1;
+const PLAIN_FORMAT: u64 = 1;
+const ENCRYPTED_FORMAT: u64 = 2;
 
 /// What a backup is of. It is fixed when the backup starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,6 +30,13 @@ pub(crate) struct Header {
     pub(crate) keyspaces: Vec<Keyspace>,
 }
 
+impl Header {
+    /// The keyspace, if the backup covers nothing else.
+    pub(crate) fn only_keyspace(&self) -> Option<&Keyspace> {
+        self.keyspaces.first().filter(|_| matches!(self.scope, Scope::Keyspace(_)))
+    }
+}
+
 /// The file that makes a backup complete.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
@@ -37,6 +46,8 @@ pub(crate) struct Manifest {
     pub(crate) contents: Contents,
     /// Ordered by dataset and key. No two overlap.
     pub(crate) files: Vec<DataFile>,
+    #[serde(skip)]
+    pub(crate) is_encrypted: bool,
 }
 
 /// The description of a data file.
@@ -86,15 +97,35 @@ pub(crate) fn checksum(bytes: &[u8]) -> String {
     format!("{:016x}", digest.sum64())
 }
 
+/// The body of an encrypted document: the age file of the plain body.
+#[derive(Serialize, Deserialize)]
+struct Ciphertext(#[serde(with = "hex")] Bytes);
+
+/// A manifest, plan or checkpoint that was read.
+pub(crate) struct Decoded<T> {
+    pub(crate) document: T,
+    pub(crate) is_encrypted: bool,
+}
+
 /// Serialises a manifest, plan or checkpoint with the format version and a checksum.
 pub(crate) fn encode(document: &impl Serialize) -> Bytes {
-    let body = serde_json::value::to_raw_value(document).expect("invariant: all maps have string keys");
-    let envelope = Envelope { format: FORMAT, checksum: checksum(body.get().as_bytes()), body: &body };
+    envelope(PLAIN_FORMAT, document)
+}
+
+/// The checksum covers the ciphertext, so that corruption is not taken for a wrong key.
+pub(crate) fn encode_encrypted(document: &impl Serialize, keys: &Keys) -> Bytes {
+    let body = serde_json::to_vec(document).expect("invariant: all maps have string keys");
+    envelope(ENCRYPTED_FORMAT, &Ciphertext(keys.encrypt(&body).into()))
+}
+
+fn envelope(format: u64, body: &impl Serialize) -> Bytes {
+    let body = serde_json::value::to_raw_value(body).expect("invariant: all maps have string keys");
+    let envelope = Envelope { format, checksum: checksum(body.get().as_bytes()), body: &body };
     serde_json::to_vec(&envelope).expect("invariant: the body is JSON").into()
 }
 
-/// The inverse of [`encode`]. `file` is for the error.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], file: &str) -> Result<T> {
+/// The inverse of [`encode`] and [`encode_encrypted`]. `file` is for the error.
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], file: &str, keys: Option<&Keys>) -> Result<Decoded<T>> {
     /// The only field that every later format promises.
     #[derive(Deserialize)]
     struct Version {
@@ -106,14 +137,21 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8], file: &str) -> Result<T>
     };
     match serde_json::from_slice::<Version>(bytes).map_err(unreadable)?.format {
         0 => return Err(damaged("is corrupted (there is no format 0)".to_owned())),
-        1..=FORMAT => {}
+        PLAIN_FORMAT | ENCRYPTED_FORMAT => {}
         format => return Err(Error::NewerFormat { file: file.to_owned(), format }),
     }
     let envelope: Envelope = serde_json::from_slice(bytes).map_err(unreadable)?;
     if checksum(envelope.body.get().as_bytes()) != envelope.checksum {
         return Err(damaged("is corrupted (its checksum does not match)".to_owned()));
     }
-    serde_json::from_str(envelope.body.get()).map_err(unreadable)
+    let is_encrypted = envelope.format == ENCRYPTED_FORMAT;
+    let document = if is_encrypted {
+        let Ciphertext(ciphertext) = serde_json::from_str(envelope.body.get()).map_err(unreadable)?;
+        serde_json::from_slice(&keys::decrypt(keys, &ciphertext, file)?)
+    } else {
+        serde_json::from_str(envelope.body.get())
+    };
+    Ok(Decoded { document: document.map_err(unreadable)?, is_encrypted })
 }
 
 /// Keys in JSON, as hexadecimal strings.

@@ -21,6 +21,16 @@ pub(crate) fn number_of(name: &str) -> Option<u32> {
     name.parse().ok().filter(|number| *number != 0 && directory(*number) == name)
 }
 
+/// The directory of a chain in a series.
+pub(crate) fn chain(number: u32) -> String {
+    format!("chain-{}", directory(number))
+}
+
+/// The inverse of [`chain`].
+pub(crate) fn chain_number_of(name: &str) -> Option<u32> {
+    number_of(name.strip_prefix("chain-")?)
+}
+
 pub(crate) fn manifest(number: u32) -> String {
     format!("{}/manifest.json", directory(number))
 }

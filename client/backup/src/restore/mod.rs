@@ -12,6 +12,7 @@ mod keyspaces;
 mod marker;
 mod selection;
 mod unit;
+mod window;
 
 use std::sync::Arc;
 
@@ -24,8 +25,9 @@ use crate::cluster::Target;
 use crate::destination::Destination;
 use crate::error::{Error, Result};
 use crate::format::names::new_id;
-use crate::model::{Contents, Dataset, KeyRange, Scope};
-use crate::verify::{Depth, verify_files};
+use crate::model::{Contents, Dataset, KeyRange, Scope, State};
+use crate::series::Series;
+use crate::verify::{Depth, find_damaged, report_unused_key, verify_files};
 use crate::work::{Work, parallel};
 
 /// What [`restore`] writes, and how.
@@ -40,6 +42,10 @@ pub struct RestoreOptions {
     pub range: KeyRange,
     /// Parallelism, rate limit and progress.
     pub work: Work,
+    /// The name in the target of the one keyspace that is restored; by default its own.
+    pub new_name: Option<String>,
+    /// Whether the key ranges of damaged data files are left out, instead of failing the restore.
+    pub skip_damaged: bool,
 }
 
 /// The result of a restore.
@@ -56,55 +62,90 @@ pub struct Restored {
     pub contents: Contents,
     /// The raw keys that were skipped because they have expired.
     pub expired: u64,
+    /// The key ranges of the damaged files that were skipped, in words.
+    pub skipped: Vec<String>,
 }
 
-/// Writes a backup to an empty part of a cluster, or resumes an interrupted restore. It only reads `destination`.
+/// Writes a backup to an empty part of a cluster, or resumes an interrupted restore. It only reads `destination`. Of
+/// scheduled backups, it restores the newest.
 ///
 /// # Errors
 /// [`Error::Interrupted`] if the same call can resume the restore. After any other error, nothing was written.
 pub async fn restore<T: Target>(target: &T, destination: &Destination, options: &RestoreOptions) -> Result<Restored> {
-    let (chain, work) = (Arc::new(Chain::up_to(destination, options.backup).await?), &options.work);
+    let work = &options.work;
+    let chain = match Series::find(destination, options.backup, work).await? {
+        Some(series) => series.newest(work).await?,
+        None => Chain::up_to(destination, options.backup).await?,
+    };
+    report_unused_key(&chain, work);
     let manifest = chain.manifests.last().expect("invariant: the chain is not empty");
-    let (backup, selection) = (manifest.info(), Selection::new(manifest, options)?);
-    let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
-    let description = format!("backup {} in {destination}, run {}", backup.number, new_id());
-    let marker = Marker { name: selection.marker(manifest), description };
+    let (backup, selection) = (manifest.info(&chain.destination), Selection::new(manifest, options)?);
+    let keyspaces = Keyspaces::find(target, &selection).await?;
+    let description = format!("backup {} in {}, run {}", backup.number, backup.location, new_id());
+    let closed = selection.keyspaces.iter().filter(|keyspace| keyspace.state != State::Enabled);
+    let closed_keyspaces = closed.map(|keyspace| keyspace.id).collect();
+    let marker = Marker { name: selection.marker(manifest), description, closed_keyspaces };
     if !target.has_marker(&marker.name).await? {
         // Verification may take long, so the likeliest mistake is reported before it.
         check_empty(target, &selection, &keyspaces, work).await?;
     }
-    let files = selection.datasets.iter().flat_map(|dataset| chain.files_in(*dataset, &selection.range));
-    let files = files.cloned().collect();
-    verify_files(destination, files, Depth::Checksum, work).await?;
+    let chain = verified(chain, &selection, options).await?;
 
     // Another run may have started or finished during the verification.
     let is_resumed = target.has_marker(&marker.name).await?;
-    let keyspaces = Keyspaces::find(target, &selection.keyspaces).await?;
+    let mut keyspaces = Keyspaces::find(target, &selection).await?;
     let loader = Arc::new(Loader::new(target, &chain, work, marker.clone()));
     let mut units = selection.units(&chain, work.sizes.region);
     let mut tally = Tally::default();
     if is_resumed {
         work.observer.note(&format!("Resuming the restore of backup {}: {}", backup.number, selection.scope));
         marker.set(target).await?;
+        keyspaces.load_claims(target, &marker).await?;
         units = unfinished(&loader, units, &keyspaces, &mut tally).await?;
     } else {
         check_empty(target, &selection, &keyspaces, work).await?;
         marker.begin(target).await?;
         work.observer.note(&format!("Restoring backup {}: {}", backup.number, selection.scope));
     }
+    match keyspaces.create_missing(target, &marker, work.observer.as_ref()).await {
+        // With an invalid name or without permission, there is nothing to resume.
+        Err(error @ Error::Cluster { is_retryable: false, .. }) if !is_resumed && keyspaces.created.is_empty() => {
+            marker.remove(target).await?;
+            return Err(error);
+        }
+        created => created.map_err(|error| Error::Interrupted(Box::new(error)))?,
+    }
     let is_whole = selection.scope == backup.scope && selection.range == KeyRange::default();
     let expected = (is_whole && !is_resumed).then(|| backup.contents.bytes());
     let written = async {
-        tally += write(&loader, units, keyspaces, expected).await?;
+        tally += write(&loader, units, &keyspaces, expected).await?;
         // Either another restore has run meanwhile, or the scheduler has lost its etcd keys and keyspaces.
         if !marker.is_held(target).await? {
-            check_complete(&loader, &selection, selection.units(&chain, work.sizes.region)).await?;
+            check_complete(&loader, &selection, selection.units(&chain, work.sizes.region), &keyspaces).await?;
         }
         marker.finish(target).await
     };
     written.await.map_err(|error| Error::Interrupted(Box::new(error)))?;
-    let keyspaces = selection.keyspaces.iter().map(keyspaces::name_in_target).collect();
-    Ok(Restored { backup, scope: selection.scope, keyspaces, contents: tally.contents, expired: tally.expired })
+    let keyspaces = selection.keyspaces.into_iter().map(|keyspace| keyspace.name).collect();
+    let skipped = chain.skipped.iter().map(|(_, file)| chain.describe(file)).collect();
+    let Tally { contents, expired } = tally;
+    Ok(Restored { backup, scope: selection.scope, keyspaces, contents, expired, skipped })
+}
+
+/// Checks the files that the selection needs.
+async fn verified(mut chain: Chain, selection: &Selection, options: &RestoreOptions) -> Result<Arc<Chain>> {
+    let files = selection.datasets.iter().flat_map(|dataset| chain.files_in(*dataset, &selection.range));
+    let files = files.cloned().collect();
+    if options.skip_damaged {
+        let damaged = find_damaged(&chain, files, &options.work).await?;
+        chain.skip(&damaged);
+        return Ok(Arc::new(chain));
+    }
+    // After a key rotation, a manifest's key need not be that of its files.
+    let is_encrypted = chain.manifests.iter().any(|manifest| manifest.is_encrypted);
+    let (chain, depth) = (Arc::new(chain), if is_encrypted { Depth::Records } else { Depth::Checksum });
+    verify_files(&chain, files, depth, &options.work).await?;
+    Ok(chain)
 }
 
 async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &Keyspaces, work: &Work) -> Result<()> {
@@ -115,8 +156,8 @@ async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &K
         async move {
             let Some(key) = target.any_key(dataset, range).await? else { return Ok(()) };
             Err(Error::Refused(format!(
-                "the target is not empty: {place} include \"{}\". Nothing was written. Restore into a new cluster, or \
-                 select an empty part with --keyspace, --from and --to",
+                "the target is not empty: {place} include \"{}\". Nothing was written. Restore into a new cluster, \
+                 select an empty part with --keyspace, --from and --to, or restore a keyspace under another name with --as",
                 key.escape_ascii()
             )))
         }
@@ -124,16 +165,22 @@ async fn check_empty<T: Target>(target: &T, selection: &Selection, keyspaces: &K
     parallel(work.jobs.get(), existing, probe).await.map(drop)
 }
 
-async fn check_complete<T: Target>(loader: &Arc<Loader<T>>, selection: &Selection, units: Vec<Unit>) -> Result<()> {
-    let mut keyspaces = Keyspaces::find(&loader.target, &selection.keyspaces).await?;
+async fn check_complete<T: Target>(
+    loader: &Arc<Loader<T>>,
+    selection: &Selection,
+    units: Vec<Unit>,
+    earlier: &Keyspaces,
+) -> Result<()> {
+    let mut keyspaces = Keyspaces::find(&loader.target, selection).await?;
+    keyspaces.created = earlier.created.clone();
     if !unfinished(loader, units, &keyspaces, &mut Tally::default()).await?.is_empty() {
-        return loader.marker.fail_incomplete(&loader.target).await;
+        return loader.marker.fail_incomplete(&loader.target, &keyspaces.created).await;
     }
     if loader.marker.has_receipt(&loader.target).await? {
         return Ok(());
     }
     loader.marker.set(&loader.target).await?;
-    keyspaces.create_missing(&loader.target, loader.work.observer.as_ref()).await?;
+    keyspaces.create_missing(&loader.target, &loader.marker, loader.work.observer.as_ref()).await?;
     keyspaces.restore_states(&loader.target).await
 }
 
@@ -167,15 +214,14 @@ async fn unfinished<T: Target>(
     Ok(remaining)
 }
 
-/// Creates the keyspaces and regions, and writes the units.
+/// Creates the regions, and writes the units.
 async fn write<T: Target>(
     loader: &Arc<Loader<T>>,
     units: Vec<Unit>,
-    mut keyspaces: Keyspaces,
+    keyspaces: &Keyspaces,
     expected_bytes: Option<u64>,
 ) -> Result<Tally> {
     let (target, observer) = (&loader.target, &loader.work.observer);
-    keyspaces.create_missing(target, observer.as_ref()).await?;
     let place = |unit: &Unit| keyspaces.in_target(unit.dataset).expect("invariant: all keyspaces exist by now");
     observer.phase("Restoring", units.len() as u64, expected_bytes);
 

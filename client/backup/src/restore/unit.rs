@@ -1,10 +1,13 @@
 //! Restoring one key range, or checking whether an interrupted restore has finished it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::marker::Marker;
+use super::window::Window;
 use crate::chain::Chain;
 use crate::cluster::{Retries, Target};
 use crate::error::{Error, Result};
@@ -12,6 +15,11 @@ use crate::join::{Join, Row};
 use crate::merge::Merge;
 use crate::model::{Contents, Dataset, Entry, KeyRange};
 use crate::work::{MIB, MemoryBudget, RateLimiter, Work, joined};
+
+/// A write that takes longer has probably met an overloaded store, and succeeded only through the client's retries.
+const SLOW_WRITE: Duration = Duration::from_secs(5);
+/// How much of a key an error quotes.
+const QUOTED_KEY_BYTES: usize = 100;
 
 /// A range of about one region. Its dataset has the keyspace id of the backup.
 pub(super) struct Unit {
@@ -42,13 +50,15 @@ pub(super) struct Loader<T> {
     limiter: RateLimiter,
     /// For the pages that are being written: two for each job, which a single job may also use.
     writes: MemoryBudget,
+    window: Window,
 }
 
 impl<T: Target> Loader<T> {
     pub(super) fn new(target: &T, chain: &Arc<Chain>, work: &Work, marker: Marker) -> Self {
-        let writes = MemoryBudget::new((work.jobs.get() as u64).saturating_mul(2 * MIB));
-        let limiter = RateLimiter::new(work.rate_limit);
-        Self { target: target.clone(), work: work.clone(), marker, chain: chain.clone(), limiter, writes }
+        let bytes = (work.jobs.get() as u64).saturating_mul(2 * MIB);
+        let (writes, window, limiter) =
+            (MemoryBudget::new(bytes), Window::new(bytes), RateLimiter::new(work.rate_limit));
+        Self { target: target.clone(), work: work.clone(), marker, chain: chain.clone(), limiter, writes, window }
     }
 
     pub(super) fn jobs(&self) -> usize {
@@ -81,26 +91,47 @@ impl<T: Target> Loader<T> {
         Ok(tally)
     }
 
-    async fn write(&self, into: Dataset, mut page: Vec<Entry>) -> Result<Tally> {
-        let (keys, mut retries) = (page.len(), Retries::default());
-        while let Err(error) = self.try_write(into, &mut page).await {
-            retries.allow(error)?;
+    /// Writes a page in batches that the target can take.
+    async fn write(&self, into: Dataset, page: Vec<Entry>) -> Result<Tally> {
+        let (mut rest, mut tally, mut retries) = (&page[..], Tally::default(), Retries::default());
+        while !rest.is_empty() {
+            let batch = self.window.admit(rest).await;
+            let (started, (entries, later)) = (Instant::now(), rest.split_at(batch.len));
+            match self.try_write(into, entries).await {
+                Ok(written) => {
+                    if started.elapsed() < SLOW_WRITE {
+                        batch.succeeded()
+                    } else {
+                        batch.overloaded()
+                    }
+                    tally += written;
+                    (rest, retries) = (later, Retries::default());
+                }
+                Err(Error::Cluster { reason, is_retryable: false }) => match entries {
+                    [entry] => return Err(rejection(entry, &reason)),
+                    _ => batch.rejected(),
+                },
+                Err(error) => {
+                    batch.overloaded();
+                    retries.allow(error)?;
+                }
+            }
         }
-        let mut tally = Tally { contents: Contents::default(), expired: (keys - page.len()) as u64 };
-        page.iter().for_each(|entry| tally.contents.count(into.kind, entry));
         Ok(tally)
     }
 
-    /// Removes the expired entries from the page, and writes the others while this run holds the marker.
-    async fn try_write(&self, into: Dataset, page: &mut Vec<Entry>) -> Result<()> {
+    /// Writes the entries that have not expired, while this run holds the marker.
+    async fn try_write(&self, into: Dataset, entries: &[Entry]) -> Result<Tally> {
         // The cluster's clock decides, since this machine's may be wrong.
-        let expires = page.iter().any(|entry| entry.expires_at != 0);
+        let expires = entries.iter().any(|entry| entry.expires_at != 0);
         let now = if expires { self.target.unix_seconds().await? } else { 0 };
-        page.retain(|entry| !entry.has_expired(now));
-        if page.is_empty() || !self.marker.is_held(&self.target).await? {
-            return Ok(());
+        let live: Vec<Entry> = entries.iter().filter(|entry| !entry.has_expired(now)).cloned().collect();
+        if !live.is_empty() && self.marker.is_held(&self.target).await? {
+            self.target.write(into, &live, now).await?;
         }
-        self.target.write(into, page, now).await
+        let mut tally = Tally { contents: Contents::default(), expired: (entries.len() - live.len()) as u64 };
+        live.iter().for_each(|entry| tally.contents.count(into.kind, entry));
+        Ok(tally)
     }
 
     /// Compares the unit with the target's dataset `with`, which `description` names. Returns `None` if keys are missing.
@@ -137,4 +168,15 @@ impl<T: Target> Loader<T> {
         }
         Ok(is_complete.then_some(tally))
     }
+}
+
+/// The error for an entry that the target rejects even on its own.
+fn rejection(Entry { key, value, .. }: &Entry, cause: &str) -> Error {
+    let reason = format!(
+        "the target rejects the key \"{}\" ({} bytes, with a value of {}): {cause}",
+        key[..key.len().min(QUOTED_KEY_BYTES)].escape_ascii(),
+        key.len(),
+        value.len()
+    );
+    Error::Cluster { reason, is_retryable: false }
 }

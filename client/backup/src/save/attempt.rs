@@ -1,18 +1,19 @@
 //! Planning a backup, and resuming the plan of an interrupted one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::{BackupOptions, not_empty};
-use crate::chain::Chain;
+use crate::chain::{Chain, unix_time};
 use crate::cluster::{Hold, Source};
 use crate::destination::Destination;
 use crate::error::{Error, Result};
 use crate::format::names::{self, Role};
-use crate::format::{self, Checkpoint, Header, Plan};
-use crate::model::{Dataset, KeyRange, Scope};
-use crate::work::parallel;
+use crate::format::{Checkpoint, DataFile, Decoded, Header, Plan};
+use crate::model::{Dataset, KeyRange, Keyspace, Kind, Scope};
+use crate::verify::find_damaged;
+use crate::work::{Work, parallel};
 
 /// The most ranges of one dataset. With more regions, a range spans several.
 const MAX_RANGES: usize = 1024;
@@ -26,8 +27,29 @@ pub(super) struct Attempt {
     pub(super) finished: Vec<Checkpoint>,
 }
 
-fn hold_name(attempt: &str) -> String {
-    format!("tinykv_backup_{attempt}")
+/// A backup of one keyspace holds only that keyspace, which a certificate that is limited to it permits.
+async fn hold<S: Source>(source: &S, attempt: &str, only: Option<&Keyspace>, timestamp: u64) -> Result<S::Hold> {
+    let name = format!("tinykv_backup_{attempt}");
+    match only {
+        Some(keyspace) => source.hold_keyspace(keyspace, &name, timestamp).await,
+        None => source.hold(&name, timestamp).await,
+    }
+}
+
+async fn keyspaces_in<S: Source>(source: &S, scope: &Scope) -> Result<Vec<Keyspace>> {
+    match scope {
+        Scope::Everything => source.keyspaces().await,
+        Scope::ApiV1 => Ok(Vec::new()),
+        Scope::Keyspace(name) => source.keyspace(name).await?.map(|keyspace| vec![keyspace]).ok_or_else(|| {
+            Error::Refused(format!("the cluster has no keyspace {name:?}; see `tinykv-ctl keyspace list`"))
+        }),
+    }
+}
+
+/// The keyspaces of the scope's transactional datasets.
+fn transactional(scope: &Scope, keyspaces: &[Keyspace]) -> Vec<Option<u32>> {
+    let datasets = scope.datasets(keyspaces).into_iter().filter(|dataset| dataset.kind == Kind::Transactional);
+    datasets.map(|dataset| dataset.keyspace).collect()
 }
 
 impl Attempt {
@@ -37,8 +59,17 @@ impl Attempt {
         chain: &Chain,
         options: &BackupOptions,
     ) -> Result<(Self, S::Hold)> {
+        let keyspaces = keyspaces_in(source, &options.scope).await?;
+        if !options.allow_range_deletions {
+            let wait = |keyspace| {
+                let source = source.clone();
+                async move { source.await_range_deletions(keyspace).await }
+            };
+            parallel(options.work.jobs.get(), transactional(&options.scope, &keyspaces), wait).await?;
+        }
         let (id, timestamp) = (names::new_id(), source.timestamp().await?);
-        let hold = source.hold(&hold_name(&id), timestamp).await?;
+        let only = keyspaces.first().filter(|_| matches!(options.scope, Scope::Keyspace(_)));
+        let hold = hold(source, &id, only, timestamp).await?;
         match Self::write_plan(source, chain, options, &id, timestamp).await {
             Ok(Plan { header, ranges }) => {
                 options.work.observer.note(&format!("Backing up at timestamp {timestamp}: {}", header.scope));
@@ -59,13 +90,7 @@ impl Attempt {
         timestamp: u64,
     ) -> Result<Plan> {
         // Listed after the timestamp was taken, so the list has every keyspace with data at that timestamp.
-        let mut keyspaces = source.keyspaces().await?;
-        keyspaces.retain(|keyspace| options.scope.includes(keyspace));
-        if let (Scope::Keyspace(name), []) = (&options.scope, &keyspaces[..]) {
-            return Err(Error::Refused(format!(
-                "the cluster has no keyspace {name:?}; see `tinykv-ctl keyspace list`"
-            )));
-        }
+        let keyspaces = keyspaces_in(source, &options.scope).await?;
         let ranges_of = |dataset: Dataset| {
             let source = source.clone();
             async move {
@@ -85,35 +110,35 @@ impl Attempt {
             keyspaces,
         };
         let plan = Plan { header, ranges };
-        chain.destination.put(&names::plan(plan.header.number, id), format::encode(&plan)).await?;
+        chain.destination.put(&names::plan(plan.header.number, id), chain.destination.encode(&plan)).await?;
         Ok(plan)
     }
 }
 
 /// What earlier runs left in the directory of the next backup.
 pub(super) struct Unfinished {
-    /// The size of every file.
-    files: BTreeMap<String, u64>,
+    paths: Vec<String>,
     /// The attempts with a readable plan, newest first.
     attempts: Vec<(String, Header)>,
 }
 
 impl Unfinished {
     pub(super) async fn find(destination: &Destination, number: u32) -> Result<Self> {
-        let files: BTreeMap<_, _> = destination.list(&names::directory(number)).await?.into_iter().collect();
+        let paths = destination.list(&names::directory(number)).await?;
         let mut attempts = Vec::new();
-        for path in files.keys() {
+        for path in &paths {
             match names::parse(number, path) {
                 None if *path == names::manifest(number) => return Err(super::commit::overtaken(destination, number)),
                 None => return Err(not_empty(destination, path)),
                 Some((id, Role::Plan)) => {
-                    attempts.extend(read::<Plan>(destination, path).await?.map(|plan| (id.to_owned(), plan.header)));
+                    let plan = read::<Plan>(destination, path).await?;
+                    attempts.extend(plan.map(|plan| (id.to_owned(), plan.document.header)));
                 }
                 Some(_) => {}
             }
         }
         attempts.sort_by_key(|(_, header)| std::cmp::Reverse(header.timestamp));
-        Ok(Self { files, attempts })
+        Ok(Self { paths, attempts })
     }
 
     /// Continues the newest attempt at the same backup, if its timestamp can still be read. Otherwise says why not.
@@ -125,8 +150,7 @@ impl Unfinished {
     ) -> Result<Option<(Attempt, S::Hold)>> {
         let (destination, observer) = (&chain.destination, &options.work.observer);
         let afresh = |reason: &str| {
-            observer
-                .note(&format!("The unfinished backup in {destination} cannot be resumed: {reason}. Starting afresh"));
+            observer.note(&format!("The unfinished backup in {destination} is not resumed: {reason}. Starting afresh"));
         };
         let parent = chain.manifests.last().map(|parent| &parent.id);
         let is_same = |header: &Header| {
@@ -139,20 +163,37 @@ impl Unfinished {
                 Some((_, other)) if other.cluster_id != source.cluster_id() => afresh("it is of another cluster"),
                 Some((_, other)) if other.scope != options.scope => afresh(&format!("it covers {}", other.scope)),
                 Some(_) => afresh("it belongs to another chain"),
-                None if !self.files.is_empty() => afresh("its plan is missing or damaged"),
+                None if !self.paths.is_empty() => afresh("its plan is missing or damaged"),
                 None => {}
             }
             return Ok(None);
         };
         let Some(plan) = read::<Plan>(destination, &names::plan(header.number, id)).await? else { return Ok(None) };
-        let hold = match source.hold(&hold_name(id), header.timestamp).await {
+        if plan.is_encrypted != destination.keys().is_some() {
+            afresh("it is not encrypted");
+            return Ok(None);
+        }
+        if let Some(limit) = options.resume_within
+            && unix_time(source.timestamp().await?).saturating_sub(unix_time(header.timestamp)) >= limit
+        {
+            afresh("its snapshot is too old for this run; see --resume-within");
+            return Ok(None);
+        }
+        // The earlier run may have allowed range deletions.
+        for keyspace in transactional(&header.scope, &header.keyspaces) {
+            if !options.allow_range_deletions && source.has_range_deletion_since(keyspace, header.timestamp).await? {
+                afresh("a range deletion has removed data from its snapshot");
+                return Ok(None);
+            }
+        }
+        let hold = match hold(source, id, header.only_keyspace(), header.timestamp).await {
             Err(Error::HoldRefused(reason)) => {
                 afresh(&format!("garbage collection has passed its timestamp ({reason})"));
                 return Ok(None);
             }
             hold => hold?,
         };
-        let attempt = self.progress(destination, id, plan, options.work.jobs.get()).await?;
+        let attempt = self.progress(chain, id, plan.document, &options.work).await?;
         let saved: u64 = attempt.finished.iter().map(|checkpoint| checkpoint.contents.bytes()).sum();
         observer.note(&format!(
             "Resuming the backup at timestamp {}: {}; {saved} bytes are already saved",
@@ -162,17 +203,21 @@ impl Unfinished {
     }
 
     /// Follows the checkpoints from the start of each planned range.
-    async fn progress(&self, destination: &Destination, id: &str, plan: Plan, jobs: usize) -> Result<Attempt> {
-        let mut paths: Vec<String> = self.files.keys().cloned().collect();
+    async fn progress(&self, chain: &Chain, id: &str, plan: Plan, work: &Work) -> Result<Attempt> {
+        let mut paths = self.paths.clone();
         paths.retain(|path| names::parse(plan.header.number, path) == Some((id, Role::Checkpoint)));
         let load = |path: String| {
-            let destination = destination.clone();
-            async move { read::<Checkpoint>(&destination, &path).await }
+            let destination = chain.destination.clone();
+            async move { Ok(read::<Checkpoint>(&destination, &path).await?.map(|read| read.document)) }
         };
+        let checkpoints: Vec<_> = parallel(work.jobs.get(), paths, load).await?.into_iter().flatten().collect();
+        let files = checkpoints.iter().flat_map(|checkpoint| checkpoint.files.clone()).collect();
+        let damaged = find_damaged(chain, files, work).await?;
+        let damaged: BTreeSet<_> = damaged.into_iter().map(|DataFile { path, .. }| path).collect();
         // Concurrent runs may have saved the same part. Any of their checkpoints will do.
         let mut by_start: BTreeMap<(Dataset, Bytes), Checkpoint> = BTreeMap::new();
-        for checkpoint in parallel(jobs, paths, load).await?.into_iter().flatten() {
-            if checkpoint.files.iter().all(|file| self.files.get(&file.path) == Some(&file.size)) {
+        for checkpoint in checkpoints {
+            if !checkpoint.files.iter().any(|file| damaged.contains(&file.path)) {
                 by_start.insert((checkpoint.dataset, checkpoint.range.start.clone()), checkpoint);
             }
         }
@@ -199,7 +244,7 @@ impl Unfinished {
         for (id, header) in &self.attempts {
             if id != finished
                 && header.cluster_id == source.cluster_id()
-                && let Ok(hold) = source.hold(&hold_name(id), header.timestamp).await
+                && let Ok(hold) = hold(source, id, header.only_keyspace(), header.timestamp).await
             {
                 let _expires_otherwise = hold.release().await;
             }
@@ -208,9 +253,9 @@ impl Unfinished {
 }
 
 /// Reads a plan or checkpoint. A damaged one counts as missing, which only repeats its work.
-async fn read<T: serde::de::DeserializeOwned>(destination: &Destination, path: &str) -> Result<Option<T>> {
-    match destination.get(path).await?.map(|bytes| format::decode(&bytes, &destination.locate(path))) {
-        Some(Err(Error::Damaged { .. })) => Ok(None),
-        other => other.transpose(),
+async fn read<T: serde::de::DeserializeOwned>(destination: &Destination, path: &str) -> Result<Option<Decoded<T>>> {
+    match destination.document(path).await {
+        Err(Error::Damaged { .. }) => Ok(None),
+        other => other,
     }
 }

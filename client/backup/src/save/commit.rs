@@ -8,8 +8,8 @@ use super::range::Run;
 use crate::cluster::Source;
 use crate::destination::{Created, Destination};
 use crate::error::{Error, Result};
+use crate::format::Manifest;
 use crate::format::names::{self, Role};
-use crate::format::{self, Manifest};
 use crate::work::parallel;
 
 const PARALLEL_DELETIONS: usize = 16;
@@ -27,7 +27,7 @@ pub(super) async fn commit<S: Source>(run: &Run<S>, manifest: &Manifest) -> Resu
     // The first read protects a destination that ignores the condition. The second one decides: a retried request
     // reports that the file exists even if its own first try wrote it.
     if destination.get(&path).await?.is_none() {
-        destination.create(&path, format::encode(manifest)).await?;
+        destination.create(&path, destination.encode(manifest)).await?;
     }
     let winner = Manifest::load(destination, run.number).await?;
     let winner = winner.ok_or_else(|| destination.damaged(&path, "is missing, although it was just written"))?;
@@ -41,7 +41,7 @@ async fn clean_up<S: Source>(run: &Run<S>, manifest: &Manifest) -> Result<()> {
     let (destination, directory) = (&run.chain.destination, names::directory(run.number));
     let listed: BTreeSet<&str> = manifest.files.iter().map(|file| file.path.as_str()).collect();
     let (mut obsolete, mut unlisted_data, mut attempts) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (path, _) in destination.list(&directory).await? {
+    for path in destination.list(&directory).await? {
         let Some((attempt, role)) = names::parse(run.number, &path) else { continue };
         attempts.insert(format!("{directory}/{attempt}"));
         if role != Role::Data {
@@ -54,15 +54,19 @@ async fn clean_up<S: Source>(run: &Run<S>, manifest: &Manifest) -> Result<()> {
     if !unlisted_data.is_empty() && honours_conditions(run).await? {
         obsolete.append(&mut unlisted_data);
     }
-    let delete = |path: String| {
-        let destination = destination.clone();
-        async move { destination.delete(&path).await }
-    };
-    parallel(PARALLEL_DELETIONS, obsolete, delete).await?;
+    delete_all(destination, obsolete).await?;
     for attempt in attempts {
         destination.remove_temporaries(&attempt).await;
     }
     Ok(())
+}
+
+pub(crate) async fn delete_all(destination: &Destination, paths: Vec<String>) -> Result<()> {
+    let delete = |path: String| {
+        let destination = destination.clone();
+        async move { destination.delete(&path).await }
+    };
+    parallel(PARALLEL_DELETIONS, paths, delete).await.map(drop)
 }
 
 /// Whether the destination refuses to create a file twice.

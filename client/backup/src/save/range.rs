@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
+use super::BackupOptions;
 use super::attempt::Attempt;
 use crate::chain::Chain;
-use crate::cluster::Source;
-use crate::error::Result;
+use crate::cluster::{Source, retried};
+use crate::error::{Error, Result};
 use crate::format::data_file::Builder;
-use crate::format::{self, Checkpoint, DataFile, names};
+use crate::format::{Checkpoint, DataFile, names};
 use crate::join::{Join, Row};
 use crate::model::{Contents, Dataset, KeyRange, Kind};
 use crate::work::{MemoryBudget, RateLimiter, Work, blocking, joined};
@@ -27,6 +28,9 @@ pub(super) struct Run<S> {
     pub(super) number: u32,
     pub(super) chain: Arc<Chain>,
     pub(super) work: Work,
+    /// Whether the new files are verified before the manifest is written.
+    pub(super) reads_back: bool,
+    allows_range_deletions: bool,
     source: S,
     timestamp: u64,
     next_file: AtomicU64,
@@ -36,13 +40,16 @@ pub(super) struct Run<S> {
 }
 
 impl<S: Source> Run<S> {
-    pub(super) fn new(source: &S, chain: &Arc<Chain>, attempt: &Attempt, work: &Work) -> Self {
+    pub(super) fn new(source: &S, chain: &Arc<Chain>, attempt: &Attempt, options: &BackupOptions) -> Self {
+        let work = &options.work;
         Self {
             id: names::new_id(),
             attempt: attempt.id.clone(),
             number: attempt.header.number,
             chain: chain.clone(),
             work: work.clone(),
+            reads_back: options.is_scheduled,
+            allows_range_deletions: options.allow_range_deletions,
             source: source.clone(),
             timestamp: attempt.header.timestamp,
             next_file: AtomicU64::new(1),
@@ -63,6 +70,7 @@ impl<S: Source> Run<S> {
             // The etcd keys are saved in one part, so that all of them are from one revision.
             if let Some(row) = rows.first().filter(|_| dataset.kind != Kind::Etcd && part.is_due()) {
                 let key = Bytes::copy_from_slice(&row.entry().key);
+                self.check_snapshot(dataset).await?;
                 checkpoints.push(part.finish(key.clone()).await?);
                 part = Part::new(&self, dataset, key);
             }
@@ -74,9 +82,18 @@ impl<S: Source> Run<S> {
             self.work.observer.advance(0, scanned);
             self.limiter.take(scanned).await;
         }
+        self.check_snapshot(dataset).await?;
         checkpoints.push(part.finish(range.end).await?);
         self.work.observer.advance(1, 0);
         Ok(checkpoints)
+    }
+
+    /// Fails if a range deletion may have torn the scans so far. It precedes every checkpoint.
+    async fn check_snapshot(&self, dataset: Dataset) -> Result<()> {
+        let is_torn = dataset.kind == Kind::Transactional
+            && !self.allows_range_deletions
+            && retried(|| self.source.has_range_deletion_since(dataset.keyspace, self.timestamp)).await?;
+        if is_torn { Err(Error::RangeDeleted) } else { Ok(()) }
     }
 }
 
@@ -134,7 +151,8 @@ impl<'a, S: Source> Part<'a, S> {
         }
         let (path, destination) = (run.new_path("data"), run.chain.destination.clone());
         self.uploading.spawn(async move {
-            let (file, stored) = blocking(move || builder.finish(path, dataset)).await;
+            let encrypting = destination.clone();
+            let (file, stored) = blocking(move || builder.finish(path, dataset, encrypting.keys())).await;
             destination.put(&file.path, stored).await?;
             drop(room);
             Ok(file)
@@ -154,7 +172,8 @@ impl<'a, S: Source> Part<'a, S> {
         let checkpoint = Checkpoint { dataset, range: KeyRange { start, end }, contents, files };
         // Scanning an empty range again is cheaper than a durable write.
         if contents != Contents::default() || !checkpoint.files.is_empty() {
-            run.chain.destination.put(&run.new_path("done"), format::encode(&checkpoint)).await?;
+            let destination = &run.chain.destination;
+            destination.put(&run.new_path("done"), destination.encode(&checkpoint)).await?;
         }
         Ok(checkpoint)
     }

@@ -1,5 +1,7 @@
 //! Local directories, and the locations and settings that are refused. No test here sends a request.
 
+use std::os::unix::fs::PermissionsExt;
+
 use super::*;
 
 pub(super) fn open_directory(path: &std::path::Path) -> Destination {
@@ -33,7 +35,6 @@ async fn a_directory_is_created_on_demand_and_keeps_no_temporary_files() {
 fn invalid_locations_and_s3_settings_are_refused_without_quoting_secrets() {
     let keys = [("AWS_ACCESS_KEY_ID", "dummy"), ("AWS_SECRET_ACCESS_KEY", "hunter2")];
     let endpoint = "http://127.0.0.1:1";
-    let file = tempfile::NamedTempFile::new().unwrap();
     for (location, endpoint, variables, words) in [
         ("s3://bucket/prefix", endpoint, vec![], "no S3 credentials"),
         ("s3://bucket/prefix", endpoint, vec![keys[0], ("AWS_SECRET_ACCESS_KEY", "")], "no S3 credentials"),
@@ -45,8 +46,8 @@ fn invalid_locations_and_s3_settings_are_refused_without_quoting_secrets() {
         ("s3://", endpoint, keys.to_vec(), "invalid bucket name"),
         ("gs://bucket", endpoint, keys.to_vec(), "not supported"),
         ("file://relative/path", endpoint, keys.to_vec(), "invalid file URL"),
-        ("", endpoint, keys.to_vec(), "cannot hold backups"),
-        (file.path().to_str().unwrap(), endpoint, keys.to_vec(), "is not a directory"),
+        ("bucket/prefix", endpoint, keys.to_vec(), "--s3 flags"),
+        ("file:///backups", endpoint, keys.to_vec(), "--s3 flags"),
     ] {
         let options = S3Options { endpoint: Some(endpoint.to_owned()), ..Default::default() };
         let variables =
@@ -54,4 +55,42 @@ fn invalid_locations_and_s3_settings_are_refused_without_quoting_secrets() {
         let text = Destination::open_with(location, &options, variables).err().expect(location).to_string();
         assert!(text.contains(words) && !text.contains("hunter2"), "{location}: {text}");
     }
+}
+
+#[test]
+fn a_mistyped_url_is_no_directory() {
+    let open = |location: &str| Destination::open_with(location, &S3Options::default(), Vec::new()).map(drop);
+    for url in ["s3:/bucket/x", "S3:bucket", "s3//bucket", " s3:/bucket", "file:/backups", "host:/backups", "gs:/x"] {
+        assert_fails(open(url), "mistyped URL");
+    }
+    for directory in ["./s3:/bucket", "2026-01-31T02:00:00Z", "s3/bucket", "backups/a:/b"] {
+        open(directory).unwrap();
+    }
+    assert_fails(open(""), "cannot hold backups");
+    assert_fails(open(tempfile::NamedTempFile::new().unwrap().path().to_str().unwrap()), "is not a directory");
+}
+
+/// The permissions of everything in a directory.
+fn modes(directory: &std::path::Path) -> Vec<u32> {
+    let of = |entry: std::io::Result<std::fs::DirEntry>| {
+        let path = entry.unwrap().path();
+        let inside = if path.is_dir() { modes(&path) } else { Vec::new() };
+        [vec![path.metadata().unwrap().permissions().mode() & 0o777], inside].concat()
+    };
+    std::fs::read_dir(directory).unwrap().flat_map(of).collect()
+}
+
+#[tokio::test]
+async fn scheduled_backups_in_a_directory_are_private_and_pruned_without_a_trace() {
+    let (source, root) = (sample(), tempfile::tempdir().unwrap());
+    std::fs::set_permissions(root.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    let destination = open_directory(root.path());
+    for _ in 0..2 {
+        let retention = Retention::keeping(std::num::NonZeroU32::MIN);
+        back_up_and_prune(&source, &destination, &full(), retention).await.unwrap().pruned.unwrap();
+    }
+    assert_eq!(destination.top().await.unwrap(), ["chain-000002"]);
+    assert_eq!(std::collections::BTreeSet::from_iter(modes(root.path())), [0o600, 0o700].into());
+    assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o755);
+    assert_eq!(restored(&destination).await.data(), source.data());
 }

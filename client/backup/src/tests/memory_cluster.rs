@@ -35,6 +35,20 @@ pub(super) struct Inner {
     pub(super) lost_with_markers: Option<fn(&mut Inner)>,
     /// If set, another run finishes the restore after the next write, and clients then leave this data.
     pub(super) taken_over: Option<Data>,
+    /// The times of the last good backups, by the names of their records.
+    pub(super) records: BTreeMap<String, u64>,
+    /// The numbers of the pages before which a range deletion removes all versions of [`TXN`].
+    pub(super) range_deletions: Vec<u64>,
+    /// The most bytes that concurrent writes may have. Beyond it they time out.
+    pub(super) quota: Option<u64>,
+    /// The most bytes of one write.
+    pub(super) max_request: Option<u64>,
+    /// How many writes have exceeded either.
+    pub(super) rejections: u64,
+    in_flight: u64,
+    pages: u64,
+    /// The newest timestamp at the last range deletion.
+    range_deleted_at: Option<u64>,
     requests: u64,
     snapshots: BTreeMap<u64, Data>,
 }
@@ -62,6 +76,16 @@ impl Inner {
             return Err(Error::Cluster { reason: "timed out".to_owned(), is_retryable: true });
         }
         Ok(())
+    }
+
+    fn delete_range_if_due(&mut self) {
+        if self.range_deletions.contains(&self.pages) {
+            self.range_deleted_at = self.snapshots.keys().next_back().copied();
+            for data in self.snapshots.values_mut().chain([&mut self.data]) {
+                data.retain(|(dataset, _), _| *dataset != TXN);
+            }
+        }
+        self.pages += 1;
     }
 
     fn page(&self, dataset: Dataset, range: &KeyRange, timestamp: u64) -> Vec<Entry> {
@@ -108,6 +132,23 @@ impl MemoryCluster {
     pub(super) fn assert_untouched(&self) {
         let state = self.state();
         assert_eq!((state.keys_written, state.keyspaces.len(), state.markers.len()), (0, 0, 0));
+    }
+
+    /// Lets concurrent writes overlap, and applies the limits on their size.
+    async fn receive(&self, bytes: u64) -> Result<()> {
+        self.state().in_flight += bytes;
+        if self.state().quota.is_some() {
+            tokio::task::yield_now().await;
+        }
+        let mut state = self.state();
+        let is_too_large = state.max_request.is_some_and(|limit| bytes > limit);
+        let is_overloaded = state.quota.is_some_and(|quota| state.in_flight > quota);
+        state.in_flight -= bytes;
+        if is_too_large || is_overloaded {
+            state.rejections += 1;
+            return Err(Error::Cluster { reason: "too much".to_owned(), is_retryable: !is_too_large });
+        }
+        Ok(())
     }
 
     fn check_safe_point(&self, timestamp: u64) -> Result<()> {
@@ -160,6 +201,15 @@ impl Source for MemoryCluster {
         Ok(self.state().unfinished())
     }
 
+    async fn has_range_deletion_since(&self, keyspace: Option<u32>, timestamp: u64) -> Result<bool> {
+        Ok(keyspace == TXN.keyspace && self.state().range_deleted_at >= Some(timestamp))
+    }
+
+    async fn record_backup(&self, name: &str, unix_seconds: u64) -> Result<()> {
+        self.state().records.insert(name.to_owned(), unix_seconds);
+        Ok(())
+    }
+
     async fn boundaries(&self, _: Dataset) -> Result<Vec<Bytes>> {
         Ok(self.state().boundaries.clone())
     }
@@ -169,6 +219,7 @@ impl Source for MemoryCluster {
             let page = {
                 let mut state = cluster.state();
                 state.admit()?;
+                state.delete_range_if_due();
                 if state.collects_during_scan {
                     state.safe_point = u64::MAX;
                 }
@@ -191,6 +242,7 @@ impl Target for MemoryCluster {
     }
 
     async fn write(&self, dataset: Dataset, entries: &[Entry], now: u64) -> Result<()> {
+        self.receive(entries.iter().map(Entry::size).sum()).await?;
         let mut state = self.state();
         state.admit()?;
         assert!(dataset.keyspace.is_none_or(|id| state.keyspaces.iter().any(|keyspace| keyspace.id == id)));

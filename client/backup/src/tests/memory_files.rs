@@ -15,6 +15,9 @@ pub(super) struct Inner {
     /// After this many writes and deletions, all further ones fail.
     pub(super) writes_left: Option<u64>,
     pub(super) ignores_conditions: bool,
+    /// Whether data files lose their last byte.
+    pub(super) garbles_data: bool,
+    pub(super) manifest_fails: bool,
     /// Stops the next write of a manifest: it reports that it has arrived, and waits for permission.
     pub(super) manifest_gate: Option<(oneshot::Sender<()>, oneshot::Receiver<()>)>,
 }
@@ -51,6 +54,8 @@ impl Files for MemoryFiles {
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             self.modify(|state| {
+                let contents =
+                    contents.slice(..contents.len() - usize::from(state.garbles_data && path.ends_with(".data")));
                 assert!(state.files.insert(path.to_owned(), contents).is_none(), "{path} is overwritten")
             })
         })
@@ -58,6 +63,9 @@ impl Files for MemoryFiles {
 
     fn create<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<Created, String>> {
         Box::pin(async move {
+            if self.state().manifest_fails {
+                return Err("the disk is full".to_owned());
+            }
             let gate = self.state().manifest_gate.take_if(|_| path.ends_with("manifest.json"));
             if let Some((arrived, proceed)) = gate {
                 arrived.send(()).unwrap();
@@ -77,15 +85,17 @@ impl Files for MemoryFiles {
         Box::pin(async move { self.modify(|state| drop(state.files.remove(path))) })
     }
 
-    fn top(&self) -> BoxFuture<'_, Result<Vec<String>, String>> {
-        let names: BTreeSet<_> =
-            self.contents().keys().map(|path| path.split('/').next().unwrap().to_owned()).collect();
-        Box::pin(async move { Ok(names.into_iter().collect()) })
+    fn names<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
+        Box::pin(async move {
+            let name =
+                |path: &String| path[directory.len()..].split('/').find(|part| !part.is_empty()).map(str::to_owned);
+            Ok(BTreeSet::from_iter(self.list(directory).await?.iter().filter_map(name)).into_iter().collect())
+        })
     }
 
-    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
-        let inside = self.contents().into_iter().filter(|(path, _)| path.starts_with(&format!("{directory}/")));
-        let sizes = inside.map(|(path, contents)| (path, contents.len() as u64)).collect();
-        Box::pin(async move { Ok(sizes) })
+    fn list<'a>(&'a self, directory: &'a str) -> BoxFuture<'a, Result<Vec<String>, String>> {
+        let prefix = if directory.is_empty() { String::new() } else { format!("{}/", directory.trim_end_matches('/')) };
+        let paths = self.state().files.keys().filter(|path| path.starts_with(&prefix)).cloned().collect();
+        Box::pin(async move { Ok(paths) })
     }
 }

@@ -2,13 +2,18 @@
 
 mod concurrency;
 mod destinations;
+mod encryption;
 mod fixture;
 mod memory_cluster;
 mod memory_files;
 mod refusals;
+mod restorable;
 mod resume;
 mod round_trip;
 mod s3;
+mod s3_quirks;
+mod series;
+mod targets;
 
 use std::sync::{Arc, Mutex};
 

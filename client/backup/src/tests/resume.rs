@@ -100,7 +100,7 @@ async fn a_restore_that_fails_at_any_write_resumes_from_a_read_only_destination(
     back_up(&source, &destination, &incremental()).await.unwrap();
     files.state().writes_left = Some(0);
     let mut least_written = u64::MAX;
-    for requests in 0.. {
+    for requests in 1.. {
         let target = MemoryCluster::new(2);
         target.state().requests_left = Some(requests);
         let Err(error) = restore(&target, &destination, &everything()).await else { break };

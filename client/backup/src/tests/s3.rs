@@ -89,3 +89,28 @@ async fn a_wrong_secret_or_bucket_is_an_error() {
     assert_fails(back_up(&source, &server.open("s3://missing/a", SECRET), &full()).await, "NoSuchBucket");
     assert!(source.state().holds.is_empty());
 }
+
+#[tokio::test]
+async fn an_encrypted_series_is_pruned() {
+    let (server, source) = (Server::start(), sample());
+    let destination = encryption::with_key(&server.open("s3://bucket/nightly", SECRET), &encryption::new_key());
+    let mut kept = Vec::new();
+    for night in 0..5 {
+        source.put(TXN, "night", night.to_string(), 0);
+        let scheduled =
+            back_up_and_prune(&source, &destination, &full(), Retention::keeping(2.try_into().unwrap())).await;
+        kept.push(scheduled.unwrap().pruned.unwrap().kept);
+    }
+    assert_eq!(kept, [1, 2, 3, 2, 3]);
+    assert_eq!(destination.list("chain-000001").await.unwrap(), [""; 0]);
+    assert!(restored(&destination).await.data() == source.data());
+}
+
+#[tokio::test]
+async fn a_write_outlasts_a_minute_of_503() {
+    let recovery = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    let (destination, statuses) =
+        s3_quirks::serve(move |_| (if std::time::Instant::now() < recovery { 503 } else { 200 }, ""));
+    destination.put("file", "data".into()).await.unwrap();
+    assert_eq!(statuses.lock().unwrap().first(), Some(&503));
+}

@@ -1,20 +1,25 @@
-//! `tinykv backup` and `tinykv restore`: the flags of the `backup` crate's operations.
+//! `tinykv backup`, `backup-key` and `restore`: the flags of the `backup` crate's operations.
 //!
 //! Progress goes to stderr, and the summary to stdout. Invariant: only the `--keyspace` flag narrows an operation, never
 //! the environment variable, so that a scheduled backup cannot lose data to a shell's settings.
 
+mod json;
 mod progress;
 mod summary;
 
-use std::num::{NonZeroU64, NonZeroUsize};
+use std::num::{NonZeroU32, NonZeroU64, NonZeroUsize};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use ::backup::{BackupOptions, Destination, KeyRange, LiveCluster, RestoreOptions, S3Options, Scope, Work};
+use ::backup::{
+    BackupOptions, Destination, KeyRange, Keys, LiveCluster, RestoreOptions, Retention, S3Options, Scope, Work,
+};
 use bytes::Bytes;
 use clap::Args;
 use client::Client;
 
+use self::json::Report;
 use self::progress::Progress;
 use crate::KEYSPACE_VARIABLE;
 use crate::error::{Error, Result};
@@ -22,6 +27,13 @@ use crate::output::print;
 use crate::text::bytes_of;
 
 const MAX_JOBS: usize = 256;
+/// The most backups in a chain.
+const MAX_CHAIN: u32 = 1000;
+/// Less than a day, so that a daily job never completes yesterday's snapshot.
+const RESUME_WITHIN: Duration = Duration::from_secs(12 * 3600);
+/// The flags that a verification would ignore.
+const SAVING_FLAGS: [&str; 6] =
+    ["incremental", "keep", "full_every", "resume_within", "allow_range_deletions", "rate_limit"];
 
 #[derive(Args, Debug)]
 pub struct Backup {
@@ -30,11 +42,26 @@ pub struct Backup {
     /// Add the changes since the newest backup in DEST. If there is none, take a full backup.
     #[arg(long)]
     incremental: bool,
+    /// For a scheduled job: take a full or incremental backup, verify it, and delete what the newest N do not need.
+    #[arg(long, value_name = "N", conflicts_with = "incremental")]
+    keep: Option<NonZeroU32>,
+    /// With --keep: make every Nth backup a full one. The default is 7, or --keep if that is less.
+    #[arg(long, value_name = "N", requires = "keep", conflicts_with = "incremental", value_parser = parse_chain_length)]
+    full_every: Option<NonZeroU32>,
+    /// Resume an interrupted backup only if its snapshot is younger than this. The default is 12h, and 0 with --keep.
+    #[arg(long, value_name = "DURATION", value_parser = program::parse_duration)]
+    resume_within: Option<Duration>,
+    /// Continue through transactional range deletions. The backup may then lack any part of the data that they delete.
+    #[arg(long)]
+    allow_range_deletions: bool,
+    /// Print the summary as one JSON object, also after a failure.
+    #[arg(long)]
+    json: bool,
     /// Check and list the backups in DEST, instead of taking one. Needs no cluster.
-    #[arg(long, conflicts_with_all = ["incremental", "rate_limit"])]
+    #[arg(long, conflicts_with_all = SAVING_FLAGS)]
     verify: bool,
     /// With --verify: check only the backups up to this number.
-    #[arg(long = "backup", value_name = "N", requires = "verify", conflicts_with = "incremental")]
+    #[arg(long = "backup", value_name = "N", requires = "verify", conflicts_with_all = SAVING_FLAGS)]
     number: Option<u32>,
 }
 
@@ -51,6 +78,18 @@ pub struct Restore {
     /// The end of that range, exclusive; unbounded if omitted.
     #[arg(long, value_name = "KEY", value_parser = bytes_of)]
     to: Option<Bytes>,
+    /// Restore the one selected keyspace under this name.
+    #[arg(long = "as", value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    new_name: Option<String>,
+    /// Leave out the key ranges of damaged files, and list them.
+    #[arg(long)]
+    skip_damaged: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct BackupKey {
+    /// The new file. Only its owner can read it.
+    file: PathBuf,
 }
 
 #[derive(Args, Debug)]
@@ -58,6 +97,9 @@ struct Common {
     /// A directory, file:///path, or s3://bucket/prefix with credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     #[arg(value_name = "DEST")]
     destination: String,
+    /// Encrypt and decrypt with the age key in this file, which `tinykv backup-key` creates.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// How many key ranges are processed at once. Memory use grows with it.
     #[arg(long, value_name = "N", default_value_t = Work::default().jobs, value_parser = parse_jobs)]
     jobs: NonZeroUsize,
@@ -73,29 +115,70 @@ struct Common {
 }
 
 impl Common {
-    fn open(&self) -> Result<(Destination, Work)> {
+    fn open(&self, progress: Arc<Progress>) -> Result<(Destination, Work)> {
         let (mut s3, mut work) = (S3Options::default(), Work::default());
         (s3.endpoint, s3.instance_credentials) = (self.s3_endpoint.clone(), self.s3_instance_credentials);
-        (work.jobs, work.rate_limit, work.observer) = (self.jobs, self.rate_limit, Arc::new(Progress::new()));
-        Ok((Destination::open(&self.destination, &s3)?, work))
+        (work.jobs, work.rate_limit, work.observer) = (self.jobs, self.rate_limit, progress);
+        let mut destination = Destination::open(&self.destination, &s3)?;
+        if let Some(path) = &self.key_file {
+            destination = destination.with_keys(Keys::read(path)?);
+        }
+        Ok((destination, work))
     }
 }
 
 impl Backup {
     /// `keyspace` is the value of the flag. `connect` is not awaited for `--verify`.
     pub async fn run(&self, keyspace: Option<String>, connect: impl Future<Output = Result<Client>>) -> Result<()> {
-        let (started, (destination, work)) = (Instant::now(), self.common.open()?);
+        let (started, progress, mut report) = (Instant::now(), Arc::new(Progress::new()), Report::default());
+        let result = self.execute(keyspace, connect, progress.clone(), &mut report).await;
+        let notes = progress.finish();
+        print(match self.json {
+            true => report.to_json(result.as_ref().err(), &notes, started.elapsed()),
+            false => summary::backup(&self.common.destination, &report, started.elapsed()),
+        })?;
+        result
+    }
+
+    async fn execute(
+        &self,
+        keyspace: Option<String>,
+        connect: impl Future<Output = Result<Client>>,
+        progress: Arc<Progress>,
+        report: &mut Report,
+    ) -> Result<()> {
+        let (destination, work) = self.common.open(progress)?;
         if self.verify {
-            let chain = ::backup::verify(&destination, self.number, &work).await?;
-            drop(work);
-            return print(summary::verified(&destination, &chain));
+            if keyspace.is_some() {
+                return Err(Error::Usage("--verify checks all keyspaces of a backup; omit --keyspace".to_owned()));
+            }
+            report.verified = Some(::backup::verify(&destination, self.number, &work).await?);
+            return Ok(());
         }
         let mut options = BackupOptions::default();
         (options.scope, options.incremental, options.work) =
             (scope(keyspace).unwrap_or_default(), self.incremental, work);
-        let saved = ::backup::back_up(&LiveCluster::new(connect.await?), &destination, &options).await?;
-        drop(options);
-        print(summary::saved(&destination, &saved, started.elapsed()))
+        options.resume_within = self.resume_within.or(Some(self.keep.map_or(RESUME_WITHIN, |_| Duration::ZERO)));
+        options.allow_range_deletions = self.allow_range_deletions;
+        let cluster = LiveCluster::new(connect.await?);
+        let Some(mut retention) = self.keep.map(Retention::keeping) else {
+            report.saved = Some(::backup::back_up(&cluster, &destination, &options).await?);
+            return Ok(());
+        };
+        retention.chain_length = self.full_every.unwrap_or(retention.chain_length);
+        let scheduled = ::backup::back_up_and_prune(&cluster, &destination, &options, retention).await?;
+        report.saved = Some(scheduled.backup);
+        let failed = |error| Error::Usage(format!("the new backup is good, but pruning the old ones failed: {error}"));
+        report.pruned = Some(scheduled.pruned.map_err(failed)?);
+        Ok(())
+    }
+}
+
+impl BackupKey {
+    pub fn run(&self) -> Result<()> {
+        Keys::create(&self.file)?;
+        let file = self.file.display();
+        print(format!("Wrote {file}. Keep a copy away from the backups: without it, they cannot be restored.\n"))
     }
 }
 
@@ -105,14 +188,15 @@ impl Restore {
         if self.to.as_ref().is_some_and(Bytes::is_empty) {
             return Err(Error::Usage("--to is empty; omit it to restore up to the last key".to_owned()));
         }
-        let (started, (destination, work)) = (Instant::now(), self.common.open()?);
+        let (started, (destination, work)) = (Instant::now(), self.common.open(Arc::new(Progress::new()))?);
         let range = KeyRange { start: self.from.clone().unwrap_or_default(), end: self.to.clone().unwrap_or_default() };
         let mut options = RestoreOptions::default();
         (options.backup, options.scope, options.range, options.work) =
             (self.number, scope(keyspace), range.clone(), work);
+        (options.new_name, options.skip_damaged) = (self.new_name.clone(), self.skip_damaged);
         let restored = ::backup::restore(&LiveCluster::new(connect.await?), &destination, &options).await?;
         drop(options);
-        print(summary::restored(&destination, &restored, &range, started.elapsed()))
+        print(summary::restored(&restored, &range, started.elapsed()))
     }
 }
 
@@ -126,6 +210,11 @@ fn scope(keyspace_flag: Option<String>) -> Option<Scope> {
 fn parse_jobs(text: &str) -> Result<NonZeroUsize, String> {
     let jobs = text.parse().ok().filter(|jobs: &NonZeroUsize| jobs.get() <= MAX_JOBS);
     jobs.ok_or_else(|| format!("expected a number from 1 to {MAX_JOBS}"))
+}
+
+fn parse_chain_length(text: &str) -> Result<NonZeroU32, String> {
+    let length = text.parse().ok().filter(|length: &NonZeroU32| length.get() <= MAX_CHAIN);
+    length.ok_or_else(|| format!("expected a number from 1 to {MAX_CHAIN}"))
 }
 
 /// A unit is required: a bare `50` would mean 50 bytes a second to some, and 50 MB to others.

@@ -13,6 +13,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Progress {
     bar: ProgressBar,
     phase: Mutex<Phase>,
+    notes: Mutex<Vec<String>>,
 }
 
 struct Phase {
@@ -49,7 +50,18 @@ impl Progress {
         let style = ProgressStyle::with_template("{prefix} [{bar:24}] {wide_msg}");
         let bar =
             ProgressBar::new(0).with_style(style.expect("invariant: the template is valid").progress_chars("=> "));
-        Self { bar, phase: Mutex::new(Phase::new("", 0, None)) }
+        Self { bar, phase: Mutex::new(Phase::new("", 0, None)), notes: Mutex::default() }
+    }
+
+    /// Removes the bar, and returns the notes.
+    pub fn finish(&self) -> Vec<String> {
+        self.bar.finish_and_clear();
+        std::mem::take(&mut self.notes.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn print(&self, text: &str) {
+        // A closed stderr must not end a backup.
+        let _ = self.bar.suspend(|| writeln!(std::io::stderr(), "{text}"));
     }
 
     fn current(&self) -> MutexGuard<'_, Phase> {
@@ -59,8 +71,8 @@ impl Progress {
 
 impl Observer for Progress {
     fn note(&self, text: &str) {
-        // A closed stderr must not end a backup.
-        let _ = self.bar.suspend(|| writeln!(std::io::stderr(), "{text}"));
+        self.print(text);
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner).push(text.to_owned());
     }
 
     fn phase(&self, name: &str, steps: u64, bytes: Option<u64>) {
@@ -79,7 +91,7 @@ impl Observer for Progress {
             self.bar.set_message(phase.status());
         } else if phase.last_line.elapsed() >= LINE_INTERVAL {
             phase.last_line = Instant::now();
-            self.note(&format!("{}: {}", phase.name, phase.status()));
+            self.print(&format!("{}: {}", phase.name, phase.status()));
         }
     }
 }

@@ -2,27 +2,48 @@
 
 use std::time::Duration;
 
-use ::backup::{BackupInfo, Contents, Count, Destination, KeyRange, Restored, Scope};
+use ::backup::{BackupInfo, Contents, Count, KeyRange, Pruned, Restored, Scope};
 use indicatif::{HumanBytes, HumanCount};
 
+use super::json::Report;
 use crate::text::readable;
 
 /// More keyspaces than this are only counted, except by `--verify`.
 const MAX_NAMES: usize = 10;
 
-pub fn saved(destination: &Destination, backup: &BackupInfo, elapsed: Duration) -> String {
-    let title = format!("Saved backup {} to {destination} in {:.1} s", backup.number, elapsed.as_secs_f64());
-    format!("{title}\n{}", describe(backup, MAX_NAMES))
+/// What `backup` has achieved; nothing if it has failed at once.
+pub fn backup(destination: &str, report: &Report, elapsed: Duration) -> String {
+    let saved = report.saved.as_ref().map(|backup| saved(backup, report.pruned.as_ref(), elapsed));
+    saved.or_else(|| report.verified.as_ref().map(|backups| verified(destination, backups))).unwrap_or_default()
 }
 
-pub fn verified(destination: &Destination, chain: &[BackupInfo]) -> String {
-    let backups = chain.iter().map(|backup| format!("Backup {}\n{}", backup.number, describe(backup, usize::MAX)));
-    format!("{}Verified {} in {destination}\n", backups.collect::<String>(), counted(chain.len() as u64, "backup"))
+fn saved(backup: &BackupInfo, pruned: Option<&Pruned>, elapsed: Duration) -> String {
+    let title = format!("Saved backup {} to {} in {:.1} s", backup.number, backup.location, elapsed.as_secs_f64());
+    let mut rows = Vec::new();
+    if let Some(Pruned { kept, deleted, .. }) = pruned {
+        rows.push(("kept", counted((*kept).into(), "backup")));
+        rows.extend(deleted.iter().map(|chain| ("deleted", chain.clone())));
+    }
+    format!("{title}\n{}{}", describe(backup, MAX_NAMES), table(&rows))
 }
 
-pub fn restored(destination: &Destination, restored: &Restored, range: &KeyRange, elapsed: Duration) -> String {
-    let Restored { backup, scope, keyspaces, contents, expired, .. } = restored;
+fn verified(destination: &str, backups: &[BackupInfo]) -> String {
+    let entry = |backup: &BackupInfo| {
+        let chain = if backup.location == destination { String::new() } else { format!(" in {}", backup.location) };
+        format!("Backup {}{chain}\n{}", backup.number, describe(backup, usize::MAX))
+    };
+    let entries: String = backups.iter().map(entry).collect();
+    format!("{entries}Verified {} in {destination}\n", counted(backups.len() as u64, "backup"))
+}
+
+pub fn restored(restored: &Restored, range: &KeyRange, elapsed: Duration) -> String {
+    let Restored { backup, scope, keyspaces, contents, expired, skipped, .. } = restored;
     let mut rows = vec![("snapshot", snapshot(backup)), ("covers", coverage(scope, keyspaces, MAX_NAMES))];
+    if let (Scope::Keyspace(name), [new_name]) = (scope, &keyspaces[..])
+        && name != new_name
+    {
+        rows.push(("restored as", format!("keyspace {new_name:?}")));
+    }
     if *range != KeyRange::default() {
         let end =
             if range.end.is_empty() { "the end".to_owned() } else { format!("before \"{}\"", readable(&range.end)) };
@@ -32,7 +53,9 @@ pub fn restored(destination: &Destination, restored: &Restored, range: &KeyRange
     if *expired > 0 {
         rows.push(("skipped", counted(*expired, "expired raw key")));
     }
-    format!("Restored backup {} from {destination} in {:.1} s\n{}", backup.number, elapsed.as_secs_f64(), table(&rows))
+    rows.extend(skipped.iter().map(|keys| ("damaged", keys.clone())));
+    let (part, seconds) = (if skipped.is_empty() { "" } else { "part of " }, elapsed.as_secs_f64());
+    format!("Restored {part}backup {} from {} in {seconds:.1} s\n{}", backup.number, backup.location, table(&rows))
 }
 
 fn describe(backup: &BackupInfo, max_names: usize) -> String {
@@ -43,7 +66,8 @@ fn describe(backup: &BackupInfo, max_names: usize) -> String {
     let covers = coverage(&backup.scope, &backup.keyspaces, max_names);
     let mut rows = vec![("type", kind), ("snapshot", snapshot(backup)), ("covers", covers)];
     rows.extend(amounts(&backup.scope, &backup.contents));
-    rows.push(("stored", format!("{}, {}", counted(backup.files, "data file"), HumanBytes(backup.size))));
+    let encrypted = if backup.is_encrypted { ", encrypted" } else { "" };
+    rows.push(("stored", format!("{}, {}{encrypted}", counted(backup.files, "data file"), HumanBytes(backup.size))));
     table(&rows)
 }
 

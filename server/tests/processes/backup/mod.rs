@@ -5,10 +5,16 @@
 //! | `bulk_calls.rs` | the client's calls that backup and restore are built on |
 //! | `round_trip.rs` | every kind of data arrives in another cluster |
 //! | `faults.rs` | the same under load, splits, GC, a lost store and kills |
+//! | `limits.rs` | a restore adapts to the limits of its target |
+//! | `range_deletion.rs` | a range deletion tears no snapshot |
+//! | `scheduled.rs` | encrypted runs with `--keep` |
 
 mod bulk_calls;
 mod faults;
+mod limits;
+mod range_deletion;
 mod round_trip;
+mod scheduled;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

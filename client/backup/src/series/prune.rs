@@ -1,0 +1,79 @@
+//! Deleting the chains of a series that its retention no longer needs.
+//!
+//! Invariants:
+//! - A chain is deleted only if this run has verified enough newer backups.
+//! - A chain loses its newest backup first, and a backup its manifest, so every manifest that a kill leaves restores.
+//! - Only files with the names of a backup's files are deleted.
+
+use super::{Pruned, Series};
+use crate::chain::{Chain, Survey};
+use crate::destination::Destination;
+use crate::error::{Error, Result};
+use crate::format::names;
+use crate::save::delete_all;
+use crate::verify::verify_chain;
+use crate::work::Work;
+
+/// Prunes the chains of `older`, which precede a chain of `verified` backups. The chain `damaged` does not count.
+pub(super) async fn prune(
+    older: &Series,
+    verified: u32,
+    damaged: Option<u32>,
+    keep: u32,
+    work: &Work,
+) -> Result<Pruned> {
+    let mut chains = Vec::new();
+    for number in older.numbers.iter().rev() {
+        let destination = older.chain(*number);
+        let survey = usable(Survey::of(&destination, None).await, work)?.filter(|_| damaged != Some(*number));
+        chains.push(survey.map_or_else(|| Chain::empty(&destination), |survey| survey.chain));
+    }
+    // Most runs delete nothing, and need not read the older chains.
+    let without_oldest: u32 = chains.iter().rev().skip(1).map(Chain::length).sum();
+    let may_delete = verified + without_oldest >= keep;
+
+    let mut pruned = Pruned { kept: verified, deleted: Vec::new() };
+    for chain in chains {
+        if pruned.kept >= keep {
+            delete_chain(&chain.destination, work).await?;
+            pruned.deleted.push(chain.destination.to_string());
+        } else if may_delete {
+            pruned.kept += usable(verify_chain(chain, work).await, work)?.map_or(0, |backups| backups.len() as u32);
+        } else {
+            pruned.kept += chain.length();
+        }
+    }
+    Ok(pruned)
+}
+
+/// `None`, with a warning, if the chain is damaged or cannot be decrypted.
+fn usable<T>(result: Result<T>, work: &Work) -> Result<Option<T>> {
+    match result {
+        Err(error @ (Error::Damaged { .. } | Error::Refused(_))) => {
+            work.observer.note(&format!("Warning: a chain does not count towards --keep: {error}"));
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
+}
+
+async fn delete_chain(chain: &Destination, work: &Work) -> Result<()> {
+    let mut numbers: Vec<u32> = chain.top().await?.iter().filter_map(|name| names::number_of(name)).collect();
+    numbers.sort_unstable();
+    for number in numbers.into_iter().rev() {
+        let directory = names::directory(number);
+        chain.delete(&names::manifest(number)).await?;
+        let paths = chain.list(&directory).await?.into_iter();
+        let (own, foreign): (Vec<_>, Vec<_>) = paths.partition(|path| names::parse(number, path).is_some());
+        delete_all(chain, own).await?;
+        if let Some(path) = foreign.first() {
+            work.observer.note(&format!("Keeping {}, which is not part of a backup", chain.locate(path)));
+        }
+        for attempt in chain.names(&directory).await?.iter().filter(|name| names::is_id(name)) {
+            chain.remove_temporaries(&format!("{directory}/{attempt}")).await;
+        }
+        chain.remove_temporaries(&directory).await;
+    }
+    chain.remove_temporaries("").await;
+    Ok(())
+}

@@ -1,0 +1,181 @@
+//! Scheduled backups: their choice of full or incremental, and their pruning.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use super::encryption::{new_key, with_key};
+use super::memory_cluster::Data;
+use super::*;
+
+const DAY: u64 = 24 * 3600;
+
+/// A job's cluster and destination, and the data that each night should have saved.
+struct Job {
+    source: MemoryCluster,
+    files: MemoryFiles,
+    destination: Destination,
+    retention: Retention,
+    nights: Vec<Data>,
+}
+
+impl Job {
+    fn new(keep: u32, chain_length: u32) -> Self {
+        let ((files, destination), source) = (MemoryFiles::new(), sample());
+        source.delete(RAW, "session");
+        let [keep, chain_length] = [keep, chain_length].map(|count| NonZeroU32::new(count).unwrap());
+        Self { source, files, destination, retention: Retention { keep, chain_length }, nights: Vec::new() }
+    }
+
+    async fn night(&mut self) -> Result<Scheduled> {
+        self.source.state().now += DAY;
+        let now = self.source.state().now;
+        self.source.put(TXN, "key07", now.to_string(), 0);
+        let options = BackupOptions { resume_within: Some(Duration::ZERO), ..full() };
+        let result = back_up_and_prune(&self.source, &self.destination, &options, self.retention).await;
+        self.nights.extend(result.is_ok().then(|| self.source.data()));
+        result
+    }
+
+    async fn run(&mut self, nights: usize) -> Vec<(u32, u32)> {
+        let mut results = Vec::new();
+        for _ in 0..nights {
+            let Scheduled { backup, pruned } = self.night().await.unwrap();
+            results.push((backup.number, pruned.unwrap().kept));
+        }
+        results
+    }
+
+    /// Checks that every manifest restores, and that they are those of the last nights. Returns their number.
+    async fn restorable(&self) -> usize {
+        let mut restored = Vec::new();
+        for path in self.files.contents().keys().filter_map(|path| path.strip_suffix("/manifest.json")) {
+            let ((chain, number), target) = (path.split_once('/').unwrap(), MemoryCluster::new(2));
+            let options = RestoreOptions { backup: number.parse().ok(), ..everything() };
+            restore(&target, &self.destination.join(chain), &options).await.unwrap();
+            restored.push(target.data());
+        }
+        assert!(restored.iter().all(|data| self.nights.contains(data)));
+        restored.iter().rev().zip(self.nights.iter().rev()).take_while(|(found, saved)| found == saved).count()
+    }
+
+    fn lose_a_data_file(&self, directory: &str) {
+        let is_victim = |path: &String| path.starts_with(directory) && path.ends_with(".data");
+        let path = self.files.contents().into_keys().find(is_victim).unwrap();
+        self.files.state().files.remove(&path);
+    }
+
+    fn has(&self, directory: &str) -> bool {
+        self.files.contents().keys().any(|path| path.starts_with(directory))
+    }
+}
+
+#[tokio::test]
+async fn chains_are_started_and_deleted_whole() {
+    let mut job = Job::new(4, 3);
+    assert_eq!(job.run(8).await, [(1, 1), (2, 2), (3, 3), (1, 4), (2, 5), (3, 6), (1, 4), (2, 5)]);
+    assert!(!job.has("chain-000001"));
+    assert_eq!(job.restorable().await, 5);
+    assert_eq!(verify(&job.destination, None, &small()).await.unwrap().len(), 5);
+    assert_eq!(restored(&job.destination).await.data(), job.source.data());
+    let now = job.source.state().now;
+    assert_eq!(job.source.state().records, [("scheduled/cluster".to_owned(), now)].into());
+    assert_eq!(Job::new(1, 1).run(3).await, [(1, 1); 3]);
+}
+
+#[tokio::test]
+async fn a_failure_at_any_write_loses_no_kept_backup_and_the_next_night_is_fresh() {
+    let mut failed_prunings = 0;
+    for (earlier_nights, writes) in [3, 4].into_iter().flat_map(|nights| (0..70).map(move |writes| (nights, writes))) {
+        let mut job = Job::new(3, 2);
+        job.run(earlier_nights).await;
+        job.files.state().writes_left = Some(writes);
+        failed_prunings += usize::from(job.night().await.is_ok_and(|night| night.pruned.is_err()));
+        assert!(job.restorable().await >= 3, "after {writes} writes");
+        assert_eq!(&restored(&job.destination).await.data(), job.nights.last().unwrap());
+        assert!(job.source.state().holds.is_empty());
+
+        job.files.state().writes_left = None;
+        job.run(2).await;
+        assert!(job.restorable().await >= 3 && !job.has("chain-000001"), "after {writes} writes");
+    }
+    assert!(failed_prunings > 10);
+}
+
+#[tokio::test]
+async fn a_damaged_chain_is_replaced_and_displaces_no_good_one() {
+    for damage in ["chain-000002/000001", "chain-000002/000002"] {
+        let mut job = Job::new(3, 3);
+        job.run(5).await;
+        job.lose_a_data_file(damage);
+        assert_eq!(job.run(2).await, [(1, 4), (2, 5)]);
+        assert!(job.has("chain-000001"));
+        assert_fails(verify(&job.destination, None, &small()).await, "chain-000002");
+        assert_eq!(job.run(1).await, [(3, 3)]);
+        assert_eq!(job.restorable().await, 3);
+    }
+    let mut job = Job::new(3, 3);
+    job.run(2).await;
+    job.files.state().files.insert("chain-000001/000001/manifest.json".to_owned(), "{".into());
+    assert_eq!(job.run(1).await, [(1, 1)]);
+}
+
+#[tokio::test]
+async fn a_file_that_the_destination_garbles_leaves_no_backup() {
+    let mut job = Job::new(1, 1);
+    job.run(1).await;
+    job.files.state().garbles_data = true;
+    assert_fails(job.night().await, "is truncated");
+    assert_eq!(job.restorable().await, 1);
+    assert_eq!(job.source.state().records["scheduled/cluster"], memory_cluster::START + DAY);
+}
+
+#[tokio::test]
+async fn another_cluster_scope_or_key_changes_nothing() {
+    let mut job = Job::new(1, 1);
+    let plain = job.destination.clone();
+    job.destination = with_key(&plain, &new_key());
+    job.run(1).await;
+    // The newest chain has no backup that could show whose it is.
+    job.files.state().writes_left = Some(3);
+    assert!(job.night().await.is_err());
+    job.files.state().writes_left = None;
+    let (before, narrower) = (job.files.contents(), BackupOptions { scope: Scope::ApiV1, ..full() });
+    for (source, destination, options, words) in [
+        (&MemoryCluster::new(5), &job.destination, full(), "another cluster"),
+        (&job.source, &job.destination, narrower, "the same --keyspace"),
+        (&job.source, &with_key(&plain, &new_key()), full(), "wrong key"),
+        (&job.source, &plain, full(), "is encrypted"),
+    ] {
+        assert_fails(back_up_and_prune(source, destination, &options, job.retention).await, words);
+    }
+    assert_fails(back_up(&job.source, &job.destination, &incremental()).await, "--keep");
+    assert_fails(verify(&job.destination, Some(1), &small()).await, "give one of them");
+    assert_eq!(job.files.contents(), before);
+}
+
+#[tokio::test]
+async fn only_a_series_is_extended_and_foreign_files_stay() {
+    let mut job = Job::new(1, 1);
+    job.files.state().files.insert("notes.txt".to_owned(), "mine".into());
+    assert_fails(job.night().await, "is not empty");
+    job.files.state().files.clear();
+    back_up(&job.source, &job.destination, &full()).await.unwrap();
+    assert_fails(job.night().await, "without --keep");
+    job.files.state().files.clear();
+
+    job.run(1).await;
+    let foreign = ["notes.txt", "chain-000001/notes.txt", "chain-000001/000001/notes.txt"];
+    job.files.state().files.extend(foreign.map(|path| (path.to_owned(), Bytes::new())));
+    job.run(2).await;
+    assert!(foreign.iter().all(|path| job.has(path)));
+    assert_eq!(job.restorable().await, 1);
+}
+
+#[tokio::test]
+async fn a_new_key_starts_an_encrypted_chain() {
+    let mut job = Job::new(2, 7);
+    job.run(1).await;
+    job.destination = with_key(&job.destination, &new_key());
+    assert_eq!(job.run(2).await, [(1, 2), (2, 2)]);
+    assert!(verify(&job.destination, None, &small()).await.unwrap().iter().all(|backup| backup.is_encrypted));
+}

@@ -1,0 +1,48 @@
+//! The command of a scheduled job, with encryption and its JSON summary.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+async fn summary(run: Run, code: i32) -> Value {
+    let output = run.ends_with(code).await;
+    serde_json::from_str(output.lines().find(|line| line.starts_with('{')).expect(&output)).expect(&output)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encrypted_runs_prune_and_never_resume_a_killed_one() {
+    let (source, target) = tokio::join!(cluster_of(1), cluster_of(1));
+    let (client, dest) = (source.client().await, destination(&source));
+    let [key_file, other_key] = ["backup.key", "other.key"].map(|name| source.folder().join(name));
+    for path in [&key_file, &other_key] {
+        Run::start(&source, "backup-key", path, &[]).ends_with(0).await;
+    }
+    let [key_file, other_key] = [&key_file, &other_key].map(|path| path.to_str().expect("UTF-8"));
+    let flags = ["--keep", "2", "--json", "--key-file", key_file];
+    load(&client, pairs(0..100, "first", 1000)).await;
+    let killed = Run::start(&source, "backup", &dest, &[&flags[..], &["--rate-limit", "1KB"]].concat());
+    killed.timestamp().await;
+    killed.kill();
+
+    for (night, (kind, kept, deleted)) in
+        [("full", 1, 0), ("incremental", 2, 0), ("full", 3, 0), ("incremental", 2, 1)].into_iter().enumerate()
+    {
+        load(&client, pairs(100 + night..101 + night, "later", 10)).await;
+        let found = summary(Run::start(&source, "backup", &dest, &flags), 0).await;
+        let backup = &found["backup"];
+        assert_eq!(
+            json!([found["ok"], backup["type"], backup["encrypted"], backup["contents"]["transactional"]["keys"]]),
+            json!([true, kind, true, 101 + night])
+        );
+        assert_eq!((&found["kept"], found["deleted_chains"].as_array().map(Vec::len)), (&json!(kept), Some(deleted)));
+    }
+    let failure =
+        summary(Run::start(&source, "backup", &dest, &["--keep=2", "--json", "--key-file", other_key]), 1).await;
+    assert!(failure["ok"] == false && failure["error"].to_string().contains("wrong key"), "{failure}");
+    Run::start(&source, "backup", &dest, &["--verify", "--key-file", key_file, "--keyspace=shop"]).ends_with(1).await;
+    let record = format!("{}scheduled/cluster", proto::BACKUP_RECORD_PREFIX);
+    assert!(client.scheduler().etcd_get(record.into()).await.expect("read").is_some());
+
+    Run::start(&target, "restore", &dest, &["--key-file", key_file]).ends_with(0).await;
+    assert_same(&transactional(&target.client().await).await, &transactional(&client).await);
+}
