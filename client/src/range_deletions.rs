@@ -3,18 +3,20 @@
 //! `KvDeleteRange` removes all versions, so no safe point protects a snapshot from it. Each keyspace therefore has an
 //! etcd key with a timestamp, which stores only ever raise. Invariant: a deletion takes effect before that timestamp. A
 //! store raises it before the deletion, during it, and after it. If the store crashes in between, the region's next
-//! leader applies or discards the deletion before it serves a read.
+//! leader applies or discards the deletion before it serves a read. A scheduler recovery loses the keys, and so sets
+//! them all to its own time.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use client_core::Result;
 use client_core::budget::Reason;
 use kv_types::timestamp::{physical, timestamp};
+use proto::{range_deletion_key, range_deletion_value};
 use slog::warn;
 use tokio::sync::Mutex;
+use tonic::Code;
 
 use crate::cluster::Client;
 
@@ -23,11 +25,6 @@ const WINDOW_MS: u64 = 4000;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(WINDOW_MS / 4);
 /// How often a reader waits for the end of a window, in case deletions never stop.
 const MAX_WAITS: usize = 5;
-
-fn record_key(keyspace: Option<u32>) -> Bytes {
-    let scope = keyspace.map_or_else(|| "v1".to_owned(), |id| id.to_string());
-    format!("{}{scope}", proto::RANGE_DELETION_PREFIX).into()
-}
 
 impl Client {
     /// Waits a few seconds if stores are deleting ranges in this client's keyspace. Call it before you take the
@@ -59,8 +56,10 @@ impl Client {
     async fn announced_until(&self) -> Result<Option<u64>> {
         let (sender, mut budget) = (self.sender(), self.sender().budget());
         loop {
-            match self.scheduler().etcd_get(record_key(self.keyspace_id())).await {
+            match self.scheduler().etcd_get(range_deletion_key(self.keyspace_id())).await {
                 Ok(value) => return Ok(value.and_then(|value| str::from_utf8(&value).ok()?.parse().ok())),
+                // An earlier release denies this key to a limited certificate, and its stores announce nothing.
+                Err(crate::Error::Status { code: Code::PermissionDenied, .. }) => return Ok(None),
                 Err(error) if error.is_retryable() => {
                     budget.wait(&**sender.cluster(), Reason::Scheduler, &error.to_string()).await?;
                 }
@@ -108,8 +107,7 @@ impl RangeDeletionAnnouncer {
         let mut announced = self.announced.lock().await;
         if announced.get(&keyspace).is_none_or(|until| physical(*until) < now + WINDOW_MS / 2) {
             let until = timestamp(now + WINDOW_MS, 0);
-            // With a fixed width, the order of the values is that of the numbers.
-            self.client.scheduler().etcd_raise(record_key(keyspace), format!("{until:020}").into()).await?;
+            self.client.scheduler().etcd_raise(range_deletion_key(keyspace), range_deletion_value(until)).await?;
             announced.insert(keyspace, until);
         }
         Ok(())

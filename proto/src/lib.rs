@@ -12,6 +12,7 @@
 //!
 //! Messages are plain data: no thread owns them, and they uphold no invariant.
 
+pub mod backup_record;
 #[cfg(feature = "grpc-client")]
 pub mod client;
 #[cfg(feature = "grpc-client")]
@@ -50,6 +51,16 @@ pub const BACKUP_RECORD_PREFIX: &str = "/tinykv/backup/";
 /// The prefix of the etcd keys in which stores announce transactional range deletions. `v1` or a keyspace's id follows
 /// it.
 pub const RANGE_DELETION_PREFIX: &str = "/tinykv/range-deletion/";
+
+/// The etcd key for the range deletions of a keyspace, or of API V1.
+pub fn range_deletion_key(keyspace: Option<u32>) -> bytes::Bytes {
+    format!("{RANGE_DELETION_PREFIX}{}", keyspace.map_or_else(|| "v1".to_owned(), |id| id.to_string())).into()
+}
+
+/// The value of such a key. It has a fixed width, so that the order of the values is that of the timestamps.
+pub fn range_deletion_value(until_ts: u64) -> bytes::Bytes {
+    format!("{until_ts:020}").into()
+}
 
 /// Whether an etcd key is one of the cluster's own records. They are exempt from the quota, and no backup has them.
 pub fn is_reserved_etcd_key(key: &[u8]) -> bool {

@@ -136,7 +136,9 @@ impl Survey {
         for number in 1..=newest.min(until.unwrap_or(newest)) {
             match Manifest::load(destination, number).await? {
                 Some(manifest) => chain.push(manifest)?,
-                None if number == newest => return Ok(Self { chain, has_unfinished: true, foreign }),
+                None if !has_files(destination, numbers.range(number + 1..).copied().collect()).await? => {
+                    return Ok(Self { chain, has_unfinished: true, foreign });
+                }
                 None => {
                     let problem = format!("is missing, so the chain up to backup {newest} is incomplete");
                     return Err(destination.damaged(&names::manifest(number), problem));
@@ -145,6 +147,16 @@ impl Survey {
         }
         Ok(Self { chain, has_unfinished: false, foreign })
     }
+}
+
+/// Whether any of these backups has a file. A directory may be listed after pruning has emptied it.
+pub(crate) async fn has_files(destination: &Destination, numbers: Vec<u32>) -> Result<bool> {
+    for number in numbers {
+        if destination.list(&names::directory(number)).await?.iter().any(|path| names::is_own(number, path)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Chain {

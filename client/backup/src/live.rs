@@ -226,7 +226,9 @@ impl From<CallError> for Error {
 
 impl From<client::Error> for Error {
     fn from(error: client::Error) -> Self {
-        Self::Cluster { reason: format!("scheduler: {error}"), is_retryable: error.is_retryable() }
+        let reason = format!("scheduler: {error}");
+        // etcd reports a full quota with the same status as overload.
+        Self::Cluster { is_retryable: error.is_retryable() && !reason.contains("database space exceeded"), reason }
     }
 }
 

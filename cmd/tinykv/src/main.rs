@@ -29,8 +29,6 @@ use security::{CertificateFlags, Security, Settings};
 use crate::error::{Error, Result};
 use crate::pairs::{Delete, Get, Operation, Put, Scan, WithApi};
 
-const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
-
 /// The environment variable with the default of `--keyspace`.
 const KEYSPACE_VARIABLE: &str = "TINYKV_KEYSPACE";
 
@@ -105,6 +103,10 @@ async fn run(mut flags: Flags) -> Result<()> {
         }
         Command::Get(get) => get.run(&flags.connect().await?, |get| Ok(Operation::Get(get))).await,
         Command::Put(put) => flags.write(async |client| put.run(client, Put::into_operation).await).await,
+        // Usually an unset shell variable, which would select the data outside the keyspaces instead.
+        Command::Delete(delete) if delete.is_range() && flags.keyspace.as_deref() == Some("") => Err(Error::Usage(
+            format!("--keyspace is empty; to delete outside the keyspaces, omit it and unset ${KEYSPACE_VARIABLE}"),
+        )),
         Command::Delete(delete) => flags.write(async |client| delete.delete(client, flags.keyspace()).await).await,
         Command::Scan(scan) => scan.run(&flags.connect().await?, |scan| Ok(Operation::Scan(scan))).await,
         Command::Shell => flags.write(async |client| shell::run(client.clone(), flags.keyspace()).await).await,
@@ -155,7 +157,7 @@ impl Flags {
     fn reject_client_flags(&self) -> Result<()> {
         let CertificateFlags { ca_path, cert_path, key_path } = &self.certificates;
         let has_certificates = ca_path.is_some() || cert_path.is_some() || key_path.is_some();
-        let has_default_address = self.scheduler.is_empty() || self.scheduler == [DEFAULT_SCHEDULER];
+        let has_default_address = self.scheduler.is_empty() || self.scheduler == [Target::DEFAULT_SCHEDULER];
         if has_default_address && self.keyspace.is_none() && !has_certificates {
             return Ok(());
         }

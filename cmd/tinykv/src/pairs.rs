@@ -304,9 +304,13 @@ impl<A: Args> WithApi<A> {
 }
 
 impl WithApi<Delete> {
+    pub fn is_range(&self) -> bool {
+        self.arguments.keys.is_empty()
+    }
+
     /// Deletes the keys or the range. `keyspace` is the name of the client's keyspace.
     pub async fn delete(self, client: &Client, keyspace: Option<String>) -> Result<()> {
-        if self.arguments.keys.is_empty() {
+        if self.is_range() {
             return print(self.arguments.range.run(client, self.api(), keyspace.as_deref()).await?);
         }
         self.run(client, |delete| Ok(Operation::Delete(Keys { keys: delete.keys }))).await

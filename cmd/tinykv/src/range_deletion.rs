@@ -60,7 +60,8 @@ impl RangeDeletion {
         if self.yes || self.confirm(client, api, keyspace, range.clone()).await? {
             let result = tokio::select! {
                 result = delete(client, api, range.clone(), &mut deleted) => result.map_err(|error| error.to_string()),
-                Ok(()) = tokio::signal::ctrl_c() => Err("interrupted".to_owned()),
+                // The handler stays for good, and would keep Ctrl-C from ending a script.
+                Ok(()) = tokio::signal::ctrl_c(), if stdin().is_terminal() => Err("interrupted".to_owned()),
             };
             result.map_err(|cause| {
                 Error::Usage(format!(
@@ -108,11 +109,13 @@ impl RangeDeletion {
     }
 
     fn describe(&self, count: u64, api: Api, keyspace: Option<&str>) -> String {
-        let mut words = vec![keys(count, api)];
+        let mut words = vec![format!("{}{}", if self.all { "all " } else { "" }, keys(count, api))];
         for (label, key) in [("with the prefix", &self.prefix), ("from", &self.from), ("before", &self.to)] {
             words.extend(key.as_ref().map(|key| format!("{label} \"{}\"", readable(key))));
         }
-        words.extend(keyspace.map(|name| format!("in the keyspace {name}")));
+        words.push(
+            keyspace.map_or_else(|| "outside the keyspaces".to_owned(), |name| format!("in the keyspace {name}")),
+        );
         words.join(" ")
     }
 }

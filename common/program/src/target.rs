@@ -5,7 +5,6 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
 const SCHEDULER_VARIABLE: &str = "TINYKV_SCHEDULER";
 const CERTIFICATE_VARIABLES: [&str; 3] = ["TINYKV_CA_PATH", "TINYKV_CERT_PATH", "TINYKV_KEY_PATH"];
 
@@ -26,6 +25,9 @@ pub struct Target {
 }
 
 impl Target {
+    /// The address without the flag and the variable.
+    pub const DEFAULT_SCHEDULER: &str = "127.0.0.1:2379";
+
     /// Completes the values of `--scheduler`, and of `--ca-path`, `--cert-path` and `--key-path`, from the environment.
     pub fn new(schedulers: &[String], certificates: [&Option<PathBuf>; 3]) -> Self {
         Self::with_environment(schedulers, certificates, |name| std::env::var_os(name))
@@ -48,7 +50,7 @@ impl Target {
             }
             None => {
                 origins.push(format!("the address is the default; set it with --scheduler or {SCHEDULER_VARIABLE}"));
-                vec![DEFAULT_SCHEDULER.to_owned()]
+                vec![Self::DEFAULT_SCHEDULER.to_owned()]
             }
         };
         let mut used = Vec::new();
@@ -101,7 +103,7 @@ mod tests {
     #[test]
     fn an_empty_variable_is_unset() {
         let variables = [("TINYKV_SCHEDULER", ""), ("TINYKV_KEY_PATH", "")];
-        assert_eq!(target(&[], None, &variables).schedulers, [DEFAULT_SCHEDULER]);
+        assert_eq!(target(&[], None, &variables).schedulers, [Target::DEFAULT_SCHEDULER]);
         assert_eq!(target(&["c:3".to_owned()], None, &variables).note(), None);
     }
 }

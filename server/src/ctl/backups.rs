@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use proto::BACKUP_RECORD_PREFIX;
+use proto::backup_record::{BackupRecord, Scope};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{KeyValue, RangeRequest};
 use proto::pdpb::Member;
@@ -17,27 +18,8 @@ use super::{Cell, Ctl, Output};
 
 /// The most scopes that are listed.
 const MAX_SCOPES: usize = 10;
-/// The digits of the largest `u64`.
-const MAX_DIGITS: usize = 20;
-/// The end of the year 9999, in Unix seconds. A later time is in another unit.
-const MAX_SECONDS: u64 = 253_402_300_799;
 /// For each scheduler that is asked.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Scope {
-    Cluster,
-    V1,
-    Keyspace(u32),
-}
-
-/// Ordered by time. Of two at the same time, the scheduled one is the greater.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Backup {
-    /// The time of the snapshot, in Unix seconds.
-    seconds: u64,
-    is_scheduled: bool,
-}
 
 impl Ctl {
     /// The part of `status` about backups; `None` if the certificate may not read the records.
@@ -56,7 +38,7 @@ impl Ctl {
     async fn describe_backups(&self, records: &[KeyValue]) -> client::Result<Output> {
         let newest = newest_by_scope(records);
         let mut names = BTreeMap::new();
-        if newest.iter().any(|(scope, _)| matches!(scope, Scope::Keyspace(_))) {
+        if newest.iter().any(|backup| matches!(backup.scope, Scope::Keyspace(_))) {
             names.extend(self.scheduler.keyspaces().await?.into_iter().map(|keyspace| (keyspace.id, keyspace.name)));
         }
         Ok(describe(&newest, &names, self.scheduler.cluster_time().await?.as_secs()))
@@ -91,49 +73,30 @@ impl Ctl {
     }
 }
 
-fn parse(record: &KeyValue) -> Option<(Scope, Backup)> {
-    let (kind, scope) = str::from_utf8(&record.key).ok()?.strip_prefix(BACKUP_RECORD_PREFIX)?.split_once('/')?;
-    let is_scheduled = match kind {
-        "scheduled" => true,
-        "manual" => false,
-        _ => return None,
-    };
-    let scope = match scope.split_once('/') {
-        None if scope == "cluster" => Scope::Cluster,
-        None if scope == "v1" => Scope::V1,
-        Some(("keyspace", text)) => Scope::Keyspace(text.parse().ok().filter(|id: &u32| id.to_string() == text)?),
-        _ => return None,
-    };
-    let is_number = record.value.len() <= MAX_DIGITS && record.value.iter().all(u8::is_ascii_digit);
-    let seconds = str::from_utf8(&record.value).ok()?.parse().ok()?;
-    (is_number && seconds <= MAX_SECONDS).then_some((scope, Backup { seconds, is_scheduled }))
-}
-
 /// The newest backup of each scope. The keyspaces come last, the oldest backup first, so a short list has the overdue.
-fn newest_by_scope(records: &[KeyValue]) -> Vec<(Scope, Backup)> {
+fn newest_by_scope(records: &[KeyValue]) -> Vec<BackupRecord> {
     let mut newest = BTreeMap::new();
-    for (scope, backup) in records.iter().filter_map(parse) {
-        let known = newest.entry(scope).or_insert(backup);
+    for backup in records.iter().filter_map(|record| BackupRecord::parse(&record.key, &record.value)) {
+        let known = newest.entry(backup.scope).or_insert(backup);
         *known = backup.max(*known);
     }
-    let mut newest: Vec<_> = newest.into_iter().collect();
-    newest.sort_by_key(|(scope, backup)| matches!(scope, Scope::Keyspace(_)).then_some(backup.seconds));
+    let mut newest: Vec<_> = newest.into_values().collect();
+    newest.sort_by_key(|backup| matches!(backup.scope, Scope::Keyspace(_)).then_some(backup.seconds));
     newest
 }
 
-fn describe(newest: &[(Scope, Backup)], keyspace_names: &BTreeMap<u32, String>, now_seconds: u64) -> Output {
+fn describe(newest: &[BackupRecord], keyspace_names: &BTreeMap<u32, String>, now_seconds: u64) -> Output {
     let (mut lines, mut list) = (Vec::new(), Vec::<Value>::new());
-    for &(scope, Backup { seconds, is_scheduled }) in newest.iter().take(MAX_SCOPES) {
-        let (label, subject, name) = match scope {
-            Scope::Cluster => ("cluster".to_owned(), "the cluster".to_owned(), None),
-            Scope::V1 => ("v1".to_owned(), "the data outside keyspaces".to_owned(), None),
+    for backup in newest.iter().take(MAX_SCOPES) {
+        let (label, kind, seconds) = (backup.scope.to_string(), backup.kind(), backup.seconds);
+        let (subject, name) = match backup.scope {
+            Scope::V1 => ("the data outside keyspaces".to_owned(), None),
             Scope::Keyspace(id) => {
                 let name = keyspace_names.get(&id);
-                let subject = name.map_or_else(|| format!("keyspace {id}"), |name| format!("keyspace {id} ({name})"));
-                (format!("keyspace/{id}"), subject, name)
+                (name.map_or_else(|| format!("keyspace {id}"), |name| format!("keyspace {id} ({name})")), name)
             }
+            other => (format!("the {other}"), None),
         };
-        let kind = if is_scheduled { "scheduled" } else { "manual" };
         let age = now_seconds.saturating_sub(seconds);
         let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds));
         lines.push(format!("last good backup of {subject}: {} ago ({time}, {kind})", rough_duration(age)));

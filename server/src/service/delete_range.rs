@@ -26,7 +26,7 @@ impl<S: AnyStorage> TxnCommands<S> {
         let task = tokio::spawn(async move { announcer.run(keyspace, commands.run(request, &room)).await });
         match task.await {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => DeleteRangeResponse::failed(storage::Error::server_is_busy(&format!(
+            Ok(Err(error)) => DeleteRangeResponse::failed(storage::Error::server_is_busy(format!(
                 "nothing was deleted, because the scheduler has not recorded the range deletion: {error}"
             ))),
             Err(_) => DeleteRangeResponse::failed(storage::Error::Stopped),

@@ -78,6 +78,7 @@ async fn a_range_deletion_removes_only_its_selection_and_keeps_the_history() {
     tool("delete --prefix user/").assert_fails_with("2500 transactional keys with the prefix \"user/\"");
     piped("shell", "delete --prefix user/\ny\n").assert_fails_with("confirm with --yes");
     piped("shell", "begin\ndelete --all --yes\n").assert_fails_with("a transaction is open");
+    tool("delete --all --yes --keyspace=").assert_fails_with("--keyspace is empty");
     tool("delete --from z --to a --yes").assert_fails_with("reversed");
     tool("delete --from a --to a --yes").assert_fails_with("empty");
     for invalid in ["--prefix=", "--from=", "--from a --to=", "user --all", "--prefix a --to b", "--raw"] {

@@ -8,6 +8,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
+use crate::format::names;
+
 /// Durably creates a directory and its missing parents.
 pub(super) fn create_private(directory: &Path) -> io::Result<()> {
     let Some(parent) = directory.parent().filter(|_| !directory.is_dir()) else { return Ok(()) };
@@ -36,7 +38,8 @@ pub(super) fn remove_temporaries(directory: &Path) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         // `object_store` writes `NAME#1`, and then renames it.
         let name = entry.file_name();
-        if name.to_string_lossy().split_once('#').is_some_and(|(_, count)| count.parse::<u32>().is_ok()) {
+        let is_temporary = |(name, count): (&str, &str)| names::is_file_name(name) && count.parse::<u32>().is_ok();
+        if name.to_string_lossy().split_once('#').is_some_and(is_temporary) {
             let _ = fs::remove_file(entry.path());
         }
     }

@@ -42,6 +42,13 @@ impl<'a> Location<'a> {
     }
 }
 
+/// Whether a directory is named like `bucket/prefix`, in an environment that is set up for S3.
+pub(super) fn resembles_bucket(text: &str, variables: &[(String, String)]) -> bool {
+    let is_for_s3 = |name: &str| name == "AWS_ACCESS_KEY_ID" || name.starts_with("AWS_ENDPOINT");
+    let is_bare = !text.starts_with(['/', '.']) && !text.contains("://");
+    is_bare && variables.iter().any(|(name, value)| is_for_s3(name) && !value.is_empty())
+}
+
 fn file_path(url: &str) -> Result<PathBuf> {
     let url = reqwest::Url::parse(url).ok().filter(|url| url.query().is_none() && url.fragment().is_none());
     url.and_then(|url| url.to_file_path().ok())

@@ -36,10 +36,17 @@ pub(crate) enum Created {
     AlreadyExists,
 }
 
+/// The failure of [`Files::get`].
+pub(crate) enum ReadError {
+    /// The disk cannot read this file, as with a bad sector.
+    Unreadable(String),
+    Other(String),
+}
+
 /// The operations on a destination's files. Paths are relative to the destination, and errors are plain text.
 pub(crate) trait Files: Send + Sync {
     /// `None` if the file does not exist.
-    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, String>>;
+    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>>;
 
     fn put<'a>(&'a self, path: &'a str, contents: Bytes) -> BoxFuture<'a, Result<(), String>>;
 
@@ -70,6 +77,7 @@ pub struct Destination {
     /// Its place among `files`: empty, or a path that ends with a slash.
     prefix: Arc<str>,
     keys: Option<Arc<Keys>>,
+    resembles_bucket: bool,
 }
 
 impl Destination {
@@ -86,15 +94,16 @@ impl Destination {
     }
 
     pub(crate) fn open_with(location: &str, s3: &S3Options, variables: Vec<(String, String)>) -> Result<Self> {
+        let resembles_bucket = location::resembles_bucket(location, &variables);
         let store = match Location::parse(location, s3)? {
             Location::Directory(path) => Store::directory(&path)?,
             Location::S3(rest) => s3::open(rest, s3, variables)?,
         };
-        Ok(Self::new(location, Arc::new(store)))
+        Ok(Self { resembles_bucket, ..Self::new(location, Arc::new(store)) })
     }
 
     pub(crate) fn new(name: &str, files: Arc<dyn Files>) -> Self {
-        Self { name: name.into(), files, prefix: "".into(), keys: None }
+        Self { name: name.into(), files, prefix: "".into(), keys: None, resembles_bucket: false }
     }
 
     /// The same destination, which encrypts new backups and can read encrypted ones.
@@ -104,6 +113,15 @@ impl Destination {
 
     pub(crate) fn keys(&self) -> Option<&Keys> {
         self.keys.as_deref()
+    }
+
+    /// Why the user may have meant S3, although this is a directory.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        self.resembles_bucket.then(|| {
+            format!(
+                "{self} is a local directory, but AWS variables are set; write s3://{self} for S3, or else ./{self}"
+            )
+        })
     }
 
     /// A directory in this destination.
@@ -129,7 +147,10 @@ impl Destination {
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<Option<Bytes>> {
-        self.files.get(&self.inside(path)).await.map_err(|reason| self.failed(path, reason))
+        self.files.get(&self.inside(path)).await.map_err(|error| match error {
+            ReadError::Unreadable(reason) => self.damaged(path, format!("is unreadable ({reason})")),
+            ReadError::Other(reason) => self.failed(path, reason),
+        })
     }
 
     pub(crate) async fn put(&self, path: &str, contents: Bytes) -> Result<()> {

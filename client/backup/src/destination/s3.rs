@@ -79,7 +79,8 @@ fn from_variables(mut variables: Vec<(String, String)>) -> Result<AmazonS3Builde
         client = certificates.into_iter().fold(client, ClientOptions::with_root_certificate);
     }
     let known = variables.into_iter().filter_map(|(name, value)| Some((name.to_lowercase().parse().ok()?, value)));
-    let builder = AmazonS3Builder::new().with_client_options(client);
+    // Some servers have no bulk deletion, which the library would use even for one object.
+    let builder = AmazonS3Builder::new().with_client_options(client).with_disable_bulk_delete(true);
     Ok(known.fold(builder, |builder, (key, value): (Key, _)| builder.with_config(key, value)))
 }
 

@@ -11,7 +11,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
 use super::bucket::Bucket;
-use super::{Created, Files, directory};
+use super::{Created, Files, ReadError, directory};
 use crate::error::{Error, Result};
 use crate::work::blocking;
 
@@ -81,12 +81,13 @@ impl Store {
 }
 
 impl Files for Store {
-    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>> {
         Box::pin(async move {
-            match self.objects.get(&self.absolute(path)).await {
-                Ok(found) => found.bytes().await.map(Some).map_err(|error| self.describe(error)),
+            match async { self.objects.get(&self.absolute(path)).await?.bytes().await }.await {
+                Ok(contents) => Ok(Some(contents)),
                 Err(object_store::Error::NotFound { .. }) => Ok(None),
-                Err(error) => Err(self.describe(error)),
+                Err(error) if is_media_error(&error) => Err(ReadError::Unreadable(self.describe(error))),
+                Err(error) => Err(ReadError::Other(self.describe(error))),
             }
         })
     }
@@ -151,6 +152,14 @@ fn causes<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
     std::iter::successors(Some(error), |error| (*error).source())
+}
+
+fn is_media_error(error: &object_store::Error) -> bool {
+    const EIO: i32 = 5;
+    let is_eio = |cause: &(dyn std::error::Error + 'static)| {
+        cause.downcast_ref::<std::io::Error>().is_some_and(|io| io.raw_os_error() == Some(EIO))
+    };
+    matches!(error, object_store::Error::Generic { store: "LocalFileSystem", .. }) && causes(error).any(is_eio)
 }
 
 /// Whether conditional writes are switched off or not implemented, or the file system has no hard links (as exFAT has not).

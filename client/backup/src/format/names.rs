@@ -56,8 +56,22 @@ pub(crate) enum Role {
 /// The attempt and role of a file of backup `number`; `None` for the manifest and for foreign files.
 pub(crate) fn parse(number: u32, path: &str) -> Option<(&str, Role)> {
     let (attempt, name) = path.strip_prefix(&directory(number))?.strip_prefix('/')?.split_once('/')?;
+    is_id(attempt).then_some((attempt, role_of(name)?))
+}
+
+/// Whether a file of backup `number` is its manifest, or belongs to one of its attempts.
+pub(crate) fn is_own(number: u32, path: &str) -> bool {
+    path == manifest(number) || parse(number, path).is_some()
+}
+
+/// Whether a backup's file can have this name, without its directories.
+pub(crate) fn is_file_name(name: &str) -> bool {
+    name == "manifest.json" || role_of(name).is_some()
+}
+
+fn role_of(name: &str) -> Option<Role> {
     if name == "plan" {
-        return is_id(attempt).then_some((attempt, Role::Plan));
+        return Some(Role::Plan);
     }
     let (run, rest) = name.split_once('-')?;
     let (sequence, role) = match rest.split_once('.')? {
@@ -66,5 +80,5 @@ pub(crate) fn parse(number: u32, path: &str) -> Option<(&str, Role)> {
         (sequence, "probe") => (sequence, Role::Probe),
         _ => return None,
     };
-    (is_id(attempt) && is_id(run) && sequence.parse::<u64>().is_ok()).then_some((attempt, role))
+    (is_id(run) && sequence.parse::<u64>().is_ok()).then_some(role)
 }

@@ -1,10 +1,11 @@
 //! Planning a backup, and resuming the plan of an interrupted one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{BackupOptions, not_empty};
+use super::{BackupOptions, delete_all, not_empty};
 use crate::chain::{Chain, unix_time};
 use crate::cluster::{Hold, Source};
 use crate::destination::Destination;
@@ -17,6 +18,8 @@ use crate::work::{Work, parallel};
 
 /// The most ranges of one dataset. With more regions, a range spans several.
 const MAX_RANGES: usize = 1024;
+/// No run is assumed to work on an attempt of this age any more.
+const ABANDONED_AFTER: Duration = Duration::from_secs(2 * 24 * 3600);
 
 /// A backup at one timestamp, and how far it is.
 pub(super) struct Attempt {
@@ -44,6 +47,11 @@ async fn keyspaces_in<S: Source>(source: &S, scope: &Scope) -> Result<Vec<Keyspa
             Error::Refused(format!("the cluster has no keyspace {name:?}; see `tinykv-ctl keyspace list`"))
         }),
     }
+}
+
+/// The age of a snapshot, by the cluster's clock.
+async fn age<S: Source>(source: &S, header: &Header) -> Result<Duration> {
+    Ok(unix_time(source.timestamp().await?).saturating_sub(unix_time(header.timestamp)))
 }
 
 /// The keyspaces of the scope's transactional datasets.
@@ -174,7 +182,7 @@ impl Unfinished {
             return Ok(None);
         }
         if let Some(limit) = options.resume_within
-            && unix_time(source.timestamp().await?).saturating_sub(unix_time(header.timestamp)) >= limit
+            && age(source, header).await? >= limit
         {
             afresh("its snapshot is too old for this run; see --resume-within");
             return Ok(None);
@@ -237,6 +245,22 @@ impl Unfinished {
             }
         }
         Ok(attempt)
+    }
+
+    /// Deletes old attempts, whose files could otherwise fill the destination so that no run ever completes.
+    pub(super) async fn delete_abandoned<S: Source>(&self, source: &S, chain: &Chain) -> Result<()> {
+        for (id, header) in &self.attempts {
+            if age(source, header).await? >= ABANDONED_AFTER {
+                // The plan goes last, because it dates the rest.
+                let plan = names::plan(header.number, id);
+                let is_part = |path: &&String| names::parse(header.number, path).is_some_and(|(of, _)| of == id);
+                let others = self.paths.iter().filter(is_part).filter(|path| **path != plan).cloned().collect();
+                delete_all(&chain.destination, others).await?;
+                chain.destination.delete(&plan).await?;
+                chain.destination.remove_temporaries(&format!("{}/{id}", names::directory(header.number))).await;
+            }
+        }
+        Ok(())
     }
 
     /// Removes the holds of the attempts that `finished` has made obsolete. Those that remain expire.

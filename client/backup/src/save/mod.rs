@@ -6,7 +6,8 @@
 //! - Every file but the manifest has a name that no other run writes, and is written before a file that refers to it.
 //! - The manifest is written last, and only if there is none.
 //! - Before that, every file that the backup needs has been written or read by this run.
-//! - Nothing is deleted until there is a manifest, and then only files that it does not list.
+//! - Nothing is deleted until there is a manifest, and then only files that it does not list. The exception is a
+//!   scheduled run, which first deletes the attempts that were abandoned days ago.
 
 mod attempt;
 mod commit;
@@ -14,6 +15,8 @@ mod range;
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use proto::backup_record;
 
 use self::attempt::{Attempt, Unfinished};
 pub(crate) use self::commit::delete_all;
@@ -53,6 +56,9 @@ pub struct BackupOptions {
 /// [`Error::Refused`] if the destination holds other files, or a chain that this backup may not extend.
 /// [`Error::Interrupted`] if the same call can resume the backup.
 pub async fn back_up<S: Source>(source: &S, destination: &Destination, options: &BackupOptions) -> Result<BackupInfo> {
+    if let Some(doubt) = destination.doubt() {
+        options.work.observer.note(&format!("Warning: {doubt}"));
+    }
     let top = destination.reach(options.work.observer.as_ref()).await?;
     if top.iter().any(|name| names::chain_number_of(name).is_some()) {
         return Err(Error::Refused(format!(
@@ -79,6 +85,9 @@ pub(crate) async fn extend<S: Source>(source: &S, chain: Chain, options: &Backup
     // Before the timestamp is chosen, because a restore may finish in between.
     report_unfinished_restores(source, &options.work).await;
     let mut resumed = unfinished.resume(source, &chain, options).await?;
+    if options.is_scheduled && resumed.is_none() {
+        unfinished.delete_abandoned(source, &chain).await?;
+    }
     // The holds of torn attempts stay too. A SQL layer deletes ranges as GC advances, and so runs out of them.
     let mut holds = Vec::new();
     let (outcome, attempt) = loop {
@@ -99,6 +108,10 @@ pub(crate) async fn extend<S: Source>(source: &S, chain: Chain, options: &Backup
                 // The hold stays until it expires, so that the backup can be resumed.
                 return Err(Error::Interrupted(Box::new(error)));
             }
+            // The run that has won has deleted this one's files.
+            Err(Error::Damaged { .. }) if chain.destination.get(&names::manifest(run.number)).await?.is_some() => {
+                break (Err(commit::overtaken(&chain.destination, run.number)), run.attempt.clone());
+            }
             outcome => break (outcome, run.attempt.clone()),
         }
     };
@@ -116,9 +129,9 @@ pub(crate) async fn extend<S: Source>(source: &S, chain: Chain, options: &Backup
 /// Tells the cluster's monitoring of a good backup. A failure only warns, because the backup is complete.
 pub(crate) async fn record<S: Source>(source: &S, header: &Header, options: &BackupOptions) {
     let scope = match header.only_keyspace() {
-        Some(keyspace) => format!("keyspace/{}", keyspace.id),
-        None if header.scope == Scope::ApiV1 => "v1".to_owned(),
-        None => "cluster".to_owned(),
+        Some(keyspace) => backup_record::Scope::Keyspace(keyspace.id),
+        None if header.scope == Scope::ApiV1 => backup_record::Scope::V1,
+        None => backup_record::Scope::Cluster,
     };
     let name = format!("{}/{scope}", if options.is_scheduled { "scheduled" } else { "manual" });
     if let Err(error) = retried(|| source.record_backup(&name, unix_time(header.timestamp).as_secs())).await {

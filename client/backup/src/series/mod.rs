@@ -69,6 +69,9 @@ pub async fn back_up_and_prune<S: Source>(
     retention: Retention,
 ) -> Result<Scheduled> {
     let (options, work) = (BackupOptions { is_scheduled: true, ..options.clone() }, &options.work);
+    if let Some(doubt) = destination.doubt() {
+        return Err(Error::Refused(doubt));
+    }
     let top = destination.reach(work.observer.as_ref()).await?;
     let mut series = Series::of(destination, &top);
     if top.iter().any(|name| names::number_of(name) == Some(1)) {

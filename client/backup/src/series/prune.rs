@@ -6,7 +6,7 @@
 //! - Only files with the names of a backup's files are deleted.
 
 use super::{Pruned, Series};
-use crate::chain::{Chain, Survey};
+use crate::chain::{Chain, Survey, has_files};
 use crate::destination::Destination;
 use crate::error::{Error, Result};
 use crate::format::names;
@@ -25,6 +25,10 @@ pub(super) async fn prune(
     let mut chains = Vec::new();
     for number in older.numbers.iter().rev() {
         let destination = older.chain(*number);
+        if !has_files(&destination, backup_numbers(&destination).await?).await? {
+            // It was pruned, and only directories or foreign files are left.
+            continue;
+        }
         let survey = usable(Survey::of(&destination, None).await, work)?.filter(|_| damaged != Some(*number));
         chains.push(survey.map_or_else(|| Chain::empty(&destination), |survey| survey.chain));
     }
@@ -57,15 +61,21 @@ fn usable<T>(result: Result<T>, work: &Work) -> Result<Option<T>> {
     }
 }
 
-async fn delete_chain(chain: &Destination, work: &Work) -> Result<()> {
+/// The numbers of a chain's directories, newest first.
+async fn backup_numbers(chain: &Destination) -> Result<Vec<u32>> {
     let mut numbers: Vec<u32> = chain.top().await?.iter().filter_map(|name| names::number_of(name)).collect();
-    numbers.sort_unstable();
-    for number in numbers.into_iter().rev() {
-        let directory = names::directory(number);
-        chain.delete(&names::manifest(number)).await?;
+    numbers.sort_unstable_by(|one, other| other.cmp(one));
+    Ok(numbers)
+}
+
+async fn delete_chain(chain: &Destination, work: &Work) -> Result<()> {
+    for number in backup_numbers(chain).await? {
+        let (directory, manifest) = (names::directory(number), names::manifest(number));
         let paths = chain.list(&directory).await?.into_iter();
-        let (own, foreign): (Vec<_>, Vec<_>) = paths.partition(|path| names::parse(number, path).is_some());
-        delete_all(chain, own).await?;
+        let (own, foreign): (Vec<_>, Vec<_>) = paths.partition(|path| names::is_own(number, path));
+        let (manifests, others) = own.into_iter().partition(|path| *path == manifest);
+        delete_all(chain, manifests).await?;
+        delete_all(chain, others).await?;
         if let Some(path) = foreign.first() {
             work.observer.note(&format!("Keeping {}, which is not part of a backup", chain.locate(path)));
         }

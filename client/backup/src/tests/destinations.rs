@@ -94,3 +94,28 @@ async fn scheduled_backups_in_a_directory_are_private_and_pruned_without_a_trace
     assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o755);
     assert_eq!(restored(&destination).await.data(), source.data());
 }
+
+#[tokio::test]
+async fn a_scheduled_job_does_not_take_a_bucket_without_its_scheme_for_a_directory() {
+    let open = |location| {
+        let variables = vec![("AWS_ENDPOINT_URL".to_owned(), "http://127.0.0.1:1".to_owned())];
+        Destination::open_with(location, &S3Options::default(), variables).unwrap()
+    };
+    assert_eq!(["./bucket/nightly", "/backups", "file:///backups"].map(|path| open(path).doubt()), [None, None, None]);
+    let retention = Retention::keeping(std::num::NonZeroU32::MIN);
+    assert_fails(
+        back_up_and_prune(&sample(), &open("bucket/nightly"), &full(), retention).await,
+        "s3://bucket/nightly",
+    );
+}
+
+#[tokio::test]
+async fn a_half_written_file_is_removed_and_a_foreign_one_is_not() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("000001");
+    std::fs::create_dir(&directory).unwrap();
+    let [own, foreign] = ["manifest.json#1", "ticket#12"].map(|name| directory.join(name));
+    [&own, &foreign].iter().for_each(|path| std::fs::write(path, "").unwrap());
+    open_directory(root.path()).remove_temporaries("000001").await;
+    assert_eq!((own.exists(), foreign.exists()), (false, true));
+}

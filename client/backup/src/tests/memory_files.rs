@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::destination::{Created, Files};
+use crate::destination::{Created, Files, ReadError};
 
 #[derive(Default)]
 pub(super) struct Inner {
@@ -47,7 +47,7 @@ impl MemoryFiles {
 }
 
 impl Files for MemoryFiles {
-    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+    fn get<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Bytes>, ReadError>> {
         Box::pin(async move { Ok(self.state().files.get(path).cloned()) })
     }
 

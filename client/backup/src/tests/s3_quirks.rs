@@ -67,3 +67,9 @@ async fn checksums_are_sent_once_object_lock_demands_them() {
     assert_fails(destination.put("file", "data".into()).await, "Object Lock");
     assert_eq!(*statuses.lock().unwrap(), [400, 400]);
 }
+
+#[tokio::test]
+async fn an_object_is_deleted_without_the_bulk_request() {
+    let (destination, _) = serve(|head| (if head.starts_with("delete ") { 204 } else { 400 }, ""));
+    destination.delete("file").await.unwrap();
+}

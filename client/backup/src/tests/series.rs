@@ -164,11 +164,42 @@ async fn only_a_series_is_extended_and_foreign_files_stay() {
     job.files.state().files.clear();
 
     job.run(1).await;
-    let foreign = ["notes.txt", "chain-000001/notes.txt", "chain-000001/000001/notes.txt"];
+    let foreign = ["notes.txt", "chain-000001/notes.txt", "chain-000001/000002/notes.txt"];
     job.files.state().files.extend(foreign.map(|path| (path.to_owned(), Bytes::new())));
-    job.run(2).await;
+    job.run(1).await;
+    assert_eq!(job.night().await.unwrap().pruned.unwrap().deleted, ["dest/chain-000002"]);
     assert!(foreign.iter().all(|path| job.has(path)));
+    assert_eq!(verify(&job.destination, None, &small()).await.unwrap().len(), 1);
     assert_eq!(job.restorable().await, 1);
+}
+
+#[tokio::test]
+async fn the_files_of_failed_runs_do_not_pile_up() {
+    let (mut job, mut counts) = (Job::new(1, 1), Vec::new());
+    job.files.state().manifest_fails = true;
+    for _ in 0..5 {
+        assert_fails(job.night().await, "the disk is full");
+        counts.push(job.files.contents().len());
+    }
+    assert_eq!(counts[1..], [2 * counts[0]; 4]);
+}
+
+#[tokio::test]
+async fn a_run_that_another_overtakes_does_not_blame_the_chain() {
+    struct Overtakes(MemoryFiles, std::collections::BTreeMap<String, Bytes>);
+    impl Observer for Overtakes {
+        fn phase(&self, name: &str, _: u64, _: Option<u64>) {
+            if name == "Verifying" {
+                self.0.state().files = self.1.clone();
+            }
+        }
+    }
+    let (mut job, mut options) = (Job::new(3, 3), full());
+    job.run(2).await;
+    options.work.observer = Arc::new(Overtakes(job.files.clone(), job.files.contents()));
+    job.files.state().files.retain(|path, _| !path.starts_with("chain-000001/000002"));
+    assert_fails(back_up_and_prune(&job.source, &job.destination, &options, job.retention).await, "another process");
+    assert_eq!(job.restorable().await, 2);
 }
 
 #[tokio::test]

@@ -150,7 +150,7 @@ impl Backup {
         let (destination, work) = self.common.open(progress)?;
         if self.verify {
             if keyspace.is_some() {
-                return Err(Error::Usage("--verify checks all keyspaces of a backup; omit --keyspace".to_owned()));
+                work.observer.note("Warning: --verify checks all keyspaces, so --keyspace has no effect");
             }
             report.verified = Some(::backup::verify(&destination, self.number, &work).await?);
             return Ok(());

@@ -27,7 +27,7 @@ enum Evidence {
     Binary,
     /// It has such escapes, but in a notation that other programs store as text.
     Foreign,
-    /// It is valid as escaped text, but has an escape that no export writes.
+    /// It is valid as escaped text, but has an escape that no export writes, or is JSON that decoding would break.
     Needless,
     /// An export and a person could both have written it.
     Either,
@@ -47,12 +47,17 @@ fn evidence(text: &str) -> Evidence {
         }
     }
     match (has_printable, has_binary) {
+        (false, false) if is_json(text.as_bytes()) && !is_json(&bytes) => Evidence::Needless,
         (false, false) => Evidence::Either,
         (true, _) if text != spelling::cell(&bytes) => Evidence::Needless,
         _ if is_foreign_notation(text) => Evidence::Foreign,
         (true, _) => Evidence::Protected,
         (false, true) => Evidence::Binary,
     }
+}
+
+fn is_json(text: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(text).is_ok()
 }
 
 /// PostgreSQL's `bytea`, a string literal, a character class, a terminal's colour code, or an escaped space or quote.
@@ -64,8 +69,9 @@ fn is_foreign_notation(text: &str) -> bool {
 
 /// Whether an exported row has backslashes, but nothing that shows them to be escapes.
 pub fn is_ambiguous(fields: [&str; 2]) -> bool {
-    fields.iter().any(|text| text.contains('\\'))
-        && !fields.iter().any(|text| matches!(evidence(text), Evidence::Protected | Evidence::Binary))
+    let found = Vec::from_iter(fields.into_iter().filter(|text| text.contains('\\')).map(evidence));
+    let shows_escapes = found.iter().any(|found| matches!(found, Evidence::Protected | Evidence::Binary));
+    found.iter().any(|found| !shows_escapes || matches!(found, Evidence::Needless))
 }
 
 /// Adds a note if it infers escapes, and fails if the file does not decide.
@@ -87,14 +93,14 @@ pub fn detect(source: &Source, syntax: &Syntax, notes: &mut Vec<String>) -> Resu
         let reason = format!("{text} is not escaped, but {escaped} on line {other_line} seems to be");
         return Err(source.error(*line, format!("{reason}; {REMEDY}")));
     }
-    let exported = protected.or(binary.filter(|_| syntax.origin == Origin::LikeExport));
+    let exported = protected.or(binary).filter(|_| syntax.origin == Origin::LikeExport);
     if let (Some((line, text)), None) = (exported, needless) {
         notes.push(format!(
             "line {line}: decoding the escapes in {text} and elsewhere; --backslashes literal keeps them as text"
         ));
         return Ok(Backslashes::Escapes);
     }
-    match needless.or([binary, foreign, either].into_iter().flatten().min()) {
+    match needless.or([protected, binary, foreign, either].into_iter().flatten().min()) {
         Some((line, text)) => Err(source.error(*line, format!("{text} could be plain or escaped text; {REMEDY}"))),
         None => Ok(Backslashes::Literal),
     }

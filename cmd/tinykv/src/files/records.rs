@@ -58,9 +58,15 @@ impl Record {
         self.width() == 0 && self.quoted.iter().all(|column| self.fields[*column].is_empty())
     }
 
-    /// Whether a quoted field has a tab, a line break or a doubled quote, which shows that quotes are syntax.
+    /// Whether a quoted field has a tab or a doubled quote, which shows that quotes are syntax. One that spans lines
+    /// shows nothing: two stray quotes make such a field of all rows between them.
     pub fn needs_quotes(&self) -> bool {
-        self.quoted.iter().any(|column| self.fields[*column].contains(['\t', '\r', '\n', '"']))
+        self.multiline_column().is_none() && self.quoted.iter().any(|column| self.fields[*column].contains(['\t', '"']))
+    }
+
+    /// The first field with a line break.
+    pub fn multiline_column(&self) -> Option<usize> {
+        self.quoted.iter().copied().find(|column| self.fields[*column].contains(['\r', '\n']))
     }
 }
 

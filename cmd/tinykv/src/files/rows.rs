@@ -94,8 +94,8 @@ impl Syntax {
         {
             return None;
         }
-        let column = record.quoted.iter().find(|column| [layout.key, layout.value].contains(*column))?;
-        Some(excerpt(&format!("\"{}\"", record.fields[*column])))
+        let imported = record.quoted.iter().copied().find(|column| [layout.key, layout.value].contains(column));
+        Some(excerpt(&format!("\"{}\"", record.fields[record.multiline_column().or(imported)?])))
     }
 
     fn row_of(&self, layout: &Layout, mut record: Record) -> Result<Option<Row>, String> {

@@ -25,7 +25,7 @@ mod watch;
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, KeyValue, LeaseGrantRequest,
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse, LeaseStatus,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest,
     TxnResponse, WatchCreateRequest,
@@ -299,6 +299,16 @@ impl<E: Engine> Etcd<E> {
 pub fn newest_revision<E: Engine>(engine: E) -> Result<i64> {
     let newest: Option<Version> = Records::new(engine).load_last(ETCD_VERSIONS)?;
     Ok(newest.map_or(1, |version| version.kv.mod_revision))
+}
+
+/// Adds the first keys to the state of a new scheduler, as one revision.
+pub(super) fn put_initial(batch: &mut WriteBatch, pairs: impl IntoIterator<Item = (Bytes, Bytes)>) {
+    for ((key, value), place) in pairs.into_iter().zip(0..) {
+        // As in etcd, the empty store has revision 1.
+        let kv = KeyValue { key, value, create_revision: 2, mod_revision: 2, version: 1, lease: 0 };
+        let version = Version { kv, place };
+        put_message(batch, version_key(version.position()), &version);
+    }
 }
 
 fn version_key((revision, place): Position) -> Bytes {

@@ -64,11 +64,19 @@ pub(crate) fn rebuild<E: Engine>(engine: E, found: RestoreRequest, gc: Option<Gc
         let with_peers = regions.iter().flat_map(|region| &region.meta.peers).map(|peer| peer.store_id);
         put_format(&mut batch, format, with_peers.chain(found.stores.iter().map(|store| store.id)).collect());
     }
+    put_range_deletions(&mut batch, keyspaces.clone(), found.timestamp_ms);
     if let Some(gc) = gc {
         super::gc::put_recovered(&mut batch, gc, keyspaces, found.timestamp_ms);
     }
     records.commit(batch, Durability::Sync)?;
     Ok(regions.into_iter().map(|region| region.meta).collect())
+}
+
+/// The announcements are lost, so an interrupted backup or export must assume a range deletion up to now.
+fn put_range_deletions(batch: &mut WriteBatch, keyspaces: impl Iterator<Item = u32>, now_ms: u64) {
+    let until = proto::range_deletion_value(storage::mvcc::timestamp(now_ms, 0));
+    let scopes: BTreeSet<_> = keyspaces.map(Some).chain([None]).collect();
+    super::etcd::put_initial(batch, scopes.into_iter().map(|scope| (proto::range_deletion_key(scope), until.clone())));
 }
 
 /// Until a store reports, it counts as holding V1 transactions, which keeps exact splits off.

@@ -53,6 +53,15 @@ fn the_newest_state_of_each_region_wins_and_the_cluster_goes_on() {
 }
 
 #[test]
+fn no_snapshot_from_before_a_recovery_counts_as_free_of_range_deletions() {
+    let engine = MemEngine::new();
+    recover(engine.clone(), found(vec![region(1, ("", ""), (1, 1), STORES)]), false).unwrap();
+    let request = proto::etcdserverpb::RangeRequest { key: proto::range_deletion_key(None), ..Default::default() };
+    let found = crate::ext::etcd::Etcd::open(engine, 0).unwrap().range(&request).unwrap();
+    assert_eq!(found.kvs[0].value, proto::range_deletion_value(7_000_000 << 18));
+}
+
+#[test]
 fn two_recoveries_from_the_same_reports_allocate_different_ids() {
     let first_id = |timestamp_ms| {
         let engine = MemEngine::new();

@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use prometheus::core::Collector;
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
+use proto::backup_record::BackupRecord;
 use proto::metapb::{Peer, PeerRole};
 use proto::pdpb::{OperatorStatus, StoreStats};
 use security::expiry::Expiry;
@@ -17,7 +18,6 @@ use storage::mvcc::physical;
 use super::Shared;
 use crate::ext::gc::GcCaller;
 use crate::ext::health::{HealthProblem, Kind, Severity};
-use crate::shell::ext::etcd::backup_records::BackupRecord;
 use crate::shell::node::Cluster;
 
 /// What this process has done.
@@ -197,8 +197,9 @@ fn add_backups(records: &[BackupRecord], moment: &Moment) {
     let help = "The snapshot time of the last good backup, in seconds since the Unix epoch";
     let gauge = IntGaugeVec::new(Opts::new("tinykv_scheduler_last_backup_seconds", help), &["kind", "scope"])
         .expect("invariant: metric names are constants");
-    for BackupRecord { kind, scope, seconds } in records {
-        gauge.with_label_values(&[kind.as_str(), scope.as_str()]).set(i64::try_from(*seconds).unwrap_or(i64::MAX));
+    for record in records {
+        let series = gauge.with_label_values(&[record.kind(), record.scope.to_string().as_str()]);
+        series.set(i64::try_from(record.seconds).unwrap_or(i64::MAX));
     }
     register(&moment.0, gauge);
 }

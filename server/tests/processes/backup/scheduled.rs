@@ -39,7 +39,12 @@ async fn encrypted_runs_prune_and_never_resume_a_killed_one() {
     let failure =
         summary(Run::start(&source, "backup", &dest, &["--keep=2", "--json", "--key-file", other_key]), 1).await;
     assert!(failure["ok"] == false && failure["error"].to_string().contains("wrong key"), "{failure}");
-    Run::start(&source, "backup", &dest, &["--verify", "--key-file", key_file, "--keyspace=shop"]).ends_with(1).await;
+    let verify = ["--verify", "--json", "--key-file", key_file, "--keyspace=shop"];
+    let verified = summary(Run::start(&source, "backup", &dest, &verify), 0).await;
+    assert!(
+        verified["verified"][1]["number"] == 2 && verified["notes"].to_string().contains("no effect"),
+        "{verified}"
+    );
     let record = format!("{}scheduled/cluster", proto::BACKUP_RECORD_PREFIX);
     assert!(client.scheduler().etcd_get(record.into()).await.expect("read").is_some());
 

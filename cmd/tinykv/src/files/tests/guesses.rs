@@ -25,6 +25,14 @@ fn a_sorted_file_with_json_values_keeps_its_backslashes() {
 }
 
 #[test]
+fn a_logged_binary_request_does_not_halve_the_backslashes_of_json_beside_it() {
+    let rows = ["key,value", r"a,GET /\x16\x03\x01", r#"b,"{""path"":""C:\\Users""}""#, ""];
+    assert_refused("a.csv", &rows.join("\n"), 3, &BACKSLASH_FLAGS);
+    let entries = [entry(b"\0\x01", r#"{"path":"C:\Users"}"#)];
+    assert_eq!(read("-", export_file(Format::Csv, &entries)), entries);
+}
+
+#[test]
 fn sorted_keys_do_not_make_another_notation_an_escape() {
     let values = [
         r"\\server\\share",
@@ -53,6 +61,7 @@ fn sorted_keys_do_not_make_another_notation_an_escape() {
 #[test]
 fn escaped_bytes_need_the_flag_in_a_file_that_no_export_wrote() {
     assert_refused("a.csv", "key,value\nb,Zo\\xc3\\xab\na,1\n", 2, &BACKSLASH_FLAGS);
+    assert_refused("a.csv", "key,value\nb,\\x40home\na,\\\\server\n", 2, &BACKSLASH_FLAGS);
     assert_refused("a.csv", "a,ends with \\x00\n", 1, &BACKSLASH_FLAGS);
 }
 
@@ -131,6 +140,9 @@ fn one_column_flag_does_not_choose_among_three_columns() {
 
 #[test]
 fn quotes_in_a_tab_separated_file_may_be_text() {
+    let ditto_marks = "key\tvalue\na\t\"\nb\t1\nc\t\"\nd\t2\n";
+    assert_refused("a.tsv", ditto_marks, 2, &["--no-quotes", "--quotes"]);
+    assert_eq!(read("a.tsv --no-quotes", ditto_marks).len(), 4);
     let content = "key\tvalue\na\t\"hello\"\n";
     assert_refused("a.tsv", content, 2, &["--no-quotes", "--quotes"]);
     assert_eq!(read("a.tsv --no-quotes", content), [entry("a", "\"hello\"")]);

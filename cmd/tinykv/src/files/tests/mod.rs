@@ -192,7 +192,7 @@ fn every_guess_is_reported() {
         ("fruit,colour\napple,red\n", "line 1: taking `fruit,colour` as a pair; pass --header"),
         ("Prices\nkey,value\na,1\n", "line 1: skipping the title"),
         ("key,value,ttl\na,1,5\n", "ignoring the columns `ttl`"),
-        ("key,value\nb,\\x3d1+1\na,1\n", "line 2: decoding the escapes"),
+        ("key,value\na,\\x3d1+1\nb,1\n", "line 2: decoding the escapes"),
         ("key,value\na,Zo\\xc3\\xab\n", "line 2: decoding the escapes"),
         ("key,value\n#one\na,1\n# two\n", "line 2: skipping a comment, and 1 more"),
         ("key\tvalue\na\t\"1,5\"\n", "line 2: removing the quotes of `\"1,5\"`; --no-quotes"),

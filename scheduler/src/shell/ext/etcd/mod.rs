@@ -8,7 +8,7 @@
 //! A task on every scheduler ends the leases whose time is over, while it leads.
 
 mod answers;
-pub(in crate::shell) mod backup_records;
+mod backup_records;
 mod concurrency;
 mod kv;
 mod lease;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
+use proto::backup_record::{BackupRecord, Scope, canonical_id};
 use proto::etcdserverpb::PutRequest;
 use proto::keyspacepb::{LoadKeyspaceByIdRequest, LoadKeyspaceRequest};
 use proto::metapb::Region;
@@ -20,7 +21,6 @@ use storage::Engine;
 use tonic::Status;
 
 use crate::ext::keyspaces::has_own_gc;
-use crate::shell::ext::etcd::backup_records::{canonical_id, recorded_keyspace};
 use crate::shell::node::Node;
 use crate::state::Error;
 
@@ -203,9 +203,9 @@ impl<E: Engine> Caller<E> {
     fn check_etcd_put(&self, request: PutRequest) -> Verdict {
         let PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
         let is_plain = lease == 0 && !(prev_kv || ignore_value || ignore_lease);
-        match recorded_keyspace(&key, &value).filter(|_| is_plain) {
-            Some(id) => self.check_id(Some(id)).map(drop),
-            None => Err(denied(&self.names, "an etcd write other than the record of a keyspace's backup")),
+        match BackupRecord::parse(&key, &value).filter(|_| is_plain).map(|record| record.scope) {
+            Some(Scope::Keyspace(id)) => self.check_id(Some(id)).map(drop),
+            _ => Err(denied(&self.names, "an etcd write other than the record of a keyspace's backup")),
         }
     }
 
